@@ -45,7 +45,8 @@ func (c *Client) inspectionPause(tries int) time.Duration {
 	return time.Duration(tries) * 10 * time.Millisecond
 }
 
-// switchboard keeps requests from waiting for absent brokers. The zero value is ready for use.
+// switchboard keeps requests from waiting for absent brokers. [Client.CallRoll] operates it for a client with
+// Config.Inspect, and a [hangWatch] for any other client. The zero value is ready for use.
 type switchboard struct {
 	mu    sync.Mutex
 	lines map[string]*line // by address
@@ -77,12 +78,21 @@ func (s *switchboard) line(address string) *line {
 	return s.lines[address]
 }
 
+// restore allows connections to an address again if its line is cut.
+func (s *switchboard) restore(address string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l := s.lines[address]; l != nil && l.isCut() {
+		delete(s.lines, address)
+	}
+}
+
 // apply closes and refuses connections to absent addresses, and allows them to all others.
 func (s *switchboard) apply(r *roll) {
 	s.mu.Lock()
 	s.last = r
 	for address, l := range s.lines {
-		if l.ctx.Err() != nil && !r.missed(address) {
+		if l.isCut() && !r.missed(address) {
 			delete(s.lines, address)
 		}
 	}
@@ -97,14 +107,21 @@ func (s *switchboard) apply(r *roll) {
 // dialUnlessAbsent is the dialer of a client with Config.Inspect.
 func (c *Client) dialUnlessAbsent(ctx context.Context, network, address string) (net.Conn, error) {
 	l := c.switchboard.line(address)
-	if l.ctx.Err() != nil {
+	if l.isCut() {
 		return nil, absentError{address}
 	}
+	return l.dial(ctx, c.cfg.dial, network, address)
+}
+
+func (l *line) isCut() bool { return l.ctx.Err() != nil }
+
+// dial opens a connection that closes when the line is cut.
+func (l *line) dial(ctx context.Context, dial Dialer, network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stop := context.AfterFunc(l.ctx, cancel)
 	defer stop()
-	conn, err := c.cfg.dial(ctx, network, address)
+	conn, err := dial(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}

@@ -47,6 +47,9 @@ type Config struct {
 	Continuity *Continuity
 	// Inspect is for tools that would rather show a partial result than wait for the end of an outage. See [Client.CallRoll].
 	Inspect bool
+
+	// hangs is set by New, except with Inspect. A client that is made from another client's Config shares the watch.
+	hangs *hangWatch
 }
 
 // Partition identifies a partition of a topic.
@@ -86,7 +89,7 @@ type Client struct {
 	switchboard switchboard
 	outage      *outage
 	local       localAddress
-	// continuity is nil without Config.Continuity. endChecks ends its goroutine.
+	// continuity is nil without Config.Continuity. endChecks ends its goroutine and the hang watch.
 	continuity *continuity
 	endChecks  context.CancelFunc
 
@@ -117,16 +120,20 @@ func New(cfg Config) (*Client, error) {
 	if cfg.Continuity != nil {
 		c.continuity = &continuity{client: c, opened: make(chan opening), seen: map[Partition]reach{}}
 	}
+	var checks context.Context
+	checks, c.endChecks = context.WithCancel(context.Background())
+	if cfg.hangs == nil && !cfg.Inspect {
+		c.cfg.hangs = newHangWatch(checks, c)
+	}
 	k, err := kgo.NewClient(c.options()...)
 	if err != nil {
+		c.endChecks()
 		return nil, fmt.Errorf("client: %w", err)
 	}
 	c.kgo = k
 	c.adm = kadm.NewClient(k)
 	c.metadata.topics = make(map[string]*Topic)
 	c.metadata.addresses = make(map[int32]string)
-	var checks context.Context
-	checks, c.endChecks = context.WithCancel(context.Background())
 	if c.continuity != nil {
 		go c.continuity.run(checks)
 	}
@@ -134,21 +141,28 @@ func New(cfg Config) (*Client, error) {
 }
 
 func (c *Client) options() []kgo.Opt {
+	options := append(c.protocolOptions(), kgo.WithHooks(c.outage, &c.local))
+	if c.cfg.hangs != nil {
+		options = append(options, kgo.WithHooks(c.cfg.hangs))
+	}
+	switch {
+	case c.continuity != nil:
+		return append(options, kgo.Dialer(c.continuity.dial))
+	case c.cfg.Inspect:
+		return append(options, kgo.Dialer(c.dialUnlessAbsent), kgo.RetryBackoffFn(c.inspectionPause))
+	}
+	return append(options, kgo.Dialer(c.cfg.dial))
+}
+
+// protocolOptions returns the options without a dialer and hooks.
+func (c *Client) protocolOptions() []kgo.Opt {
 	options := []kgo.Opt{
 		kgo.SeedBrokers(c.cfg.Bootstrap...),
 		kgo.ClientID(c.cfg.ClientID),
 		kgo.RetryTimeout(c.cfg.RetryTimeout),
 		kgo.AlwaysRetryEOF(), // otherwise kgo assumes that a broker which dies after accepting a connection requires SASL
 		kgo.WithLogger(logAdapter{c.cfg.Logger}),
-		kgo.WithHooks(c.outage, &c.local),
 		kgo.SoftwareNameAndVersion("leat", "1"),
-	}
-	if c.continuity != nil {
-		options = append(options, kgo.Dialer(c.continuity.dial))
-	} else if c.cfg.Inspect {
-		options = append(options, kgo.Dialer(c.dialUnlessAbsent), kgo.RetryBackoffFn(c.inspectionPause))
-	} else if c.cfg.Dialer != nil || c.cfg.TLS != nil {
-		options = append(options, kgo.Dialer(c.cfg.dial))
 	}
 	if c.cfg.SASL != nil {
 		// The struct hides a Close method. Each kgo client would call it, although the others still log in with the mechanism.

@@ -24,6 +24,9 @@ func (cfg Config) dial(ctx context.Context, network, address string) (net.Conn, 
 	if dial == nil {
 		dial = new(net.Dialer).DialContext
 	}
+	if cfg.hangs != nil {
+		dial = cfg.hangs.guard(dial)
+	}
 	conn, err := dial(ctx, network, address)
 	if err != nil || cfg.TLS == nil {
 		return conn, err

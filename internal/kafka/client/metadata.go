@@ -4,10 +4,8 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
 	"sort"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -187,7 +185,7 @@ func metadataOf(ctx context.Context, asked kmsg.Requestor, create bool, names []
 	}
 	brokers := make(map[int32]string, len(resp.Brokers))
 	for _, b := range resp.Brokers {
-		brokers[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+		brokers[b.NodeID] = hostPort(b.Host, b.Port)
 	}
 	return topics, brokers, nil
 }
@@ -246,6 +244,13 @@ func (m *metadataCache) address(broker int32) string {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.addresses[broker]
+}
+
+// allAddresses returns the last known HOST:PORT of every broker.
+func (m *metadataCache) allAddresses() []string {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return slices.Collect(maps.Values(m.addresses))
 }
 
 // topic returns the last known metadata of a topic.

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -49,7 +48,7 @@ func (c *Client) CallRoll(ctx context.Context) error {
 		}
 		addresses = slices.AppendSeq(addresses, maps.Values(last.brokers))
 	}
-	result, err := c.callAll(ctx, addresses)
+	result, err := c.callAll(ctx, addresses, c.cfg.RetryTimeout)
 	if err != nil {
 		return c.noAnswer(ctx, err)
 	}
@@ -88,8 +87,9 @@ func (c *Client) stillHolds(ctx context.Context, last *roll) bool {
 	return !failed.Load()
 }
 
-// callAll calls some addresses, and all brokers that those name. It fails only if none answers.
-func (c *Client) callAll(ctx context.Context, addresses []string) (*roll, error) {
+// callAll calls some addresses, and all brokers that those name. After the first answer, it waits at most grace for the
+// others. It fails only if none answers.
+func (c *Client) callAll(ctx context.Context, addresses []string, grace time.Duration) (*roll, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {
@@ -122,11 +122,11 @@ func (c *Client) callAll(ctx context.Context, addresses []string) (*roll, error)
 			continue
 		}
 		if deadline == nil {
-			deadline = time.AfterFunc(c.cfg.RetryTimeout, cancel)
+			deadline = time.AfterFunc(grace, cancel)
 		}
 		result.present[a.address] = true
 		for _, b := range a.brokers {
-			result.brokers[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+			result.brokers[b.NodeID] = hostPort(b.Host, b.Port)
 			call(result.brokers[b.NodeID])
 		}
 	}
@@ -139,12 +139,18 @@ func (c *Client) callAll(ctx context.Context, addresses []string) (*roll, error)
 
 // callAddress uses a kgo client of its own, because only closing the client interrupts a handshake that hangs.
 func (c *Client) callAddress(ctx context.Context, address string) ([]kmsg.MetadataResponseBroker, error) {
-	k, err := kgo.NewClient(append(c.options(), kgo.SeedBrokers(address), kgo.Dialer(c.cfg.dial))...)
+	unguarded := c.cfg
+	unguarded.hangs = nil // the call must also reach an address that is cut off
+	k, err := kgo.NewClient(append(c.protocolOptions(), kgo.SeedBrokers(address), kgo.Dialer(unguarded.dial), kgo.DisableClientMetrics())...)
 	if err != nil {
 		return nil, err
 	}
 	defer k.Close()
-	return listBrokers(ctx, k.SeedBrokers()[0])
+	brokers, err := listBrokers(ctx, k.SeedBrokers()[0])
+	if c.cfg.hangs != nil {
+		c.cfg.hangs.observe(address, err)
+	}
+	return brokers, err
 }
 
 func listBrokers(ctx context.Context, broker kmsg.Requestor) ([]kmsg.MetadataResponseBroker, error) {

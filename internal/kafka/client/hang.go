@@ -1,0 +1,184 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	// suspectAfter is how long a broker may be silent before the client asks the other brokers about it.
+	suspectAfter = 2 * time.Second
+	// suspectGrace is how long a silent broker has left to answer a roll call after another broker has answered.
+	suspectGrace = 500 * time.Millisecond
+	// longestSuspectPause limits the pause between roll calls, which grows while the cluster keeps listing a silent broker.
+	longestSuspectPause = 10 * time.Second
+)
+
+// errHangs is the reason why a connection to a hung broker is refused.
+var errHangs = errors.New("the broker does not answer, and the cluster does not list it")
+
+// hangWatch makes a hung broker look like a killed one: it closes the broker's connections and refuses new ones.
+//
+// kgo recovers quickly from a refused connection. But after a timeout it redials the same coordinator, and its lookups never
+// stop rotating through the bootstrap addresses. Each such attempt takes up to 20 s, which outlasts sessions and transactions.
+//
+// Silence alone proves nothing, because the cluster may be slow or this process may have been suspended. So silence only starts
+// a roll call. An address is cut off if it misses the roll call, other brokers answer, and none of them lists the address.
+// From then on only a background request waits for the broker, and its answer ends the cut.
+type hangWatch struct {
+	client *Client
+	ctx    context.Context // ends when the client closes
+	// calling has a value during a roll call. If all brokers were silent, one roll call clears them all.
+	calling chan struct{}
+
+	mu       sync.Mutex
+	silences map[string]*silence // by address
+}
+
+// silence lasts from a request or connection attempt until the next answer from the same address.
+type silence struct {
+	since time.Time
+	timer *time.Timer // starts the investigation
+}
+
+var (
+	_ kgo.HookBrokerWrite = (*hangWatch)(nil)
+	_ kgo.HookBrokerRead  = (*hangWatch)(nil)
+)
+
+func newHangWatch(ctx context.Context, c *Client) *hangWatch {
+	return &hangWatch{client: c, ctx: ctx, calling: make(chan struct{}, 1), silences: map[string]*silence{}}
+}
+
+// guard returns a dialer whose connections the watch can cut off.
+func (w *hangWatch) guard(dial Dialer) Dialer {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		if l := w.client.switchboard.line(address); !l.isCut() {
+			w.expect(address)
+			conn, err := l.dial(ctx, dial, network, address)
+			if err == nil {
+				return conn, nil // not an answer yet: the kernel also accepts connections for a frozen process
+			}
+			if !l.isCut() {
+				w.observe(address, err)
+				return nil, err
+			}
+		}
+		// Only a dial error makes kgo look up the coordinator again.
+		return nil, &net.OpError{Op: "dial", Net: network + " " + address, Err: errHangs}
+	}
+}
+
+// OnBrokerWrite implements [kgo.HookBrokerWrite].
+func (w *hangWatch) OnBrokerWrite(broker kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	switch kmsg.Key(key) {
+	case kmsg.Fetch, kmsg.JoinGroup, kmsg.SyncGroup: // a healthy broker delays these answers too
+	default:
+		w.expect(hostPort(broker.Host, broker.Port))
+	}
+}
+
+// OnBrokerRead implements [kgo.HookBrokerRead].
+func (w *hangWatch) OnBrokerRead(broker kgo.BrokerMetadata, _ int16, _ int, _, _ time.Duration, err error) {
+	w.observe(hostPort(broker.Host, broker.Port), err)
+}
+
+func hostPort(host string, port int32) string { return net.JoinHostPort(host, strconv.Itoa(int(port))) }
+
+// expect notes that the client waits for an answer from an address.
+func (w *hangWatch) expect(address string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.silences[address] == nil {
+		s := &silence{since: time.Now()}
+		s.timer = time.AfterFunc(suspectAfter, func() { w.investigate(address, s) })
+		w.silences[address] = s
+	}
+}
+
+// observe takes the outcome of a request. A refusal ends the silence like any other answer, because it keeps nobody waiting.
+func (w *hangWatch) observe(address string, err error) {
+	if err != nil && isUnanswered(err) {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if s := w.silences[address]; s != nil {
+		s.timer.Stop()
+		delete(w.silences, address)
+	}
+}
+
+// isUnanswered reports whether an error means that our side has stopped waiting.
+func isUnanswered(err error) bool {
+	if failure, ok := errors.AsType[net.Error](err); ok && failure.Timeout() {
+		return true
+	}
+	causes := []error{context.Canceled, kgo.ErrClientClosed, net.ErrClosed, io.ErrClosedPipe, syscall.EHOSTUNREACH}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
+}
+
+// lasts reports whether a silence still needs watching.
+func (w *hangWatch) lasts(address string, s *silence) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.silences[address] == s && w.ctx.Err() == nil
+}
+
+// investigate repeats the roll call until the broker answers or the cluster drops it.
+func (w *hangWatch) investigate(address string, s *silence) {
+	for w.lasts(address, s) {
+		if w.isDropped(address, s) {
+			w.cutOff(address)
+			return
+		}
+		w.client.sleep(w.ctx, min(time.Since(s.since)/10, longestSuspectPause))
+	}
+}
+
+// isDropped calls the roll, and reports whether the cluster carries on without a silent address.
+func (w *hangWatch) isDropped(address string, s *silence) bool {
+	w.calling <- struct{}{}
+	defer func() { <-w.calling }()
+	if !w.lasts(address, s) {
+		return false
+	}
+	c := w.client
+	result, err := c.callAll(w.ctx, slices.Concat([]string{address}, c.cfg.Bootstrap, c.metadata.allAddresses()), suspectGrace)
+	if err != nil {
+		return false // no broker answers, so there is no better one to turn to
+	}
+	listed := slices.Collect(maps.Values(result.brokers))
+	return len(listed) > 0 && !slices.Contains(listed, address) && w.lasts(address, s)
+}
+
+// cutOff keeps requests away from an address, and returns when the broker no longer hangs.
+func (w *hangWatch) cutOff(address string) {
+	c := w.client
+	c.log.Warn().Str("broker", address).Msg("a broker does not answer and the cluster does not list it; " +
+		"using the other brokers until it answers again")
+	c.switchboard.line(address).cut()
+	for {
+		if _, err := c.callAddress(w.ctx, address); !isUnanswered(err) {
+			break
+		}
+		if !c.sleep(w.ctx, suspectGrace) {
+			return
+		}
+	}
+	c.switchboard.restore(address)
+	if w.ctx.Err() == nil {
+		c.log.Info().Str("broker", address).Msg("the broker no longer hangs")
+	}
+}
