@@ -134,6 +134,7 @@ func (c Case) expected(to int, emitted []model.Record, certain certainty, deploy
 	for _, s := range deployed.Starts {
 		reached = max(reached, s.Time)
 	}
+	reached = c.watermarkAfter(from, reached)
 	optional = map[string]bool{}
 	for _, r := range emitted {
 		optional[model.Name(r.Key, r.Window)] = (certain == finalGroups && r.Value == "0") || (certain == retainedRows && r.Window.End <= reached)
@@ -156,6 +157,31 @@ func (c Case) expected(to int, emitted []model.Record, certain certainty, deploy
 		}
 	}
 	return emitted, optional
+}
+
+// watermarkAfter returns the greatest watermark that a step can have while no record later than processed has had its turn.
+//
+// Only a source with a disorder bound moves the watermark beyond that time. With a bound of 10 and records at 130 and 160, the
+// second record waits to be sorted, but has already moved the watermark to 150. The watermark never passes a waiting record.
+func (c Case) watermarkAfter(step int, processed int64) int64 {
+	watermark := processed
+	for _, in := range c.Program[step].In {
+		watermark = max(watermark, c.watermarkAfter(in, processed))
+	}
+	disorder := c.Program[step].Disorder
+	if disorder == 0 {
+		return watermark
+	}
+	waiting := map[int32][]int64{} // each partition's remaining turns
+	for _, turn := range model.Turns(c.Program, c.Events()) {
+		if turn.Source == step && turn.At > processed {
+			waiting[turn.Partition] = append(waiting[turn.Partition], turn.At)
+		}
+	}
+	for _, turns := range waiting {
+		watermark = max(watermark, min(slices.Min(turns), slices.Max(turns)-disorder))
+	}
+	return watermark
 }
 
 // keepsRanks reports whether two plans take records with the same time in the same order. A source comes earlier once it feeds a lookup, and

@@ -472,3 +472,29 @@ func TestRebuildKeepsAJoinOpenDownstreamOfWindows(t *testing.T) {
 		},
 	})
 }
+
+func TestSortedSourceClosesAWindowBeforeItsOutputIsAdded(t *testing.T) {
+	check(t, Case{
+		Partitions: 1, Tail: 30, Uneven: false, Pace: 0, Schedule: 0, Drains: false, Raises: 0,
+		Program: model.Program{
+			0: {Op: "From", Salt: 983, Disorder: 10},
+			1: {Op: "GroupByKey", In: []int{0}, Salt: 973},
+			2: {
+				Op: "Aggregate", In: []int{1}, Salt: 406, Fold: "Last",
+				Windows: model.Windows{Kind: "Hopping", Size: 5, Advance: 5, OnClose: true}, How: model.How{Added: true},
+			},
+			3: {Op: "To", In: []int{0}, Salt: 639},
+			4: {Op: "To", In: []int{2}, Salt: 196},
+		},
+		Input: []model.Event{
+			{Key: "a", Value: "v73", Time: 130},
+		},
+	})
+}
+
+// This seed first draws hopping windows upstream of two stream joins, which took minutes to run in the model.
+func TestProgramWithMillionsOfResultsIsReplaced(t *testing.T) {
+	if ForMemory(951).volume() > largestVolume {
+		t.Errorf("the case emits more than %d records", largestVolume)
+	}
+}

@@ -62,15 +62,14 @@ func newGenerator(seed uint64, replayable bool) *generator {
 }
 
 // finish draws the input and the schedule. It runs the model, so it costs far more than drawing the program.
+// It draws another program if this one has too many results to check.
 func (g *generator) finish(seed uint64) Case {
 	c := Case{Program: g.p, Partitions: pick[int32](g, 1, 2, 2, 3, 3, 4), Tail: g.span(0, 1, 7, 30, 500, 500)}
 	c.Pace = pick(g, schedule.Backlog, schedule.Backlog, schedule.Live, schedule.Live, schedule.Paused)
 	c.Schedule = 1 + g.Uint64N(1e6)
 	c.Uneven = g.oneIn(4)
-	// Joins can multiply records, so the input grows only while the results are few.
-	input := g.input()
-	for n := 10; len(c.Input) < len(input) && c.volume() < 350; n += n / 2 {
-		c.Input = input[:min(n, len(input))]
+	if !c.growInput(g.input()) {
+		return newGenerator(g.Uint64(), g.replayable).finish(seed)
 	}
 	if !g.replayable {
 		c.addLife(seed)
@@ -107,12 +106,24 @@ func ForCluster(seed uint64, suits func(Case) bool) Case {
 	}
 }
 
-// volume returns the number of records that all steps emit.
-func (c Case) volume() (n int) {
-	for _, records := range model.Run(c.Program, c.Events()) {
-		n += len(records)
+// A case's volume is the number of records that all its steps emit.
+const (
+	enoughVolume  = 350
+	largestVolume = 20_000
+)
+
+func (c Case) volume() int { return model.Volume(c.Program, c.Events(), largestVolume) }
+
+// growInput takes more and more of the input until the case has enough volume. It returns false if the volume explodes: hopping
+// windows upstream of two stream joins can turn four records into millions.
+func (c *Case) growInput(input []model.Event) bool {
+	for n := 10; ; n += n / 2 {
+		volume := c.volume()
+		if volume >= enoughVolume || len(c.Input) == len(input) {
+			return volume <= largestVolume
+		}
+		c.Input = input[:min(n, len(input))]
 	}
-	return n
 }
 
 type generator struct {

@@ -16,6 +16,21 @@ const noTime = -1
 // before the next. A timer at T fires after the records with the time T, and before later ones. Time ends with the last record.
 func Run(p Program, input []Event) [][]Record { return RunDeploys(nil, p, input).Emitted }
 
+// Volume returns the number of records that all steps emit in a [Run]. Once that exceeds limit, Volume stops passing records
+// on, and returns some number above the limit.
+func Volume(p Program, input []Event, limit int) int {
+	m := newMachine(p)
+	emitted := func() (sum int) {
+		for _, n := range m.nodes {
+			sum += len(n.emitted)
+		}
+		return sum
+	}
+	m.skips = func(*node) bool { return emitted() > limit }
+	m.run(Turns(p, input))
+	return emitted()
+}
+
 func newMachine(p Program) *machine {
 	m := &machine{now: noTime, nodes: make([]*node, len(p))}
 	m.connect(p)
@@ -134,7 +149,7 @@ type machine struct {
 	// now is the time of the current turn.
 	now    int64
 	timers []*timer
-	// skips is set during a deploy, whose records are only for some of the nodes.
+	// skips is set during a deploy, whose records are only for some of the nodes, and by [Volume].
 	skips func(*node) bool
 }
 
