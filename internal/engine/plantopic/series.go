@@ -77,7 +77,7 @@ func (r *Series) Close() { r.watch.Close() }
 func (r *Series) Read(ctx context.Context, q Query, commits Commits) (*progress.Snapshot, error) {
 	began := r.now()
 	continues := r.base != nil && began.Sub(r.base.at).Abs() < completeInterval && slices.Equal(r.base.asked, q.topics())
-	if continues && !time.Now().Before(r.resumeAt) {
+	if continues && !r.isPaused() {
 		err := r.update(ctx, commits)
 		if err == nil {
 			return reading{began, r.base.topics, r.base.committed, r.watch.Ends()}.snapshot(ctx, r.client, r.app, q, r.now)
@@ -92,7 +92,7 @@ func (r *Series) Read(ctx context.Context, q Query, commits Commits) (*progress.
 		return nil, err
 	}
 	committed := SalvageOffsets(standing.Committed)
-	if !time.Now().Before(r.resumeAt) {
+	if !r.isPaused() {
 		if err := r.watch.Reset(standing); err != nil {
 			r.fallBack(err)
 		} else {
@@ -101,6 +101,9 @@ func (r *Series) Read(ctx context.Context, q Query, commits Commits) (*progress.
 	}
 	return reading{began, standing.Topics, committed, standing.Ends}.snapshot(ctx, r.client, r.app, q, r.now)
 }
+
+// isPaused reports whether all reads must be complete for now.
+func (r *Series) isPaused() bool { return time.Now().Before(r.resumeAt) }
 
 func (r *Series) fallBack(cause error) {
 	r.resumeAt = time.Now().Add(pauseAfterFailure)

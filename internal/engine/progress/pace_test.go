@@ -1,6 +1,7 @@
 package progress
 
 import (
+	"errors"
 	"reflect"
 	"testing"
 	"time"
@@ -62,14 +63,17 @@ func FuzzReport(f *testing.F) {
 	s := snapshotOf(1000, offsets{topic: "in", end: 5}, offsets{topic: between, end: 1})
 	r := &Report{Program: 7, From: 1 << 63, Progress: map[int]plan.Progress{1: tracker.Observe(s)}, Next: Step{Pause: time.Second}}
 	r.SetLag(s)
-	if got := DecodeReport(r.Encode(), tracker.plan, 7); !reflect.DeepEqual(got, r) || DecodeReport(r.Encode(), tracker.plan, 8) != nil {
-		f.Fatalf("got %+v, want %+v, and nothing for another program", got, r)
+	if got, err := DecodeReport(r.Encode(), tracker.plan, 7); !reflect.DeepEqual(got, r) {
+		f.Fatalf("got %+v, want %+v: %v", got, r, err)
+	}
+	if _, err := DecodeReport(r.Encode(), tracker.plan, 8); !errors.Is(err, ErrOtherProgram) {
+		f.Fatalf("another program's report gives the error %v", err)
 	}
 	f.Add(r.Encode())
 	f.Add([]byte(`{"Program":7,"Progress":{"1":{}}}`))
 	f.Add([]byte(`{"Program":7,"Progress":{"2":{}}}`))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		if r := DecodeReport(text, tracker.plan, 7); r != nil {
+		if r, err := DecodeReport(text, tracker.plan, 7); err == nil {
 			new(Receiver).Take(r, func(sub int, p plan.Progress) {
 				if len(p.Inputs) != len(tracker.plan.SubTopologies[sub].Sources) {
 					t.Errorf("sub-topology %d has the progress %+v", sub, p)

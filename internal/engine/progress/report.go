@@ -2,6 +2,7 @@ package progress
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"hash/fnv"
 	"slices"
@@ -72,23 +73,31 @@ func (r *Report) Encode() []byte {
 	return text
 }
 
-// DecodeReport returns a report, or nil if it is damaged or comes from a program with another fingerprint.
-func DecodeReport(text []byte, p *plan.Physical, fingerprint uint64) *Report {
+// ErrOtherProgram means that a report comes from a program with another fingerprint, which is normal during a deploy.
+var ErrOtherProgram = errors.New("the report comes from another program")
+
+// DecodeReport returns a report. It fails if the report is damaged, or with [ErrOtherProgram].
+func DecodeReport(text []byte, p *plan.Physical, fingerprint uint64) (*Report, error) {
 	r := &Report{}
-	if json.Unmarshal(text, r) != nil || r.Program != fingerprint || r.Next.Pause < 0 || r.Next.Pause > 2*longestRest {
-		return nil
+	switch err := json.Unmarshal(text, r); {
+	case err != nil:
+		return nil, err
+	case r.Program != fingerprint:
+		return nil, ErrOtherProgram
+	case r.Next.Pause < 0 || r.Next.Pause > 2*longestRest:
+		return nil, fmt.Errorf("the report's pause of %v is out of range", r.Next.Pause)
 	}
 	for id, progress := range r.Progress {
 		if id < 0 || id >= len(p.SubTopologies) || len(progress.Inputs) != len(p.SubTopologies[id].Sources) || len(progress.Outputs) != len(p.SubTopologies[id].Sinks) {
-			return nil
+			return nil, fmt.Errorf("the report's sub-topology %d does not match the plan", id)
 		}
 	}
 	for topic, stable := range r.Stable {
 		if len(stable) != len(r.Lag[topic]) || len(stable) != len(r.Ends[topic]) {
-			return nil
+			return nil, fmt.Errorf("the report has conflicting partition counts for topic %q", topic)
 		}
 	}
-	return r
+	return r, nil
 }
 
 // Receiver turns the reports that a process gets, its own and those of others, into the progress for its tasks.

@@ -45,10 +45,10 @@ func (a *announcements) committed(p client.Partition, commit checkpoint.Commit) 
 	a.own[p] = ownCommit{commit.Offset, number}
 	a.latest[p] = number
 	follows := known && previous.number == number-1 // otherwise, another process may have moved the offset in between
-	hadRecords := follows && previous.offset < commit.Offset
-	hasRecords := commit.Checkpoint.Input.ReadUntil() > commit.Offset
-	if hadRecords || hasRecords {
-		return
+	movedOffset := follows && previous.offset < commit.Offset
+	leavesUnprocessed := commit.Checkpoint.Input.ReadUntil() > commit.Offset
+	if movedOffset || leavesUnprocessed {
+		return // the series sees an offset below the end, and rereads the task
 	}
 	if a.unsent[p.Topic] == nil {
 		a.unsent[p.Topic] = map[int32]int64{}

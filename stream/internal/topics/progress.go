@@ -29,7 +29,7 @@ const (
 	outageAfter = 5 * time.Second
 	// reportsLateAfter is how long a process waits for a report beyond the time at which that is due.
 	reportsLateAfter = 2 * time.Second
-	// probesFor is the longest time with nothing but probes. The commit of another process goes unnoticed if it cannot ring.
+	// probesFor is the longest time with nothing but probes. The commit of another process goes unnoticed if its sign is lost.
 	probesFor = time.Minute
 	// commitVisibleWithin is the time that we allow a cluster to show a commit's offsets after it has confirmed the commit.
 	commitVisibleWithin = time.Second
@@ -39,7 +39,7 @@ const (
 	roleInterval = 100 * time.Millisecond
 )
 
-// signs collects [progress.Signs] from the workers.
+// signs collects the reasons for an early snapshot: a task has committed, or waits for a proof of order. See [progress.Signs].
 type signs struct {
 	committed, hurried atomic.Bool
 	given              chan struct{}
@@ -119,10 +119,10 @@ type meter struct {
 	// A probe needs fewer requests than a complete snapshot, so each has its own timeout.
 	probeTimeout, readTimeout client.AdaptiveTimeout
 
-	// reports is nil until the app has run in several processes. The next report is overdue at lateAt. heeds has the signs of which
-	// its sender wants to know, and aloneSince is the time since which this process has had to do without reports, or zero.
+	// reports is nil until the app has run in several processes. The next report is overdue at lateAt. heeds has the signs that
+	// would make its sender report earlier. logAloneAt is when to log that reports are missing, or zero while they arrive.
 	reports            *reports
-	lateAt, aloneSince time.Time
+	lateAt, logAloneAt time.Time
 	heeds              progress.Signs
 	// allowance is the last received [progress.Report.Allowance].
 	allowance time.Duration
@@ -204,15 +204,15 @@ func (t *meter) step(ctx context.Context) time.Duration {
 		}
 		return roleInterval
 	case !shares || leads:
-		t.aloneSince = time.Time{}
+		t.logAloneAt = time.Time{}
 	case time.Now().Before(t.lateAt):
 		t.forget()
 		t.ring()
 		return time.Until(t.lateAt)
-	case t.aloneSince.IsZero():
-		t.aloneSince = time.Now()
-	case time.Since(t.aloneSince) > time.Minute:
-		t.aloneSince = time.Now().Add(time.Hour) // the next reminder
+	case t.logAloneAt.IsZero():
+		t.logAloneAt = time.Now().Add(time.Minute)
+	case time.Now().After(t.logAloneAt):
+		t.logAloneAt = time.Now().Add(time.Hour)
 		t.log.Info().Str("topic", plan.ProgressTopic(t.app)).Msg("no other process reports the progress of the app, so this one asks the cluster itself, " +
 			"which costs more requests; that is normal while processes with different topologies or idle times run")
 	}
@@ -244,7 +244,7 @@ func (t *meter) forget() {
 	}
 }
 
-// ring passes on the signs that would bring the next report forward.
+// ring asks the reporting process for an early report, if this process has a sign that the last report asked to hear about.
 func (t *meter) ring() {
 	signs := t.signs.peek()
 	urgent := (signs.Committed && t.heeds.Committed) || (signs.Hurried && t.heeds.Hurried)
@@ -264,7 +264,7 @@ func (t *meter) receive(r *progress.Report) {
 	if shares, leads := t.role(); shares && !leads {
 		t.allowance = min(r.Allowance, client.LongestAdaptiveTimeout)
 		t.lateAt = time.Now().Add(r.Next.Pause + t.allowance + reportsLateAfter)
-		t.aloneSince = time.Time{}
+		t.logAloneAt = time.Time{}
 		t.heeds = r.Next.Heeds
 		t.signs.hurried.Store(false) // tasks that still wait say so again
 		t.watched.follow(r.Topics)
@@ -383,7 +383,9 @@ func (t *meter) read(ctx context.Context, layout *assign.Layout, probe bool) (s 
 func (t *meter) readSnapshot(ctx context.Context, layout *assign.Layout, q plantopic.Query) (*progress.Snapshot, error) {
 	if owned := len(t.monitor.Owned()); owned != t.ownedTasks {
 		t.ownedTasks = owned
-		t.series.Forget() // a process that has left may not have announced its last commits
+		// Tasks have moved, and their previous owner may have died before announcing its last commits. If a move leaves
+		// this process's count unchanged, the series' periodic complete read finds those commits.
+		t.series.Forget()
 	}
 	ownsAll := t.ownedTasks == len(layout.Tasks)
 	hearsAll := ownsAll || t.reports.hearsAnnouncements()

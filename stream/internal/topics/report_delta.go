@@ -48,10 +48,13 @@ func (w *deltaWriter) record(report []byte, now time.Time) (key string, value []
 	return deltaKey, w.encoder.EncodeAll(report, nil), nil
 }
 
-// applyDelta returns the encoded report that a delta stands for. It fails if the delta has another base.
+// errOtherBase is normal for a process that has just connected, and while two programs send reports.
+var errOtherBase = errors.New("the delta's base has not arrived")
+
+// applyDelta returns the encoded report that a delta stands for.
 func applyDelta(base, delta []byte) ([]byte, error) {
 	if base == nil {
-		return nil, errors.New("no whole report has arrived yet")
+		return nil, errOtherBase
 	}
 	decoder, err := zstd.NewReader(nil, zstd.WithDecoderDictRaw(baseID(base), base),
 		zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(largestReport))
@@ -59,5 +62,9 @@ func applyDelta(base, delta []byte) ([]byte, error) {
 		return nil, err
 	}
 	defer decoder.Close()
-	return decoder.DecodeAll(delta, nil)
+	report, err := decoder.DecodeAll(delta, nil)
+	if errors.Is(err, zstd.ErrUnknownDictionary) {
+		return nil, errOtherBase
+	}
+	return report, err
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,13 +25,13 @@ const (
 	deltaKey  = "delta"
 	// The value is an announcement.
 	announcementKey = "announcement"
-	// These records have no value. A process sends them to ring for the next report, see [progress.Signs].
+	// These records have no value. A process sends them to ask for an early report, see [progress.Signs].
 	committedKey = "committed"
 	hurriedKey   = "hurried"
 )
 
-// reports connects a process with that topic, and creates it. Only the latest report matters, so nothing queues up, nothing blocks the
-// caller, and nothing is sent again after a failure.
+// reports connects a process with [plan.ProgressTopic], and creates the topic. Only the latest report matters, so nothing queues up,
+// nothing blocks the caller, and nothing is sent again after a failure.
 type reports struct {
 	*Manager
 	program, identity uint64
@@ -81,7 +82,8 @@ func (r *reports) ring(signs progress.Signs) {
 	}
 }
 
-// replace puts a report into a channel with one sender, in place of one that is still there. It keeps the lag of that.
+// replace puts a report into a channel with one sender, in place of one that is still there. If the new report has no
+// offsets, it inherits the replaced report's offsets.
 func replace(to chan *progress.Report, report *progress.Report) {
 	select {
 	case older := <-to:
@@ -139,39 +141,63 @@ func (r *reports) connect(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// take ignores records that cannot be read. The next report replaces them.
-func (r *reports) take(_ int32, records []plan.Record, _ error) error {
+// take skips and logs records that can't be read. The next whole report or complete snapshot makes up for them.
+func (r *reports) take(_ int32, records []plan.Record, unreadable error) error {
+	if unreadable != nil {
+		r.logSkipped(unreadable)
+	}
 	for _, record := range records {
-		switch key := string(record.Key); {
-		case key == committedKey && r.leads.Load():
-			r.signs.give(&r.signs.committed)
-		case key == hurriedKey && r.leads.Load():
-			r.signs.give(&r.signs.hurried)
-		case key == announcementKey && r.leads.Load():
-			if r.announced.receive(record.Value, r.Layout().Partitions) == nil {
-				r.signs.give(&r.signs.committed)
-			}
-		case key == reportKey && !r.leads.Load():
-			if r.takeReport(record.Value) {
-				r.base = bytes.Clone(record.Value)
-			}
-		case key == deltaKey && !r.leads.Load():
-			if text, err := applyDelta(r.base, record.Value); err == nil {
-				r.takeReport(text)
-			}
+		err := r.takeRecord(string(record.Key), record.Value)
+		expected := errors.Is(err, errOtherBase) || errors.Is(err, progress.ErrOtherProgram)
+		if err != nil && !expected {
+			r.logSkipped(fmt.Errorf("%s at offset %d: %w", record.Key, record.Offset, err))
 		}
 	}
 	return nil
 }
 
-// takeReport passes on an encoded report. It returns false unless another process with the same program has sent it.
-func (r *reports) takeReport(text []byte) bool {
-	report := progress.DecodeReport(text, r.plan, r.program)
-	if report == nil || report.From == r.identity {
-		return false
+func (r *reports) logSkipped(cause error) {
+	r.monitor.Seldom("unreadable progress", func(times int) {
+		r.log.Warn().Err(cause).Str("topic", plan.ProgressTopic(r.app)).Int("times", times).
+			Msg("skipped an unreadable progress record, which can delay results but not change them; " +
+				"check that only this app writes to the topic")
+	})
+}
+
+func (r *reports) takeRecord(key string, value []byte) error {
+	switch leads := r.leads.Load(); {
+	case key == committedKey && leads:
+		r.signs.give(&r.signs.committed)
+	case key == hurriedKey && leads:
+		r.signs.give(&r.signs.hurried)
+	case key == announcementKey && leads:
+		err := r.announced.receive(value, r.Layout().Partitions)
+		r.signs.give(&r.signs.committed) // even an unreadable announcement stands for a commit
+		return err
+	case key == reportKey && !leads:
+		taken, err := r.takeReport(value)
+		if taken {
+			r.base = bytes.Clone(value)
+		}
+		return err
+	case key == deltaKey && !leads:
+		text, err := applyDelta(r.base, value)
+		if err == nil {
+			_, err = r.takeReport(text)
+		}
+		return err
+	}
+	return nil
+}
+
+// takeReport passes on an encoded report, unless this process has sent it.
+func (r *reports) takeReport(text []byte) (taken bool, err error) {
+	report, err := progress.DecodeReport(text, r.plan, r.program)
+	if err != nil || report.From == r.identity {
+		return false, err
 	}
 	replace(r.in, report)
-	return true
+	return true, nil
 }
 
 func (r *reports) write(ctx context.Context, name string) error {

@@ -2,10 +2,15 @@ package topics
 
 import (
 	"bytes"
+	"errors"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/progress"
 )
@@ -31,6 +36,18 @@ func TestProcessThatHasMeasuredAloneRingsForItsCommits(t *testing.T) {
 	}
 }
 
+func TestUnreadableProgressRecordIsLogged(t *testing.T) {
+	for _, key := range []string{announcementKey, reportKey, deltaKey} {
+		var log strings.Builder
+		r := &reports{Manager: newManager(t, nil, zerolog.New(&log)), base: []byte("an earlier report")}
+		r.leads.Store(key == announcementKey)
+		err := r.take(0, []plan.Record{{Offset: 7, Key: []byte(key), Value: []byte("damaged")}}, nil)
+		if err != nil || !strings.Contains(log.String(), key+" at offset 7") {
+			t.Errorf("a damaged %s gives the error %v and the log %q", key, err, log.String())
+		}
+	}
+}
+
 func TestDeltaIsSmallAndNeedsItsBase(t *testing.T) {
 	ends := make([]int64, 1000)
 	for i := range ends {
@@ -52,7 +69,7 @@ func TestDeltaIsSmallAndNeedsItsBase(t *testing.T) {
 	if got, err := applyDelta(base, delta); err != nil || !bytes.Equal(got, report.Encode()) || len(delta) > 100 {
 		t.Errorf("a delta of %d bytes gives %.50q: %v", len(delta), got, err)
 	}
-	if _, err := applyDelta(send(baseInterval, reportKey), delta); err == nil {
-		t.Error("the delta was applied to another base")
+	if _, err := applyDelta(send(baseInterval, reportKey), delta); !errors.Is(err, errOtherBase) {
+		t.Errorf("with another base, the error is %v", err)
 	}
 }
