@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// From 16 tasks up, snapshots are incremental. If one overlooked a record in flight, a later record would overtake it.
+// From 16 tasks up, snapshots are incremental. This app has 16, and runs in one process and then in two.
 func TestOrderIsExactWithIncrementalSnapshots(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
