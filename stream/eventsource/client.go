@@ -57,7 +57,7 @@ type Reply struct {
 	Version int64 `json:"version"`
 	// Events are those that the command has caused.
 	Events []Event `json:"events"`
-	// EventsErr is set, and Events is nil, if the command has succeeded but this program can't read its events. During a
+	// EventsErr is set, and Events is nil, if the command has succeeded but its events can't be read. During a
 	// deploy, that is an [ErrNotUnderstood] if a newer process has recorded a new type or field. Check it if you use Events.
 	EventsErr error `json:"-"`
 	// Position is behind these events in their topic. A query of a projection can wait for it.
@@ -96,6 +96,10 @@ func (c *connection) send(ctx context.Context, key string, data any, options []S
 		return result, a.Error.err()
 	}
 	result.Position = stream.Position{Topic: c.def.name + "-events", Partition: a.Partition, Offset: a.end}
+	if a.EventsError != "" {
+		result.EventsErr = fmt.Errorf("the key's owner can't repeat the events: %s", a.EventsError)
+		return result, nil
+	}
 	result.Events, result.EventsErr = c.def.decodeEvents(a.Events)
 	if result.EventsErr != nil {
 		result.stored = a.Events

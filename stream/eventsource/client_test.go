@@ -33,11 +33,11 @@ type cluster struct {
 	app    *stream.App // the one that start has started last
 }
 
-func newCluster(t *testing.T) *cluster {
+func newCluster(t *testing.T, options ...brokertest.Option) *cluster {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
-	b := brokertest.Start(t, brokertest.InMemoryDisk())
+	b := brokertest.Start(t, append(options, brokertest.InMemoryDisk())...)
 	c := &cluster{t: t, ctx: ctx, config: stream.Config{AppID: "bank", Bootstrap: []string{b.Addr()}, StateDir: t.TempDir(), Workers: 1}}
 	var err error
 	c.admin, err = client.New(client.Config{Bootstrap: c.config.Bootstrap})

@@ -3,11 +3,9 @@ package eventsource
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -36,11 +34,10 @@ type connection struct {
 	running sync.WaitGroup
 	kafka   *client.Client
 	writer  *stream.Writer[string, message]
-	// A call is identified by prefix and its number.
-	prefix  string
-	calls   atomic.Uint64
-	replies *hub[answer]
-	live    *hub[[]byte]
+	// encoding is the serde that writer uses.
+	encoding topology.Serde[message]
+	replies  *hub[answer]
+	live     *hub[[]byte]
 	// owners has the streams from the keys' owners. The client opens streams only if listens is set.
 	owners  *replies.Client
 	listens bool
@@ -51,12 +48,14 @@ type connection struct {
 }
 
 func newConnection(d *definition, config stream.Config, app *stream.App) *connection {
-	c := &connection{def: d, app: app, log: config.Logger, prefix: rand.Text() + "-"}
+	c := &connection{def: d, app: app, log: config.Logger}
 	if mistakes := d.check(); len(mistakes) > 0 {
 		c.err = &topology.Error{Mistakes: mistakes}
 		return c
 	}
-	c.writer, c.err = stream.NewWriter(config, d.messagesTopic())
+	commands := d.messagesTopic()
+	c.encoding = commands.Value
+	c.writer, c.err = stream.NewWriter(config, commands)
 	if c.err != nil {
 		return c
 	}

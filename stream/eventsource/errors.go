@@ -13,8 +13,7 @@ import (
 // Errors of [Client.Send] besides a [*Rejection]. Only after ErrUnknownOutcome may this call have changed something.
 var (
 	// ErrUnknownOutcome means that the call has ended before the reply arrived, for example at the deadline of its context. The
-	// command may have been decided, or may be decided later. To find out, send it again with the same [ID]. If that retry
-	// ends with ErrFailed or ErrExpired, the first call may still have succeeded, so check the key's history before you use a new ID.
+	// command may have been decided, or may be decided later. To find out, send it again with the same [ID].
 	ErrUnknownOutcome = errors.New("the outcome is unknown")
 	// ErrConflict means that the key has another version than the one in [Expect].
 	ErrConflict = errors.New("the key has another version")
@@ -23,6 +22,7 @@ var (
 	// ErrInvalid means that the command was not sent, because its type, key, id or size is not valid.
 	ErrInvalid = errors.New("invalid command")
 	// ErrExpired means that the command reached the entity so late that it cannot tell whether it has seen the id before. See [Remember].
+	// If the command was a retry, check the key's history before you send it again.
 	ErrExpired = errors.New("the command has expired")
 	// ErrFailed means that the entity could not decide, for example because a function has panicked. The app reports the cause in its
 	// log and its console.
@@ -95,7 +95,7 @@ const (
 	codeFailed   = "failed"
 	codeInvalid  = "invalid"
 	codeParked   = "parked"
-	codeUnknown  = "unknown-outcome" // only in a call's result, and in the reply to a resent command
+	codeUnknown  = "unknown-outcome"
 )
 
 var errorOfCode = map[string]error{

@@ -187,6 +187,22 @@ func TestReadOfAHugeImportedEventFailsAlone(t *testing.T) {
 }
 
 // The task of such a key would not see its events, and begin again with version 1.
+func TestRetrySucceedsAlthoughItsEventsDoNotFitIntoTheReply(t *testing.T) {
+	c := newCluster(t)
+	entity := newAccounts(Account.Deposited).Removed[Deposited]("Page")
+	var lines strings.Builder
+	for version := 1; version <= 5; version++ {
+		fmt.Fprintf(&lines, `{"key":"ann","version":%d,"type":"Deposited","time":"2020-01-01T00:00:00Z","command":"first",`+
+			`"data":{"Amount":1,"Page":%q}}`+"\n", version, strings.Repeat("a", 220<<10))
+	}
+	_, err := entity.Import(c.ctx, c.config, strings.NewReader(lines.String()))
+	c.must(err)
+	accounts, _ := c.start(entity)
+	if reply := c.send(accounts, "ann", Deposit{5}, eventsource.ID("first")); reply.Version != 5 || reply.EventsErr == nil {
+		t.Errorf("the reply has version %d, and EventsErr is %v", reply.Version, reply.EventsErr)
+	}
+}
+
 func TestImportWithAnotherPartitionerIsRefused(t *testing.T) {
 	c := newCluster(t)
 	c.createTopic("accounts-events", forEver)

@@ -64,6 +64,8 @@ type message struct {
 	Unknown map[string]json.RawMessage `json:",embed"`
 	// Malformed is set if the record could not be decoded, see [messageSerde].
 	Malformed error `json:"-"`
+	// Digest is the hash of the record value that the message was decoded from. See seal.go.
+	Digest [sha256.Size]byte `json:"-"`
 }
 
 // messageSerde decodes every record, so that the sender of one with a mistake such as "expect":"3" gets a reply that says so.
@@ -72,6 +74,7 @@ type messageSerde struct{ topology.Serde[message] }
 func (s messageSerde) Decode(src []byte) (message, error) {
 	m, err := s.Serde.Decode(src)
 	if err == nil {
+		m.Digest = sha256.Sum256(src)
 		return m, nil
 	}
 	var legible struct {
@@ -79,7 +82,10 @@ func (s messageSerde) Decode(src []byte) (message, error) {
 		Data     json.RawMessage
 	}
 	_ = json.Unmarshal(src, &legible) // it sets the fields that it can
-	return message{ID: legible.ID, Type: legible.Type, Data: legible.Data, Malformed: fmt.Errorf("the record is not a command: %w", err)}, nil
+	return message{
+		ID: legible.ID, Type: legible.Type, Data: legible.Data, Digest: sha256.Sum256(src),
+		Malformed: fmt.Errorf("the record is not a command: %w", err),
+	}, nil
 }
 
 // reply is a record of the topic of replies.
@@ -91,6 +97,10 @@ type reply struct {
 	Events    []json.RawMessage `json:"events,omitempty"`
 	State     json.RawMessage   `json:"state,omitempty"`
 	Error     *refusal          `json:"error,omitempty"`
+	// EventsError replaces Events if the owner can't repeat a successful command's events.
+	EventsError string `json:"eventsError,omitempty"`
+	// Withheld is set if the ID has an outcome that the owner can't match to the command. See [handling.withholdOutcome].
+	Withheld bool `json:"withheld,omitempty"`
 	// Value is the result of a call.
 	Value json.RawMessage `json:"value,omitempty"`
 	// Shape is the result of shapeOf for the type of State.

@@ -60,7 +60,7 @@ func (c *Client[S]) Discard(ctx context.Context, key, id string) error {
 	if err := m.check(key); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	a, err := c.conn.call(ctx, key, m)
+	a, err := c.conn.call(ctx, key, m, false)
 	return cmp.Or(err, a.Error.err())
 }
 

@@ -74,15 +74,18 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 		return err
 	}
 	h.noteCaller(r)
+	if isSealed(h.call) && !sealMatches(h.call, h.key, h.message.Digest) {
+		h.call = []byte("forged") // the reply must not reach the real caller
+		h.replyTo = nil
+		return h.dismiss(codeFailed, errors.New("its header leat.call was copied from another record: check who writes to the commands topic"))
+	}
 	if err := h.message.check(h.key); err != nil {
 		return h.dismiss(codeFailed, err)
 	}
 	h.adoptTrace(r.Headers)
 	switch p := client.PartitionOf([]byte(h.key), c.Tasks()); {
 	case p != c.Task().Partition: // two tasks must never decide for the same key, and a copy would lose its place among the timeouts
-		return h.dismiss(codeFailed, fmt.Errorf("it is in partition %d, but its key belongs in %d: use the partitioner murmur2, "+
-			"which is partitioner=murmur2_random in librdkafka; if the entity was rescaled and its commands are being read again, "+
-			"this one is probably decided already, so resend it only if it is missing from the key's history, and with the same ID", c.Task().Partition, p))
+		return h.dismissMisplaced(p)
 	case h.message.Kind == kindRead:
 		return h.read()
 	case h.remember.expired(r.Time) && !mutant.Is(mutant.ExpiredCommandDecided):
@@ -94,6 +97,18 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 		return err
 	}
 	return h.take()
+}
+
+// dismissMisplaced answers a message whose key belongs in another partition.
+func (h *handling) dismissMisplaced(want int32) error {
+	code := codeFailed
+	if isSealed(h.call) && h.retriedByCaller() { // a seal doesn't cover the partition, so the key's owner may have the same record
+		code = codeUnknown
+	}
+	return h.dismiss(code, fmt.Errorf("it is in partition %d, but its key belongs in %d: use the partitioner murmur2, "+
+		"which is partitioner=murmur2_random in librdkafka; if the entity was rescaled and its commands are being read again, "+
+		"this one is probably decided already, so resend it only if it is missing from the key's history, and with the same ID",
+		h.c.Task().Partition, want))
 }
 
 // noteCaller reads the headers that say who waits for the reply.
@@ -120,8 +135,13 @@ func (h *handling) expire() error {
 			return err
 		}
 	}
-	return h.dismiss(codeExpired, fmt.Errorf("it was stored at %s, and is not decided, because the outcomes of that time are not known: that is normal if "+
-		"commands are read again, as by a new app, or if they are older than an import; otherwise check the clocks of the brokers", h.now.Format(time.RFC3339)))
+	code := codeExpired
+	if h.resent { // the original may have succeeded
+		code = codeUnknown
+	}
+	return h.dismiss(code, fmt.Errorf("it was stored at %s, and is not decided, because the outcomes of that time are not known: "+
+		"that is normal if commands are read again, as by a new app, or if they are older than an import; "+
+		"otherwise check the clocks of the brokers", h.now.Format(time.RFC3339)))
 }
 
 // explain adds the message and its key to an error.
@@ -138,9 +158,6 @@ func (h *handling) dismiss(code string, err error) error {
 	why := refuse(code, "%s", err)
 	h.report(err)
 	h.count(why)
-	if h.resent { // the original may have succeeded
-		why = refuse(codeUnknown, "%s", err)
-	}
 	if h.fromStream() { // its key and its id can be anything, so its trace has others
 		m := message{ID: shorten(h.message.ID), Type: shorten(h.message.Type)}
 		if len(h.message.Data) <= maxCommandBytes {
@@ -198,46 +215,74 @@ func (h *handling) take() error {
 	}
 }
 
-// repeat answers a message whose id the key has had before, and reports whether it has done so.
+// repeat answers a message that must not be decided, usually because its ID already has an outcome. If done is false,
+// the message still needs a decision.
 func (h *handling) repeat() (done bool, err error) {
-	m := h.message
-	fingerprint, notUnderstood := h.def.fingerprint(m)
-	h.fingerprint = fingerprint
+	var notUnderstood error
+	h.fingerprint, notUnderstood = h.def.fingerprint(h.message)
 	h.first, err = h.findOutcome()
 	if err != nil {
 		return false, err
 	}
-	switch first, notUnderstood := h.first, cmp.Or(notUnderstood, h.wasRefused()); {
-	case h.resent && first == nil:
-		return true, h.dismiss(codeExpired, errors.New("its reply was lost, and its outcome isn't remembered: check the key's history"))
-	case h.resent && notUnderstood != nil && first.Unclear == nil: // a newer owner has decided the original
-		return true, h.dismiss(codeNotUnderstood, notUnderstood)
-	case notUnderstood != nil && h.retriedByCaller():
+	if h.first == nil || h.first.Unclear != nil {
+		return h.refuseUndecided(cmp.Or(notUnderstood, h.wasRefused()))
+	}
+	if h.first.Imported || h.first.Fingerprint == h.fingerprint { // an import knows only the ID, so any command counts as a retry
+		return true, h.repeatOutcome()
+	}
+	if notUnderstood == nil {
+		return true, h.refuseReusedID()
+	}
+	if h.message.spellsOut(h.first.Fingerprint) {
+		return true, h.repeatOutcome()
+	}
+	// Only a program that understands the command can tell whether it is a retry.
+	if h.retriedByCaller() {
+		return true, h.withholdOutcome(notUnderstood)
+	}
+	return false, nil // the attempt will fail, which parks the message
+}
+
+// refuseUndecided answers a caller whose command has no outcome, and can't get one now.
+func (h *handling) refuseUndecided(notUnderstood error) (done bool, err error) {
+	if h.resent && h.first == nil {
+		return true, h.dismiss(codeUnknown, errors.New("its reply was lost, and its outcome isn't remembered: check the key's history"))
+	}
+	if notUnderstood != nil && h.retriedByCaller() {
 		h.report(notUnderstood)
 		return true, h.refuseForNow(refuse(codeNotUnderstood, "%s", notUnderstood))
-	case first == nil || first.Unclear != nil: // it has no outcome yet
-		return false, nil
-	case first.Imported: // only the ID is known, so this counts as a retry
-	case first.Fingerprint != fingerprint && notUnderstood != nil: // only a program that understands it can tell whether it is a retry
-		return false, nil
-	case first.Fingerprint != fingerprint:
-		r := reply{Error: refuse(codeReused, "key %q has had another command with the id %q: give each command its own id", h.key, m.ID)}
-		h.count(r.Error)
-		if h.fromStream() { // its trace needs a row of its own
-			err = h.rememberOutcome(ownID(m.ID, fingerprint), r)
-		}
-		return true, cmp.Or(err, h.answerCaller(r))
 	}
+	return false, nil
+}
+
+// repeatOutcome answers a retry with the first outcome. A success stays a success even if its events can't be read.
+func (h *handling) repeatOutcome() error {
 	r := reply{Version: h.first.Version, Error: h.first.Error}
-	r.Events, err = h.events(r.Version-h.first.Events+1, r.Version, 2*maxDecisionBytes)
+	events, err := h.events(r.Version-h.first.Events+1, r.Version, 2*maxDecisionBytes)
 	if err == nil && h.first.Imported {
-		err = checkPage(r.Events)
+		err = checkPage(events)
 	}
 	if err != nil {
-		return true, h.dismiss(codeFailed, err)
+		h.report(err)
+		r.EventsError = shorten(err.Error())
+	} else {
+		r.Events = events
 	}
 	h.count(&refusal{Code: entityinfo.Repeated})
-	return true, h.answerCaller(r)
+	return h.answerCaller(r)
+}
+
+// refuseReusedID answers a command whose ID belongs to a different command.
+func (h *handling) refuseReusedID() error {
+	id := h.message.ID
+	r := reply{Error: refuse(codeReused, "key %q has had another command with the id %q: give each command its own id", h.key, id)}
+	h.count(r.Error)
+	if h.fromStream() { // its trace needs a row of its own
+		if err := h.rememberOutcome(ownID(id, h.fingerprint), r); err != nil {
+			return err
+		}
+	}
+	return h.answerCaller(r)
 }
 
 // attempt decides about the message and writes the results. After a failure nothing has changed.

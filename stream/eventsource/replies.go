@@ -1,12 +1,15 @@
 package eventsource
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -38,19 +41,29 @@ type answer struct {
 	err error
 }
 
-// call sends a message and waits for its reply.
-func (c *connection) call(ctx context.Context, key string, m message) (answer, error) {
+// isFinal reports whether the answer holds even if a copy of its message is stored. Other answers may be temporary
+// refusals, after which the entity decides the copy.
+func (a answer) isFinal() bool {
+	return a.Error == nil || a.Error.Code == codeRejected || a.Error.Code == codeConflict || a.Error.Code == codeReused
+}
+
+// call sends a message and waits for its reply. Set decided if the message's ID is known to have an outcome.
+func (c *connection) call(ctx context.Context, key string, m message, decided bool) (answer, error) {
 	var direct replies.Stream
 	var headers []topology.Header
-	if c.listens && m.Kind != kindDiscard { // a discard can't be repeated
+	if decided {
+		headers = append(headers, topology.Header{Key: resentHeader})
+	} else if c.listens && m.Kind != kindDiscard { // a discard can't be repeated
 		direct = c.owners.StreamFor(key)
 		headers = append(headers, topology.Header{Key: worker.ListenerHeader, Value: []byte(direct.ID)})
 	}
-	a, sent, err := c.exchange(ctx, key, m, headers, direct.Ended)
+	original := &exchange{conn: c, key: key, message: m}
+	defer original.close()
+	a, err := original.run(ctx, headers, direct.Ended)
 	if errors.Is(err, errStreamEnded) {
-		a, err = c.askAgain(ctx, key, m)
+		a, err = original.askAgain(ctx)
 	}
-	switch {
+	switch sent := original.sent || decided; {
 	case err == nil:
 		return a, nil
 	case sent && m.Kind == kindCommand:
@@ -61,43 +74,85 @@ func (c *connection) call(ctx context.Context, key string, m message) (answer, e
 	return answer{}, fmt.Errorf("eventsource: %s, key %q: %w", c.def.name, key, err)
 }
 
-// askAgain asks through the topics for a reply that may be lost.
-func (c *connection) askAgain(ctx context.Context, key string, m message) (answer, error) {
-	a, _, err := c.exchange(ctx, key, m, []topology.Header{{Key: resentHeader}}, nil)
-	if err == nil && a.Error != nil && a.Error.Code == codeUnknown {
-		return a, fmt.Errorf("%w, and asking again has failed: %s", errStreamEnded, a.Error.Reason)
-	}
-	return a, err
+// exchange is one write of a message. The reply can arrive until the exchange is closed.
+type exchange struct {
+	conn    *connection
+	key     string
+	message message
+
+	replies *subscription[answer] // nil until run has subscribed
+	// sent reports whether the message may be stored.
+	sent bool
 }
 
-// exchange writes a message once, and waits for its reply or for streamEnded. sent reports whether the message may be stored.
-func (c *connection) exchange(
-	ctx context.Context, key string, m message, more []topology.Header, streamEnded <-chan struct{},
-) (a answer, sent bool, err error) {
+// run writes the message, and waits for its reply or for streamEnded.
+func (x *exchange) run(ctx context.Context, more []topology.Header, streamEnded <-chan struct{}) (answer, error) {
+	c := x.conn
 	if c.err != nil {
-		return a, false, c.err
+		return answer{}, c.err
 	}
-	call := c.prefix + strconv.FormatUint(c.calls.Add(1), 36)
-	if m.Kind == kindCommand {
-		call += positionSuffix
-	}
-	s, err := c.replies.subscribe(ctx, call)
+	call, err := c.newCallID(x.key, x.message)
 	if err != nil {
-		return a, false, err
+		return answer{}, err
 	}
-	defer s.cancel()
+	x.replies, err = c.replies.subscribe(ctx, call)
+	if err != nil {
+		return answer{}, err
+	}
 	headers := append([]topology.Header{{Key: worker.CallHeader, Value: []byte(call)}}, more...)
-	if only := s.run.partitions; only != nil {
+	if only := x.replies.run.partitions; only != nil {
 		headers = append(headers, topology.Header{Key: worker.PartitionHeader, Value: strconv.AppendInt(nil, int64(only[0]), 10)})
 	}
-	if err := c.writer.WriteRecords(ctx, &topology.Record[string, message]{Key: key, Value: m, Headers: headers}); err != nil {
-		return a, errors.Is(err, stream.ErrUnacknowledged), err
-	}
-	a, err = s.next(ctx, streamEnded)
+	err = c.writer.WriteRecords(ctx, &topology.Record[string, message]{Key: x.key, Value: x.message, Headers: headers})
+	x.sent = err == nil || errors.Is(err, stream.ErrUnacknowledged)
 	if err != nil {
-		return a, true, err
+		return answer{}, err
 	}
-	return a, true, a.err
+	return x.wait(ctx, streamEnded)
+}
+
+func (x *exchange) wait(ctx context.Context, streamEnded <-chan struct{}) (answer, error) {
+	a, err := x.replies.next(ctx, streamEnded)
+	return a, cmp.Or(err, a.err)
+}
+
+func (x *exchange) close() {
+	if x.replies != nil {
+		x.replies.cancel()
+	}
+}
+
+// lateReplyTimeout is how long a call still waits for the original's reply after its copy has failed.
+const lateReplyTimeout = 10 * time.Second
+
+// askAgain writes a copy of the message, because the reply may be lost. If the task has moved, though, the new owner will
+// answer the original through the topic. So askAgain waits for both replies.
+func (x *exchange) askAgain(ctx context.Context) (answer, error) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	late := make(chan answer, 1)
+	go func() {
+		defer close(late)
+		if a, err := x.wait(ctx, nil); err == nil {
+			late <- a
+			if a.isFinal() {
+				stop()
+			}
+		}
+	}()
+
+	again := &exchange{conn: x.conn, key: x.key, message: x.message}
+	defer again.close()
+	a, err := again.run(ctx, []topology.Header{{Key: resentHeader}}, nil)
+	if err == nil {
+		stop()
+	}
+	timeout := time.AfterFunc(lateReplyTimeout, stop)
+	defer timeout.Stop()
+	if original, arrived := <-late; arrived && (original.isFinal() || !again.sent) {
+		return original, nil
+	}
+	return a, err
 }
 
 // chooseReplyPartitions returns the partition in which the client wants its replies, followed by the fallback that
@@ -137,16 +192,17 @@ func (c *connection) takeReplies(records []plan.Record) {
 	partitions := map[client.Partition]bool{}
 	for i := range records {
 		r := &records[i]
-		if len(r.Headers) == 0 || !c.replies.has(r.Headers[0].Value) {
+		id, _ := worker.FindHeader(r.Headers, worker.CallHeader)
+		if !c.replies.has(id) {
 			continue
 		}
 		if owner, found := worker.FindHeader(r.Headers, worker.OwnerHeader); found && c.listens {
 			c.owners.Learn(owner)
 		}
-		call := string(r.Headers[0].Value)
+		call := string(id)
 		var a answer
 		a.err = json.Unmarshal(r.Value, &a.reply)
-		if a.err != nil || a.Error != nil || call[len(call)-1:] != positionSuffix {
+		if a.err != nil || a.Error != nil || !strings.HasSuffix(call, positionSuffix) {
 			c.replies.publish(call, a)
 			continue
 		}

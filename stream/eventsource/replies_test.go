@@ -1,22 +1,33 @@
 package eventsource_test
 
 import (
+	"bytes"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/binary"
+	"io"
 	"net"
 	"net/http"
+	"os"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/overlap"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/security/certs"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // topicClient returns a client that connects only to the cluster.
@@ -199,4 +210,137 @@ func TestBrokerInvitesOverlappingOffsets(t *testing.T) {
 	if pays, err := overlap.Pays(c.ctx, c.admin); err != nil || !pays {
 		t.Errorf("got %v and the error %v", pays, err)
 	}
+}
+
+// produceHook calls before for each produce request. An error fails the write.
+type produceHook struct {
+	net.Conn
+	before func() error
+}
+
+func (p produceHook) Write(request []byte) (int, error) {
+	if kmsg.Key(binary.BigEndian.Uint16(request[4:])) == kmsg.Produce {
+		if err := p.before(); err != nil {
+			return 0, err
+		}
+	}
+	return p.Conn.Write(request)
+}
+
+func TestNewOwnerAnswersTheOriginalWhileTheCopyIsStuck(t *testing.T) {
+	c := newCluster(t)
+	entity := newAccounts(Account.Deposited)
+	_, stop := c.start(entity)
+	var armed, stuck, copied atomic.Bool
+	beforeProduce := func() error {
+		if stuck.Load() {
+			copied.Store(true)
+			return io.ErrUnexpectedEOF
+		}
+		if armed.Swap(false) { // the original names the stream, and is stored after the stream's end
+			stop()
+			stuck.Store(true)
+		}
+		return nil
+	}
+	config := c.config
+	config.Dialer = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		return produceHook{conn, beforeProduce}, nil
+	}
+	accounts := entity.Client(config, nil)
+	defer accounts.Close()
+	deposits := c.sendUntilDirect(accounts).Version
+
+	armed.Store(true)
+	sent := make(chan error, 1)
+	go func() {
+		_, err := accounts.Send(c.ctx, "ann", Deposit{1})
+		sent <- err
+	}()
+	await.True(t, "the client tries to write a copy", copied.Load)
+	reader, _ := c.start(entity)
+	c.must(<-sent)
+	stuck.Store(false)
+	c.expectState(reader, "ann", deposits+1, deposits+1)
+}
+
+func TestCopiedCallIDGetsNoOtherRecordsReply(t *testing.T) {
+	c := newCluster(t)
+	accounts, _ := c.start(newAccounts(Account.Deposited))
+	c.send(accounts, "ann", Deposit{1}, eventsource.ID("first"))
+	var command string
+	call := topology.Header{Key: "leat.call"}
+	p := client.Partition{Topic: "accounts-commands", Partition: client.PartitionOf([]byte("ann"), 2)}
+	c.must(c.admin.ReadRange(c.ctx, p, 0, 1, true, func(r *record.Record) error {
+		command = string(r.Value)
+		call.Value = bytes.Clone(r.Headers[0].Value)
+		return nil
+	}))
+
+	s := newScript(t)
+	for _, sent := range []struct {
+		key, value    string
+		reachesCaller bool
+	}{
+		{"bob", command, false},
+		{"ann", strings.Replace(command, "first", "second", 1), false},
+		{"ann", strings.Replace(command, "Deposit", "Withdraw", 1), false},
+		{"ann", `{"kind":"read","id":"first"}`, false},
+		{"ann", "no JSON", false},
+		{"ann", command, true},
+	} {
+		s.Input(topology.NewTopic("accounts-commands", serde.String, serde.String)).Send(sent.key, sent.value, s.Now(), call)
+		got := s.replies.Read()
+		if len(got) != 1 || bytes.Equal(got[0].Headers[0].Value, call.Value) != sent.reachesCaller {
+			t.Errorf("%+v has the replies %+v", sent, got)
+		}
+	}
+	s.expectEvents("accounts", "ann 1 Deposited{1}")
+}
+
+func TestKeyStoreEnablesDirectRepliesOnAnEncryptedCluster(t *testing.T) {
+	authority, err := certs.NewAuthority()
+	if err != nil {
+		t.Fatal(err)
+	}
+	files, err := authority.Write(t.TempDir(), certs.Request{Name: "app", Hosts: []string{"127.0.0.1"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	encrypted := brokertest.FreeAddress(t)
+	c := newCluster(t, brokertest.Set("listeners", "PLAINTEXT://127.0.0.1:0,SSL://"+encrypted),
+		brokertest.Set("ssl.keystore.location", files.KeyStore))
+	trusted, err := os.ReadFile(files.TrustStore)
+	c.must(err)
+	c.config.Bootstrap = []string{encrypted}
+	c.config.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
+	c.config.TLS.RootCAs.AppendCertsFromPEM(trusted)
+	c.config.Query.Token = "a secret of enough bytes"
+	var advised atomic.Bool
+	c.config.Logger = zerolog.New(adviceWatcher{&advised})
+	entity := newAccounts(Account.Deposited)
+	accounts, stop := c.start(entity)
+	c.send(accounts, "ann", Deposit{1})
+	if !advised.Load() {
+		t.Error("the client hasn't logged how to get direct replies")
+	}
+	stop()
+
+	c.config.Query = stream.QueryPort{KeyStore: files.KeyStore, TrustStore: files.TrustStore}
+	accounts, _ = c.start(entity)
+	c.sendUntilDirect(accounts)
+}
+
+// adviceWatcher is a log that notices the advice to encrypt the query port.
+type adviceWatcher struct{ seen *atomic.Bool }
+
+func (w adviceWatcher) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("set Config.Query.KeyStore and Query.TrustStore in the app and in the client")) {
+		w.seen.Store(true)
+	}
+	return len(line), nil
 }

@@ -51,18 +51,20 @@ const firstResend, longestResend = 10 * time.Millisecond, time.Second
 // callUntilUnderstood sends a message until the key's owner understands it, or until ctx ends.
 func (c *connection) callUntilUnderstood(ctx context.Context, key string, m message) (answer, error) {
 	var refused error
+	decided := false
 	for wait := firstResend; ; wait = min(2*wait, longestResend) {
 		began := time.Now()
-		a, err := c.call(ctx, key, m)
+		a, err := c.call(ctx, key, m, decided)
 		switch {
 		case err != nil && refused != nil: // it must not wrap refused, because this attempt may still be decided
 			return a, fmt.Errorf("%w (the previous attempt was %s)", err, refused.Error())
-		case err != nil, a.Error == nil, a.Error.Code != codeNotUnderstood:
+		case err != nil, !a.needsNewerOwner():
 			return a, err
 		case refused == nil && m.Kind == kindCommand:
 			m.Data = c.def.withoutZeroFields(m)
 		}
 		refused = a.Error.err()
+		decided = decided || a.Withheld
 		// An attempt that the deadline cuts off would turn "nothing has changed" into an unknown outcome.
 		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < 2*(wait+time.Since(began)) {
 			<-ctx.Done()
@@ -73,8 +75,14 @@ func (c *connection) callUntilUnderstood(ctx context.Context, key string, m mess
 	}
 }
 
+// needsNewerOwner reports whether the key's owner didn't understand the message.
+func (r *reply) needsNewerOwner() bool {
+	return r.Error != nil && (r.Error.Code == codeNotUnderstood || r.Withheld)
+}
+
 // withoutZeroFields returns a command's data without its zero fields, unless that would change the command. An old owner
-// can then decide the commands that don't use a new field yet.
+// can then decide the commands that don't use a new field yet. Fingerprints are computed from this form, so an old owner
+// also recognizes a retry that a newer owner has decided.
 func (d *definition) withoutZeroFields(m message) json.RawMessage {
 	full := m.Data
 	_, command, err := d.input(&m)
@@ -126,6 +134,18 @@ func (d *definition) fingerprint(m *message) (string, error) {
 	return same.fingerprint(), nil
 }
 
+// spellsOut reports whether the message has exactly the fields that a fingerprint was computed from. The comparison
+// doesn't need the command's type.
+func (m *message) spellsOut(fingerprint string) bool {
+	data := jsontext.Value(m.Data).Clone()
+	if err := data.Format(jsontext.ReorderRawObjects(true)); err != nil {
+		return false
+	}
+	same := *m
+	same.Data = data
+	return same.fingerprint() == fingerprint
+}
+
 func canonical(value any) (data jsontext.Value, err error) {
 	defer recoverTo(&err)
 	if value == nil {
@@ -170,6 +190,16 @@ func (h *handling) refuseForNow(why *refusal) error {
 	}
 	h.count(why)
 	return h.answerCaller(reply{Error: why})
+}
+
+// withholdOutcome answers a command that this program doesn't understand, and whose ID already has an outcome. Suppose that
+// a newer owner has decided the command before a rollback. If the caller heard that nothing has changed, it might book twice.
+func (h *handling) withholdOutcome(notUnderstood error) error {
+	h.report(notUnderstood)
+	h.count(&refusal{Code: codeNotUnderstood})
+	why := refuse(codeUnknown, "the id %q has an outcome, but the key's owner can't tell whether this is the same command: %s",
+		h.message.ID, notUnderstood)
+	return h.answerCaller(reply{Error: why, Withheld: true})
 }
 
 // codeOf returns the code of the reply for a failure.

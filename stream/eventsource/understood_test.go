@@ -91,6 +91,33 @@ func TestCommandThatIsNotUnderstoodCanBeCorrected(t *testing.T) {
 	s.expectEvents("accounts", "ann 1 Deposited{1}")
 }
 
+func TestDecidedIDIsNeverToldThatNothingHasChanged(t *testing.T) {
+	s := newScript(t)
+	s.sendRaw("ann", `{"id":"1","type":"Deposit","data":{"Amount":1}}`)
+	s.sendRaw("ann", `{"id":"1","type":"Deposit","data":{"Amount":1,"Currency":""}}`)
+	s.expectReplies("1 1", "0 0 unknown-outcome")
+}
+
+func TestRetryAfterARollbackGetsTheFirstOutcome(t *testing.T) {
+	c := newCluster(t)
+	older := eventsource.New[Account]("accounts").Command(Account.Deposit).Event(Account.Deposited)
+	type Deposit struct {
+		Channel, Unused string
+		Amount          int64
+	}
+	newer := eventsource.New[Account]("accounts").Event(Account.Deposited).
+		Command(func(_ Account, d *eventsource.Decision, c Deposit) error { return d.Record(Deposited{c.Amount}) })
+	accounts := c.client(newer, nil)
+	for _, owner := range []*eventsource.Entity[Account]{newer, older} {
+		_, stop := c.start(owner)
+		reply := c.send(accounts, "ann", Deposit{Channel: "<web>", Amount: 5}, eventsource.ID("first"))
+		if reply.Version != 1 || len(reply.Events) != 1 {
+			t.Errorf("the reply is %+v", reply)
+		}
+		stop()
+	}
+}
+
 // oldTrips and newTrips are two versions of an entity. Each returns a function that makes its command.
 func oldTrips() (*eventsource.Entity[struct{ Seats int }], func(seats int) any) {
 	type Book struct{ Seats int }

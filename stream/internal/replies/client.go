@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	// redialPause is the time for which a client leaves an unreachable owner alone.
-	redialPause = time.Minute
+	// The pause before a client dials an unreachable owner again doubles from firstRedial to longestRedial.
+	firstRedial, longestRedial = 100 * time.Millisecond, time.Minute
 	// maxFrameBytes is well above the largest reply.
 	maxFrameBytes = 8 << 20
 )
@@ -55,6 +55,8 @@ type Client struct {
 	owners     map[int32]string // addresses by partition
 	// streams has an entry for each address that the client has dialed. The entry is zero unless the stream is open.
 	streams map[string]Stream
+	// redial is the pause after the latest failed dial, or zero if a stream has opened since.
+	redial time.Duration
 }
 
 // Stream is an open stream. The zero value stands for none, and never ends.
@@ -123,7 +125,7 @@ func (c *Client) check(owner worker.Owner) error {
 	case owner.Partition < 0 || owner.Partition >= owner.Partitions:
 		return errors.New("a reply names an invalid owner: check who else writes to the replies topic")
 	case needsTLS && !strings.HasPrefix(owner.Address, status.TLSPrefix):
-		return errors.New("the app's query port isn't encrypted: set Config.Query.KeyStore in the app and in the client")
+		return errors.New("the app's query port isn't encrypted: set Config.Query.KeyStore and Query.TrustStore in the app and in the client")
 	case needsCredentials && own.Token == "" && own.KeyStore == "":
 		return errors.New("the client has no credentials for the app's query port: set Config.Query.Token or Query.KeyStore")
 	}
@@ -144,17 +146,25 @@ func (c *Client) listen(address string) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.streams[address] = Stream{ID: id, Ended: ended}
+		c.redial = 0
 		opened = true
 	})
 	c.cfg.Log.Debug().Err(err).Str("address", address).Msg("a reply stream has ended")
 	if !opened && c.ctx.Err() == nil {
 		c.logFallback(err)
-		pause.For(c.ctx, redialPause)
+		pause.For(c.ctx, c.nextRedial())
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.streams, address)
 	close(ended)
+}
+
+func (c *Client) nextRedial() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.redial = min(max(firstRedial, 2*c.redial), longestRedial)
+	return c.redial
 }
 
 // read passes on a stream's replies, and returns why the stream has ended.
