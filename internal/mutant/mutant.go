@@ -132,6 +132,8 @@ const (
 	PreviousOutcomesIgnored Name = "previous-outcomes-ignored"
 	// ExpiredCommandDecided: an entity decides about a command whose outcome it may have forgotten.
 	ExpiredCommandDecided Name = "expired-command-decided"
+	// ReplyBeforeCommit: a worker sends its direct replies before it commits their transaction.
+	ReplyBeforeCommit Name = "reply-before-commit"
 	// ComparisonDropped: the checker itself leaves out every tenth comparison. The
 	// simulation cannot see that; the checker's own test does.
 	ComparisonDropped Name = "comparison-dropped"

@@ -38,6 +38,8 @@ type bankReply struct {
 	Version int64
 	State   bankcase.State
 	Error   struct{ Code, Reason string }
+	// committed has the app's committed offsets at the moment of a direct reply. It is nil for a reply from the topic.
+	committed map[topicPartition]int64
 }
 
 func newBank(a *streamApp) *bank {
@@ -144,7 +146,7 @@ func (a *bank) readReplies(x *client, tp topicPartition) {
 		}
 		for _, r := range got.committed() {
 			if len(r.Headers) > 0 {
-				a.takeReply(string(r.Headers[0].Value), r.Value)
+				a.takeReply(string(r.Headers[0].Value), r.Value, nil)
 			}
 		}
 		next = got.next()
@@ -152,11 +154,11 @@ func (a *bank) readReplies(x *client, tp topicPartition) {
 }
 
 // takeReply passes a reply to its call, if that still waits.
-func (a *bank) takeReply(call string, value []byte) {
+func (a *bank) takeReply(call string, value []byte, committed map[topicPartition]int64) {
 	if earlier, waits := a.replies[call]; !waits || earlier != nil {
 		return
 	}
-	reply := &bankReply{}
+	reply := &bankReply{committed: committed}
 	if err := json.Unmarshal(value, reply); err != nil {
 		a.c.fail("I13: the reply to call %s: %v", call, err)
 	}
@@ -191,7 +193,7 @@ func (l bankListeners) Find(id string) (worker.Listener, bool) {
 func (l bankListeners) Send(r worker.Reply) {
 	if c := l.bank.c; c.healed || c.s.random.IntN(20) > 0 {
 		c.stats.DirectReplies++
-		l.bank.takeReply(r.Call, r.Value)
+		l.bank.takeReply(r.Call, r.Value, l.bank.checks.promised())
 	}
 }
 
@@ -276,22 +278,37 @@ func (x *bankCaller) try(c bankcase.Call, retry bool) *bankReply {
 		a.c.stats.CommandsRetried++
 		a.holds++
 	}
-	x.write(c.Entity+"-commands", record.Record{Timestamp: at.UnixMilli(), Key: []byte(c.Key), Value: value, Headers: a.headersOf(name)})
+	command := record.Record{Timestamp: at.UnixMilli(), Key: []byte(c.Key), Value: value, Headers: a.headersOf(name)}
+	stored := x.write(c.Entity+"-commands", command)
 	if retry {
 		a.holds--
 	}
 	for end := s.now + patience; a.replies[name] == nil && s.now < end; {
 		s.sleep(10 * time.Millisecond)
 	}
+	a.checkCommitted(stored, a.replies[name])
 	return a.replies[name]
 }
 
+// checkCommitted checks that a direct reply came after its command's commit. The history seldom shows an early reply,
+// because after an abort the next owner usually makes the same decision.
+func (a *bank) checkCommitted(command *outgoing, reply *bankReply) {
+	if reply == nil || reply.committed == nil {
+		return
+	}
+	if next := reply.committed[command.topicPartition]; next <= command.offset {
+		a.c.fail("I13: offset %d of %v was answered while the committed offset was %d", command.offset, command.topicPartition, next)
+	}
+}
+
 // write repeats a record until it is acknowledged.
-func (x *bankCaller) write(topic string, r record.Record) {
+func (x *bankCaller) write(topic string, r record.Record) *outgoing {
 	tp := topicPartition{topic, kafka.PartitionOf(r.Key, appPartitions)}
 	b := record.NewBuilder(record.CodecNone)
 	b.SetProducer(x.id, 0, x.sequences[tp])
 	b.Append(r.Timestamp, r.Key, r.Value, slices.Clone(r.Headers))
 	x.sequences[tp]++
-	x.client.deliverAll(&outgoing{topicPartition: tp, batch: b.Build(nil)})
+	batch := &outgoing{topicPartition: tp, batch: b.Build(nil)}
+	x.client.deliverAll(batch)
+	return batch
 }

@@ -66,7 +66,7 @@
 //   - I12: each replica of a compacted topic has the last committed value of each key. No deleted key
 //     and no aborted record returns.
 //   - I13: the calls of the bank are linearizable. Each accepted command has its event once, versions have no
-//     gaps, each transfer ends, and the sum of the balances is right.
+//     gaps, each transfer ends, and the sum of the balances is right. No direct reply precedes its command's commit.
 //   - I14: if one node stays away and there is a spare node, the controller recreates its replicas (dead_node.go).
 //     No throttle outlives its move.
 package sim

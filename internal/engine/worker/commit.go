@@ -147,6 +147,9 @@ func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partiti
 	if err != nil || !w.cfg.ExactlyOnce {
 		return offsets, err
 	}
+	if mutant.Is(mutant.ReplyBeforeCommit) {
+		w.eachRunning((*Task).sendReplies)
+	}
 	w.failpoint("after offsets")
 	if err := w.producer.CommitTransaction(ctx); err != nil {
 		return nil, err
@@ -158,7 +161,7 @@ func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partiti
 // produce waits until the cluster has all output. If a caller waits for the commit, produce sends the offsets at the same time,
 // and returns them. Their changelog ends are only expected, so publish sends the offsets again if an end turns out different.
 func (w *Worker) produce(ctx context.Context, tasks []*Task) (early map[client.Partition]client.Offset, err error) {
-	hurries := w.cfg.OverlapOffsets && w.cfg.ExactlyOnce && w.state == Normal && slices.ContainsFunc(tasks, (*Task).owesReplies)
+	hurries := w.cfg.OverlapOffsets && w.cfg.ExactlyOnce && w.state == Normal && slices.ContainsFunc(tasks, (*Task).hasUncommittedDecisions)
 	if !hurries {
 		return nil, w.producer.Flush(ctx)
 	}

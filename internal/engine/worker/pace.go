@@ -66,7 +66,7 @@ func (w *Worker) schedule(dirty bool) {
 
 // postpone moves a commit that is due to a later time, if the worker has a backlog.
 func (w *Worker) postpone() {
-	if w.now.Before(w.nextCommit) || slices.ContainsFunc(w.tasks, (*Task).owesReplies) {
+	if w.now.Before(w.nextCommit) || slices.ContainsFunc(w.tasks, (*Task).hasUncommittedDecisions) {
 		return
 	}
 	interval := w.cfg.CommitInterval
@@ -101,7 +101,7 @@ func (w *Worker) mayPostpone() bool {
 func (w *Worker) idleCommit() time.Time {
 	switch {
 	case w.state != Normal:
-	case slices.ContainsFunc(w.tasks, (*Task).owesReplies):
+	case slices.ContainsFunc(w.tasks, (*Task).hasUncommittedDecisions):
 		return w.now
 	case w.earliestCommit.Before(w.nextCommit) && !slices.ContainsFunc(w.tasks, (*Task).hasBacklog):
 		return w.earliestCommit
@@ -109,8 +109,8 @@ func (w *Worker) idleCommit() time.Time {
 	return w.nextCommit
 }
 
-// owesReplies reports whether the task has decided about commands since the last commit.
-func (t *Task) owesReplies() bool { return t.Dirty() && t.Sub.Answers() }
+// hasUncommittedDecisions reports whether the task has decided about commands since the last commit.
+func (t *Task) hasUncommittedDecisions() bool { return t.Dirty() && t.Sub.Answers() }
 
 // hasBacklog reports whether the task will have more to process even if no new input is written.
 func (t *Task) hasBacklog() bool { return t.awaitsRecords() || t.hasCallBacklog() }

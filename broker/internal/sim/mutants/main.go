@@ -83,6 +83,7 @@ var engineBugs = []bug{
 var bankBugs = []bug{
 	{mutant.PreviousOutcomesIgnored, 30},
 	{mutant.ExpiredCommandDecided, 30},
+	{mutant.ReplyBeforeCommit, 10},
 }
 
 func main() {
