@@ -49,6 +49,16 @@ func (t *Task) expectedEnd(store int) int64 {
 	return t.acknowledgedEnd(store)
 }
 
+// missedForecast reports whether a changelog doesn't end where it was expected to. The producer must have been flushed.
+func (t *Task) missedForecast() bool {
+	for i := range t.Stores {
+		if t.expectedEnd(i) != t.acknowledgedEnd(i) {
+			return true
+		}
+	}
+	return false
+}
+
 // expectMarkers begins the next forecasts after a commit, which adds one marker to each changelog that it has written.
 func (t *Task) expectMarkers() {
 	for i, f := range t.forecasts {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -135,14 +134,17 @@ func (w *Worker) flush(t *Task) error {
 // publish commits the output and the offsets.
 func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partition]checkpoint.Commit, error) {
 	w.failpoint("before produce")
-	early, err := w.produce(ctx, tasks)
+	offsets, err := w.produce(ctx, tasks)
 	if err != nil {
 		return nil, err
 	}
 	w.failpoint("after produce")
-	offsets, encoded, err := w.offsetsOf(tasks, (*Task).acknowledgedEnd)
-	if err == nil && (early == nil || !maps.Equal(early, encoded)) {
-		err = w.producer.CommitOffsets(ctx, encoded)
+	if offsets == nil || slices.ContainsFunc(tasks, (*Task).missedForecast) {
+		var encoded map[client.Partition]client.Offset
+		offsets, encoded, err = w.offsetsOf(tasks, (*Task).acknowledgedEnd)
+		if err == nil {
+			err = w.producer.CommitOffsets(ctx, encoded)
+		}
 	}
 	if err != nil || !w.cfg.ExactlyOnce {
 		return offsets, err
@@ -160,17 +162,17 @@ func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partiti
 
 // produce waits until the cluster has all output. If a caller waits for the commit, produce sends the offsets at the same time,
 // and returns them. Their changelog ends are only expected, so publish sends the offsets again if an end turns out different.
-func (w *Worker) produce(ctx context.Context, tasks []*Task) (early map[client.Partition]client.Offset, err error) {
+func (w *Worker) produce(ctx context.Context, tasks []*Task) (map[client.Partition]checkpoint.Commit, error) {
 	hurries := w.cfg.OverlapOffsets && w.cfg.ExactlyOnce && w.state == Normal && slices.ContainsFunc(tasks, (*Task).hasUncommittedDecisions)
 	if !hurries {
 		return nil, w.producer.Flush(ctx)
 	}
-	_, early, err = w.offsetsOf(tasks, (*Task).expectedEnd)
+	early, encoded, err := w.offsetsOf(tasks, (*Task).expectedEnd)
 	if err != nil {
 		return nil, err
 	}
 	w.producer.Send()
-	err = w.producer.CommitOffsets(ctx, early)
+	err = w.producer.CommitOffsets(ctx, encoded)
 	if errors.Is(err, client.ErrFenced) {
 		return nil, err
 	}
