@@ -33,6 +33,8 @@ type Result struct {
 	Records []Record
 	// Several allows several batches.
 	Several bool
+	// Lazy says that no client waits for the records, so a [LazyLog] may sync them together with the next ones.
+	Lazy bool
 	// Certain requires that this node is still the coordinator when Done is called with nil,
 	// because its answer would be outdated otherwise. If the node is not sure, it first writes
 	// Shard.Nothing, which only the coordinator can commit.
@@ -93,6 +95,15 @@ type TransactionalLog interface {
 	// TransactionState reports whether the producer has an open transaction here in the given
 	// epoch, and how many of its transactions have ended here.
 	TransactionState(producerID int64, epoch int16) (open bool, ended uint32)
+}
+
+// LazyLog is a [Log] that can put off a sync. A batch is still committed only after its sync.
+type LazyLog interface {
+	Log
+	// AppendLazily is like Append, but the sync begins only with the next Append or Hurry, or after a short time.
+	AppendLazily(batch []byte, done func(err error))
+	// Hurry begins any sync that was put off.
+	Hurry()
 }
 
 // Log is the partition with the records of a shard.

@@ -270,6 +270,7 @@ func (h *host) replayBatch(batch record.Batch) error {
 // outcome is the pending result of an event.
 type outcome struct {
 	follows bool // it fails if an earlier one failed
+	lazy    bool // see Result.Lazy
 	settled bool
 	err     error
 	done    func(time.Time, error) Result
@@ -284,8 +285,8 @@ func (h *host) take(result Result) {
 		records = []Record{h.shard.Nothing()}
 	}
 	if len(records) == 0 {
-		if done != nil && !h.follow(&outcome{follows: true, settled: true, done: done}) {
-			h.take(done(h.runtime.cfg.Now(), nil))
+		if done != nil {
+			h.answerAfterEarlier(done)
 		}
 		return
 	}
@@ -295,7 +296,7 @@ func (h *host) take(result Result) {
 		if result.Several {
 			part = h.prefix(records)
 		}
-		o := &outcome{follows: len(part) < len(result.Records)}
+		o := &outcome{follows: len(part) < len(result.Records), lazy: result.Lazy}
 		records = records[len(part):]
 		if len(records) == 0 {
 			o.done = done
@@ -306,6 +307,15 @@ func (h *host) take(result Result) {
 			}
 			return
 		}
+	}
+}
+
+// answerAfterEarlier calls done as soon as all earlier records are committed.
+func (h *host) answerAfterEarlier(done func(time.Time, error) Result) {
+	if !h.follow(&outcome{follows: true, settled: true, done: done}) {
+		h.take(done(h.runtime.cfg.Now(), nil))
+	} else if log, ok := h.log.(LazyLog); ok {
+		log.Hurry()
 	}
 }
 
@@ -351,7 +361,12 @@ func (h *host) append(records []Record, transaction *Transaction, o *outcome) er
 		h.settle(o, err)
 		return nil
 	}
-	h.log.Append(batch, func(err error) { h.settle(o, err) })
+	settle := func(err error) { h.settle(o, err) }
+	if log, ok := h.log.(LazyLog); ok && o.lazy {
+		log.AppendLazily(batch, settle)
+	} else {
+		h.log.Append(batch, settle)
+	}
 	return nil
 }
 

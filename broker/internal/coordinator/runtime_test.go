@@ -422,3 +422,26 @@ func TestConcurrentEvents(t *testing.T) {
 		t.Fatalf("%d batches", len(log.batches))
 	}
 }
+
+// lazyLog commits a lazy append only when it is hurried.
+type lazyLog struct{ *memoryLog }
+
+func (l lazyLog) AppendLazily(batch []byte, done func(error)) {
+	l.hold = true
+	l.Append(batch, done)
+}
+
+func (l lazyLog) Hurry() { l.commit() }
+
+func TestAnswerHurriesEarlierLazyRecords(t *testing.T) {
+	b := newBench(t)
+	b.runtime.Lead(3, 1, lazyLog{b.log})
+	b.drain()
+	written := b.do(func(*register) Result { return Result{Records: []Record{set("a", 1)}, Lazy: true} })
+	if written.text != "" {
+		t.Fatalf("the lazy record got the answer %q before its commit", written.text)
+	}
+	if read := b.read("a"); read.text != "1 true" || written.text == "" {
+		t.Errorf("the read got %q, and the write %q", read.text, written.text)
+	}
+}

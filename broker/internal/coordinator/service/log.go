@@ -16,11 +16,20 @@ import (
 // partitionLog is a partition of an internal topic as the log of a coordinator.
 type partitionLog struct{ replica *replica.Replica }
 
-var _ coordinator.TransactionalLog = partitionLog{}
+var (
+	_ coordinator.TransactionalLog = partitionLog{}
+	_ coordinator.LazyLog          = partitionLog{}
+)
 
 func (l partitionLog) Append(batch []byte, done func(error)) {
 	l.replica.Append(batch, -1, time.Time{}, 0, sink(done))
 }
+
+func (l partitionLog) AppendLazily(batch []byte, done func(error)) {
+	l.replica.AppendLazily(batch, sink(done))
+}
+
+func (l partitionLog) Hurry() { l.replica.Hurry() }
 
 func (l partitionLog) AppendInTransaction(batch []byte, ended uint32, done func(error)) error {
 	err := l.replica.AppendOffsets(batch, ended, sink(done))

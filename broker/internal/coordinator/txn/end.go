@@ -171,5 +171,9 @@ func (s *Shard) Complete(p *Prepared, now time.Time, done func(*kerr.Error)) coo
 	if t.nextID >= 0 {
 		next.replaceID(t.nextID)
 	}
-	return record(next, done)
+	// A busy producer's next transaction would queue up behind this record's sync, so the two share one. If a crash loses the
+	// record, the next coordinator writes the markers again.
+	result := record(next, done)
+	result.Lazy = true
+	return result
 }
