@@ -119,9 +119,23 @@ func (c *transactionCrashes) run(t *testing.T, b *brokertest.Broker, opts []kgo.
 		}
 		c.note(func() { c.transactions[i].answered = true })
 		awaitEnd(t, admin, "app")
-		c.note(c.take)
+		c.takeCompleted(t)
 	}
 	c.note(func() { c.running = false })
+}
+
+// takeCompleted takes a disk that has the last transaction's Complete record. The coordinator syncs that record lazily.
+func (c *transactionCrashes) takeCompleted(t *testing.T) {
+	t.Helper()
+	for ctx := crashContext(t); pauseShortly(ctx); {
+		var disk *vfs.Mem
+		c.note(func() { disk = c.mem.Crash(c.random) })
+		if strings.HasPrefix(stateOnDisk(t, disk), "Complete") {
+			c.note(func() { c.taken = append(c.taken, transactionCrash{disk, slices.Clone(c.transactions)}) })
+			return
+		}
+	}
+	t.Fatal("the transaction's last record hasn't reached the disk")
 }
 
 // awaitEnd waits until the markers of a transactional id's last transaction are
