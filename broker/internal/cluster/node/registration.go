@@ -17,9 +17,7 @@ const (
 	// about as long as a commit, so that a start does not wait for the heartbeat interval.
 	settleDelay = 2 * time.Millisecond
 	// leaveTimeout limits how long a stopping broker waits until other brokers lead its partitions.
-	// silentTimeout limits how long it waits for one response of the controller.
-	leaveTimeout  = 10 * time.Second
-	silentTimeout = time.Second
+	leaveTimeout = 10 * time.Second
 )
 
 // RegistrationConfig configures a [Registration].
@@ -206,6 +204,9 @@ func (r *Registration) hear(answer *kmsg.BrokerHeartbeatResponse, sent time.Time
 
 // Leave asks the controller to make other brokers the leaders of all partitions that this one
 // leads. It returns false if the controller does not do that in time.
+//
+// Leave waits out an election or a slow sync on the controller. After a longer silence it gives up early, because the
+// last nodes of a stopping cluster have no quorum, and will never get an answer.
 func (r *Registration) Leave() bool {
 	begun := r.cfg.Now()
 	r.leaving.Store(true)
@@ -215,7 +216,7 @@ func (r *Registration) Leave() bool {
 		if heard := r.heard.Load(); heard != nil && heard.After(begun) {
 			last = *heard
 		}
-		if now.Sub(last) > silentTimeout || now.Sub(begun) > leaveTimeout {
+		if now.Sub(last) > electionPatience || now.Sub(begun) > leaveTimeout {
 			r.cfg.Logger.Warn().Msg("the controller did not choose other leaders in time. Partitions of this broker have no leader until the controller fences it")
 			return false
 		}

@@ -71,3 +71,27 @@ func TestFencedBrokerMayBeBehind(t *testing.T) {
 	step(20*time.Second, false, &kmsg.BrokerHeartbeatResponse{IsFenced: true})
 	step(21*time.Second, true, &kmsg.BrokerHeartbeatResponse{IsCaughtUp: true})
 }
+
+func TestLeaveWaitsForASlowControllerButNotForAMissingOne(t *testing.T) {
+	for silence, wantHandover := range map[time.Duration]bool{2 * time.Second: true, 5 * time.Second: false} {
+		synctest.Test(t, func(t *testing.T) {
+			answered := make(chan struct{})
+			r := NewRegistration(RegistrationConfig{
+				Runtime:   real,
+				Log:       newTestLog(t, ignore),
+				Request:   &kmsg.BrokerRegistrationRequest{BrokerID: 1},
+				WantFence: func() bool { return false },
+				Ask: func(kmsg.Request) (kmsg.Response, error) {
+					defer close(answered)
+					time.Sleep(silence)
+					return &kmsg.BrokerHeartbeatResponse{ShouldShutdown: true, IsFenced: true}, nil
+				},
+			})
+			r.epoch.Store(7)
+			if got := r.Leave(); got != wantHandover {
+				t.Errorf("the controller is silent for %v: Leave returned %v", silence, got)
+			}
+			<-answered
+		})
+	}
+}
