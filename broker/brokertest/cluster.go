@@ -19,7 +19,7 @@ type Cluster struct {
 
 // StartCluster starts a cluster of n nodes on the loopback interface, and stops it when the test
 // ends. Each node is a broker and a controller with its own directory. StartCluster returns when
-// every node serves clients. A node that dies is fenced after 2 s, which is sooner than by default.
+// every node serves clients. A killed node is fenced as soon as it refuses connections.
 //
 // The options apply to every node. Each node gets a subdirectory of Dir, and its own disk with
 // InMemoryDisk. InMemoryNetwork is not possible. All nodes are voters of the first quorum, unless
@@ -27,7 +27,7 @@ type Cluster struct {
 func StartCluster(t testing.TB, n int, opts ...Option) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t}
-	opts = append([]Option{Set("broker.heartbeat.interval.ms", "250"), Set("broker.session.timeout.ms", "2000")}, opts...)
+	opts = append([]Option{Set("broker.heartbeat.interval.ms", "250")}, opts...)
 	gossip := make([]string, n)
 	for i := range gossip {
 		gossip[i] = FreeAddress(t)

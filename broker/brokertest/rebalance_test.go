@@ -20,7 +20,7 @@ func TestNewBrokerGetsReplicasByItself(t *testing.T) {
 	rebalance := []brokertest.Option{
 		brokertest.Set("auto.partition.rebalance.enable", "true"), brokertest.Set("partition.imbalance.check.interval.seconds", "1"),
 		brokertest.Set("partition.rebalance.max.concurrent", "2"), brokertest.Set("leader.imbalance.check.interval.seconds", "1"),
-		brokertest.Set("broker.heartbeat.interval.ms", "250"), brokertest.Set("broker.session.timeout.ms", "2000"), // also for the new broker
+		brokertest.Set("broker.heartbeat.interval.ms", "250"), // also for the new broker
 	}
 	c := brokertest.StartCluster(t, 2, rebalance...)
 	newTopic(t, "orders", 6, 2, minInSync(1), c.Addrs()...)

@@ -33,7 +33,7 @@ func newReplicated(t *testing.T, replicas int, opts ...brokertest.Option) *repli
 	t.Helper()
 	r := &replicated{dir: t.TempDir()}
 	r.cluster = brokertest.StartCluster(t, 3, append([]brokertest.Option{brokertest.Dir(r.dir), brokertest.Set("log.verify.enable", "false"),
-		brokertest.Set("broker.heartbeat.interval.ms", "250"), brokertest.Set("broker.session.timeout.ms", "2000"),
+		brokertest.Set("broker.heartbeat.interval.ms", "250"),
 		brokertest.Configure(func(c *broker.Config) { c.Admin = "127.0.0.1:0" })}, opts...)...)
 	r.leat = &leat{t: t, addr: strings.Join(r.cluster.Addrs(), ",")}
 	for i := range r.cluster.Size() {
