@@ -100,10 +100,10 @@ func (d *definition) withoutZeroFields(m message) json.RawMessage {
 	return short
 }
 
-// unclearRecord identifies the latest record of a command that was not understood, or whose key was parked.
+// unclearRecord describes the latest record of a command that was not understood, or whose key was parked.
 type unclearRecord struct {
-	Sent   int64  `json:"sent"`
-	Digest string `json:"digest"`
+	// Sent is the record's append time in Unix milliseconds.
+	Sent int64 `json:"sent"`
 }
 
 // checkEnvelope returns an error if a message has fields that this program does not know, such as a misspelled "expect".
@@ -164,18 +164,11 @@ func (h *handling) retriedByCaller() bool {
 	return h.message.Kind == kindCommand && h.message.Entity == "" && h.call != nil
 }
 
-func (h *handling) asUnclear() *unclearRecord {
-	encoded, _ := json.Marshal(h.message) // it came from JSON
-	return &unclearRecord{h.now.UnixMilli(), digest(string(h.call), string(encoded))}
-}
-
-// wasRefused returns an error if the record may be one that refuseForNow has answered before.
+// wasRefused returns an error if the record may be one that refuseForNow has answered before. Several attempts can share an
+// append time, so a new attempt from the same millisecond is refused too, and its caller tries again.
 func (h *handling) wasRefused() error {
 	row := h.first
-	if row == nil || row.Unclear == nil {
-		return nil
-	}
-	if h.now.UnixMilli() >= row.Unclear.Sent && *h.asUnclear() != *row.Unclear {
+	if row == nil || row.Unclear == nil || h.now.UnixMilli() > row.Unclear.Sent {
 		return nil
 	}
 	return unclear("it is not later than an attempt that was refused: send it again")
@@ -183,8 +176,8 @@ func (h *handling) wasRefused() error {
 
 // refuseForNow answers a caller with an error that is not the outcome of its command.
 func (h *handling) refuseForNow(why *refusal) error {
-	if row := h.first; row == nil || (row.Unclear != nil && row.Unclear.Sent <= h.now.UnixMilli()) {
-		if err := h.remember.add(h.key, h.message.ID, outcome{Unclear: h.asUnclear()}); err != nil {
+	if row := h.first; row == nil || (row.Unclear != nil && row.Unclear.Sent < h.now.UnixMilli()) {
+		if err := h.remember.add(h.key, h.message.ID, outcome{Unclear: &unclearRecord{Sent: h.now.UnixMilli()}}); err != nil {
 			return err
 		}
 	}

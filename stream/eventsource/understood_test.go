@@ -83,6 +83,7 @@ func TestCommandThatIsNotUnderstoodCanBeCorrected(t *testing.T) {
 	} {
 		s.sendRaw("ann", `{"id":"1",`+rest+`}`)
 		s.expectReplies("0 0 not-understood")
+		s.Advance(time.Millisecond) // an attempt from the same millisecond would be refused as a replay
 	}
 	s.expectEvents("accounts")
 	s.sendRaw("ann", `{"id":"1","type":"Deposit","data":{"Amount":1},"expect":0}`)
@@ -252,6 +253,41 @@ func TestRollingDeployLosesNoField(t *testing.T) {
 	if state, _, err := oldClient.State(c.ctx, "a"); !errors.Is(err, eventsource.ErrNotUnderstood) {
 		t.Errorf("the old client has read %+v (%v)", state, err)
 	}
+}
+
+// A caller's timed-out attempt and its retry can share a batch, and therefore their append time.
+func TestRefusedAttemptsInOneBatchStayRefused(t *testing.T) {
+	c := newCluster(t)
+	older, _ := oldTrips()
+	newer, newBook := newTrips()
+	reader := c.client(newer, nil)
+	expectNoEvents := func() {
+		t.Helper()
+		if _, version, err := reader.State(c.ctx, "a"); err != nil || version != 0 {
+			t.Fatalf("the key has version %d (%v)", version, err)
+		}
+	}
+	attempt := func(call string) *topology.Record[string, eventsource.Command] {
+		return &topology.Record[string, eventsource.Command]{
+			Key:     "a",
+			Value:   eventsource.Command{ID: "given up", Data: newBook(2, true)},
+			Headers: []topology.Header{{Key: "leat.call", Value: []byte(call)}},
+		}
+	}
+	_, stop := c.start(older)
+	expectNoEvents()
+	writer, err := stream.NewWriter(c.config, newer.Commands())
+	c.must(err)
+	defer writer.Close()
+	c.must(writer.WriteRecords(c.ctx, attempt("first"), attempt("retry")))
+	expectNoEvents()
+
+	stop()
+	c.must(c.admin.DeleteGroups(c.ctx, "bank")) // so that the new program reads both attempts again
+	_, err = admin.Reset(c.ctx, c.config, admin.ResetOptions{})
+	c.must(err)
+	c.start(newer)
+	expectNoEvents()
 }
 
 // If the two programs shared the tasks, the reaction would get the events of some keys, and miss later ones of others.
