@@ -23,6 +23,8 @@ const (
 	suspectGrace = 500 * time.Millisecond
 	// longestSuspectPause limits the pause between roll calls, which grows while the cluster keeps listing a silent broker.
 	longestSuspectPause = 10 * time.Second
+	// longestCut limits how long the client keeps calling an address, which may have been retired for good.
+	longestCut = time.Hour
 )
 
 // errHangs is the reason why a connection to a hung broker is refused.
@@ -35,11 +37,12 @@ var errHangs = errors.New("the broker does not answer, and the cluster does not 
 //
 // Silence alone proves nothing, because the cluster may be slow or this process may have been suspended. So silence only starts
 // a roll call. An address is cut off if it misses the roll call, other brokers answer, and none of them lists the address.
-// From then on only a background request waits for the broker, and its answer ends the cut.
+// From then on only a background request waits for the broker, and its answer ends the cut. A broker that still answers
+// Metadata requests is never cut off.
 type hangWatch struct {
 	client *Client
 	ctx    context.Context // ends when the client closes
-	// calling has a value during a roll call. If all brokers were silent, one roll call clears them all.
+	// calling allows one roll call at a time. Its answers end the other addresses' silences too, which saves their calls.
 	calling chan struct{}
 
 	mu       sync.Mutex
@@ -109,9 +112,12 @@ func (w *hangWatch) expect(address string) {
 
 // observe takes the outcome of a request. A refusal ends the silence like any other answer, because it keeps nobody waiting.
 func (w *hangWatch) observe(address string, err error) {
-	if err != nil && isUnanswered(err) {
-		return
+	if err == nil || !isUnanswered(err) {
+		w.endSilence(address)
 	}
+}
+
+func (w *hangWatch) endSilence(address string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if s := w.silences[address]; s != nil {
@@ -120,7 +126,7 @@ func (w *hangWatch) observe(address string, err error) {
 	}
 }
 
-// isUnanswered reports whether an error means that our side has stopped waiting.
+// isUnanswered reports whether an error means that nothing came back from the broker's machine, not even a refusal.
 func isUnanswered(err error) bool {
 	if failure, ok := errors.AsType[net.Error](err); ok && failure.Timeout() {
 		return true
@@ -160,25 +166,24 @@ func (w *hangWatch) isDropped(address string, s *silence) bool {
 		return false // no broker answers, so there is no better one to turn to
 	}
 	listed := slices.Collect(maps.Values(result.brokers))
-	return len(listed) > 0 && !slices.Contains(listed, address) && w.lasts(address, s)
+	return len(listed) > 0 && !slices.Contains(listed, address) && !result.present[address] && w.lasts(address, s)
 }
 
-// cutOff keeps requests away from an address, and returns when the broker no longer hangs.
+// cutOff keeps requests away from an address, until the broker no longer hangs or longestCut has passed.
 func (w *hangWatch) cutOff(address string) {
 	c := w.client
 	c.log.Warn().Str("broker", address).Msg("a broker does not answer and the cluster does not list it; " +
 		"using the other brokers until it answers again")
 	c.switchboard.line(address).cut()
-	for {
-		if _, err := c.callAddress(w.ctx, address); !isUnanswered(err) {
-			break
+	defer c.switchboard.restore(address)
+	for began := time.Now(); time.Since(began) < longestCut; {
+		if _, err := c.callAddress(w.ctx, address); !isUnanswered(err) && w.ctx.Err() == nil {
+			c.log.Info().Str("broker", address).Msg("the broker no longer hangs")
+			return
 		}
 		if !c.sleep(w.ctx, suspectGrace) {
 			return
 		}
 	}
-	c.switchboard.restore(address)
-	if w.ctx.Err() == nil {
-		c.log.Info().Str("broker", address).Msg("the broker no longer hangs")
-	}
+	w.endSilence(address) // the next request to the address, if there is one, starts a new investigation
 }
