@@ -100,7 +100,7 @@ type TransactionalLog interface {
 // LazyLog is a [Log] that can put off a sync. A batch is still committed only after its sync.
 type LazyLog interface {
 	Log
-	// AppendLazily is like Append, but the sync begins only with the next Append or Hurry, or after a short time.
+	// AppendLazily is like Append, but requests no sync until the next Append or Hurry, or until a short time has passed.
 	AppendLazily(batch []byte, done func(err error))
 	// Hurry begins any sync that was put off.
 	Hurry()

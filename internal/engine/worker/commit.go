@@ -162,9 +162,10 @@ func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partiti
 
 // produce waits until the cluster has all output. If a caller waits for the commit, produce sends the offsets at the same time,
 // and returns them. Their changelog ends are only expected, so publish sends the offsets again if an end turns out different.
+// The result is nil if the offsets haven't been sent.
 func (w *Worker) produce(ctx context.Context, tasks []*Task) (map[client.Partition]checkpoint.Commit, error) {
-	hurries := w.cfg.OverlapOffsets && w.cfg.ExactlyOnce && w.state == Normal && slices.ContainsFunc(tasks, (*Task).hasUncommittedDecisions)
-	if !hurries {
+	overlaps := w.cfg.OverlapOffsets && w.cfg.ExactlyOnce && w.state == Normal && slices.ContainsFunc(tasks, (*Task).hasUncommittedDecisions)
+	if !overlaps {
 		return nil, w.producer.Flush(ctx)
 	}
 	early, encoded, err := w.offsetsOf(tasks, (*Task).expectedEnd)
