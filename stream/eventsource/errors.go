@@ -83,6 +83,8 @@ func errorName(t reflect.Type) string {
 type refusal struct {
 	Code   string `json:"code"`
 	Reason string `json:"reason"`
+	// Field is set with codeNotUnderstood if the command has a field of this name that the owner doesn't know.
+	Field string `json:"field,omitempty"`
 	innermost
 }
 

@@ -153,7 +153,7 @@ func (h *hub[T]) publish(name string, value T) {
 	}
 }
 
-// next waits for the next value. It returns errStreamEnded if streamEnded, which can be nil, is closed first.
+// next waits for the next value. It returns errReplyLost if streamEnded, which can be nil, is closed first.
 func (s *subscription[T]) next(ctx context.Context, streamEnded <-chan struct{}) (value T, err error) {
 	select {
 	case value = <-s.values:
@@ -162,7 +162,7 @@ func (s *subscription[T]) next(ctx context.Context, streamEnded <-chan struct{})
 		if len(s.values) > 0 {
 			return s.next(ctx, nil)
 		}
-		return value, errStreamEnded
+		return value, errReplyLost
 	case <-s.run.ctx.Done():
 		return value, context.Cause(s.run.ctx)
 	case <-ctx.Done():

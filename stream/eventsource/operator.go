@@ -225,16 +225,13 @@ func (h *handling) repeat() (done bool, err error) {
 		return false, err
 	}
 	if h.first == nil || h.first.Unclear != nil {
-		return h.refuseUndecided(cmp.Or(notUnderstood, h.wasRefused()))
+		return h.refuseIfUndecidable(cmp.Or(notUnderstood, h.wasRefused()))
 	}
-	if h.first.Imported || h.first.Fingerprint == h.fingerprint { // an import knows only the ID, so any command counts as a retry
+	if h.isRetry() {
 		return true, h.repeatOutcome()
 	}
 	if notUnderstood == nil {
 		return true, h.refuseReusedID()
-	}
-	if h.message.spellsOut(h.first.Fingerprint) {
-		return true, h.repeatOutcome()
 	}
 	// Only a program that understands the command can tell whether it is a retry.
 	if h.retriedByCaller() {
@@ -243,14 +240,24 @@ func (h *handling) repeat() (done bool, err error) {
 	return false, nil // the attempt will fail, which parks the message
 }
 
-// refuseUndecided answers a caller whose command has no outcome, and can't get one now.
-func (h *handling) refuseUndecided(notUnderstood error) (done bool, err error) {
+// isRetry reports whether the message is the one that its ID's outcome belongs to. An import knows only the ID, so any
+// command counts as a retry. The spelling matters if another version of the command's type has computed the fingerprint.
+func (h *handling) isRetry() bool {
+	return h.first.Imported || h.first.Fingerprint == h.fingerprint || h.message.spellsOut(h.first.Fingerprint)
+}
+
+// refuseIfUndecidable checks a command that has no outcome yet, and answers its caller if it can't get one now.
+func (h *handling) refuseIfUndecidable(notUnderstood error) (done bool, err error) {
 	if h.resent && h.first == nil {
 		return true, h.dismiss(codeUnknown, errors.New("its reply was lost, and its outcome isn't remembered: check the key's history"))
 	}
 	if notUnderstood != nil && h.retriedByCaller() {
 		h.report(notUnderstood)
-		return true, h.refuseForNow(refuse(codeNotUnderstood, "%s", notUnderstood))
+		why := refuse(codeNotUnderstood, "%s", notUnderstood)
+		if unknown, ok := errors.AsType[unknownFieldError](notUnderstood); ok {
+			why.Field = shorten(unknown.name)
+		}
+		return true, h.refuseForNow(why)
 	}
 	return false, nil
 }

@@ -50,7 +50,7 @@ type outcome struct {
 	Error       *refusal `json:"error,omitempty"`
 	// Imported is set if an import has derived the row from events. Events don't hold their command, so there is no fingerprint.
 	Imported bool `json:"imported,omitempty"`
-	// Unclear is set in place of the other fields if the command was not understood, and so has no outcome yet.
+	// Unclear is set in place of the other fields if the command was refused only for now, and so has no outcome yet.
 	Unclear *unclearRecord `json:"unclear,omitempty"`
 	// Refused is set with Error if the command came from a stream.
 	Refused *refusedCommand `json:"refused,omitempty"`

@@ -25,14 +25,14 @@ import (
 // the commit is durable. Otherwise the reply is part of the transaction, and the client reads it from the replies topic.
 //
 // Suppose that the owner commits a deposit, and crashes before it has sent the reply. No later owner will read that command
-// again. So when a stream ends, each call that relied on it writes its message once more, with resentHeader.
+// again. So when a stream ends, or a reply is overdue, the call writes its message once more, with resentHeader.
 
 // resentHeader marks the copy of a message that is already stored. The entity decides the copy only if it remembers
-// that it didn't understand the original. So a single Send never counts twice, even if the original is forgotten by then.
+// that it refused the original for now. So a single Send never counts twice, even if the original is forgotten by then.
 const resentHeader = "leat.resent"
 
-// errStreamEnded means that a message is stored, and that its reply may be lost.
-var errStreamEnded = errors.New("the connection to the key's owner has ended")
+// errReplyLost means that a message is stored, and that its reply may be lost.
+var errReplyLost = errors.New("no reply has come from the key's owner")
 
 // answer is a reply, and an offset in the events topic that comes after its events.
 type answer struct {
@@ -41,8 +41,8 @@ type answer struct {
 	err error
 }
 
-// isFinal reports whether the answer holds even if a copy of its message is stored. Other answers may be temporary
-// refusals, after which the entity decides the copy.
+// isFinal reports whether the answer holds even if a copy of its message is stored. Other answers, including
+// codeFailed, may be temporary refusals, after which the entity decides the copy.
 func (a answer) isFinal() bool {
 	return a.Error == nil || a.Error.Code == codeRejected || a.Error.Code == codeConflict || a.Error.Code == codeReused
 }
@@ -60,7 +60,7 @@ func (c *connection) call(ctx context.Context, key string, m message, decided bo
 	original := &exchange{conn: c, key: key, message: m}
 	defer original.close()
 	a, err := original.run(ctx, headers, direct.Ended)
-	if errors.Is(err, errStreamEnded) {
+	if errors.Is(err, errReplyLost) {
 		a, err = original.askAgain(ctx)
 	}
 	switch sent := original.sent || decided; {
@@ -108,7 +108,24 @@ func (x *exchange) run(ctx context.Context, more []topology.Header, streamEnded 
 	if err != nil {
 		return answer{}, err
 	}
-	return x.wait(ctx, streamEnded)
+	if streamEnded == nil {
+		return x.wait(ctx, nil)
+	}
+	return x.waitForDirectReply(ctx, streamEnded)
+}
+
+// directReplyTimeout is how long a call trusts an open stream. An owner that loses the cluster during a commit never
+// learns the result, so it neither answers nor ends the stream.
+const directReplyTimeout = 10 * time.Second
+
+func (x *exchange) waitForDirectReply(ctx context.Context, streamEnded <-chan struct{}) (answer, error) {
+	limited, cancel := context.WithTimeoutCause(ctx, directReplyTimeout, errReplyLost)
+	defer cancel()
+	a, err := x.wait(limited, streamEnded)
+	if err != nil && errors.Is(context.Cause(limited), errReplyLost) {
+		return a, errReplyLost
+	}
+	return a, err
 }
 
 func (x *exchange) wait(ctx context.Context, streamEnded <-chan struct{}) (answer, error) {

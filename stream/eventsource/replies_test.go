@@ -24,6 +24,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/topology"
@@ -168,6 +169,61 @@ func TestFencedOwnerConfirmsNothingAndLosesNoReply(t *testing.T) {
 	}
 }
 
+// isolatingConn loses the cluster right after the next EndTxn request has arrived there, once armed is set.
+type isolatingConn struct {
+	net.Conn
+	armed, isolated *atomic.Bool
+}
+
+func (c isolatingConn) Write(request []byte) (int, error) {
+	if kmsg.Key(binary.BigEndian.Uint16(request[4:])) == kmsg.EndTxn && c.armed.Swap(false) {
+		if err := sendAside(c.RemoteAddr().String(), request); err != nil {
+			return 0, err
+		}
+		c.isolated.Store(true)
+	}
+	if c.isolated.Load() {
+		return 0, io.EOF
+	}
+	return c.Conn.Write(request)
+}
+
+func TestCallOutlivesAnOwnerThatLosesTheClusterInItsCommit(t *testing.T) {
+	slow.Test(t)
+	c := newCluster(t)
+	c.config.StateDir = ""
+	var armed, isolated atomic.Bool
+	defer isolated.Store(false)
+	entity := eventsource.New[Account]("accounts").Command(Account.Deposit).
+		Command(func(_ Account, d *eventsource.Decision, _ Withdraw) error {
+			armed.Store(!isolated.Load())
+			return d.Record(Withdrawn{1})
+		}).
+		Event(Account.Deposited).Event(Account.Withdrawn)
+	accounts := c.client(entity, nil)
+	c.config.Dialer = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		return isolatingConn{conn, &armed, &isolated}, nil
+	}
+	c.start(entity)
+	deposits := c.sendUntilDirect(accounts).Version
+
+	sent := make(chan error, 1)
+	go func() {
+		_, err := accounts.Send(c.ctx, "ann", Withdraw{})
+		sent <- err
+	}()
+	await.True(t, "the owner loses the cluster", isolated.Load)
+	c.config.Dialer = nil
+	reader, _ := c.start(entity)
+	await.True(t, "the new owner's answer", func() bool { return len(sent) > 0 })
+	c.must(<-sent)
+	c.expectState(reader, "ann", deposits-1, deposits+1)
+}
+
 func TestResentCommandOnlyAsksForItsOutcome(t *testing.T) {
 	s := newScript(t)
 	resend := func() {
@@ -221,6 +277,9 @@ type produceHook struct {
 func (p produceHook) Write(request []byte) (int, error) {
 	if kmsg.Key(binary.BigEndian.Uint16(request[4:])) == kmsg.Produce {
 		if err := p.before(); err != nil {
+			return 0, err
+		}
+		if err := p.SetWriteDeadline(time.Time{}); err != nil { // before may have used up the time
 			return 0, err
 		}
 	}

@@ -177,7 +177,7 @@ func (s *strictness) checkFields(fields []jsonfield.Field, object map[string]any
 		}
 		switch {
 		case i < 0:
-			err = s.unknown(join(path, name))
+			err = s.unknown(path, name)
 		case filled[i]:
 			err = fmt.Errorf("it has the field %q twice", join(path, fields[i].Name))
 		default:
@@ -194,11 +194,19 @@ func (s *strictness) checkFields(fields []jsonfield.Field, object map[string]any
 func join(path, name string) string { return strings.TrimPrefix(path+"."+name, ".") }
 
 // unknown returns the error for a field that the type does not read, or nil if it was removed on purpose.
-func (s *strictness) unknown(path string) error {
+func (s *strictness) unknown(parent, name string) error {
+	path := join(parent, name)
 	if slices.ContainsFunc(s.removed, func(removed string) bool { return strings.EqualFold(removed, path) }) {
 		return nil
 	}
-	return fmt.Errorf("it has the unknown field %.100q", path)
+	return unknownFieldError{path: path, name: name}
+}
+
+// unknownFieldError describes a field that a type doesn't read. The name is the last part of the path.
+type unknownFieldError struct{ path, name string }
+
+func (e unknownFieldError) Error() string {
+	return fmt.Sprintf("it has the unknown field %.100q", e.path)
 }
 
 // maxProbes limits how often checkCustom decodes a value again, so that a caller cannot make that take quadratic time.
@@ -236,7 +244,7 @@ func (s *strictness) checkCustom(t reflect.Type, whole any, path string) error {
 			member := object[name]
 			if other, found := others[name]; found {
 				err = compare(member, other, join(path, name))
-			} else if lost := s.unknown(join(path, name)); lost != nil && !isEmpty(member) {
+			} else if lost := s.unknown(path, name); lost != nil && !isEmpty(member) {
 				delete(object, name)
 				probes++
 				if probes > maxProbes || reflect.DeepEqual(decode(), value) {

@@ -60,14 +60,19 @@ func (c *connection) callUntilUnderstood(ctx context.Context, key string, m mess
 			return a, fmt.Errorf("%w (the previous attempt was %s)", err, refused.Error())
 		case err != nil, !a.needsNewerOwner():
 			return a, err
-		case refused == nil && m.Kind == kindCommand:
+		case a.Withheld:
 			m.Data = c.def.withoutZeroFields(m)
+		case a.Error.Field != "":
+			if data, omitted := c.def.withoutZeroField(m, a.Error.Field); omitted {
+				m.Data = data
+				wait = firstResend
+			}
 		}
 		refused = a.Error.err()
 		decided = decided || a.Withheld
 		// An attempt that the deadline cuts off would turn "nothing has changed" into an unknown outcome.
 		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < 2*(wait+time.Since(began)) {
-			<-ctx.Done()
+			<-ctx.Done() // so there is no further attempt, and the pause below fails
 		}
 		if !pause.For(ctx, wait) {
 			return a, fmt.Errorf("eventsource: %s, key %q: %w: %w: deploy a version that understands it", c.def.name, key, refused, ctx.Err())
@@ -80,9 +85,46 @@ func (r *reply) needsNewerOwner() bool {
 	return r.Error != nil && (r.Error.Code == codeNotUnderstood || r.Withheld)
 }
 
-// withoutZeroFields returns a command's data without its zero fields, unless that would change the command. An old owner
-// can then decide the commands that don't use a new field yet. Fingerprints are computed from this form, so an old owner
-// also recognizes a retry that a newer owner has decided.
+// withoutZeroField omits a field from a command's data wherever it is zero. An old owner can then decide the commands that
+// don't use a new field yet. All other zeros stay, because the owner's type may have defaults for them.
+func (d *definition) withoutZeroField(m message, name string) (data json.RawMessage, omitted bool) {
+	tree := parse(m.Data)
+	if !omitUnlessIn(tree, parse(d.withoutZeroFields(m)), name) {
+		return nil, false
+	}
+	data, err := json.Marshal(tree)
+	return data, err == nil
+}
+
+// omitUnlessIn deletes a field from the objects in a tree, unless the needed tree has the field at the same place.
+func omitUnlessIn(tree, needed any, name string) (omitted bool) {
+	switch tree := tree.(type) {
+	case []any:
+		neededItems, _ := needed.([]any)
+		for i, item := range tree {
+			var neededItem any
+			if i < len(neededItems) {
+				neededItem = neededItems[i]
+			}
+			omitted = omitUnlessIn(item, neededItem, name) || omitted
+		}
+	case map[string]any:
+		neededFields, _ := needed.(map[string]any)
+		for field, value := range tree {
+			neededValue, isNeeded := neededFields[field]
+			if field == name && !isNeeded {
+				delete(tree, field)
+				omitted = true
+			} else {
+				omitted = omitUnlessIn(value, neededValue, name) || omitted
+			}
+		}
+	}
+	return omitted
+}
+
+// withoutZeroFields returns a command's data without its zero fields, unless that would change the command. Fingerprints
+// are computed from this form, so it lets an old owner recognize a retry that a newer owner has decided.
 func (d *definition) withoutZeroFields(m message) json.RawMessage {
 	full := m.Data
 	_, command, err := d.input(&m)

@@ -255,6 +255,32 @@ func TestRollingDeployLosesNoField(t *testing.T) {
 	}
 }
 
+func TestOldOwnerStillGetsTheZerosThatItKnows(t *testing.T) {
+	c := newCluster(t)
+	{
+		type Book struct {
+			Limit *int
+			Stops []struct{ City string }
+		}
+		c.start(eventsource.New[int]("accounts").Command(func(_ int, _ *eventsource.Decision, b Book) error {
+			if b.Limit == nil {
+				return errors.New("the limit is missing")
+			}
+			return nil
+		}))
+	}
+	type Stop struct{ City, Zip string }
+	type Book struct {
+		Limit   int
+		Insured bool
+		Stops   []Stop
+	}
+	newer := c.client(eventsource.New[int]("accounts").Command(func(int, *eventsource.Decision, Book) error { return nil }), nil)
+	_, err := newer.Send(c.ctx, "a", Book{Stops: []Stop{{City: "Bern"}, {}}})
+	c.must(err)
+	c.expectNotUnderstood(newer, "a", Book{Stops: []Stop{{City: "Bern"}, {Zip: "3000"}}})
+}
+
 // A caller's timed-out attempt and its retry can share a batch, and therefore their append time.
 func TestRefusedAttemptsInOneBatchStayRefused(t *testing.T) {
 	c := newCluster(t)
