@@ -103,7 +103,9 @@ func TestCompressedInputStaysWithinTheBudget(t *testing.T) {
 				cfg.Workers = 1
 				cfg.CommitInterval = 5 * time.Millisecond
 			})
-			await.True(t, "the app processes all records", func() bool { return seen.Load() >= partitions*each })
+			for next := int64(each); next <= partitions*each; next += each { // hundreds of commits are slow on a busy machine
+				await.True(t, "the app processes more records", func() bool { return seen.Load() >= next })
+			}
 			app.stopped()
 			t.Logf("the heap has grown by %d MiB, and %d MiB were allocated for %d MiB of records", most.Load()>>20, total.Load()>>20, decoded>>20)
 			if seen.Load() != partitions*each || most.Load() > budget {
