@@ -35,7 +35,7 @@ type cluster struct {
 
 func newCluster(t *testing.T, options ...brokertest.Option) *cluster {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*await.Timeout)
 	t.Cleanup(cancel)
 	b := brokertest.Start(t, append(options, brokertest.InMemoryDisk())...)
 	c := &cluster{t: t, ctx: ctx, config: stream.Config{AppID: "bank", Bootstrap: []string{b.Addr()}, StateDir: t.TempDir(), Workers: 1}}
