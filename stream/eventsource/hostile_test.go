@@ -186,7 +186,6 @@ func TestReadOfAHugeImportedEventFailsAlone(t *testing.T) {
 	c.expectState(local, "ann", 1, 1)
 }
 
-// The task of such a key would not see its events, and begin again with version 1.
 func TestRetrySucceedsAlthoughItsEventsDoNotFitIntoTheReply(t *testing.T) {
 	c := newCluster(t)
 	entity := newAccounts(Account.Deposited).Removed[Deposited]("Page")
@@ -203,6 +202,7 @@ func TestRetrySucceedsAlthoughItsEventsDoNotFitIntoTheReply(t *testing.T) {
 	}
 }
 
+// The task of such a key would not see its events, and begin again with version 1.
 func TestImportWithAnotherPartitionerIsRefused(t *testing.T) {
 	c := newCluster(t)
 	c.createTopic("accounts-events", forEver)
