@@ -195,43 +195,30 @@ type metricTally struct {
 	index map[string]int
 }
 
-// examine is the second pass for a series. The hash of a set of labels is the sum of theirs, so leaving one out is a subtraction.
+// examine is the second pass for a series.
 func (v *survey) examine(labels metric.Labels, s *series) {
 	m := v.metrics[clip(labels.Name(), rollupinfo.MaxMetricName)]
 	if m == nil {
 		return
 	}
-	var whole, pooled uint64
-	var parts [maxSurveyedLabels]struct{ whole, pooled uint64 }
+	var pooled uint64 // the hash of the labels that don't identify an instance
 	for name, value := range labels.All() {
-		ofValue := xxhash.Sum64String(value)
-		hash, ofPooled := mix(ofValue+3*xxhash.Sum64String(name)), uint64(0)
-		if !rollupinfo.NamesProcess(name) {
-			ofPooled = hash
+		valueHash := xxhash.Sum64String(value)
+		if !rollupinfo.IdentifiesInstance(name) {
+			pooled += mix(valueHash + 3*xxhash.Sum64String(name))
 		}
-		whole, pooled = whole+hash, pooled+ofPooled
 		i, known := m.index[name]
 		if !known {
 			if name == metric.NameLabel || len(name) > rollupinfo.MaxSurveyedText || len(m.Labels) == maxSurveyedLabels {
 				continue
 			}
-			// The series so far have lacked the label.
 			i = len(m.Labels)
-			m.Labels = append(m.Labels, rollupinfo.SurveyedLabel{Name: strings.Clone(name), Without: m.All.With(rollupinfo.LabelSets{})})
+			m.Labels = append(m.Labels, rollupinfo.SurveyedLabel{Name: strings.Clone(name)})
 			m.index[m.Labels[i].Name] = i
 		}
-		m.Labels[i].Values.Add(uint32(ofValue))
-		parts[i].whole = hash
-		parts[i].pooled = ofPooled
+		m.Labels[i].Values.Add(uint32(valueHash))
 	}
-	add := func(to *rollupinfo.LabelSets, whole, pooled uint64) {
-		to.Whole.Add(uint32(mix(whole)))
-		to.Pooled.Add(uint32(mix(pooled)))
-	}
-	add(&m.All, whole, pooled)
-	for i := range m.Labels {
-		add(&m.Labels[i].Without, whole-parts[i].whole, pooled-parts[i].pooled)
-	}
+	m.Pooled.Add(uint32(mix(pooled)))
 	m.Series++
 	m.Selected += flag(s.groups != nil)
 	m.Grows = m.Grows || s.kind&isHistogram != 0 || (s.more != nil && len(s.more.deltas) > 0)

@@ -46,39 +46,13 @@ func TestSurveyEstimatesWhatRemains(t *testing.T) {
 	var all []metric.Labels
 	for i := range 12_000 {
 		pod := i % 40
-		labels := labelsFor("x", "pod", pod, "instance", 1000+pod, "path", i/40%100, "status", i/4000)
-		if i > 11_000 { // only the last series have this label
-			labels = labels.With("user", fmt.Sprint(i))
-		}
-		all = append(all, labels)
+		all = append(all, labelsFor("x", "pod", pod, "instance", 1000+pod, "path", i/40%100, "status", i/4000))
 	}
 	for _, tasks := range []int{4, 1} {
 		s := surveyOf(all, tasks, 4)
-		m := &s.Metrics[0]
-		for _, c := range []struct {
-			without string
-			sets    rollupinfo.Sketch
-		}{
-			{"", m.All.Whole}, {"pod", m.Label("pod").Without.Whole}, {"path", m.Label("path").Without.Whole}, {"user", m.Label("user").Without.Whole},
-			{"pod instance user", m.Label("user").Without.Pooled}, {"pod instance", m.All.Pooled},
-		} {
-			if tasks == 1 && (c.without == "path" || c.without == "pod instance") { // their groups differ in size
-				continue
-			}
-			groups := map[metric.Labels]bool{}
-			for _, labels := range all {
-				for name := range strings.FieldsSeq(c.without) {
-					labels = labels.With(name, "")
-				}
-				groups[labels] = true
-			}
-			series, remaining := s.Estimate(m, c.sets)
-			t.Logf("%d tasks, without %q: %d of %d remain, estimated %d of %d", tasks, c.without, len(groups), len(all), remaining, series)
-			// A part of the tasks cannot tell groups of one series from groups of two.
-			if tolerance := 0.25 + 0.25*float64(flag(tasks == 1 && len(groups) > 6000)); math.Abs(float64(remaining)/float64(len(groups))-1) > tolerance ||
-				math.Abs(float64(series-12_000)) > float64(200*(4-tasks)) {
-				t.Error("the estimate is too far off")
-			}
+		series, remaining := s.Estimate(&s.Metrics[0])
+		if math.Abs(float64(remaining)/300-1) > 0.25 || math.Abs(float64(series-12_000)) > float64(200*(4-tasks)) {
+			t.Errorf("%d tasks estimate that %d of %d series remain, want about 300 of 12,000", tasks, remaining, series)
 		}
 	}
 }

@@ -42,8 +42,8 @@ type SurveyedMetric struct {
 	Rules    []string `json:"rules,omitempty"`
 	// Grows is set if it has native histograms or deltas.
 	Grows bool `json:"grows,omitempty"`
-	// All has its sets of labels.
-	All LabelSets `json:"all"`
+	// Pooled counts the series that would remain without the labels that identify an instance.
+	Pooled Sketch `json:"pooled"`
 	// Labels are those with the most values, the one with the most first.
 	Labels []SurveyedLabel `json:"labels"`
 }
@@ -52,24 +52,13 @@ type SurveyedMetric struct {
 type SurveyedLabel struct {
 	Name   string `json:"name"`
 	Values Sketch `json:"values"`
-	// Without has the sets of labels that the metric would have without this label.
-	Without LabelSets `json:"without"`
 }
 
-// LabelSets counts sets of labels twice: as they are, and without the labels for which [NamesProcess] is true.
-type LabelSets struct {
-	Whole  Sketch `json:"whole"`
-	Pooled Sketch `json:"pooled"`
-}
-
-// With returns a new count of the sets of both.
-func (s LabelSets) With(other LabelSets) LabelSets {
-	return LabelSets{s.Whole.With(other.Whole), s.Pooled.With(other.Pooled)}
-}
-
-// NamesProcess reports whether a label usually says which process has a series, or where that runs. Removing pod saves nothing while
-// instance stays, so these labels are removed together. The list is fixed because only sketches of the same labels can be added up.
-func NamesProcess(label string) bool {
+// IdentifiesInstance reports whether a label usually says which process a series comes from, or where that process runs. Removing pod
+// saves nothing while instance stays, so these labels are removed together.
+//
+// cAdvisor's id is deliberately missing. It names nested cgroups, so a sum over its values would count the same usage several times.
+func IdentifiesInstance(label string) bool {
 	switch label {
 	case "instance", "pod", "pod_name", "pod_ip", "uid", "container_id", "node", "hostname", "kubernetes_pod_name", "kubernetes_node",
 		"service_instance_id", "host_name", "process_pid", "k8s_pod_name", "k8s_pod_uid", "k8s_pod_ip", "k8s_node_name":
@@ -174,25 +163,24 @@ func (m *SurveyedMetric) AddRule(name string) {
 	}
 }
 
-// Label returns the label with a name. Removing one that the series lack changes nothing.
-func (m *SurveyedMetric) Label(name string) SurveyedLabel {
-	if i := slices.IndexFunc(m.Labels, func(l SurveyedLabel) bool { return l.Name == name }); i >= 0 {
-		return m.Labels[i]
+// Values returns a label's values, or nil if no series has the label.
+func (m *SurveyedMetric) Values(label string) Sketch {
+	if i := slices.IndexFunc(m.Labels, func(l SurveyedLabel) bool { return l.Name == label }); i >= 0 {
+		return m.Labels[i].Values
 	}
-	return SurveyedLabel{Name: name, Without: m.All}
+	return nil
 }
 
 func (m *SurveyedMetric) with(other *SurveyedMetric) SurveyedMetric {
 	sum := SurveyedMetric{Name: m.Name, Tasks: m.Tasks + other.Tasks, Series: m.Series + other.Series, Selected: m.Selected + other.Selected,
-		Grows: m.Grows || other.Grows, All: m.All.With(other.All)}
+		Grows: m.Grows || other.Grows, Pooled: m.Pooled.With(other.Pooled)}
 	for _, rule := range slices.Concat(m.Rules, other.Rules) {
 		sum.AddRule(rule)
 	}
 	slices.Sort(sum.Rules)
 	for _, l := range slices.Concat(m.Labels, other.Labels) {
-		if sum.Label(l.Name).Values == nil {
-			a, b := m.Label(l.Name), other.Label(l.Name)
-			sum.Labels = append(sum.Labels, SurveyedLabel{l.Name, a.Values.With(b.Values), a.Without.With(b.Without)})
+		if sum.Values(l.Name) == nil {
+			sum.Labels = append(sum.Labels, SurveyedLabel{l.Name, m.Values(l.Name).With(other.Values(l.Name))})
 		}
 	}
 	slices.SortFunc(sum.Labels, func(a, b SurveyedLabel) int {
@@ -202,13 +190,12 @@ func (m *SurveyedMetric) with(other *SurveyedMetric) SurveyedMetric {
 	return sum
 }
 
-// Estimate returns how many series a metric has in all partitions, and how many different ones remain of them in a sketch of its
-// sets of labels.
+// Estimate returns how many series a metric has in all partitions, and how many would remain if its instances were added up.
 //
 // A hash spreads the series over the partitions, so the tasks that the metric covers are a random sample. If they are a quarter, they have
 // a quarter of the series, but nearly all groups of a hundred series. The estimate assumes that the groups are of equal size.
-func (s *Survey) Estimate(m *SurveyedMetric, sets Sketch) (series, remaining int64) {
-	seen := min(sets.Count(), m.Series)
+func (s *Survey) Estimate(m *SurveyedMetric) (series, remaining int64) {
+	seen := min(m.Pooled.Count(), m.Series)
 	share := float64(m.Tasks) / float64(max(s.Partitions, s.Tasks))
 	if share >= 1 {
 		return m.Series, seen

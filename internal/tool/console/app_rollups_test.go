@@ -2,6 +2,7 @@ package console
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"net/http"
 	"net/url"
@@ -90,21 +91,21 @@ func TestRollupShowsWhatToCut(t *testing.T) {
 	})
 	var got []string
 	for _, m := range d.Metrics {
-		got = append(got, fmt.Sprint(m.Name, m.Rules, m.Series, m.Without, m.Remaining, m.Counter))
+		got = append(got, fmt.Sprint(m.Name, m.Rules, m.Series, m.Without, m.Remaining))
 	}
 	for _, s := range d.Senders {
 		got = append(got, fmt.Sprintf("%s: %d instances, %d series, %d min", s.Job, s.Instances, s.Series, s.Delay/60_000))
 	}
 	want := []string{
-		"http_request_duration_seconds_bucket[] 40 [instance pod] 8 true", "cart_items[] 30 [user_id] 2 false", "http_requests_total[job] 20 [instance pod] 4 true",
-		"go_gc_duration_seconds[] 5 [] 0 false", "queue_length[queues] 1 [] 0 false",
+		"http_request_duration_seconds_bucket[] 40 [instance pod] 8", "cart_items[] 30 [] 0", "http_requests_total[job] 20 [instance pod] 4",
+		"go_gc_duration_seconds[] 5 [] 0", "queue_length[queues] 1 [] 0",
 		"billing: 1 instances, 1 series, 2 min", "shop: 5 instances, 65 series, 0 min", "cart: 2 instances, 30 series, 0 min",
 	}
 	slices.Sort(got)
 	if !slices.Equal(got, slices.Sorted(slices.Values(want))) || !strings.HasPrefix(d.Rules[1].HeldBy, "queue_length{") {
 		t.Errorf("got %q, and the rule waits for %s", got, d.Rules[1].HeldBy)
 	}
-	f.until("/", "without: [user_id]")
+	f.until("/", "without: [instance, pod]")
 	f.until("/overview", "<h1>Overview")
 	f.until("/apps/metrics/results?match="+url.QueryEscape(`{status="500"}`), "<polyline")
 	f.until("/apps/metrics/results?match=a+b", "is not a selector")
@@ -135,10 +136,10 @@ func TestRuleToCopyHasAnyName(t *testing.T) {
 				Without         []string
 			}
 		}
-		must(t, yaml.Unmarshal([]byte("rules:\n"+ruleText(name, []string{name}, true, taken)), &file))
+		must(t, yaml.Unmarshal([]byte("rules:\n"+ruleText(name, []string{"pod"}, taken)), &file))
 		r := file.Rules[0]
 		mistakes := rollup.Config{Rules: []rollup.Rule{{Name: r.Name, Match: r.Match, As: r.As, Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Total}}}}.Check()
-		if selector, _ := metric.ParseSelector(r.Match); mistakes != nil || selector.Name() != name || r.Without[0] != name {
+		if selector, _ := metric.ParseSelector(r.Match); mistakes != nil || selector.Name() != name || r.Without[0] != "pod" {
 			t.Errorf("%q: got %q with the mistakes %v", name, r, mistakes)
 		}
 	}
@@ -147,15 +148,60 @@ func TestRuleToCopyHasAnyName(t *testing.T) {
 	}
 }
 
-func TestCutOfLabelsThatGoTogether(t *testing.T) {
-	all, few := rollupinfo.Sketch{1, 2, 3, 4, 5, 6}, rollupinfo.Sketch{1, 2}
-	m := rollupinfo.SurveyedMetric{Series: 6, All: rollupinfo.LabelSets{Whole: all, Pooled: all}, Labels: []rollupinfo.SurveyedLabel{
-		{Name: "le", Without: rollupinfo.LabelSets{Whole: few, Pooled: few}},
-		{Name: "instance", Without: rollupinfo.LabelSets{Whole: all, Pooled: all}},
-		{Name: "worker", Without: rollupinfo.LabelSets{Whole: all, Pooled: few}},
-	}}
-	if without, sets := bestCut(&m); fmt.Sprint(without, sets) != "[worker instance] [1 2]" {
-		t.Errorf("got %v and %v", without, sets)
+func TestSuggestionsForCommonExporters(t *testing.T) {
+	t.Parallel()
+	const (
+		node     = "job=node-exporter instance=node-$i pod=node-exporter-$i "
+		cadvisor = "job=kubelet instance=10.0.0.$i node=node-$i namespace=shop pod=shop-$i-$v id=/kubepods/$i/$v name=$i$v image=shop "
+		state    = "job=kube-state-metrics instance=10.0.1.1 namespace=shop pod=shop-$i uid=$i "
+		otel     = "job=shop instance=$i k8s_pod_name=shop-$i "
+	)
+	// $i stands for four instances, and $v for eight values. So removing the label with $v would usually save the most.
+	cases := map[string]struct{ labels, without string }{
+		"node_cpu_seconds_total":                      {node + "cpu=0 mode=$v", "instance pod"},
+		"node_filesystem_avail_bytes":                 {node + "mountpoint=$v", ""},
+		"node_hwmon_temp_celsius":                     {node + "sensor=$v", ""},
+		"node_boot_time_seconds":                      {node, ""},
+		"go_gc_duration_seconds":                      {node + "quantile=0.$v", ""},
+		"go_gc_duration_seconds_sum":                  {node, "instance pod"},
+		"go_gc_duration_seconds_count":                {node, "instance pod"},
+		"container_cpu_usage_seconds_total":           {cadvisor, ""},
+		"container_last_seen":                         {cadvisor, ""},
+		"kube_pod_info":                               {state, ""},
+		"kube_pod_status_phase":                       {state + "phase=$v", ""},
+		"kube_pod_container_status_restarts_total":    {state + "container=$v", "pod uid instance"},
+		"http_server_request_duration_seconds_bucket": {otel + "le=$v", "instance k8s_pod_name"},
+		"http_server_request_duration_seconds_count":  {otel, "instance k8s_pod_name"},
+		"jvm_thread_count":                            {otel + "jvm_thread_state=$v", ""},
+		"jvm_cpu_recent_utilization_ratio":            {otel, ""},
+		"tokens_in_bucket":                            {otel, ""},
+		"logins_total":                                {"job=shop user=$i$v", ""},
+	}
+	f, receiver := startRollup(t)
+	now := time.Now()
+	samples := map[rollup.Labels]rollup.Sample{}
+	for name, c := range cases {
+		for n := range 32 {
+			pairs := map[string]string{}
+			for pair := range strings.FieldsSeq(strings.NewReplacer("$i", fmt.Sprint(n/8), "$v", fmt.Sprint(n%8)).Replace(c.labels)) {
+				label, value, _ := strings.Cut(pair, "=")
+				pairs[label] = value
+			}
+			labels := rollup.NewLabels(name, pairs)
+			samples[labels] = rollup.Sample{Labels: labels, Time: now, Value: 1}
+		}
+	}
+	must(t, receiver.Write(t.Context(), slices.Collect(maps.Values(samples))...))
+	var d rollupsData
+	await.True(t, "the page has all series", func() bool {
+		d = get[rollupsData](f, "/apps/metrics/rollups")
+		return d.Live == int64(len(samples)) && !d.Counting && len(d.Metrics) == len(cases)
+	})
+	for _, m := range d.Metrics {
+		want := cases[m.Name].without
+		if strings.Join(m.Without, " ") != want || (m.Rule == "") == (m.NoRule == "") || len(m.Labels) == 0 {
+			t.Errorf("got %+v, want the labels %q removed", m, want)
+		}
 	}
 }
 

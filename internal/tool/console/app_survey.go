@@ -42,7 +42,6 @@ type metricRow struct {
 	Without   []string `json:"without,omitempty"`
 	Remaining int64    `json:"remaining,omitempty"`
 	NoRule    string   `json:"no_rule,omitempty"`
-	Counter   bool     `json:"counter"`
 	// Exact is set if Remaining is no estimate. Share is Series as a part of the greatest one.
 	Exact bool    `json:"-"`
 	Share float64 `json:"-"`
@@ -133,30 +132,38 @@ func (d *surveyData) add(s *rollupinfo.Survey, taken map[string]bool) {
 }
 
 var (
-	counterName = regexp.MustCompile(`_(total|bucket|sum|count)$`)
-	plainName   = regexp.MustCompile(`^[a-zA-Z_][a-zA-Z0-9_:]*$`)
-	notInWords  = regexp.MustCompile(`\W`)
+	plainName  = regexp.MustCompile(`^[a-zA-Z_][a-zA-Z0-9_:]*$`)
+	notInWords = regexp.MustCompile(`\W`)
 )
 
 func newMetricRow(s *rollupinfo.Survey, m *rollupinfo.SurveyedMetric, taken map[string]bool) metricRow {
 	row := metricRow{Name: m.Name, Estimated: m.Tasks < max(s.Tasks, s.Partitions), Rules: append([]string{}, m.Rules...),
-		Selected: float64(m.Selected) / float64(m.Series), Labels: []labelRow{}, Counter: m.Grows || counterName.MatchString(m.Name)}
-	without, sets := bestCut(m)
-	row.Series, row.Remaining = s.Estimate(m, sets)
+		Selected: float64(m.Selected) / float64(m.Series), Labels: []labelRow{}}
+	series, remaining := s.Estimate(m)
+	row.Series = series
+	var without []string
+	for _, l := range m.Labels {
+		if rollupinfo.IdentifiesInstance(l.Name) {
+			without = append(without, l.Name)
+		}
+	}
 	switch {
 	case len(m.Name) > rollupinfo.MaxMetricName || strings.HasSuffix(m.Name, "…"):
 		row.NoRule = "Its name is too long to be shown."
-	case m.Label("quantile").Values != nil:
+	case m.Values("quantile") != nil:
 		row.NoRule = "The quantiles of a summary cannot be added up. Use a histogram, or a rule with the output max."
+	case !isCounter(s, m):
+		row.NoRule = "This metric doesn't look like a counter or a histogram, so its sum may be meaningless. " +
+			"If it measures an amount, such as bytes in use, write a rule with the output last."
 	case without == nil:
-		row.NoRule = "Removing one label would save less than a third of its series."
+		row.NoRule = "No label identifies an instance, and only you can tell which other labels your queries need."
+	case m.Pooled.Count() > 2*m.Series/3: // a smaller saving could be an estimation error
+		row.NoRule = "Adding up the instances would save less than a third of the series."
 	default:
 		row.Without = without
-		row.Rule = ruleText(m.Name, without, row.Counter, taken)
-		row.Exact = sets.IsExact() && !row.Estimated
-	}
-	if row.Rule == "" {
-		row.Remaining = 0
+		row.Remaining = remaining
+		row.Rule = ruleText(m.Name, without, taken)
+		row.Exact = m.Pooled.IsExact() && !row.Estimated
 	}
 	for _, l := range m.Labels {
 		row.Labels = append(row.Labels, labelRow{Name: l.Name, Values: min(l.Values.Count(), m.Series), Kept: !slices.Contains(row.Without, l.Name)})
@@ -164,41 +171,29 @@ func newMetricRow(s *rollupinfo.Survey, m *rollupinfo.SurveyedMetric, taken map[
 	return row
 }
 
-// bestCut returns the labels whose removal leaves the fewest series, and the sets of labels that remain. It removes one label, or those that
-// name a process. Only if neither saves enough, it removes both.
-func bestCut(m *rollupinfo.SurveyedMetric) (without []string, sets rollupinfo.Sketch) {
-	var process, others []string
-	for _, l := range m.Labels {
-		switch {
-		case rollupinfo.NamesProcess(l.Name):
-			process = append(process, l.Name)
-		// Queries need these, and the file of rules refuses the other names.
-		case l.Name != "le" && l.Name != "job" && !strings.HasPrefix(l.Name, "__") && !strings.ContainsAny(l.Name, ", ()"):
-			others = append(others, l.Name)
-		}
+// isCounter reports whether a metric is a counter or belongs to a histogram. Only these metrics can always be added up. A gauge may be
+// a timestamp, a ratio or a value that every replica repeats, and its name doesn't reliably say which.
+func isCounter(s *rollupinfo.Survey, m *rollupinfo.SurveyedMetric) bool {
+	if m.Grows {
+		return true
 	}
-	least := 2*m.Series/3 + 1 // a smaller saving could be an error of the estimate
-	try := func(labels []string, remaining rollupinfo.Sketch) {
-		if len(labels) > 0 && remaining.Count() < least {
-			without = labels
-			sets = remaining
-			least = remaining.Count()
-		}
+	family, suffix, _ := strings.CutLast(m.Name, "_")
+	familyHas := func(suffix string) bool {
+		return slices.ContainsFunc(s.Metrics, func(other rollupinfo.SurveyedMetric) bool { return other.Name == family+suffix })
 	}
-	try(process, m.All.Pooled)
-	for _, name := range others {
-		try([]string{name}, m.Label(name).Without.Whole)
+	switch suffix {
+	case "total":
+		return true
+	case "bucket":
+		return m.Values("le") != nil
+	case "sum", "count": // the suffix alone proves nothing: jvm_thread_count is a gauge
+		return familyHas("_bucket") || (familyHas("_sum") && familyHas("_count"))
 	}
-	if without == nil {
-		for _, name := range others {
-			try(append([]string{name}, process...), m.Label(name).Without.Pooled)
-		}
-	}
-	return without, sets
+	return false
 }
 
 // ruleText returns an item for the list of rules in the file of `leat rollup`, with a name that is not taken yet.
-func ruleText(metric string, without []string, counter bool, taken map[string]bool) string {
+func ruleText(metric string, without []string, taken map[string]bool) string {
 	// The escape sequences of Go are also those of YAML and of selectors.
 	quote := func(text string) string {
 		if plainName.MatchString(text) && !strings.Contains(text, ":") && !slices.Contains([]string{"null", "true", "false"}, strings.ToLower(text)) {
@@ -214,14 +209,6 @@ func ruleText(metric string, without []string, counter bool, taken map[string]bo
 	if !plainName.MatchString(metric) {
 		metric = "{" + strconv.Quote(metric) + "}"
 	}
-	output := "last"
-	labels := []string{}
-	if counter {
-		output = "total"
-	}
-	for _, label := range without {
-		labels = append(labels, quote(label))
-	}
-	return fmt.Sprintf("  - name: %s\n    match: %s\n    without: [%s]\n    every: 30s\n    outputs: %s\n    as: '{metric}'\n",
-		name, quote(metric), strings.Join(labels, ", "), output)
+	return fmt.Sprintf("  - name: %s\n    match: %s\n    without: [%s]\n    every: 1m\n    outputs: total\n    as: '{metric}'\n",
+		name, quote(metric), strings.Join(without, ", "))
 }

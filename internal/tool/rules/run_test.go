@@ -71,8 +71,9 @@ func awaitConsole(t *testing.T, address string) {
 			strings.HasPrefix(fmt.Sprint(first), "{kept 10 1 [map[kept:false name:i values:10] ")
 	})
 	var survey struct{ Metrics []struct{ Rule string } }
-	await.True(t, "the console shows the metric", func() bool {
-		return json.Unmarshal([]byte(get("http://"+address+"/api/apps/rollup/rollups")), &survey) == nil && len(survey.Metrics) > 0
+	await.True(t, "the console suggests a rule", func() bool {
+		err := json.Unmarshal([]byte(get("http://"+address+"/api/apps/rollup/rollups")), &survey)
+		return err == nil && len(survey.Metrics) > 0 && survey.Metrics[0].Rule != ""
 	})
 	_, err := parse("copied.yaml", []byte("rules:\n"+survey.Metrics[0].Rule), nil)
 	must(t, err)
@@ -107,6 +108,11 @@ func TestChangedFile(t *testing.T) {
 				labels := rollup.NewLabels("x", map[string]string{"i": fmt.Sprint(i)})
 				batch.Records = append(batch.Records, sink.Record[string, rollup.Sample]{
 					Value: rollup.Sample{Labels: labels, Time: start.Add(time.Duration(from) * time.Second), Value: float64(from)}})
+			}
+			for pod := range 20 { // the console will suggest a rule for this metric
+				r := batch.Records[0]
+				r.Value.Labels = rollup.NewLabels("requests_total", map[string]string{"pod": fmt.Sprint(pod)})
+				batch.Records = append(batch.Records, r)
 			}
 			if sender.Write(ctx, batch) == nil && from < to { // the last request is repeated, so that the grace passes
 				from += 10
