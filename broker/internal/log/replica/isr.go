@@ -201,6 +201,18 @@ func (p *Partition) eligible(synced int64) bool {
 	return synced >= p.high && (synced >= p.epochStart || mutant.Is(mutant.JoinsBelowEpochStart))
 }
 
+// canJoin reports whether a follower outside the ISR should be proposed for it.
+//
+// While too few replicas are in sync, the high watermark stands still, so a dead follower stays eligible.
+// Unless we required a recent fetch, each Tick would add that follower and the next would remove it.
+func (p *Partition) canJoin(f *follower, now time.Time) bool {
+	if f.synced < 0 || f.brokerEpoch < 0 || f.refused {
+		return false
+	}
+	following := f.synced == p.end || now.Sub(f.fetched) <= p.lag
+	return following && p.eligible(f.synced)
+}
+
 // Tick proposes to remove the followers that have been behind for longer than
 // replica.lag.time.max.ms. Call it several times in that period.
 func (p *Partition) Tick(now time.Time, fx *Effects) {
@@ -240,7 +252,7 @@ func (p *Partition) propose(now time.Time, fx *Effects) {
 	for i := range p.followers {
 		f := &p.followers[i]
 		was := slices.Contains(p.isr, f.id)
-		is := f.synced >= 0 && f.brokerEpoch >= 0 && !f.refused && p.eligible(f.synced) && !(p.oneByOne && joins)
+		is := p.canJoin(f, now) && !(p.oneByOne && joins)
 		joins = joins || (is && !was)
 		if was {
 			is = !f.lost && (f.synced == p.end || now.Sub(f.caughtUp) <= p.lag || f.caughtUp.IsZero())
