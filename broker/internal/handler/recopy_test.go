@@ -17,7 +17,7 @@ import (
 )
 
 func startTable(t *testing.T) *replicated {
-	c := startReplicated(t, shortLag)
+	c := startReplicated(t, longLag)
 	c.create("table", 1, map[string]string{"cleanup.policy": "compact", "segment.bytes": "1024", "delete.retention.ms": "0", "min.cleanable.dirty.ratio": "0.01",
 		"min.insync.replicas": "1"})
 	return c

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -51,7 +52,8 @@ type replicatedNode struct {
 	mu   sync.Mutex
 }
 
-// Values of replica.lag.time.max.ms. With the short one, a busy machine can push a healthy follower out of sync.
+// Values of replica.lag.time.max.ms. Use the short one only with synctest: in real time, a busy machine would push
+// a healthy follower out of sync.
 const (
 	shortLag = 200 * time.Millisecond
 	longLag  = time.Minute
@@ -346,6 +348,10 @@ func TestFollowersCopyTheLeader(t *testing.T) {
 }
 
 func TestFollowerThatFailsIsDroppedAndComesBack(t *testing.T) {
+	synctest.Test(t, testFollowerThatFails)
+}
+
+func testFollowerThatFails(t *testing.T) {
 	c := startReplicated(t, shortLag)
 	defer c.stop()
 	c.create("orders", 1, map[string]string{"min.insync.replicas": "2"})
@@ -354,6 +360,7 @@ func TestFollowerThatFailsIsDroppedAndComesBack(t *testing.T) {
 	c.nodes[1].mustProduce("orders", 0, "b") // waits until 3 is out
 	await.True(t, "3 is out of sync", func() bool { return !slices.Contains(c.partition("orders", 0).ISR, 3) })
 	c.nodes[2].kill()
+	synctest.Wait() // for the end of its last fetch
 	if p := c.nodes[1].produce("orders", -1, 0, produced("lost")); p.ErrorCode != kerr.NotEnoughReplicasAfterAppend.Code {
 		t.Fatalf("produced with one replica: %v", kerr.ErrorForCode(p.ErrorCode))
 	}
@@ -363,6 +370,7 @@ func TestFollowerThatFailsIsDroppedAndComesBack(t *testing.T) {
 	c.nodes[2].start()
 	c.nodes[3].start()
 	await.True(t, "all are in sync again", func() bool { return len(c.partition("orders", 0).ISR) == 3 })
+	synctest.Wait() // the leader learns the ISR after the controller
 	c.nodes[1].mustProduce("orders", 0, "c")
 	if got := c.nodes[1].all("orders", 0, 0); got != "a b lost c" {
 		t.Errorf("read %q", got)
