@@ -251,8 +251,8 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	m.Seen = fetcher.Seen
 	p.sinks, err = sinks.Open(sinks.Config{
 		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m, Tasks: p.member.Tasks,
-		Tracer: cfg.Tracer,
-		Codec:  cfg.codec(), Now: cfg.tuning.Now, StopTimeout: cfg.tuning.StopTimeout, AcceptLostRecords: cfg.AcceptLostRecords, Damages: damages,
+		Tracer: cfg.Tracer, Snapshot: p.poller.Try, Drain: cfg.Drain,
+		Codec: cfg.codec(), Now: cfg.tuning.Now, StopTimeout: cfg.tuning.StopTimeout, AcceptLostRecords: cfg.AcceptLostRecords, Damages: damages,
 	})
 	p.closers = append(p.closers, p.sinks.Close)
 	if err != nil {

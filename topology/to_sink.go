@@ -70,6 +70,9 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Sink
 		Position: target.Position, Write: typed.write, Close: typed.close, Serdes: typed.topic,
 		Skip: policy.Skip, Attempts: policy.Attempts, Backoff: policy.Backoff, PauseAfter: policy.PauseAfter, DeadLetter: policy.DeadLetter,
 	}
+	if ordered, ok := target.(sink.Ordered); ok {
+		s.t.targets[node].Order = new(ordered.Order())
+	}
 	if l, ok := target.(sink.Lister); ok {
 		s.t.targets[node].TopicIDs = l.TopicIDs
 	}
@@ -81,9 +84,10 @@ type typedTarget[K, V any] struct {
 	topic  Topic[K, V]
 }
 
-func (t typedTarget[K, V]) write(ctx context.Context, p sink.Partition, from, to int64, records []plan.Record) error {
-	b := sink.Batch[K, V]{Partition: p, From: from, To: to, Records: make([]sink.Record[K, V], len(records))}
-	for i, raw := range records {
+func (t typedTarget[K, V]) write(ctx context.Context, encoded plan.SinkBatch) error {
+	b := sink.Batch[K, V]{Partition: encoded.Partition, From: encoded.From, To: encoded.To, Repeated: encoded.Repeated}
+	b.Records = make([]sink.Record[K, V], len(encoded.Records))
+	for i, raw := range encoded.Records {
 		r, err := t.topic.Decode(raw.Key, raw.Value, time.UnixMilli(raw.Timestamp), nil)
 		if errors.Is(err, ErrTemporary) {
 			return err

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/klauspost/compress/snappy"
-	"github.com/rs/zerolog"
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/leatlog/leat/topology/rollup"
@@ -41,15 +40,14 @@ type span struct {
 	partition sink.Partition
 	from, to  int64
 	records   int
+	repeated  bool
 }
 
 // progress is how far this process has sent a partition.
 type progress struct {
 	position int64
-	// The server may have got the records before the offset repeatedUntil from an attempt that ended at repeatedAt or earlier.
-	repeatedUntil int64
-	repeatedAt    time.Time
-	toldOfRepeats bool
+	// requestSamples limits the size of a request. It shrinks after a failure, which may have been a timeout.
+	requestSamples int
 	// stored has the samples behind the position that the server has accepted, in a batch of several requests that has then failed.
 	stored map[place]bool
 	// searchedUntil grows by searchPause each time that a rejected request is halved.
@@ -58,17 +56,11 @@ type progress struct {
 }
 
 const (
-	// maxRepeated is the number of offsets in the largest batch of a sink, with the marker of a transaction behind each record. Only
-	// one batch is under way at a time.
-	maxRepeated       = 20_000
-	maxRequestSamples = 10_000
+	minRequestSamples, maxRequestSamples = 500, 10_000
 	// A record with many samples is halved to find the rejected ones. If a sender has only such samples, that would take two requests
 	// for each, and delay all other senders for ever. So a partition can save up searchCredit, and pays searchPause for each halving.
 	searchPause, searchCredit = 200 * time.Millisecond, 2 * time.Minute
 )
-
-// alreadyStored matches the answers of Prometheus, Thanos and Mimir to a sample that is older than the last one of its series.
-var alreadyStored = regexp.MustCompile(`out.of.order|duplicate sample`)
 
 // badSample matches the reasons for which Prometheus answers 500 although only one sample is at fault: native histograms are turned
 // off, a histogram is invalid, or a sample is older than out_of_order_time_window. Waiting would stop all other series for ever.
@@ -92,7 +84,7 @@ func (t *remoteTarget) write(ctx context.Context, b span, samples []outgoing) (e
 	p, known := t.partitions[b.partition]
 	t.mu.Unlock()
 	if !known || p.position != b.from {
-		p = progress{position: b.from, repeatedUntil: b.from + maxRepeated, repeatedAt: time.Now()}
+		p = progress{position: b.from, requestSamples: maxRequestSamples}
 	}
 	d := delivery{remoteTarget: t, span: b, progress: p}
 	all := len(samples)
@@ -120,8 +112,11 @@ func (t *remoteTarget) write(ctx context.Context, b span, samples []outgoing) (e
 // sendAll divides samples into requests.
 func (d *delivery) sendAll(ctx context.Context, samples []outgoing, send func(context.Context, string, []outgoing) error) (err error) {
 	for tenant, rest := range d.tenants.split(ctx, samples) {
+		if d.repeated && err == nil {
+			rest, err = d.resend(ctx, tenant, rest)
+		}
 		for len(rest) > 0 && err == nil {
-			n := fitIntoRequest(rest)
+			n := d.fitIntoRequest(rest)
 			err = send(ctx, tenant, rest[:n])
 			rest = rest[n:]
 		}
@@ -133,13 +128,13 @@ func (d *delivery) sendAll(ctx context.Context, samples []outgoing, send func(co
 func (d *delivery) finish(err error) {
 	if err == nil {
 		d.position = d.to
+		d.requestSamples = min(2*d.requestSamples, maxRequestSamples)
 		maps.DeleteFunc(d.stored, func(p place, _ bool) bool { return p.offset < d.to })
 		maps.DeleteFunc(d.suspects.refused, func(p place, _ error) bool { return p.offset < d.to })
 		return
 	}
 	if !errors.Is(err, sink.ErrRejected) {
-		d.repeatedUntil = max(d.repeatedUntil, d.to)
-		d.repeatedAt = time.Now()
+		d.requestSamples = max(d.requestSamples/2, minRequestSamples)
 	}
 	for _, s := range slices.Concat(d.accepted...) {
 		if d.stored == nil {
@@ -158,8 +153,8 @@ func (d *delivery) finish(err error) {
 // that a series has histograms at 12:01 and 12:02, and a stale marker at 12:03. If Prometheus treats the marker as a
 // float, it stores the marker first and loses both histograms. Which type it gives a marker depends on its version and
 // on the series' previous sample.
-func fitIntoRequest(samples []outgoing) int {
-	samples = samples[:min(len(samples), maxRequestSamples)]
+func (p *progress) fitIntoRequest(samples []outgoing) int {
+	samples = samples[:min(len(samples), p.requestSamples)]
 	if !slices.ContainsFunc(samples, func(s outgoing) bool { return s.Histogram != nil }) {
 		return len(samples)
 	}
@@ -191,13 +186,12 @@ func (d *delivery) send(ctx context.Context, tenant string, samples []outgoing) 
 		return d.send(ctx, tenant, samples[len(samples)/2:])
 	case d.records > 1:
 		return fmt.Errorf("%w: %w", sink.ErrRejected, err)
-	case !alreadyStored.MatchString(answer.text) || !d.mayBeRepeated(samples):
+	case d.repeated && len(samples) == 1 && duplicate.MatchString(answer.text): // a server may not recognize a stale marker as equal
+		d.accepted = append(d.accepted, samples)
+	default:
 		d.rejected += len(samples)
 		d.reason = fmt.Errorf("%.300s: %w", samples[0].Labels.String(), err)
 		d.suspect(samples)
-	case !d.toldOfRepeats:
-		d.toldOfRepeats = true
-		zerolog.Ctx(ctx).Info().Err(err).Msg("the target has later samples than some that may have been sent before a restart or a failure; they count as stored")
 	}
 	return nil
 }
@@ -205,10 +199,6 @@ func (d *delivery) send(ctx context.Context, tenant string, samples []outgoing) 
 // shouldSplit reports whether samples that were rejected with an HTTP status should be sent again in two halves.
 func (d *delivery) shouldSplit(status int) bool {
 	return status == http.StatusRequestEntityTooLarge || (d.records == 1 && d.maySearch())
-}
-
-func (p *progress) mayBeRepeated(samples []outgoing) bool {
-	return !slices.ContainsFunc(samples, func(s outgoing) bool { return s.place.offset >= p.repeatedUntil || s.Time.After(p.repeatedAt) })
 }
 
 // maySearch reports whether a rejected request can be halved, and pays for that.

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -87,16 +88,45 @@ func (q *request) pass(p *point) {
 // passKeys is the number of keys of the records that pass through. It does not depend on the partitions, so a rescale keeps each series in order.
 const passKeys = 16
 
-// writePassing writes the samples that pass through. Each series always has the same key.
+// passSpan limits the milliseconds between a record's oldest and newest sample, because a sink can only put whole records in time order.
+const passSpan = 60_000
+
+// writePassing writes the samples that pass through.
 func (r *Receiver) writePassing(ctx context.Context, q *request) error {
+	oldest := int64(metric.MaxTime)
+	newest := int64(0)
+	for i := range q.passing {
+		oldest = min(oldest, q.passing[i].Time)
+		newest = max(newest, q.passing[i].Time)
+	}
+	spanOf := func(p *metric.Point) int64 { return (p.Time - oldest) / passSpan }
+	if newest-oldest >= passSpan {
+		slices.SortStableFunc(q.passing, func(a, b metric.Point) int { return cmp.Compare(spanOf(&a), spanOf(&b)) })
+	}
+	var records []*topology.Record[string, rollup.Batch]
+	for rest := q.passing; len(rest) > 0; {
+		n := 1
+		for n < len(rest) && spanOf(&rest[n]) == spanOf(&rest[0]) {
+			n++
+		}
+		records = append(records, r.packPassing(q, rest[:n])...)
+		rest = rest[n:]
+	}
+	return r.config.Pass.Writer.WriteRecords(ctx, records...)
+}
+
+// packPassing returns the records for some samples, with the time of the newest sample. Each series always has the same key.
+func (r *Receiver) packPassing(q *request, passing []metric.Point) []*topology.Record[string, rollup.Batch] {
 	var byKey [passKeys][]metric.Point
-	for _, p := range q.passing {
+	newest := int64(0)
+	for _, p := range passing {
+		newest = max(newest, p.Time)
 		if replica, found := q.replicas[p.Replica]; found {
 			p.Labels = p.Labels.With(r.config.ReplicaLabel, replica)
 		}
 		part := &byKey[p.Series%passKeys]
 		if *part == nil {
-			*part = make([]metric.Point, 0, len(q.passing)/passKeys*5/4)
+			*part = make([]metric.Point, 0, len(passing)/passKeys*5/4)
 		}
 		// they are not sent, and zeros take less space
 		p.Series = 0
@@ -108,11 +138,11 @@ func (r *Receiver) writePassing(ctx context.Context, q *request) error {
 	for key, points := range byKey {
 		for len(points) > 0 {
 			n := fitting(points)
-			record := &topology.Record[string, rollup.Batch]{Key: strconv.Itoa(key), Time: q.now}
+			record := &topology.Record[string, rollup.Batch]{Key: strconv.Itoa(key), Time: time.UnixMilli(newest)}
 			*metric.ContentsOf(&record.Value) = metric.Contents{Partitions: passKeys, Newest: q.newest, Points: points[:n]}
 			records = append(records, record)
 			points = points[n:]
 		}
 	}
-	return r.config.Pass.Writer.WriteRecords(ctx, records...)
+	return records
 }

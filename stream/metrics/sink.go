@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,13 +33,26 @@ func Header(name, value string) RemoteWriteOption {
 // github.com/prometheus/common/config. It follows no redirects.
 func HTTPClient(c *http.Client) RemoteWriteOption { return func(t *remoteTarget) { t.client = c } }
 
+// AwaitResults tells [Forward] that a rollup sends its results to the same server. When senders deliver a backlog, the sink will wait
+// out the rollup's grace period. Otherwise the forwarded samples could reach the present first, and make the results too old.
+func AwaitResults(config rollup.Config) RemoteWriteOption {
+	const closingTime = 7 * time.Second
+	grace := cmp.Or(config.Grace, rollup.DefaultGrace)
+	return func(t *remoteTarget) { t.order.Delay = min(grace+grace/4+closingTime, lead/2) }
+}
+
+// lead is how far a sample may overtake others. By default, Prometheus accepts samples that are up to an hour older than its newest
+// one, which leaves 55 minutes for senders that lag.
+const lead = 5 * time.Minute
+
 // RemoteWrite returns a target for topology.Stream.ToSink that sends samples by remote write 1.0, which Prometheus, VictoriaMetrics,
 // Thanos and Mimir accept. The URL can have a user and a password.
 //
-// The samples of a series are sent in order. The protocol has no transactions, so some are sent again after a failure, with the same
-// times and values. If the server answers that it has later ones already, they count as stored.
+// The samples of a series are sent in order. A backlog is sent in time order, to within five minutes, across all of an app's sinks
+// that have the same address, headers and HTTP client. If a response is lost, the sink finds out which samples the server has
+// stored, and sends the rest.
 //
-// If the server rejects any other sample with the status 400, 409 or 422, the error policy of the sink applies to it. So it does after
+// If the server rejects a sample with the status 400, 409 or 422, the error policy of the sink applies to it. So it does after
 // the status 500, if the answer blames a histogram or the age of a sample. A server will never accept a sample that is too old, so give
 // the sink topology.OnError with Skip or DeadLetter. After 413 the requests are split. After all other failures, such as a wrong
 // password, the samples wait and the sink tries again, but not before the time in the header Retry-After.
@@ -52,7 +66,7 @@ type sampleTarget struct{ *remoteTarget }
 
 // Write implements sink.Target.
 func (t sampleTarget) Write(ctx context.Context, b sink.Batch[string, rollup.Sample]) error {
-	return t.write(ctx, span{b.Partition, b.From, b.To, len(b.Records)}, outgoingOf(b.Records))
+	return t.write(ctx, span{b.Partition, b.From, b.To, len(b.Records), b.Repeated}, outgoingOf(b.Records))
 }
 
 func outgoingOf(records []sink.Record[string, rollup.Sample]) []outgoing {
@@ -67,7 +81,7 @@ func outgoingOf(records []sink.Record[string, rollup.Sample]) []outgoing {
 
 // Forward is [RemoteWrite] for the topic of Config.Pass, whose records have many samples:
 //
-//	t.From(passed).ToSink("forward", metrics.Forward(url), topology.OnError(topology.Skip()))
+//	t.From(passed).ToSink("forward", metrics.Forward(url, metrics.AwaitResults(config)), topology.OnError(topology.Skip()))
 //
 // If the server rejects samples of a record, the sink finds them and sends the others. The error policy then applies to the record, and
 // the error has their number. If the search would take more than about ten requests a second for a partition, it gives up all samples
@@ -96,7 +110,7 @@ func (t batchTarget) Write(ctx context.Context, b sink.Batch[string, rollup.Batc
 			samples = append(samples, outgoing{s, place{r.Offset, i}, xxhash.Sum64String(string(p.Labels))})
 		}
 	}
-	return t.write(ctx, span{b.Partition, b.From, b.To, len(b.Records)}, samples)
+	return t.write(ctx, span{b.Partition, b.From, b.To, len(b.Records), b.Repeated}, samples)
 }
 
 // remoteTarget is a server that takes remote write.
@@ -105,6 +119,7 @@ type remoteTarget struct {
 	client  *http.Client
 	header  http.Header
 	tenants tenants
+	order   sink.Order
 	// hasSuspects is set if series that are rejected again and again are sent apart, see [suspects].
 	hasSuspects bool
 
@@ -121,6 +136,8 @@ func newRemoteTarget(address string, opts []RemoteWriteOption) *remoteTarget {
 	for _, o := range opts {
 		o(t)
 	}
+	t.order.Lead = lead
+	t.order.Server = fmt.Sprintf("%s %v %p", address, t.header, t.client) // another login can mean another tenant
 	client := *t.client
 	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse } // a login page would answer 200
 	t.client = &client
@@ -148,6 +165,9 @@ func (t *remoteTarget) Validate() error {
 	}
 	return nil
 }
+
+// Order implements sink.Ordered.
+func (t *remoteTarget) Order() sink.Order { return t.order }
 
 // Position implements sink.Target.
 func (t *remoteTarget) Position(context.Context, sink.Partition) (int64, error) {

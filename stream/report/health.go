@@ -200,6 +200,8 @@ type SinkHealth struct {
 	Position int64 `json:"position"`
 	// Lag is the number of offsets that wait for the target. It is measured every second.
 	Lag int64 `json:"lag"`
+	// WaitsFor describes the records that a sink.Ordered target must receive before this partition can continue. It is usually empty.
+	WaitsFor string `json:"waits_for,omitempty"`
 	// Failure is the last failure if the sink has not recovered, or nil.
 	Failure *FailureHealth `json:"failure,omitempty"`
 }

@@ -60,6 +60,26 @@ type FinalOnly interface {
 	FinalOnly() bool
 }
 
+// Ordered is an optional interface of a [Target] that rejects records which are much older than its newest one, as Prometheus does.
+//
+// The app delivers a backlog to such a target in event-time order, across partitions and processes. Each task's records keep their
+// order, and an old record never delays the records that were ready before it. After a failure, the app repeats exactly the batch
+// that was in flight, and sets Batch.Repeated.
+type Ordered interface {
+	Order() Order
+}
+
+// Order says how closely the partitions of an [Ordered] target stay together.
+type Order struct {
+	// Server identifies the system that stores the records. An app's sinks with the same Server stay together too.
+	Server string
+	// Lead is the event time by which a record may overtake older records that are still waiting in the app.
+	Lead time.Duration
+	// Delay is how long the server's other sinks may need to compute their records from the same input. If this sink's event time
+	// jumps by more than Lead, the sink waits that long for them. Keep Delay well below Lead.
+	Delay time.Duration
+}
+
 // Partition identifies a partition of the topic that a sink reads.
 type Partition struct {
 	Topic string
@@ -77,6 +97,8 @@ type Batch[K, V any] struct {
 	Partition Partition
 	// From and To are the positions before and after the batch.
 	From, To int64
+	// Repeated reports whether an [Ordered] target may have received these records before a failure, perhaps from another process.
+	Repeated bool
 	// Records can be empty, because not every offset has a committed record. The target can keep them.
 	Records []Record[K, V]
 }

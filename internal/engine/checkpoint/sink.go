@@ -31,6 +31,18 @@ type Sink struct {
 	Others int `cbor:"6,keyasint,omitzero"`
 	// Former is the target's position under its previous ID, before a branch or the restore of a savepoint.
 	Former SinkPosition `cbor:"7,keyasint,omitzero"`
+	// Order is set only for a sink.Ordered target.
+	Order SinkOrder `cbor:"8,keyasint,omitzero"`
+}
+
+// SinkOrder is what the writer of an ordered sink tells its successor and the server's other writers.
+type SinkOrder struct {
+	// Sending is the end of the last batch that the writer has begun to write.
+	Sending int64 `cbor:"1,keyasint,omitzero" unit:"offset"`
+	// Time is the greatest event time that the writer has seen, up to and including the next record to write.
+	Time int64 `cbor:"2,keyasint,omitzero" unit:"time"`
+	// Floor is the event time up to which all writers have delivered their backlog.
+	Floor int64 `cbor:"3,keyasint,omitzero" unit:"time"`
 }
 
 // SinkPosition is an offset in a partition that a target knows by a sink.Partition.TopicID.

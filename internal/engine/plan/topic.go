@@ -161,10 +161,12 @@ type Sink struct {
 // Target is a [sink.Target] for encoded records, with the error policy of its operator.
 type Target struct {
 	Position func(ctx context.Context, p sink.Partition) (int64, error)
-	Write    func(ctx context.Context, p sink.Partition, from, to int64, records []Record) error
+	Write    func(ctx context.Context, b SinkBatch) error
 	Close    func() error
 	// TopicIDs is nil unless the target is a sink.Lister.
 	TopicIDs func(ctx context.Context, p sink.Partition) ([]string, error)
+	// Order is nil unless the target is sink.Ordered.
+	Order *sink.Order
 	// Serdes is a topology.Topic with the serdes of the records.
 	Serdes any
 
@@ -176,6 +178,14 @@ type Target struct {
 	PauseAfter int
 	// DeadLetter is the topic for dropped records, or "".
 	DeadLetter string
+}
+
+// SinkBatch is a sink.Batch whose records are still encoded.
+type SinkBatch struct {
+	Partition sink.Partition
+	From, To  int64
+	Repeated  bool
+	Records   []Record
 }
 
 // Codec decodes a source's or sink's records outside a task, using the program's serdes and functions. It allocates for

@@ -408,6 +408,8 @@ func (s *Stalls) ofSink(h report.SinkHealth) queue {
 		q.waits = true
 		q.patience = s.failingPatience()
 		q.Why = h.Failure.Error
+	} else if h.WaitsFor != "" {
+		q.Why = fmt.Sprintf("the target needs its records in time order, so partition %d waits for %s", h.Partition, h.WaitsFor)
 	} else if q.waits {
 		q.Why = fmt.Sprintf("%d offsets wait in partition %d, and the target has not answered", h.Lag, h.Partition)
 	}

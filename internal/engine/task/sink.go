@@ -64,7 +64,10 @@ func (c taskContext) Emit(sink int, r *plan.Record) error {
 	t := c.t
 	s := &t.sinks[sink]
 	partition := s.sticky
-	if r.Key != nil {
+	if target := s.spec.Target; target != nil && target.Order != nil {
+		// Tasks work off a backlog at different speeds, so a shared partition wouldn't be in time order.
+		partition = t.cfg.ID.Partition % s.out.Partitions()
+	} else if r.Key != nil {
 		partition = t.cfg.PartitionOf(r.Key, s.out.Partitions())
 	}
 	headers := r.Headers

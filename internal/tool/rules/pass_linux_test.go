@@ -141,6 +141,6 @@ func TestPassThroughToPrometheus(t *testing.T) {
 		sums := store.ask("query_range", url.Values{"query": {"sum(sum_over_time(x[1h]))"}, "step": {"60"},
 			"start": {fmt.Sprint(start.Unix() + 60)}, "end": {fmt.Sprint(start.Unix() + 60)}})
 		log, _ := os.ReadFile(process.Log)
-		return len(sums) == 1 && sums[0].Values[0].value[""] == series*rounds && strings.Contains(string(log), "such as ancient{}")
+		return len(sums) == 1 && sums[0].Values[0].value[""] == series*rounds && strings.Contains(string(log), "rejects a record: ancient{}")
 	})
 }

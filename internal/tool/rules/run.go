@@ -67,7 +67,8 @@ func (f *File) topology(app string, rules []rollup.Rule) *topology.Topology {
 	if app == f.name && len(f.remotes) > 0 { // also if nothing passes now, because samples can be waiting from an earlier file
 		passing := t.From(f.passing())
 		for _, to := range f.remotes {
-			passing.ToSink(to.passName(), metrics.Forward(to.url, to.options...), topology.OnError(topology.Skip()))
+			options := append(slices.Clip(to.options), metrics.AwaitResults(config))
+			passing.ToSink(to.passName(), metrics.Forward(to.url, options...), topology.OnError(topology.Skip()))
 		}
 	}
 	for _, name := range f.dropped {

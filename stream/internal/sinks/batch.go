@@ -67,7 +67,13 @@ func (s *share) awaitPermit(ctx context.Context) error {
 func (s *share) hold(bytes int) {
 	s.fetcher.Hold(bytes - s.bytes)
 	s.bytes = bytes
-	if s.hasPermit && (bytes <= s.fetcher.Share() || !s.fetcher.Crowded()) {
+	if bytes <= s.fetcher.Share() || !s.fetcher.Crowded() {
+		s.releasePermit()
+	}
+}
+
+func (s *share) releasePermit() {
+	if s.hasPermit {
 		s.hasPermit = false
 		<-s.permits
 	}
@@ -91,7 +97,7 @@ func (w *writer) writeFetched(ctx context.Context, fetched []*client.Fetched) er
 				continue
 			}
 			memory.hold(batch.Bytes)
-			if err := cmp.Or(w.writeDecoded(ctx, &batch, f.HighWatermark), err); err != nil {
+			if err := cmp.Or(w.writeDecoded(ctx, &batch, f.HighWatermark, &memory), err); err != nil {
 				return err
 			}
 			batch.Reset()
@@ -104,7 +110,7 @@ func (w *writer) writeFetched(ctx context.Context, fetched []*client.Fetched) er
 }
 
 // writeDecoded writes decoded records. end is that of the partition when they were fetched, so a backlog is announced only once.
-func (w *writer) writeDecoded(ctx context.Context, batch *client.Records, end int64) error {
+func (w *writer) writeDecoded(ctx context.Context, batch *client.Records, end int64, memory *share) error {
 	if batch.Next <= w.position.Load() {
 		return nil
 	}
@@ -114,6 +120,9 @@ func (w *writer) writeDecoded(ctx context.Context, batch *client.Records, end in
 	records, err := w.dropWritten(ctx, batch.Records)
 	if err != nil {
 		return err
+	}
+	if w.server != nil {
+		return w.writeInOrder(ctx, records, batch.Next, memory)
 	}
 	return w.write(ctx, records, batch.Next)
 }
@@ -126,7 +135,7 @@ func (w *writer) write(ctx context.Context, records []plan.Record, to int64) err
 	if len(records) == 1 {
 		return w.writeOne(ctx, records[0], to)
 	}
-	if len(records) <= w.size.limit {
+	if len(records) <= w.size.limit || to <= w.repeat.until {
 		if err := w.store(ctx, records, to); len(records) == 0 || !isRejection(err) {
 			return err
 		}
@@ -232,7 +241,9 @@ func (w *writer) store(ctx context.Context, records []plan.Record, to int64) err
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
 	if err := w.writeTraced(w.log.WithContext(ctx), from, to, records); err != nil {
-		if !isRejection(err) && !errors.Is(err, sink.ErrFenced) {
+		// An ordered target gets the same batch again, so it has to divide its batches itself. It only needs enough time for them.
+		mayBeTooLarge := w.server == nil || ctx.Err() != nil
+		if mayBeTooLarge && !isRejection(err) && !errors.Is(err, sink.ErrFenced) {
 			w.size.failed(len(records))
 		}
 		return err

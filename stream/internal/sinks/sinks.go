@@ -17,6 +17,8 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/stream/internal/monitor"
@@ -46,11 +48,14 @@ type Config struct {
 	Monitor *monitor.Monitor
 	// Tasks returns the tasks of this process.
 	Tasks func() assign.Placement
+	// Snapshot reads the app's progress.
+	Snapshot func(context.Context, plantopic.Query) (*progress.Snapshot, error)
 	// These come from stream.Config.
 	Codec             record.Codec
 	Now               func() time.Time
 	StopTimeout       time.Duration
 	AcceptLostRecords bool
+	Drain             bool
 	Tracer            report.Tracer
 }
 
@@ -58,12 +63,13 @@ type Config struct {
 type Sinks struct {
 	cfg     *Config
 	all     []*sinkTopic
+	servers map[string]*server
 	writers atomic.Pointer[map[client.Partition]*writer] // replaced, never changed
 }
 
 // Open prepares the sinks of the plan. Call Close even after an error.
 func Open(cfg Config) (s *Sinks, err error) {
-	s = &Sinks{cfg: &cfg}
+	s = &Sinks{cfg: &cfg, servers: map[string]*server{}}
 	s.writers.Store(new(map[client.Partition]*writer))
 	for _, sub := range cfg.Plan.SubTopologies {
 		for _, sink := range sub.Sinks {
@@ -72,6 +78,9 @@ func Open(cfg Config) (s *Sinks, err error) {
 			}
 			t := &sinkTopic{Sink: sink, sub: sub.ID, permits: make(chan struct{}, max(4, runtime.GOMAXPROCS(0)))}
 			s.all = append(s.all, t)
+			if sink.Target.Order != nil {
+				s.join(t)
+			}
 			if name := sink.Target.DeadLetter; name != "" {
 				t.letters, err = cfg.Client.NewWriter(name, cfg.Codec)
 				if err != nil {
@@ -85,6 +94,9 @@ func Open(cfg Config) (s *Sinks, err error) {
 
 // Close closes the targets.
 func (s *Sinks) Close() error {
+	for _, server := range s.servers {
+		server.views.Close()
+	}
 	var failed []error
 	for _, t := range s.all {
 		if t.letters != nil {
@@ -100,6 +112,7 @@ type sinkTopic struct {
 	plan.Sink
 	sub     int            // the sub-topology that writes the topic
 	letters *client.Writer // nil without a dead-letter topic
+	server  *server        // nil unless the target is sink.Ordered
 	permits chan struct{}  // has a value for each [share] that has a permit
 }
 

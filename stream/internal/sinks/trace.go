@@ -12,8 +12,9 @@ import (
 // A batch has the records of many traces, and a span can belong to only one. With links instead, no trace would show when its row was
 // stored. So each trace gets a span of its own for the whole write. The target gets the context of the last one.
 func (w *writer) writeTraced(ctx context.Context, from, to int64, records []plan.Record) (err error) {
+	batch := plan.SinkBatch{Partition: w.id, From: from, To: to, Repeated: to <= w.repeat.until, Records: records}
 	if w.cfg.Tracer == nil {
-		return w.Target.Write(ctx, w.id, from, to, records)
+		return w.Target.Write(ctx, batch)
 	}
 	inSpan := ctx
 	seen := map[report.TraceContext]bool{}
@@ -30,5 +31,5 @@ func (w *writer) writeTraced(ctx context.Context, from, to int64, records []plan
 		})
 		defer func() { end(err) }()
 	}
-	return w.Target.Write(inSpan, w.id, from, to, records)
+	return w.Target.Write(inSpan, batch)
 }

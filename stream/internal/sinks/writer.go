@@ -44,6 +44,7 @@ type writer struct {
 
 	position, end atomic.Int64
 	failure       atomic.Pointer[report.FailureHealth]
+	waitsFor      atomic.Pointer[string]
 
 	// Only the goroutine of the writer uses the rest, until it has stopped.
 	topic     [16]byte
@@ -64,6 +65,9 @@ type writer struct {
 	// The records before purgeTo are deleted at purgeAt.
 	purgeTo int64
 	purgeAt time.Time
+	// Only ordered sinks use these. round is nil between two rounds.
+	round  *round
+	repeat repeat
 }
 
 func (s *Sinks) startWriter(t *sinkTopic, p client.Partition) *writer {
@@ -92,6 +96,9 @@ func (s *Sinks) startWriter(t *sinkTopic, p client.Partition) *writer {
 func (w *writer) health() report.SinkHealth {
 	h := report.SinkHealth{Sink: w.Operator, Partition: w.partition.Partition, Position: w.position.Load(), Failure: w.failure.Load()}
 	h.Lag = max(0, w.end.Load()-max(0, h.Position))
+	if waitsFor := w.waitsFor.Load(); waitsFor != nil {
+		h.WaitsFor = *waitsFor
+	}
 	return h
 }
 
@@ -148,6 +155,9 @@ func (w *writer) follow(ctx context.Context) error {
 		case <-ctx.Done():
 			err = ctx.Err()
 		case <-check.C:
+			if w.server != nil {
+				w.raiseFloorEarly(ctx)
+			}
 			err = w.check(ctx)
 		case <-inbox.Ready():
 			if err = w.writeFetched(ctx, inbox.Take(nil)); err == nil && w.position.Load() != w.committed {
@@ -177,6 +187,7 @@ func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 	if w.topic != topic {
 		w.topic = topic
 		w.purgeTo = 0
+		w.round = nil
 	}
 	w.tasks = w.cfg.Topics.TaskCount(w.sub)
 	position, err := w.findPosition(ctx)
@@ -184,6 +195,7 @@ func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 		return topic, err
 	}
 	w.position.Store(position)
+	w.repeat = repeat{until: w.metadata.Order.Sending}
 	w.opened = true
 	w.beyondEnd = false
 	return topic, w.commit(ctx)
@@ -287,5 +299,6 @@ func (w *writer) handleLoss(ctx context.Context, err error) error {
 		return lost
 	}
 	w.cfg.Monitor.Lost(w.partition, lost.From, lost.To)
+	w.metadata.Order.Sending = 0 // the batch that was in flight can no longer be repeated
 	return errors.Join(err, w.store(ctx, nil, lost.To))
 }
