@@ -372,7 +372,7 @@ groups:
           severity: warning
         annotations:
           summary: "App {{ $labels.app }}: Rollup {{ $labels.subject }} has got late samples"
-          description: "Increase `grace` for new series, `silence` for senders that pause, or `max_delay` for senders that are far behind."
+          description: "Increase `grace` for senders that pause, or `max_delay` for senders that are far behind."
       - alert: LeatUnorderedSamples
         expr: max by (app, subject) (leat_stream_problem{kind="unordered-samples"})
         for: 2m
@@ -411,7 +411,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "App {{ $labels.app }}: The results of rollup {{ $labels.subject }} wait for a sender that is more than five minutes behind"
+          summary: "App {{ $labels.app }}: Some results of rollup {{ $labels.subject }} wait for a sender that is more than five minutes behind"
           description: "This is normal while a sender catches up. Otherwise correct its clock, or lower `max_delay`."
       - alert: LeatDoubtfulRule
         expr: max by (app, subject) (leat_stream_problem{kind="doubtful-rule"})

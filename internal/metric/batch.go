@@ -22,8 +22,6 @@ import (
 	"math"
 	"slices"
 	"time"
-
-	"github.com/cespare/xxhash/v2"
 )
 
 // LabelPeriod is the event time in milliseconds after which a receiver repeats the labels of a series.
@@ -71,10 +69,10 @@ type Reading struct {
 type Origin uint8
 
 const (
-	// Appeared says that the other series of its process were known, and go on.
+	// Appeared says that the series has just had its first events, so its first value is growth.
 	Appeared Origin = iota + 1
-	// Relabeled says that the same counter had other labels before.
-	Relabeled
+	// MayHaveCounted says that the first value may have counted before, for example under other labels.
+	MayHaveCounted
 )
 
 // The flags of an encoded reading. Those of a plain sample fit into one byte.
@@ -87,7 +85,7 @@ const (
 	hasLabels
 	hasPassed
 	hasAppeared
-	isRelabeled
+	mayHaveCounted
 )
 
 func flagIf(set bool, flag int64) int64 {
@@ -101,7 +99,7 @@ func flagIf(set bool, flag int64) int64 {
 func (r *Reading) Append(dst []byte, labels Labels, earlier *Reading) []byte {
 	flags := flagIf(r.Time != earlier.Time, hasTime) | flagIf(r.Start != 0, hasStart) | flagIf(r.Histogram != nil, hasHistogram) |
 		flagIf(r.Replica != earlier.Replica, hasReplica) | flagIf(r.Delta, isDelta) | flagIf(labels != "", hasLabels) |
-		flagIf(r.Passed, hasPassed) | flagIf(r.Origin == Appeared, hasAppeared) | flagIf(r.Origin == Relabeled, isRelabeled)
+		flagIf(r.Passed, hasPassed) | flagIf(r.Origin == Appeared, hasAppeared) | flagIf(r.Origin == MayHaveCounted, mayHaveCounted)
 	dst = binary.AppendVarint(dst, flags)
 	if flags&hasLabels != 0 {
 		dst = AppendText(dst, labels)
@@ -127,8 +125,8 @@ func (d *Decoder) Reading(earlier *Reading) (r Reading, labels Labels) {
 	r = Reading{Time: earlier.Time, Replica: earlier.Replica, Delta: flags&isDelta != 0, Passed: flags&hasPassed != 0}
 	if flags&hasAppeared != 0 {
 		r.Origin = Appeared
-	} else if flags&isRelabeled != 0 {
-		r.Origin = Relabeled
+	} else if flags&mayHaveCounted != 0 {
+		r.Origin = MayHaveCounted
 	}
 	if flags&hasLabels != 0 {
 		labels = Labels(d.Text())
@@ -185,11 +183,9 @@ type Contents struct {
 	Partitions int
 	// Newest is the greatest time of a sample in the request, in any partition. A batch without points only passes it on.
 	Newest int64
-	// Rules has the [RuleID] of each rule that selects a series of the request. The others do not wait for its sender.
-	Rules []uint32
 	// Idle marks a batch that a receiver writes by itself, to report that no request has arrived up to its timestamp.
 	Idle bool
-	// Failing is set if the last write of the receiver had failed. The cluster may then have an outage, although this partition works.
+	// Failing is set if the receiver has just started, or if its last write had failed. Senders may then have a backlog.
 	Failing bool
 	// Refused is the number of samples that the receiver has refused, and Refusal the reason for one of them.
 	Refused int
@@ -197,14 +193,11 @@ type Contents struct {
 	Points  []Point
 }
 
-// RuleID returns the number by which batches name a rule. It is never [EveryRule].
-func RuleID(name string) uint32 { return uint32(xxhash.Sum64String(name)) | 1 }
-
-// EveryRule stands for all rules in the batches of a receiver that does not know them.
-const EveryRule = 0
-
-// ClosingDelay is the longest time for which a rule that could close a window waits for the other rules to do the same.
-const ClosingDelay = 5 * time.Second
+// The defaults of rollup.Config that receivers need too.
+const (
+	DefaultSilence  = 2 * time.Minute
+	DefaultMaxDelay = time.Hour
+)
 
 // batchFormat is the first number of an encoded batch.
 const batchFormat = 2
@@ -222,11 +215,7 @@ func AppendBatch(dst []byte, b *Contents) []byte {
 		size += usualPoint + len(b.Points[i].Labels)
 	}
 	dst = AppendInts(slices.Grow(dst, size), batchFormat, int64(b.Partitions), b.Newest, flagIf(b.Idle, 1), flagIf(b.Failing, 1))
-	dst = AppendInts(AppendText(AppendInts(dst, int64(min(b.Refused, maxRefused))), b.Refusal), int64(len(b.Rules)))
-	for _, id := range b.Rules {
-		dst = AppendInts(dst, int64(id))
-	}
-	dst = AppendInts(dst, int64(len(b.Points)))
+	dst = AppendInts(AppendText(AppendInts(dst, int64(min(b.Refused, maxRefused))), b.Refusal), 0, int64(len(b.Points)))
 	earlier := Reading{Time: b.Newest}
 	for i := range b.Points {
 		p := &b.Points[i]
@@ -244,8 +233,8 @@ func DecodeBatch(data []byte) (Contents, error) {
 		return Contents{}, fmt.Errorf("%w: only a receiver of package stream/metrics may write to this topic", ErrEncoding)
 	}
 	b := Contents{Partitions: int(d.Int()), Newest: d.Int(), Idle: d.Int() != 0, Failing: d.Int() != 0, Refused: int(d.Int()), Refusal: string(d.Text())}
-	for range d.Count() {
-		b.Rules = append(b.Rules, uint32(d.Int()))
+	for range d.Count() { // the format has a list of numbers here, which receivers leave empty
+		d.Int()
 	}
 	count := d.Count()
 	if count > len(data)/smallestPoint || b.Partitions < 1 || b.Newest < 0 || b.Newest > MaxTime || b.Refused < 0 || b.Refused > maxRefused {

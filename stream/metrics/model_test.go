@@ -17,7 +17,12 @@ import (
 // modelLength is long enough for receivers and collectors to forget series, and for those to return.
 const modelLength = time.Hour
 
-var modelRules = []rollup.Rule{{Name: "r", Match: `{__name__=~"x|up|replicated|late"}`, By: []string{"job"}, Every: []time.Duration{time.Minute},
+// warmUp is how long before noon the rollup begins.
+const warmUp = 2 * time.Minute
+
+func isCompared(end time.Time) bool { return end.After(noon) && end.Sub(noon) <= modelLength }
+
+var modelRules = []rollup.Rule{{Name: "r", Match: `{__name__=~"x|replicated|late"}`, By: []string{"job"}, Every: []time.Duration{time.Minute},
 	Outputs: []rollup.Output{rollup.Count, rollup.Sum, rollup.Increase, rollup.Last}}}
 
 // scrapes returns the samples of a counter between two times after noon.
@@ -61,6 +66,9 @@ func unsteadySeries(random *rand.Rand, instance int) (all []rollup.Sample) {
 // define adds the results of a series to those of its group. It shares no code with the rollup.
 func define(want map[string]float64, series []rollup.Sample) {
 	add := func(s rollup.Sample, output string, end time.Time, value float64) {
+		if !isCompared(end) {
+			return
+		}
 		want[resultKey(rollup.NewLabels("r:"+s.Labels.Name()+":"+output+"1m", map[string]string{"job": s.Labels.Get("job")}), end)] += value
 	}
 	var before rollup.Sample
@@ -105,7 +113,8 @@ func (m *model) addSender(lag func() time.Duration, series ...[]rollup.Sample) {
 	m.senders = append(m.senders, s)
 }
 
-// addShards adds the senders of the metric x. The first one can be far behind. Each has a steady series, so it keeps sending.
+// addShards adds the senders of the metric x. The first one can be far behind. Each has a steady series in every group,
+// because a group can't wait for a sender that it doesn't know. These series begin early enough for all compared windows to be complete.
 func (m *model) addShards() {
 	m.behind = time.Duration(m.random.IntN(2)) * between(m.random, 0, 30*time.Minute)
 	for shard, lag := range []time.Duration{m.behind, 0, 0} {
@@ -114,8 +123,12 @@ func (m *model) addShards() {
 			series = append(series, unsteadySeries(m.random, 15*shard+i))
 			define(m.want, series[i])
 		}
-		steady := scrapes(m.random, -lag, 2*modelLength, 5*time.Second, "up", "shard", fmt.Sprint(shard))
-		m.addSender(func() time.Duration { return lag }, append(series, steady)...)
+		for job := range 5 {
+			steady := scrapes(m.random, -lag-warmUp, 2*modelLength, 15*time.Second, "x", "job", fmt.Sprint(job), "shard", fmt.Sprint(shard))
+			define(m.want, steady)
+			series = append(series, steady)
+		}
+		m.addSender(func() time.Duration { return lag }, series...)
 	}
 }
 
@@ -190,7 +203,7 @@ func (m *model) compare() {
 			growth += s.Value
 		case name == "r:replicated:count1m" && s.Value > 4*4:
 			m.t.Errorf("%s is %v, so both replicas have counted", key, s.Value)
-		case s.Labels.Get("job") != "":
+		case s.Labels.Get("job") != "" && isCompared(s.Time):
 			got[key] = s.Value
 		}
 	}
@@ -222,6 +235,7 @@ func TestReceiversAndRollupAgree(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(uint64(seed), 38))
 			m := &model{rig: newRig(t, random, 1+random.IntN(4), 1+random.IntN(3), modelRules), want: map[string]float64{}}
+			m.now = noon.Add(-warmUp)
 			m.addShards()
 			m.addReplicas()
 			m.addLateSender()

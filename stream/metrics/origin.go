@@ -1,9 +1,10 @@
 package metrics
 
 import (
+	"cmp"
 	"hash/maphash"
 	"maps"
-	"time"
+	"strings"
 
 	"github.com/leatlog/leat/internal/metric"
 )
@@ -15,10 +16,34 @@ import (
 // whose growth has counted long ago. A rollup cannot tell, because it has only the series of one partition. A receiver sees the whole
 // request: in the first case the other series of the process go on, and in the second one those of that metric have all changed.
 //
+// The buckets, the count and the sum of a classic histogram are separate series, but must share one verdict. Otherwise a bucket could
+// grow by more than +Inf. So they are judged by the histogram's count, and never by their own values.
+//
 // The guess is written to the topic with the sample, so a replay decides the same.
 
 // startTolerance is how far the start times of the counters of one process usually differ, in milliseconds.
 const startTolerance = 4096
+
+// fewEvents limits the first value of a series that has just appeared. A larger one may be an old metric that a filter now lets through.
+const fewEvents = 100
+
+// isHistogramPart reports whether a point is named like a series of a classic histogram or summary.
+func (p *point) isHistogramPart() bool {
+	name := p.Labels.Name()
+	return strings.HasSuffix(name, "_bucket") || strings.HasSuffix(name, "_count") || strings.HasSuffix(name, "_sum")
+}
+
+// hasFewEvents reports whether a point's counter or whole histogram is known to be small. Remote write spreads the parts of a
+// histogram over several requests, so only OTLP can show that for a classic histogram.
+func (p *point) hasFewEvents() bool {
+	switch {
+	case p.Histogram != nil:
+		return p.Histogram.Count < fewEvents
+	case p.isHistogramPart():
+		return p.isOfSmallHistogram
+	}
+	return p.Value < fewEvents
+}
 
 // instrument identifies the series of one metric of one process.
 type instrument struct {
@@ -37,7 +62,9 @@ type sighting struct{ first, noted int64 }
 type instruments map[uint64]sighting
 
 // judge sets the origin of the new series of a request, and notes its instruments. The points still have their labels.
-func (seen instruments) judge(points []point, now time.Time) {
+func (seen instruments) judge(q *request) {
+	points := q.points
+	remembered := cmp.Or(q.config.Rollup.MaxDelay, metric.DefaultMaxDelay).Milliseconds()
 	var known *knownSenders
 	for i := range points {
 		p := &points[i]
@@ -49,18 +76,22 @@ func (seen instruments) judge(points []point, now time.Time) {
 		if !found {
 			was.first = p.Time
 		}
-		seen[id] = sighting{was.first, now.Unix() / 60}
+		seen[id] = sighting{was.first, q.now.Unix() / 60}
 		if !p.isNew || p.Time-p.Start <= lookback.Milliseconds() {
 			continue
 		}
 		if known == nil {
 			known = findKnownSenders(points)
 		}
-		switch start := p.Start / startTolerance; {
-		case was.first < p.Time && !known.instruments[id]:
-			p.Origin = metric.Relabeled
-		case known.starts[start-1] || known.starts[start] || known.starts[start+1]:
+		start := p.Start / startTolerance
+		isOfKnownProcess := known.starts[start-1] || known.starts[start] || known.starts[start+1]
+		switch {
+		case was.first < p.Time && !known.instruments[id]: // the counter has been relabeled
+			p.Origin = metric.MayHaveCounted
+		case isOfKnownProcess && p.hasFewEvents():
 			p.Origin = metric.Appeared
+		case p.isHistogramPart() && p.Time-p.Start > remembered: // each collector would judge its parts by what it has forgotten
+			p.Origin = metric.MayHaveCounted
 		}
 	}
 }

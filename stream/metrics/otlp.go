@@ -112,6 +112,8 @@ type translator struct {
 	own, labels []pair
 	reading     metric.Reading
 	stale       bool
+	// observations is the count of the current classic histogram or summary.
+	observations uint64
 }
 
 // appendMerged appends two lists of labels. Where both have a name, the second one counts.
@@ -237,6 +239,7 @@ func (t *translator) add(suffix string, value float64, h *metric.Histogram, more
 	}
 	t.q.pairs = appendMerged(t.q.pairs, t.labels, append([]pair{{metric.NameLabel, name}}, more...)...)
 	t.q.beginSeries()
+	t.q.current.isOfSmallHistogram = suffix != "" && t.observations < fewEvents
 	r := t.reading
 	r.Value = value
 	r.Histogram = h
@@ -253,6 +256,7 @@ func (t *translator) refuse(problem string) {
 }
 
 func (t *translator) addSummary(p *metricspb.SummaryDataPoint) {
+	t.observations = p.Count
 	t.add("_count", float64(p.Count), nil)
 	t.add("_sum", p.Sum, nil)
 	for _, q := range p.QuantileValues {
@@ -265,6 +269,7 @@ func (t *translator) addClassicHistogram(p *metricspb.HistogramDataPoint) {
 		t.refuse("a histogram whose bounds do not fit its buckets")
 		return
 	}
+	t.observations = p.Count
 	t.add("_count", float64(p.Count), nil)
 	if p.Sum != nil {
 		t.add("_sum", *p.Sum, nil)

@@ -42,6 +42,7 @@ type formerPass struct {
 // would otherwise add the series to the results that replace it for five minutes.
 func (r *Receiver) TakeOver(from *Receiver) {
 	r.series.inherit(&from.series)
+	r.failing.Store(from.failing.Load())
 	if r.config.Pass.Writer == nil {
 		return
 	}
@@ -49,8 +50,7 @@ func (r *Receiver) TakeOver(from *Receiver) {
 	was := from.config
 	former := slices.DeleteFunc(slices.Clone(from.series.former), func(f formerPass) bool { return now.After(f.until) })
 	if was.Pass.Unselected || len(was.Pass.Rules) > 0 {
-		classes, _ := newClasses(was.Rollup.Rules, was.Pass) // it has worked before, and from may still use its own
-		former = append(former, formerPass{classes, now.Add(lookback)})
+		former = append(former, formerPass{from.series.classes, now.Add(lookback)})
 	}
 	r.series.former = former
 }

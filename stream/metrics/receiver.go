@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -39,8 +38,8 @@ type Writer interface {
 
 // Config configures a [Receiver]. A field that is zero has the default.
 type Config struct {
-	// Rollup is the configuration of the rollup that reads the topic. With it, a sender that is behind delays only the rules that select
-	// its series, and other series do not count for MaxSeries. Default: every series counts as selected by every rule.
+	// Rollup is the configuration of the rollup that reads the topic. With it, the series that no rule selects
+	// do not count for MaxSeries. Default: every series counts as selected, and the rollup's durations have their defaults.
 	Rollup rollup.Config
 	// Pass says which samples pass through. Default: none.
 	Pass PassThrough
@@ -88,7 +87,7 @@ type Receiver struct {
 	buffered *budget
 	decoding *semaphore.Weighted
 
-	// failing is set from a failed write until one has reached all partitions, see topology/rollup/event_time.go.
+	// failing is set at the start and after a failed write, until a write has reached all partitions. See topology/rollup/event_time.go.
 	failing atomic.Bool
 
 	series            seriesTable
@@ -105,19 +104,20 @@ type Receiver struct {
 	writing   int
 }
 
-// lastRecord has the timestamp and the fields Newest and Rules of a record.
+// lastRecord has the timestamp of a partition's last record, and the newest sample time that the partition has learned.
 type lastRecord struct {
 	time   time.Time
 	newest int64
-	rules  []uint32
 }
 
-// needsUpdate reports whether the partition of the record must learn of a request that has no samples for it: because time has
-// passed, or because the sender is behind and windows have to wait for it.
-func (l lastRecord) needsUpdate(q *request, rules []uint32) bool {
-	return q.now.Sub(l.time).Abs() >= heartbeat || q.newest < l.newest-heartbeat.Milliseconds() ||
-		(q.newest < q.now.Add(-time.Second).UnixMilli() && !slices.Equal(rules, l.rules))
+// needsUpdate reports whether the partition must learn of a request that has no samples for it: because time has passed, or because
+// the samples have reached another second, at which a window can end.
+func (l lastRecord) needsUpdate(q *request) bool {
+	return q.now.Sub(l.time).Abs() >= heartbeat || q.reached()/1000 > l.newest/1000
 }
+
+// reached returns the time of the request's newest sample, but no time in the future.
+func (q *request) reached() int64 { return min(q.newest, q.now.UnixMilli()) }
 
 const (
 	// maxAhead is how far a sample can be ahead of the clock. Until that time has come, its series would lose all other samples.
@@ -152,6 +152,7 @@ func NewReceiver(w Writer, config Config) (*Receiver, error) {
 		samples: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "leat_receiver_samples_total",
 			Help: "Number of samples that were written, have passed through, or were refused for a reason."}, []string{"result"}),
 	}
+	r.failing.Store(true)
 	if config.Metrics == nil {
 		return r, nil
 	}
@@ -201,7 +202,7 @@ func (r *Receiver) write(ctx context.Context, q *request) error {
 	if err := r.findPartitions(ctx); err != nil {
 		return err
 	}
-	rules := r.series.admit(q)
+	r.series.admit(q)
 	q.count()
 	failing := r.failing.Load()
 	r.noteWriting(1)
@@ -210,7 +211,7 @@ func (r *Receiver) write(ctx context.Context, q *request) error {
 	if len(q.passing) > 0 {
 		passing.Go(func() error { return r.writePassing(ctx, q) })
 	}
-	if err := cmp.Or(r.writer.WriteRecords(ctx, r.pack(q, rules, failing)...), passing.Wait()); err != nil {
+	if err := cmp.Or(r.writer.WriteRecords(ctx, r.pack(q, failing)...), passing.Wait()); err != nil {
 		if !errors.Is(ctx.Err(), context.Canceled) { // a sender that hangs up says nothing about the cluster
 			r.failing.Store(true)
 		}
@@ -254,7 +255,7 @@ func (r *Receiver) ReportIdle(ctx context.Context) {
 
 // idlePeriod returns the time between two calls of reportIdle.
 func (r *Receiver) idlePeriod() time.Duration {
-	return max(heartbeat, cmp.Or(r.config.Rollup.Grace, rollup.DefaultGrace)/8)
+	return max(heartbeat, cmp.Or(r.config.Rollup.Grace, rollup.DefaultGrace)/16)
 }
 
 // reportIdle tells all partitions that no request has come for a while, so that their grace passes. It does that only for as long as a
@@ -266,7 +267,7 @@ func (r *Receiver) reportIdle(ctx context.Context) {
 	idle := now.Sub(r.requested)
 	writing := r.writing
 	r.mu.Unlock()
-	useful := cmp.Or(r.config.Rollup.Grace, rollup.DefaultGrace) + metric.ClosingDelay + 4*r.idlePeriod()
+	useful := cmp.Or(r.config.Rollup.Grace, rollup.DefaultGrace) + cmp.Or(r.config.Rollup.Silence, metric.DefaultSilence) + 4*r.idlePeriod()
 	if writing > 0 || r.failing.Load() || idle < r.idlePeriod() || idle > useful {
 		return
 	}
@@ -323,19 +324,19 @@ func partitionKeys(ctx context.Context, w Writer) ([]string, error) {
 }
 
 // pack returns the records for a request. They are valid until it is released.
-func (r *Receiver) pack(q *request, rules []uint32, failing bool) (records []*topology.Record[string, rollup.Batch]) {
+func (r *Receiver) pack(q *request, failing bool) (records []*topology.Record[string, rollup.Batch]) {
 	byPartition := q.split(len(r.keys))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	add := func(partition int, points []metric.Point) {
 		var batch rollup.Batch
-		*metric.ContentsOf(&batch) = metric.Contents{Partitions: len(r.keys), Newest: q.newest, Rules: rules, Failing: failing, Points: points}
+		*metric.ContentsOf(&batch) = metric.Contents{Partitions: len(r.keys), Newest: q.newest, Failing: failing, Points: points}
 		records = append(records, &topology.Record[string, rollup.Batch]{Key: r.keys[partition], Time: q.now, Value: batch})
-		r.written[partition] = lastRecord{q.now, q.newest, rules}
+		r.written[partition] = lastRecord{q.now, max(q.reached(), r.written[partition].newest)}
 	}
 	for partition, points := range byPartition {
 		marksEmptyRequest := partition == 0 && len(q.points) == q.leftOut
-		needsEmptyBatch := len(points) == 0 && (failing || r.written[partition].needsUpdate(q, rules) || marksEmptyRequest)
+		needsEmptyBatch := len(points) == 0 && (failing || r.written[partition].needsUpdate(q) || marksEmptyRequest)
 		if needsEmptyBatch {
 			add(partition, nil)
 		}

@@ -268,10 +268,10 @@ func TestAllPartitionsLearnTheTime(t *testing.T) {
 			t.Errorf("partition %d has %+v", p, batches)
 		}
 	}
-	must(t, r.Write(t.Context(), sample("behind", 1, 1)))
+	must(t, r.Write(t.Context(), sample("x", 2000, 1)))
 	for p, batches := range to.batches {
-		if len(batches) != 2 || batches[1].Newest != 1 {
-			t.Errorf("partition %d does not learn of a sender that is behind: %+v", p, batches)
+		if len(batches) != 2 || batches[1].Newest != 2000 {
+			t.Errorf("partition %d does not learn that a window may have ended: %+v", p, batches)
 		}
 	}
 }

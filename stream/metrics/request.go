@@ -58,11 +58,13 @@ type request struct {
 type point struct {
 	metric.Point
 	key uint64
-	// class says which rules select the series. isLeftOut is set if the topic does not get the sample, although it is not refused.
+	// isLeftOut is set if the topic does not get the sample, although it is not refused.
 	class     class
 	isLeftOut bool
 	// isNew is set if the receiver has not written a sample of the series yet, and needsLabels if the topic gets them with this one.
 	isNew, needsLabels bool
+	// isOfSmallHistogram is set if the series is part of a histogram or summary that is known to have few observations.
+	isOfSmallHistogram bool
 }
 
 type pair struct{ name, value string }

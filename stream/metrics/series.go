@@ -27,13 +27,13 @@ const seriesMinutes = 15
 // restart it is empty, and the receiver writes all labels again. It is safe for concurrent use.
 type seriesTable struct {
 	limit int
-	// former does not change after the first sample, but its classes need mu.
+	// former does not change after the first sample.
 	former []formerPass
 
 	mu      sync.Mutex
 	classes *classes
 	entries []seriesEntry
-	// uses has an element for each entry. As a part of the entry, its four bytes would take eight.
+	// uses has an element for each entry. As a part of the entry, its three bytes would take eight.
 	uses  []seriesUse
 	index metric.Index
 	// free has the slots of entries that are not in use, the lowest one last.
@@ -60,7 +60,7 @@ type knownSeries struct {
 	class class
 }
 
-// seriesUse has a hash of the label job, the number of minutes since the last sample, and the rules that select the series.
+// seriesUse has a hash of the label job, the number of minutes since the last sample, and the series' class.
 type seriesUse struct {
 	job, idle uint8
 	class     class
@@ -142,9 +142,8 @@ func (t *seriesTable) recall(entries []knownSeries, now time.Time) {
 	}
 }
 
-// admit removes the samples of series beyond the limit from a request, and the labels that the topic has already. It returns the rules
-// that select any of the others.
-func (t *seriesTable) admit(q *request) (rules []uint32) {
+// admit removes the samples of series beyond the limit from a request, and the labels that the topic has already.
+func (t *seriesTable) admit(q *request) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.sweep(q.now)
@@ -198,13 +197,12 @@ func (t *seriesTable) admit(q *request) (rules []uint32) {
 	if q.refused[tooManySeries] != nil {
 		q.points = slices.DeleteFunc(q.points, func(p point) bool { return p.key == 0 })
 	}
-	t.instruments.judge(q.points, q.now)
+	t.instruments.judge(q)
 	for i := range q.points {
 		if p := &q.points[i]; !p.needsLabels {
 			p.Labels = ""
 		}
 	}
-	return t.classes.rulesOf(q.points)
 }
 
 // add adds the entry for a point, or returns nil if there is no room for it.

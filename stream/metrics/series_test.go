@@ -108,7 +108,7 @@ func TestUnselectedSeriesHaveTheirOwnLimit(t *testing.T) {
 func TestResultsOfASingleSenderFollowTheGrace(t *testing.T) {
 	rule := rollup.Rule{Name: "r", Match: "x", Every: []time.Duration{2 * time.Minute}, Outputs: []rollup.Output{rollup.Count}}
 	r := newRig(t, rand.New(rand.NewPCG(1, 2)), 2, 1, []rollup.Rule{rule})
-	for r.now.Sub(noon) < 2*time.Minute+30*time.Second {
+	for r.now.Sub(noon) < 4*time.Minute+16*time.Second {
 		r.tick()
 		if r.now.Second() == 5 {
 			must(t, r.receivers[0].Write(t.Context(), sample("x", r.now.UnixMilli(), 1)))
@@ -116,7 +116,7 @@ func TestResultsOfASingleSenderFollowTheGrace(t *testing.T) {
 	}
 	r.Commit()
 	if results := r.Output(resultsTopic).Read(); len(results) != 1 || results[0].Value.Value != 2 {
-		t.Errorf("25 seconds after the next sample, the results are %v", results)
+		t.Errorf("a second after the grace of the first complete window, the results are %v", results)
 	}
 }
 

@@ -10,11 +10,12 @@ import (
 
 // cell is the aggregate of one group in one window. The fields that each sample changes come first, and fit into a line of the cache.
 type cell struct {
-	// end is that of the window. due is the end of the window with which the cell is sent, which is a later one for late samples.
-	end, due int64
-	// bounds says how its series spell the label le. regrouped is set if an edit has added series to the group or removed some.
-	bounds    kind
-	regrouped bool
+	// end is the end of the window.
+	end int64
+	// samples counts the samples that have a value, so that the merger can report them if they are late.
+	samples int64
+	// bounds says how its series spell the label le.
+	bounds kind
 	// increase is that of the counters.
 	increase float64
 	// count, sum, min, max and quantiles are about the samples that are numbers.
@@ -24,6 +25,8 @@ type cell struct {
 	// series is the number of series at the end of the window, and last the sum of their values.
 	series int64
 	last   float64
+	// missed counts the samples that last lacks, because their series had already been counted with an older value.
+	missed int64
 	// histogram is the increase of the histograms, or nil if the group has none.
 	histogram *metric.Histogram
 }
@@ -84,7 +87,6 @@ func (c *cell) merge(other *cell) {
 	c.count += other.count
 	c.sum += other.sum
 	c.bounds |= other.bounds
-	c.regrouped = c.regrouped || other.regrouped
 	c.increase += other.increase
 	c.histogram = metric.Add(c.histogram, other.histogram)
 	if other.quantiles.Count() > 0 {
@@ -93,7 +95,7 @@ func (c *cell) merge(other *cell) {
 }
 
 func (c *cell) append(dst []byte) []byte {
-	dst = metric.AppendInts(dst, c.end, c.due-c.end, c.count, c.series, int64(c.bounds), flag(c.regrouped))
+	dst = metric.AppendInts(dst, c.end, c.samples, c.missed, c.count, c.series, int64(c.bounds))
 	for _, f := range [...]float64{c.sum, c.min, c.max, c.last, c.increase} {
 		dst = metric.AppendFloat(dst, f, 0)
 	}
@@ -105,12 +107,11 @@ func (c *cell) append(dst []byte) []byte {
 }
 
 func readCell(d *metric.Decoder) cell {
-	c := cell{end: d.Int(), due: d.Int(), count: d.Int(), series: d.Int(), bounds: kind(d.Int()), regrouped: d.Int() != 0,
+	c := cell{end: d.Int(), samples: d.Int(), missed: d.Int(), count: d.Int(), series: d.Int(), bounds: kind(d.Int()),
 		sum: d.Float(0), min: d.Float(0), max: d.Float(0), last: d.Float(0), increase: d.Float(0)}
 	if text := d.Text(); len(text) > 0 && c.quantiles.UnmarshalText(text) != nil {
 		d.Fail()
 	}
-	c.due += c.end
 	c.histogram = readOptional(d)
 	return c
 }
@@ -138,43 +139,34 @@ func readOptional(d *metric.Decoder) *metric.Histogram {
 	return d.Histogram()
 }
 
-// cells are those of one group, in the order in which they are due, and then in that of their windows.
+// cells are the cells of one group, the earliest window first.
 type cells []cell
 
-// sortsAfter reports whether c comes after the cell with the given due time and end.
-func (c *cell) sortsAfter(due, end int64) bool {
-	return c.due > due || (c.due == due && c.end > end)
+// upTo returns the cells whose windows end at or before a time. It shares their memory.
+func (cs cells) upTo(time int64) cells {
+	n := len(cs)
+	for n > 0 && cs[n-1].end > time { // most samples belong to one of the last windows
+		n--
+	}
+	return cs[:n]
 }
 
-// at returns a cell, and adds it if it is missing. The result is valid until the next call.
-func (cs *cells) at(due, end int64) *cell {
-	i := len(*cs)
-	for i > 0 && (*cs)[i-1].sortsAfter(due, end) { // most samples belong to one of the last windows
-		i--
-	}
-	if i > 0 && (*cs)[i-1].due == due && (*cs)[i-1].end == end {
+// at returns the cell of the window with an end, and adds it if it is missing. The result is valid until the next change.
+func (cs *cells) at(end int64) *cell {
+	i := len(cs.upTo(end))
+	if i > 0 && (*cs)[i-1].end == end {
 		return &(*cs)[i-1]
 	}
-	*cs = slices.Insert(*cs, i, cell{end: end, due: due})
+	*cs = slices.Insert(*cs, i, cell{end: end})
 	return &(*cs)[i]
 }
 
-// first returns when the first cell is due, or never.
-func (cs cells) first() int64 {
-	if len(cs) == 0 {
-		return never
-	}
-	return cs[0].due
-}
-
-// take removes and returns the first cell.
-func (cs *cells) take() cell {
-	c := (*cs)[0]
-	*cs = slices.Delete(*cs, 0, 1)
+// drop removes the first n cells.
+func (cs *cells) drop(n int) {
+	*cs = slices.Delete(*cs, 0, n)
 	if cap(*cs) > 4*len(*cs)+8 { // after a backlog
 		*cs = slices.Clone(*cs)
 	}
-	return c
 }
 
 func (cs cells) append(dst []byte) []byte {

@@ -17,10 +17,7 @@ import (
 type census struct {
 	// figures is nil if they have to be computed again.
 	figures *rollupinfo.Figures
-	// held is the rule that is furthest behind, or nil. heldAt is its least promise within the grace.
-	held   *collectedRule
-	heldAt int64
-	resets int64
+	resets  int64
 	// removed is the number of removed series whose labels are still counted.
 	removed int
 	// survey is the one in progress, or nil.
@@ -62,17 +59,40 @@ func (c *collector) recount(removed int) error {
 	})
 }
 
-// takeCensus notes what the rules wait for, after each has got a new promise.
+// slowest is the series that is furthest behind, with the time of its last sample. It is zero if no series is behind.
+type slowest struct {
+	id   uint64
+	time int64
+}
+
+func (w *slowest) note(s *series) {
+	if w.time == 0 || s.time < w.time {
+		*w = slowest{s.id, s.time}
+	}
+}
+
+// takeCensus counts the series of each rule for the next report.
 func (c *collector) takeCensus() {
-	c.census.figures = nil
-	c.census.held = nil
-	c.census.heldAt = never
+	if c.head.isPaused() { // all series seem silent
+		return
+	}
 	for _, r := range c.rules {
-		if at := slices.Min(r.Promises); at < c.census.heldAt && at > 0 {
-			c.census.held = r
-			c.census.heldAt = at
+		r.series = 0
+		r.step = 0
+	}
+	for _, s := range c.all() {
+		if s.kind&isStale != 0 || s.silence(&c.head.moment) > max(c.head.Limits.Silence, 2*int64(s.step)) {
+			continue
 		}
-		r.presence.note(c.head.Clock, r.slowest != 0)
+		for g := range s.groups.all {
+			if !g.rule.leavesOut(s) {
+				g.rule.series++
+				g.rule.step = max(g.rule.step, int64(s.step))
+			}
+		}
+	}
+	for _, r := range c.rules {
+		r.presence.note(c.head.Clock, r.series > 0)
 		// The last value and the total do not depend on how many samples a window has. Intervals vary a little.
 		if 9*r.step > 5*r.every[0] && (len(r.Quantiles) > 0 || r.has(Sum, Count, Min, Max, Avg, Increase, Rate)) {
 			r.Sparse = cmp.Or(r.Sparse, c.head.Clock+1)
@@ -80,19 +100,19 @@ func (c *collector) takeCensus() {
 			r.Sparse = 0
 		}
 	}
-	if c.isDelayed() && c.census.held.slowest != 0 {
+	if slices.ContainsFunc(c.rules, c.isDelayed) {
 		c.i.Ctx.Warn(c.operator, fmt.Errorf("%s: if its sender is not catching up, correct its clock or lower max_delay", c.Rollup().Wait()))
 	}
 }
 
-// isDelayed reports whether a rule is so far behind that queries no longer find its last results.
-func (c *collector) isDelayed() bool {
-	return c.census.held != nil && c.census.heldAt < c.head.Newest-lookback
+// isDelayed reports whether a group of a rule is so far behind that queries no longer find its last results.
+func (c *collector) isDelayed(r *collectedRule) bool {
+	return r.slowest.time != 0 && r.slowest.time < c.head.Newest-lookback
 }
 
 // presence tells whether the series of a rule have ended, as after their metric was renamed. A collector keeps such series for an hour or more, so
 // their number would show that much too late. But the series of a job that runs now and then end, too. So they must have been there for three minutes
-// on end, and be gone for five and for twice as long as ever before. Times are those of eventTime.Clock.
+// on end, and be gone for five and for twice as long as ever before. Times are those of moment.Clock.
 type presence struct {
 	// The rule has had series from since to until, if seen is set.
 	seen, gone   bool
@@ -141,7 +161,7 @@ func (r *rule) groupLabels() []string {
 }
 
 func (c *collector) findings(r *collectedRule) findings {
-	f := findings{Settled: c.head.Clock-r.Edited >= c.limits.silence, Series: r.members, Twin: c.findTwin(r)}
+	f := findings{Settled: c.head.Requested-max(r.Edited, c.head.FirstClock) >= c.head.Limits.Silence, Series: r.members, Twin: c.findTwin(r)}
 	if r.presence.hasEnded(c.head.Clock) {
 		f.Series = 0
 	}
@@ -154,6 +174,20 @@ func (c *collector) findings(r *collectedRule) findings {
 		f.Step = r.step
 	}
 	return f
+}
+
+// updateDoubts logs the doubts that are new.
+func (m *merger) updateDoubts() {
+	if m.replaying {
+		return
+	}
+	for _, r := range m.rules {
+		former := r.doubt
+		r.doubt = m.doubt(r)
+		if r.doubt != former && r.doubt != "" {
+			m.warn("rule %s: %s", r.Name, r.doubt)
+		}
+	}
 }
 
 // doubt returns why a rule may not do what its author wants, or "".
@@ -206,17 +240,10 @@ func (c *collector) Rollup() *rollupinfo.Figures {
 	f := &rollupinfo.Figures{Series: int64(c.slots.Len()), Resets: c.census.resets, Survey: c.census.surveyor.ask}
 	for _, r := range c.rules {
 		rule := rollupinfo.RuleFigures{Name: r.Name, Text: r.text(), In: r.series, Since: r.Since}
-		if len(r.Promises) > 0 {
-			rule.HeldAt = slices.Min(r.Promises)
-			if r.slowest != 0 && r.slowestAt < rule.HeldAt+lookback {
-				rule.HeldBy = c.nameOf(r.slowest)
-			}
-		}
-		if r == c.census.held {
-			f.HeldRule = r.Name
-			f.HeldBy = rule.HeldBy
-			f.HeldAt = c.census.heldAt
-			f.Delayed = c.isDelayed()
+		if r.slowest.time != 0 {
+			rule.HeldAt = r.slowest.time
+			rule.HeldBy = c.nameOf(r.slowest.id)
+			f.Add(&rollupinfo.Figures{HeldRule: r.Name, HeldBy: rule.HeldBy, HeldAt: rule.HeldAt, Delayed: c.isDelayed(r)})
 		}
 		for _, l := range r.labels {
 			rule.Labels = append(rule.Labels, rollupinfo.LabelFigures{Name: l.Name, Kept: l.Kept, Hashes: slices.Clone(l.Hashes)})
@@ -231,11 +258,8 @@ func (c *collector) Rollup() *rollupinfo.Figures {
 func (m *merger) Rollup() *rollupinfo.Figures {
 	f := &rollupinfo.Figures{Results: m.recent.find}
 	for _, r := range m.rules {
-		rule := rollupinfo.RuleFigures{Name: r.Name, Text: r.text(), Written: r.written, Closed: r.limit, Every: r.every[0], Doubt: r.doubt}
-		for _, n := range r.emitted {
-			rule.Out += n
-		}
-		f.Rules = append(f.Rules, rule)
+		f.Rules = append(f.Rules, rollupinfo.RuleFigures{Name: r.Name, Text: r.text(), Out: r.shown, Doubt: r.doubt,
+			Written: r.written, Closed: r.lastEnd(m.head.Watermark), Every: r.every[0]})
 	}
 	return f
 }

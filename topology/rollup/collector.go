@@ -1,6 +1,7 @@
 package rollup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -23,9 +24,8 @@ import (
 type collector struct {
 	i        *run.Instance
 	operator string
-	limits   limits
-	// configured has the rules of the program. While the state is restored, rules has those with which it was saved.
-	configured []*rule
+	// configured is what the program asks for. While the state is restored, rules and head.Limits are as they were saved.
+	configured settings
 	rules      []*collectedRule
 	byID       map[uint32]*collectedRule
 	retired    []*collectedRule // see sendRetired
@@ -35,7 +35,7 @@ type collector struct {
 
 	// A series has a slot in one of the pages, which it keeps until it is forgotten. slots finds it by the id. free has the slots
 	// without a series, the lowest one last.
-	pages []page
+	pages []*page
 	slots metric.Index
 	free  []int32
 	// relabeled has the labels of the slots that have changed since the last flush, by page. Those of a freed slot are empty.
@@ -45,8 +45,6 @@ type collector struct {
 	// hasRequests is set once rewind has seen a request.
 	hasRequests bool
 
-	// reported is the minute of the watermark at the last report to the mergers, or 0 if they need another one.
-	reported int64
 	groupKey []byte
 	census   census
 }
@@ -54,6 +52,10 @@ type collector struct {
 // collectorHead is the state that a collector writes at each commit.
 type collectorHead struct {
 	eventTime
+	Limits limits
+	// Reviewed is the Clock at the last review. HasNews is set if the next review must be a full one.
+	Reviewed int64
+	HasNews  bool
 	// Partitions is that of the batches. Latest is the greatest time of a sample that the collector has taken.
 	Partitions int
 	Latest     int64
@@ -64,9 +66,8 @@ type collectorHead struct {
 
 // ruleTimes is the state of a rule that a collector writes whenever it has changed.
 type ruleTimes struct {
-	progress
 	coverage
-	// Edited is eventTime.Clock at the last edit of the groups. Sparse is eventTime.Clock since which a series has had too few
+	// Edited is moment.Clock at the last edit of the groups. Sparse is moment.Clock since which a series has had too few
 	// samples for the windows, plus one, or 0.
 	Edited, Sparse int64
 }
@@ -76,33 +77,39 @@ type collectedRule struct {
 	*rule
 	ruleTimes
 	groups map[metric.Labels]*group
-	// next is the end of the first window that can have a cell, or never. due is that of the first open one.
-	next, due int64
-	// closing is set while the window next is being closed.
-	closing bool
-	// slowest is the series with the least promise, which is slowestAt.
-	slowest   uint64
-	slowestAt int64
-	// members is the number of its series, and series counts those at the end of the last window.
+	// held has the groups that have a hold.
+	held    []*group
+	slowest slowest
+	// members is the number of its series, and series counts the ones that existed at the last census.
 	members, series int64
-	// step is the longest interval of a series for which the rule waits.
+	// step is the longest interval of a live series.
 	step     int64
 	presence presence
 	// labels has the values of their labels.
 	labels map[string]*rollupinfo.LabelFigures
 }
 
-// close notes that the windows up to an end are closed.
-func (r *collectedRule) close(end int64) {
-	r.Closed = end
-	r.due = r.windowEnd(end + 1)
+// reviewed returns the groups that a review covers.
+func (r *collectedRule) reviewed(full bool) iter.Seq[*group] {
+	if full {
+		return maps.Values(r.groups)
+	}
+	return slices.Values(r.held)
 }
 
 // group is the series of a partition that a rule aggregates together.
 type group struct {
-	rule    *collectedRule
-	cells   cells
-	members int
+	rule *collectedRule
+	// cells have the samples that the merger doesn't know yet.
+	cells cells
+	// hold is nil unless the group waits for one of its series.
+	hold *hold
+	// marks go to the merger with the next update.
+	marks marks
+	// secondRound is the Clock at which the group's first round ended, or 0. See first_window.go.
+	secondRound int64
+	labels      metric.Labels
+	members     int
 	// bound is another spelling of the label le that a series has, or "".
 	bound string
 	// id is that of a series with the labels of the group.
@@ -110,6 +117,9 @@ type group struct {
 	// alone is the list with only this group.
 	alone groupList
 }
+
+// hasUnsent reports whether the merger still needs an update of the group.
+func (g *group) hasUnsent() bool { return len(g.cells) > 0 || g.hold != nil || g.marks != marks{} }
 
 // groupList is a linked list of groups, and nil if it is empty. A slice would take four times the memory for each series. Most
 // series have one group, and share its list.
@@ -133,22 +143,22 @@ func (l *groupList) all(yield func(*group) bool) {
 }
 
 // newCollector returns a collector that sends its cells through the repartition with a name.
-func newCollector(i *run.Instance, n *graph.Node, repartition string, rules []*rule, l limits) *collector {
-	c := &collector{i: i, operator: n.Name, limits: l, configured: rules, relabeled: map[int32]map[int32]metric.Labels{}}
+func newCollector(i *run.Instance, n *graph.Node, repartition string, configured settings) *collector {
+	c := &collector{i: i, operator: n.Name, configured: configured, relabeled: map[int32]map[int32]metric.Labels{}}
 	c.out = outbox{i: i, next: run.Next[string, []byte](i, n), repartition: repartition}
 	c.journal.store = i.Ctx.Store(n.Store.Name)
 	i.Register(c)
 	return c
 }
 
-func (c *collector) at(slot int32) *series { return &c.pages[slot/pageSize].series[slot%pageSize] }
+func (c *collector) at(slot int32) *series { return &c.pages[slot/pageSize][slot%pageSize] }
 
 // all returns the series with their slots.
 func (c *collector) all() iter.Seq2[int32, *series] {
 	return func(yield func(int32, *series) bool) {
 		for number, p := range c.pages {
-			for i := range p.series {
-				if p.series[i].time != 0 && !yield(int32(number*pageSize+i), &p.series[i]) {
+			for i := range p {
+				if p[i].time != 0 && !yield(int32(number*pageSize+i), &p[i]) {
 					return
 				}
 			}
@@ -173,14 +183,13 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 	}
 	if h.Received == 0 && c.i.Stamp.Offset > 0 { // the earlier records are deleted or were skipped
 		c.missUntil(b.Newest)
-		h.First = r.Time.UnixMilli() + metric.LabelPeriod
+		h.Watching = r.Time.UnixMilli() + metric.LabelPeriod
 	}
 	if b.Partitions > h.Partitions {
 		h.Partitions = b.Partitions
-		c.reported = 0
+		h.HasNews = true
 	}
-	h.receive(r.Time.UnixMilli(), b, c.limits)
-	c.noteRequest(b)
+	ticked := h.receive(r.Time.UnixMilli(), b, c.head.Limits)
 	if b.Refused > 0 && int(h.Task) < b.Partitions { // the others have it from their parent
 		c.drop(rollupinfo.DropRefusedSample, b.Refused, errors.New(b.Refusal))
 	}
@@ -207,8 +216,10 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 		}
 		c.drop(d.reason, d.count, cause)
 	}
-	c.advance()
-	return c.closeWindows()
+	if !ticked {
+		return nil
+	}
+	return c.reviewIfDue()
 }
 
 // droppedSamples counts the samples of a record that are dropped for one reason.
@@ -220,7 +231,6 @@ type droppedSamples struct {
 
 // dropCauses explains the reasons that are a problem.
 var dropCauses = map[plan.DropReason]string{
-	rollupinfo.DropLateSample:      "has arrived after its window had closed, so it counts only for totals and for longer windows",
 	rollupinfo.DropOldSample:       "does not count, because it is too old to be told from a repeated one",
 	rollupinfo.DropUnorderedSample: "has arrived after a later one",
 	rollupinfo.DropCollision:       "does not fit the others, so the series probably has two senders, and only the growth of one counts",
@@ -240,7 +250,7 @@ func (c *collector) find(id uint64) (slot int32, known bool) {
 	})
 }
 
-// take adds a sample. It returns why the sample does not count for all windows, or "".
+// take adds a sample. It returns why the sample does not count, or "".
 func (c *collector) take(p *metric.Point) plan.DropReason {
 	slot, known := c.find(p.Series)
 	switch {
@@ -255,12 +265,12 @@ func (c *collector) take(p *metric.Point) plan.DropReason {
 		return rollupinfo.DropUnknownSeries
 	}
 	s := c.at(slot)
-	reason := s.refuses(&p.Reading, &c.head.eventTime, c.limits)
+	reason := s.refuses(&p.Reading, &c.head.moment, c.head.Limits)
 	if reason == "" {
-		p.Passed = p.Passed || s.isEcho(&p.Reading)
+		p.Passed = p.Passed || s.isEcho(&p.Reading, c.head.Watermark)
 		c.logSample(slot, s, &p.Reading)
-		c.pages[slot/pageSize].changed = true
-		reason = c.apply(s, &p.Reading, &c.head.eventTime)
+		reason = c.apply(s, &p.Reading)
+		c.head.Interval = cmp.Or(int64(s.step), c.head.Interval)
 	}
 	if s.groups == nil && reason != plan.DropDuplicate && reason != rollupinfo.DropReplica { // no result is affected
 		return ""
@@ -275,13 +285,16 @@ func (c *collector) missUntil(time int64) {
 	}
 }
 
-// apply adds a sample to the windows of its series, and returns the result of take. p is the event time at its arrival.
-func (c *collector) apply(s *series, r *metric.Reading, p *eventTime) (reason plan.DropReason) {
+// apply adds a sample to the windows of its series, and returns the result of take.
+func (c *collector) apply(s *series, r *metric.Reading) (reason plan.DropReason) {
+	p := &c.head.eventTime
+	s.hear(r, &p.moment)
+	s.countUntil(r.Time - 1)
 	if r.Time > p.Forgotten {
 		s.kind &^= mayRepeat
 	} else if s.time == 0 || s.kind&mayRepeat != 0 {
 		s.kind |= mayRepeat
-		s.remember(r, p.Clock, p.Watermark)
+		s.remember(r, p.Watermark)
 		return rollupinfo.DropOldSample
 	}
 	var v verdict
@@ -291,45 +304,40 @@ func (c *collector) apply(s *series, r *metric.Reading, p *eventTime) (reason pl
 		reason = rollupinfo.DropNaN
 	}
 	for g := range s.groups.all {
-		if g.add(s, r, &v, r.Time > p.First+lookback && s.valueTime == 0) {
-			reason = rollupinfo.DropLateSample
-		}
+		g.add(s, r, &v, &c.head)
 	}
 	if v.colliding {
 		reason = rollupinfo.DropCollision
 	} else if v.reset && s.kind&isCounter != 0 {
 		c.census.resets++
 	}
-	s.remember(r, p.Clock, p.Watermark)
+	s.remember(r, p.Watermark)
 	c.head.Latest = max(c.head.Latest, r.Time)
 	return reason
 }
 
-// add adds a sample to the cells of a group, and reports whether it is late. isNew says whether Rule.FromZero applies to it.
-//
-// A late sample gets a cell for its own window, which is sent with the first open one. The merger adds it to what it can still change.
-func (g *group) add(s *series, r *metric.Reading, v *verdict, isNew bool) (late bool) {
+// add adds a sample to its cell. Only the merger knows whether the window is still open, because any collector can hold it.
+func (g *group) add(s *series, r *metric.Reading, v *verdict, h *collectorHead) {
 	rule := g.rule
-	// The series has had its former value at the ends of the windows since then.
-	for end := max(rule.windowEnd(s.time), rule.due); end < r.Time && s.existsAt(end) && !rule.leavesOut(s); end += rule.every[0] {
-		if end > rule.Closed {
-			g.cells.at(end, end).addSeries(s)
-		}
-	}
 	for i := range v.mistaken {
-		if end := rule.windowEnd(v.mistaken[i].time); end > rule.Closed {
-			g.cells.at(end, end).takeBack(&v.mistaken[i])
-		}
+		g.cells.at(rule.windowEnd(v.mistaken[i].time)).takeBack(&v.mistaken[i])
 	}
-	end := rule.windowEnd(r.Time)
-	due := max(end, rule.due)
-	rule.next = min(rule.next, due)
 	// The server gets either the sample or its growth.
 	isLeftOut := rule.replacesInput && r.Passed
-	if hasNoValue(r) || isLeftOut || due <= rule.Closed { // the last happens while the journal is applied
-		return false
+	if hasNoValue(r) || isLeftOut {
+		return
 	}
-	cell := g.cells.at(due, end)
+	g.noteFirstRound(s, r, h)
+	end := rule.windowEnd(r.Time)
+	if h.isBehind(r.Time, s.lag, h.Limits) { // the series may have caught up or ended by the next review
+		g.ensureHold().behind.lower(end - rule.every[0])
+	}
+	cell := g.cells.at(end)
+	cell.samples++
+	if end < s.uncounted() && r.Time > s.time {
+		cell.missed++
+	}
+	isNew := r.Time > h.Watching+lookback && s.valueTime == 0
 	counts := !v.first || (rule.FromZero && isNew)
 	cell.bounds |= s.kind & bounds
 	switch {
@@ -343,13 +351,12 @@ func (g *group) add(s *series, r *metric.Reading, v *verdict, isNew bool) (late 
 	default:
 		cell.addValue(r.Value, len(rule.Quantiles) > 0)
 	}
-	return end < due && end > rule.Since
 }
 
 // allocate returns a free slot for a new series.
 func (c *collector) allocate(labels metric.Labels) int32 {
 	if len(c.free) == 0 {
-		c.pages = append(c.pages, newPage())
+		c.pages = append(c.pages, new(page))
 		for i := range int32(pageSize) {
 			c.free = append(c.free, int32(len(c.pages))*pageSize-1-i)
 		}
@@ -410,94 +417,11 @@ func (s *series) leave() {
 func (r *collectedRule) group(labels []byte) *group {
 	g := r.groups[metric.Labels(labels)]
 	if g == nil {
-		g = &group{rule: r, id: xxhash.Sum64(labels)}
+		g = &group{rule: r, labels: metric.Labels(labels), id: xxhash.Sum64(labels)}
 		g.alone.group = g
-		r.groups[metric.Labels(labels)] = g
+		r.groups[g.labels] = g
 	}
 	return g
-}
-
-// closeWindows sends the cells of the windows that are to be closed, the earliest first, and then reports that.
-func (c *collector) closeWindows() error {
-	if c.isTimeToClose() {
-		for {
-			end := int64(never)
-			for _, r := range c.rules {
-				if r.next <= r.Watermark {
-					end = min(end, r.next)
-				}
-			}
-			if end == never {
-				break
-			}
-			if err := c.closeAt(end); err != nil {
-				return err
-			}
-		}
-		for _, r := range c.rules {
-			r.close(max(r.Closed, r.lastEnd(r.Watermark)))
-		}
-		c.logClosing()
-		c.reported = 0
-		c.census.figures = nil
-	}
-	if minute := max(1, c.head.Watermark/time.Minute.Milliseconds()); minute != c.reported {
-		c.reported = minute
-		if err := c.out.report(c.report()); err != nil {
-			return err
-		}
-	}
-	if c.head.Watermark-c.head.Swept >= lookback {
-		return run.Broken(c.i, c.operator, c.sweep())
-	}
-	return nil
-}
-
-// closeAt closes the windows with one end.
-func (c *collector) closeAt(end int64) error {
-	for _, r := range c.rules {
-		r.closing = r.next == end && end <= r.Watermark
-	}
-	for _, s := range c.all() {
-		if !s.existsAt(end) {
-			continue
-		}
-		for g := range s.groups.all {
-			if g.rule.closing && !g.rule.leavesOut(s) {
-				g.cells.at(end, end).addSeries(s)
-			}
-		}
-	}
-	for _, r := range c.rules {
-		if r.closing {
-			if err := c.sendCells(r, end); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// sendCells sends the cells of a rule that are due at the end of a window.
-func (c *collector) sendCells(r *collectedRule, end int64) error {
-	r.next = never
-	r.series = 0
-	for labels, g := range r.groups {
-		for g.cells.first() <= end {
-			cell := g.cells.take()
-			r.next = end + r.every[0]
-			if cell.end == end {
-				r.series += cell.series
-			}
-			if err := c.out.add(r.id, labels, g.bound, &cell); err != nil {
-				return err
-			}
-		}
-		if len(g.cells) > 0 {
-			r.next = min(r.next, r.windowEnd(g.cells.first()))
-		}
-	}
-	return c.out.flush(end)
 }
 
 // silentAfter is the silence after which every receiver has forgotten a series, and sends its labels again.
@@ -509,11 +433,11 @@ func (c *collector) sweep() error {
 	h.Swept = h.Watermark
 	before := c.slots.Len()
 	for slot, s := range c.all() {
-		if s.time >= h.Watermark-forgetAfter || s.silence(&h.eventTime) <= silentAfter {
+		if s.time >= h.Watermark-forgetAfter || s.silence(&h.moment) <= silentAfter {
 			continue
 		}
 		if s.groups != nil {
-			if s.time >= h.Watermark-c.limits.maxDelay {
+			if s.time >= h.Watermark-c.head.Limits.MaxDelay {
 				continue
 			}
 			h.Forgotten = max(h.Forgotten, s.time)
@@ -531,7 +455,6 @@ func (c *collector) forget(slot int32) {
 	*s = series{}
 	c.free = append(c.free, slot)
 	c.journal.outdated = true
-	c.pages[slot/pageSize].changed = true
 	c.relabel(slot, "")
 }
 
@@ -539,7 +462,7 @@ func (c *collector) forget(slot int32) {
 func (c *collector) tidy(before int) error {
 	slices.SortFunc(c.free, func(a, b int32) int { return int(b - a) }) // so that new series fill few pages
 	for _, r := range c.rules {
-		maps.DeleteFunc(r.groups, func(_ metric.Labels, g *group) bool { return g.members == 0 && len(g.cells) == 0 })
+		maps.DeleteFunc(r.groups, func(_ metric.Labels, g *group) bool { return g.members == 0 && !g.hasUnsent() })
 	}
 	return c.recount(before - c.slots.Len())
 }
@@ -550,9 +473,10 @@ func (c *collector) Punctuate() error { return nil }
 // Follow implements run.Timed. The watermark of the input is that of the timestamps of the records, and not that of the samples.
 func (c *collector) Follow(int64) {}
 
-// Hold implements run.Timed.
+// Hold implements run.Timed. It promises the mergers that all messages up to the Clock have been sent. A collector never counts as
+// idle, because the mergers would go on without its messages.
 func (c *collector) Hold(plan.Watermark) plan.Watermark {
-	return plan.Watermark{Time: c.head.Watermark, Busy: c.head.Received != 0}
+	return plan.Watermark{Time: cmp.Or(c.head.Clock, plan.NoTime), Busy: c.head.Clock != 0}
 }
 
 // damaged returns the error for a store that cannot be decoded, or nil if err is nil.

@@ -9,70 +9,18 @@ import (
 
 	"github.com/golang/snappy"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
 // pageSize is small enough for the longest labels of all series of a page to fit into a record. Go adds a header of 8 bytes to
-// the array, so with 63 series it takes 4 KiB, and with 64 a fifth more.
-const pageSize = 63
+// the array, so 56 series are the most that fit into 4 KiB.
+const pageSize = 56
 
 // page has the series with adjacent slots. Their labels share a row of the store, because they compress well together, and because
 // a row costs memory of its own. Labels rarely change, so they are not in the snapshot.
-type page struct {
-	series *[pageSize]series
-	// held is the last result of holders. changed is set if a series has changed since then.
-	held    []holder
-	changed bool
-}
-
-// holder describes the series of a page that has the least promise for a rule. It has copies of its fields, so that checking a million series
-// touches little memory. step is the longest interval of those that the rule waits for.
-type holder struct {
-	rule          *collectedRule
-	id            uint64
-	promise, time int64
-	heard         uint32
-	step          int32
-}
-
-func newPage() page { return page{series: new([pageSize]series), changed: true} }
-
-// holders returns a holder for each rule that waits for a series of the page. Without a new sample, a series can only cease to be one.
-func (p *page) holders(now *eventTime, l limits) []holder {
-	if !p.changed && !slices.ContainsFunc(p.held, func(h holder) bool { return !now.isAlive(h.time, h.heard, l) || !h.rule.waitsFor(h.time) }) {
-		return p.held
-	}
-	p.held = p.held[:0]
-	p.changed = false
-	for i := range p.series {
-		s := &p.series[i]
-		if s.groups == nil || s.kind&isStale != 0 || !now.isAlive(s.time, s.heard, l) {
-			continue
-		}
-		for g := range s.groups.all {
-			if !g.rule.waitsFor(s.time) || g.rule.leavesOut(s) {
-				continue
-			}
-			at := slices.IndexFunc(p.held, func(h holder) bool { return h.rule == g.rule })
-			if at < 0 {
-				at = len(p.held)
-				p.held = append(p.held, holder{rule: g.rule, promise: never})
-			}
-			h := &p.held[at]
-			h.step = max(h.step, s.step)
-			if s.promise() < h.promise {
-				h.id = s.id
-				h.promise = s.promise()
-				h.time = s.time
-				h.heard = s.heard
-			}
-		}
-	}
-	return p.held
-}
+type page [pageSize]series
 
 // relabel sets the labels of a slot.
 func (c *collector) relabel(slot int32, labels metric.Labels) {
@@ -128,31 +76,24 @@ func (c *collector) nameOf(id uint64) string {
 	return "an unknown series"
 }
 
-// An entry in the journal of a collector begins with a number. If that is recordEntry, the clock and the watermark at a record
-// follow, and after closingEntry the end of the last closed window of each rule. Otherwise it is twice the distance from the slot of the
-// last entry, and a sample follows.
-const recordEntry, closingEntry = 1, 3
+// An entry in a collector's journal begins with a number. These odd numbers are followed by a moment. An even number is twice the
+// distance from the previous sample's slot, and is followed by a sample.
+const (
+	recordEntry     = 1
+	reviewEntry     = 3
+	fullReviewEntry = 5
+)
 
-func (c *collector) logClosing() {
-	c.journal.changes = c.appendClosed(metric.AppendInts(c.journal.changes, closingEntry))
-}
-
-func (c *collector) appendClosed(dst []byte) []byte {
-	for _, r := range c.rules {
-		dst = metric.AppendInts(dst, r.Closed)
+func (c *collector) logReview(full bool) {
+	entry := int64(reviewEntry)
+	if full {
+		entry = fullReviewEntry
 	}
-	return dst
-}
-
-// readClosed lets the samples that follow be due as they were when appendClosed was called.
-func (c *collector) readClosed(d *metric.Decoder) {
-	for _, r := range c.rules {
-		r.due = r.windowEnd(d.Int() + 1)
-	}
+	c.journal.changes = c.head.moment.append(metric.AppendInts(c.journal.changes, entry))
 }
 
 func (c *collector) logRecord() {
-	c.journal.changes = metric.AppendInts(c.journal.changes, recordEntry, c.head.Clock, c.head.Watermark)
+	c.journal.changes = c.head.moment.append(metric.AppendInts(c.journal.changes, recordEntry))
 	c.lastSlot = 0
 }
 
@@ -192,36 +133,50 @@ func (c *collector) Flush() error {
 	for _, r := range c.rules {
 		rules, times = append(rules, r.Rule), append(times, &r.ruleTimes)
 	}
-	return run.Broken(c.i, c.operator, cmp.Or(c.journal.save(timesRow, times, now), c.journal.flush(&c.head, rules, c.appendSnapshot, now)))
+	err := cmp.Or(c.journal.save(headRow, &c.head, now), c.journal.save(timesRow, times, now), c.journal.flush(rules, c.appendSnapshot, now))
+	return run.Broken(c.i, c.operator, err)
 }
 
 func (c *collector) appendSnapshot(dst []byte) []byte {
-	dst = metric.AppendInts(c.appendClosed(dst), c.head.Newest, c.head.Clock, int64(c.slots.Len()))
+	dst = metric.AppendInts(c.head.moment.append(dst), int64(c.slots.Len()))
 	last := int32(0)
 	for slot, s := range c.all() {
-		dst = s.append(metric.AppendInts(dst, int64(slot-last)), &c.head.eventTime)
+		dst = s.append(metric.AppendInts(dst, int64(slot-last)), &c.head.moment)
 		last = slot
 	}
 	for _, r := range c.rules {
 		for labels, g := range r.groups {
-			if len(g.cells) > 0 {
-				dst = g.cells.append(metric.AppendText(metric.AppendInts(dst, int64(r.id)), labels))
-			}
+			dst = g.append(metric.AppendText(metric.AppendInts(dst, int64(r.id)), labels))
 		}
 	}
 	return dst
 }
 
+func (g *group) append(dst []byte) []byte {
+	dst = metric.AppendInts(g.marks.append(g.cells.append(dst)), g.secondRound, flag(g.hold != nil))
+	if g.hold != nil {
+		dst = g.hold.append(dst)
+	}
+	return dst
+}
+
+func (g *group) read(d *metric.Decoder) {
+	g.cells = readCells(d)
+	g.marks = readMarks(d)
+	g.secondRound = d.Int()
+	if d.Int() != 0 {
+		*g.ensureHold() = readHold(d)
+	}
+}
+
 // Open implements run.Stateful.
 func (c *collector) Open() error { return run.Broken(c.i, c.operator, damaged(c.restore())) }
 
-// restore loads the state with the rules that it was saved with, and then changes to those of the program. It is known which windows are
-// closed by now, so the journal adds samples only to the others.
+// restore loads the state with the settings that it was saved with, and then changes to the program's settings.
 func (c *collector) restore() error {
-	c.head.Watermark = plan.NoTime
-	former, snapshot, changes, err := c.journal.load(&c.head)
+	former, snapshot, changes, err := c.journal.load()
 	var times []ruleTimes
-	if err = cmp.Or(err, c.journal.read(timesRow, &times)); err != nil || len(times) != len(former) {
+	if err = cmp.Or(err, c.journal.read(headRow, &c.head), c.journal.read(timesRow, &times)); err != nil || len(times) != len(former) {
 		return cmp.Or(err, metric.ErrEncoding)
 	}
 	c.byID = map[uint32]*collectedRule{}
@@ -229,7 +184,7 @@ func (c *collector) restore() error {
 		c.addRule(r, times[i])
 	}
 	err = c.journal.store.Scan([]byte{labelsRow}, []byte{labelsRow + 1}, false, func(_, _ []byte) bool {
-		c.pages = append(c.pages, newPage())
+		c.pages = append(c.pages, new(page))
 		return true
 	})
 	if err != nil {
@@ -252,12 +207,8 @@ func (c *collector) restore() error {
 	if err == nil {
 		err = c.split()
 	}
-	if err == nil && !sameRules(former, c.configured) {
+	if err == nil && !c.configured.equal(former, c.head.Limits) {
 		err = c.edit()
-	}
-	for _, r := range c.rules {
-		r.close(r.Closed)
-		r.next = r.due
 	}
 	c.census.resets = 0
 	return err
@@ -279,8 +230,7 @@ func (c *collector) slot(d *metric.Decoder, slot *int64, distance int64) *series
 }
 
 func (c *collector) loadSnapshot(d *metric.Decoder) error {
-	c.readClosed(d)
-	then := eventTime{Newest: d.Int(), Clock: d.Int()}
+	then := readMoment(d)
 	slot := int64(0)
 	for range d.Count() {
 		if s := c.slot(d, &slot, d.Int()); s != nil {
@@ -289,29 +239,35 @@ func (c *collector) loadSnapshot(d *metric.Decoder) error {
 	}
 	for d.More() {
 		r := c.byID[uint32(d.Int())]
-		labels := d.Text()
-		cells := readCells(d)
-		if r != nil {
-			r.group(labels).cells = slices.DeleteFunc(cells, func(c cell) bool { return c.due <= r.Closed })
+		if r == nil {
+			return metric.ErrEncoding
 		}
+		r.group(d.Text()).read(d)
 	}
 	return d.End()
 }
 
+// replay repeats the samples and reviews in the journal, each at its own moment.
 func (c *collector) replay(d *metric.Decoder) error {
-	then := c.head.eventTime
+	saved := c.head
+	defer func() { c.head = saved }()
 	slot := int64(0)
 	for d.More() {
-		if entry := d.Int(); entry == recordEntry {
-			then.Clock = d.Int()
-			then.Watermark = d.Int()
+		switch entry := d.Int(); entry {
+		case recordEntry:
+			c.head.moment = readMoment(d)
 			slot = 0
-		} else if entry == closingEntry {
-			c.readClosed(d)
-		} else if s := c.slot(d, &slot, entry/2); s != nil {
-			expected := s.expected()
-			r, _ := d.Reading(&expected)
-			c.apply(s, &r, &then)
+		case reviewEntry, fullReviewEntry:
+			c.head.moment = readMoment(d)
+			if err := c.review(entry == fullReviewEntry, alreadySent{}); err != nil {
+				return err
+			}
+		default:
+			if s := c.slot(d, &slot, entry/2); s != nil {
+				expected := s.expected()
+				r, _ := d.Reading(&expected)
+				c.apply(s, &r)
+			}
 		}
 	}
 	return d.End()

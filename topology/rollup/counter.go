@@ -26,7 +26,7 @@ import (
 //
 // The collector then takes back what it has counted during the doubt, and follows only the highest values until the collision has ended.
 // That leaves out the growth of the other sender, so each of its samples is reported. Growth can be taken back only from an open
-// window, which is why the window of a large step waits for one more sample.
+// window, which is why a large step holds its groups for one more sample.
 
 const (
 	// doubtTime is the time without a sign of a second sender after which a doubt or a collision has ended, in milliseconds.
@@ -66,6 +66,8 @@ type doubt struct {
 	base, jump, low float64
 	// since is the time of the last sign of a second sender. The window of the first step waits until the series has passed holdUntil.
 	since, holdUntil int64
+	// interval is the time within which the next sample is due, judging by the samples before the doubt.
+	interval int64
 	// returns is how often the series has reached the peak again. A jump counts twice.
 	returns int64
 	// samples counts those since the last return. uneven is set if the interval before one of them was much longer or shorter than the last.
@@ -152,13 +154,13 @@ func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
 // isAllNew reports whether none of the first value of a series can have counted before.
 func isAllNew(r *metric.Reading, p *eventTime, isRecent bool) bool {
 	switch {
-	case r.Origin == metric.Relabeled:
+	case r.Origin == metric.MayHaveCounted:
 		return false
-	case r.Origin == metric.Appeared && amountOf(r) < largeCounter: // a large one may be an old metric that a filter now lets through
+	case r.Origin == metric.Appeared:
 		return true
 	}
 	// The counter has started while the collector was watching.
-	return r.Start > p.Forgotten && (isRecent || (r.Start > p.First && r.Start < r.Time))
+	return r.Start > p.Forgotten && (isRecent || (r.Start > p.Watching && r.Start < r.Time))
 }
 
 func (g *growth) amount() float64 {
@@ -299,7 +301,7 @@ func (s *series) examine(r *metric.Reading, v *verdict) {
 }
 
 func (s *series) beginDoubt(r *metric.Reading, v *verdict) {
-	d := &doubt{peak: s.last(), base: s.value, since: r.Time}
+	d := &doubt{peak: s.last(), base: s.value, since: r.Time, interval: cmp.Or(int64(s.step), longestRound)}
 	isNear := v.reset && 2*amountOf(r) >= s.value
 	// Replicas scrape the same counter. So if the series changes to one that has a little less, the clocks differ.
 	d.colliding = isNear && r.Replica != s.replica
@@ -307,7 +309,8 @@ func (s *series) beginDoubt(r *metric.Reading, v *verdict) {
 		d.jump = v.amount()
 	}
 	switch {
-	case v.amount() < largeCounter, !v.reset && s.step == 0: // each new series that is busy would delay the results
+	case v.amount() < largeCounter:
+	case !v.reset && s.step == 0 && r.Start != 0: // a busy new counter. A second sender would have another start time.
 	case isNear: // a real reset hardly ever looks like that
 		d.holdUntil = r.Time + doubtTime
 	default:
@@ -327,12 +330,17 @@ func (s *series) endDoubt() {
 	}
 }
 
-// promise returns the time up to which the series will not change any window.
-func (s *series) promise() int64 {
-	if s.isInDoubt() && len(s.more.doubt.counted) > 0 && s.time <= s.more.doubt.holdUntil {
-		return s.more.doubt.counted[0].time - 1
+// doubtedSample returns the time of a sample whose window must stay open, because the next sample may refute its growth.
+func (s *series) doubtedSample(now *moment, l limits) (time int64, found bool) {
+	if !s.isInDoubt() {
+		return 0, false
 	}
-	return s.time
+	d := s.more.doubt
+	isOverdue := s.silence(now) > d.interval+l.leeway()
+	if len(d.counted) == 0 || s.time > d.holdUntil || isOverdue || s.time < now.Newest-l.MaxDelay {
+		return 0, false
+	}
+	return d.counted[0].time, true
 }
 
 func (g *growth) append(dst []byte) []byte {
@@ -346,7 +354,8 @@ func (d *doubt) append(dst []byte) []byte {
 	for _, f := range [...]float64{d.base, d.jump, d.low} {
 		dst = metric.AppendFloat(dst, f, 0)
 	}
-	dst = metric.AppendInts(dst, d.since, d.holdUntil, d.returns, d.samples, flag(d.uneven), flag(d.colliding), int64(len(d.counted)))
+	dst = metric.AppendInts(dst, d.since, d.holdUntil, d.interval, d.returns, d.samples)
+	dst = metric.AppendInts(dst, flag(d.uneven), flag(d.colliding), int64(len(d.counted)))
 	for i := range d.counted {
 		dst = d.counted[i].append(dst)
 	}
@@ -355,7 +364,8 @@ func (d *doubt) append(dst []byte) []byte {
 
 func readDoubt(from *metric.Decoder) *doubt {
 	d := &doubt{peak: readGrowth(from), base: from.Float(0), jump: from.Float(0), low: from.Float(0),
-		since: from.Int(), holdUntil: from.Int(), returns: from.Int(), samples: from.Int(), uneven: from.Int() != 0, colliding: from.Int() != 0}
+		since: from.Int(), holdUntil: from.Int(), interval: from.Int(), returns: from.Int(), samples: from.Int(),
+		uneven: from.Int() != 0, colliding: from.Int() != 0}
 	for range from.Count() {
 		d.counted = append(d.counted, readGrowth(from))
 	}

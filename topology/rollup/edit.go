@@ -27,6 +27,8 @@ import (
 
 // coverage says what the cells of a rule in a collector are good for. All times are the starts of the first windows that are.
 type coverage struct {
+	// Added is the time at which the rule begins if an edit has added it, or 0.
+	Added int64
 	// Since is the time after which the collector has added all samples.
 	Since int64
 	// Length is that of the cells. Before LengthSince, it could be any divisor of FormerLength.
@@ -40,8 +42,14 @@ type coverage struct {
 	TotalsSince int64
 }
 
-func sameRules(a, b []*rule) bool {
-	return slices.EqualFunc(a, b, func(a, b *rule) bool { return reflect.DeepEqual(a.Rule, b.Rule) })
+// settings are a valid Config, prepared for use.
+type settings struct {
+	rules  []*rule
+	limits limits
+}
+
+func (s settings) equal(rules []*rule, l limits) bool {
+	return s.limits == l && slices.EqualFunc(s.rules, rules, func(a, b *rule) bool { return reflect.DeepEqual(a.Rule, b.Rule) })
 }
 
 // edit changes to the rules of the program.
@@ -51,20 +59,23 @@ func (c *collector) edit() error {
 	c.rules = nil
 	c.byID = map[uint32]*collectedRule{}
 	c.journal.outdated = true
-	latest := max(c.head.Latest, c.head.Watermark, 0)
+	c.head.Limits = c.configured.limits
+	c.head.HasNews = true
+	watermark := c.head.Watermark
+	latest := max(c.head.Latest, watermark)
 	added := map[*collectedRule]int64{} // the newest sample that each new rule has missed
-	for _, r := range c.configured {
+	for _, r := range c.configured.rules {
 		kept := former[r.id]
 		if kept == nil {
 			c.addRule(r, ruleTimes{})
-			added[c.byID[r.id]] = max(min(latest, c.head.Received), c.head.Watermark, 0) // a clock that is ahead counts only for its own rules
+			added[c.byID[r.id]] = max(min(latest, c.head.Clock), watermark) // a clock that is ahead counts only for its own rules
 			continue
 		}
 		regrouping[kept] = kept.version != r.version
 		if regrouping[kept] {
 			kept.Edited = c.head.Clock
 		}
-		kept.change(r, max(latest, kept.Closed))
+		kept.change(r, latest, watermark)
 		clear(kept.labels)
 		c.rules = append(c.rules, kept)
 		c.byID[r.id] = kept
@@ -88,29 +99,30 @@ func (c *collector) edit() error {
 			if missed, isNew := added[r]; isNew {
 				added[r] = max(missed, s.time)
 			}
-			if regrouping[r] && slices.Contains(before, g) != slices.Contains(after, g) && s.time > r.Closed-max(lookback, r.every[len(r.every)-1]) {
-				g.cells.at(r.due, r.due).regrouped = true
+			hasMoved := slices.Contains(before, g) != slices.Contains(after, g)
+			isRecent := s.time > r.lastEnd(watermark)-max(lookback, r.every[len(r.every)-1]) || s.silence(&c.head.moment) <= c.head.Limits.Silence
+			if regrouping[r] && hasMoved && isRecent {
+				g.marks.regrouped = true
 			}
 		}
 	})
 	for r, missed := range added {
 		start := r.windowEnd(missed)
 		r.ruleTimes = ruleTimes{
-			progress: progress{Closed: start, Watermark: c.head.Watermark}, Edited: c.head.Clock,
-			coverage: coverage{Since: start, Length: r.every[0], FormerLength: r.every[0], QuantilesSince: never, Version: r.version},
+			Edited:   c.head.Clock,
+			coverage: coverage{Added: start, Since: start, Length: r.every[0], FormerLength: r.every[0], QuantilesSince: never, Version: r.version},
 		}
-		r.change(r.rule, start)
+		r.change(r.rule, start, watermark)
 	}
 	return err
 }
 
 // change replaces the definition of a rule, whose cells have no sample after the time latest.
-func (r *collectedRule) change(to *rule, latest int64) {
+func (r *collectedRule) change(to *rule, latest, watermark int64) {
 	r.rule = to
-	r.close(r.Closed)
 	if r.Length != to.every[0] {
 		former := r.Length
-		if r.LengthSince > r.Closed { // cells from before an earlier edit are still open
+		if r.LengthSince > watermark { // cells from before an earlier edit are still open
 			former = former / greatestDivisor(former, r.FormerLength) * r.FormerLength
 		}
 		r.LengthSince = (latest + r.Length - 1) / r.Length * r.Length
@@ -124,7 +136,7 @@ func (r *collectedRule) change(to *rule, latest int64) {
 	}
 	if r.Version != to.version {
 		r.Version = to.version
-		r.VersionSince = max(latest, r.Closed+1)
+		r.VersionSince = max(latest, watermark+1)
 	}
 }
 
@@ -137,19 +149,22 @@ func greatestDivisor(a, b int64) int64 {
 
 // edit changes to the rules of the program.
 func (m *merger) edit() {
-	former := m.rules
+	former := slices.Concat(m.rules, m.retired)
 	since := m.head.Since
 	m.rules = nil
+	m.retired = nil
+	m.head.Retired = map[uint32]int64{}
+	m.head.Limits = m.configured.limits
 	m.head.Since = map[uint32]map[int64]int64{}
 	m.journal.outdated = true
-	for _, to := range m.configured {
+	for _, to := range m.configured.rules {
 		r := newMergedRule(to)
 		// The merger has ignored the cells of a new rule if a collector has had it first. A removed rule can have had the same series.
 		begins := m.head.Latest + min(m.head.Latest, 1)
 		if i := slices.IndexFunc(former, func(was *mergedRule) bool { return was.id == to.id }); i >= 0 {
 			m.carryOver(former[i], r)
+			begins = former[i].lastEnd(m.head.Watermark)
 			former = slices.Delete(former, i, i+1)
-			begins = r.closed
 			for _, earlier := range since[to.id] {
 				begins = max(begins, earlier)
 			}
@@ -174,13 +189,9 @@ func (m *merger) edit() {
 
 // carryOver moves the groups of a rule to its new definition, and ends the series that this does not have.
 func (m *merger) carryOver(was, r *mergedRule) {
-	r.closed = was.closed
 	r.written = was.written
 	r.groups = was.groups
-	if len(r.every) > 0 && was.next != never {
-		r.next = r.windowEnd(r.closed + 1)
-	}
-	for group, g := range r.groups {
+	for _, g := range r.groups {
 		levels := make([]level, len(r.every))
 		for i, every := range r.every {
 			levels[i].before = g.total
@@ -189,16 +200,16 @@ func (m *merger) carryOver(was, r *mergedRule) {
 				levels[i].shown = 0
 			}
 		}
-		was.shownSeries(group, g, func(level int, former *result, labels metric.Labels) {
+		was.shownSeries(g, func(level int, former *result, labels metric.Labels) {
 			if i := slices.Index(r.every, was.every[level]); i >= 0 {
 				for _, now := range r.results[i] {
-					if now.output == former.output && r.labelsOf(&now, g.spelled(group)) == labels {
+					if now.output == former.output && r.labelsOf(&now, g.spelled()) == labels {
 						levels[i].shown |= now.bit()
 						return
 					}
 				}
 			}
-			m.ended = append(m.ended, ending{labels, was.closed + endOffset})
+			m.ended = append(m.ended, ending{labels, g.closed + endOffset})
 		})
 		g.levels = levels
 	}
@@ -207,10 +218,9 @@ func (m *merger) carryOver(was, r *mergedRule) {
 // follow notes which windows cannot be computed from the cells of a collector.
 func (m *merger) follow(from *report) {
 	for id, own := range from.rules {
-		m.head.Latest = max(m.head.Latest, own.closed)
 		for every, since := range m.head.Since[id] {
 			if every%own.Length != 0 {
-				since = max(since, own.closed)
+				since = max(since, from.watermark)
 			}
 			if every%own.FormerLength != 0 {
 				since = max(since, own.LengthSince)
@@ -227,39 +237,33 @@ type completeness struct {
 	quantiles, version int64
 	// totals is the time at which the totals start again.
 	totals int64
+	// added and began are the latest coverage.Added and report.began.
+	added, began int64
 }
 
-func (m *merger) completeness(r *mergedRule) *completeness {
-	c := &completeness{}
+func (m *merger) completeness(r *mergedRule) completeness {
+	var c completeness
+	versions := map[uint64]bool{}
 	since := int64(0)
 	for _, report := range m.reports {
 		own := report.rules[r.id]
 		if own == nil {
 			since = never
-			break
+			continue
 		}
 		since = max(since, own.Since)
 		c.quantiles = max(c.quantiles, own.QuantilesSince)
 		c.version = max(c.version, own.VersionSince)
 		c.totals = max(c.totals, own.TotalsSince)
-		if first := m.reports[0].rules[r.id]; first != nil && first.Version != own.Version {
-			c.version = never
-		}
+		c.added = max(c.added, own.Added)
+		c.began = max(c.began, report.began)
+		versions[own.Version] = true
+	}
+	if len(versions) > 1 {
+		c.version = never
 	}
 	for _, every := range r.every {
 		c.levels = append(c.levels, max(since, m.head.Since[r.id][every]))
-	}
-	return c
-}
-
-func (c *completeness) append(dst []byte) []byte {
-	return metric.AppendInts(metric.AppendInts(dst, c.quantiles, c.version, c.totals), c.levels...)
-}
-
-func readCompleteness(d *metric.Decoder, levels int) *completeness {
-	c := &completeness{quantiles: d.Int(), version: d.Int(), totals: d.Int()}
-	for range levels {
-		c.levels = append(c.levels, d.Int())
 	}
 	return c
 }

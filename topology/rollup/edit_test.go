@@ -46,7 +46,7 @@ func TestEdits(t *testing.T) {
 		"more series in a group": {func(r *rollup.Rule) { r.Match = `x{env="p"}` }, "keeps its total",
 			[]string{`increase1m{env="p"} 60:50 120:60 180:stale 240:120 300:120 360:120`, `total1m{env="p"} 0:0 60:50 120:110 180:200 240:320 300:440 360:560`}},
 		"another rule with the same results": {func(r *rollup.Rule) { r.Name = "renamed" }, "rule r was removed",
-			[]string{endedIncrease + " 240:60 300:60 360:60", `total1m{env="p"} 0:0 60:50 120:110 120:140 120:stale 180:0 240:90 300:150 360:210`}},
+			[]string{endedIncrease + " 240:60 300:60 360:60", `total1m{env="p"} 0:0 60:50 120:110 125:140 125:stale 180:0 240:90 300:150 360:210`}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			after := before
@@ -88,8 +88,8 @@ func TestTotalsOfARemovedRuleGetAllGrowth(t *testing.T) {
 			r.scrape(160, 170, "x,job=a,i=1")
 			r.Restart()
 			r.scrape(180, 300, "x,job=a,i=1")
-			r.want(t, `total1h{job="a"} 120:0 120:280 120:stale`, `total1h{job="b"} 120:0 120:20 120:stale`,
-				`total1m{job="a"} 0:0 60:100 120:220 120:280 120:stale`, `total1m{job="b"} 120:0 120:20 120:stale`)
+			r.want(t, `total1h{job="a"} 125:0 125:280 125:stale`, `total1h{job="b"} 125:0 125:20 125:stale`,
+				`total1m{job="a"} 0:0 60:100 120:220 125:280 125:stale`, `total1m{job="b"} 125:0 125:20 125:stale`)
 		})
 	}
 }

@@ -30,13 +30,12 @@ import (
 
 // The first byte of a key in the store. A number follows. The rows are compressed, because the store keeps them in memory.
 const (
-	headRow     = 'h' // JSON with the small part of the state, which is always up to date
+	headRow     = 'h' // JSON with the small part of a collector's state, which is always up to date
 	timesRow    = 't' // the same for a part that changes less often
 	rulesRow    = 'r' // JSON with the rules of the snapshot and the journal
 	snapshotRow = 's'
 	journalRow  = 'j'
 	labelsRow   = 'l' // see page
-	reportRow   = 'c' // the last report of a collector
 )
 
 const (
@@ -101,8 +100,8 @@ func (j *journal) save(kind byte, value any, now int64) error {
 	return j.store.Put(rowKey(kind, 0), snappy.Encode(nil, encoded), now)
 }
 
-// load decodes the head, and returns the rules, the snapshot and the entries since then. All are empty in a new store.
-func (j *journal) load(head any) (rules []*rule, snapshot, changes []byte, err error) {
+// load returns the rules, the snapshot and the entries since then. All are empty in a new store.
+func (j *journal) load() (rules []*rule, snapshot, changes []byte, err error) {
 	read := func(kind byte, size *extent) (data []byte, err error) {
 		var plain []byte
 		var invalid error
@@ -117,7 +116,7 @@ func (j *journal) load(head any) (rules []*rule, snapshot, changes []byte, err e
 	}
 	var saved []Rule
 	j.saved = map[byte][]byte{}
-	if err = cmp.Or(j.read(headRow, head), j.read(rulesRow, &saved)); err == nil {
+	if err = j.read(rulesRow, &saved); err == nil {
 		snapshot, err = read(snapshotRow, &j.snapshot)
 	}
 	if err == nil {
@@ -129,14 +128,12 @@ func (j *journal) load(head any) (rules []*rule, snapshot, changes []byte, err e
 	return rules, snapshot, changes, err
 }
 
-// flush writes the head, and the changes or a new snapshot. Other rules need a snapshot. now is the timestamp of the rows.
-func (j *journal) flush(head any, rules []Rule, snapshot func([]byte) []byte, now int64) error {
-	err := j.save(headRow, head, now)
-	if err == nil && j.outdated {
-		err = j.save(rulesRow, rules, now)
-	}
-	if err != nil {
-		return err
+// flush writes the changes or a new snapshot. Other rules need a snapshot. now is the timestamp of the rows.
+func (j *journal) flush(rules []Rule, snapshot func([]byte) []byte, now int64) error {
+	if j.outdated {
+		if err := j.save(rulesRow, rules, now); err != nil {
+			return err
+		}
 	}
 	changes := j.changes
 	j.changes = j.changes[:0]
@@ -148,7 +145,7 @@ func (j *journal) flush(head any, rules []Rule, snapshot func([]byte) []byte, no
 	j.logged = extent{}
 	j.outdated = false
 	j.changes = nil
-	err = j.extend(snapshotRow, &j.snapshot, snapshot(make([]byte, 0, former.bytes)), now)
+	err := j.extend(snapshotRow, &j.snapshot, snapshot(make([]byte, 0, former.bytes)), now)
 	for row := j.snapshot.rows; row < former.rows && err == nil; row++ {
 		err = j.store.Delete(rowKey(snapshotRow, row), now)
 	}

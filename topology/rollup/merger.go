@@ -3,29 +3,35 @@ package rollup
 import (
 	"cmp"
 	"fmt"
-	"math"
+	"maps"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
 // merger adds up the cells of all collectors for some of the groups, and emits the results when all have closed a window.
+//
+// It works in steps. A step closes the earliest windows that are due, or if there are none, applies the next messages in the inbox.
+// The steps depend only on the messages, and not on when they were received.
 type merger struct {
 	i        *run.Instance
 	operator string
 	next     *run.Outlet[string, Sample]
-	// configured has the rules of the program. While the state is restored, rules has those with which it was saved.
-	configured []*rule
+	// configured is what the program asks for. While the state is restored, rules and head.Limits are as they were saved.
+	configured settings
 	rules      []*mergedRule
 	retired    []*mergedRule // see retire.go
 	journal    journal
 	head       mergerHead
-	// reports has the last report of each collector, and unsaved the collectors whose rows are older.
+	inbox      inbox
+	// delivered is the Clock up to which the merger has received the messages of all collectors.
+	delivered int64
+	// reports has the last applied report of each collector.
 	reports map[int64]*report
-	unsaved map[int64]bool
 	// ended has the series that still need a stale marker because they have got other labels or were removed.
 	ended []ending
 	// relabeled has the series of the current window if its rule relabels them.
@@ -40,10 +46,13 @@ type ending struct {
 	time   int64
 }
 
-// mergerHead is the state that a merger writes at each commit.
+// mergerHead is the part of a merger's state that belongs to no group.
 type mergerHead struct {
-	// Latest is the greatest end of a closed window that a collector has reported, of any rule.
-	Latest int64
+	Limits limits
+	// Watermark and Latest are the least and the greatest watermark that the collectors have reported.
+	Watermark, Latest int64
+	// Retired has the time at which the totals of each removed rule end, by its id.
+	Retired map[uint32]int64
 	// Partitions is the number of collectors.
 	Partitions int64
 	// Since has the time from which the windows of each length have got all cells, by the id of their rule.
@@ -55,54 +64,28 @@ type mergerHead struct {
 type mergedRule struct {
 	*rule
 	groups map[metric.Labels]*mergedGroup
-	// closed is the end of the last closed window. next is that of the first one that needs closing, or never.
-	closed, next int64
-	// limit is the time up to which all collectors have closed their windows.
-	limit int64
-	// written is the end of the last window with results. emitted has their number in the last window of each level.
-	written int64
-	emitted [maxLevels]int64
+	// complete sums up what the reports say about the rule.
+	complete completeness
+	// due has the groups whose next window can be closed, by that window's end.
+	due map[int64][]*mergedGroup
+	// earliestHold is at or before the hold of every group, or never. It is exact after scheduleAll.
+	earliestHold int64
+	// written is the end of the latest window with results. shown is the number of result series that haven't ended.
+	written, shown int64
 	// doubt is the last result of merger.doubt. conflict describes a group of the last window that has had a rival, or is "".
 	doubt, conflict string
 }
 
-// mergedGroup is a group in a merger.
-type mergedGroup struct {
-	// cells are those that are not due yet.
-	cells cells
-	// levels has an element for each interval.
-	levels []level
-	// total has the increases of all cells. Its time is the end of the last window that has had one.
-	total growth
-	// needed is the end of the last window whose histogram was as coarse as that of the total.
-	needed int64
-	// bound is the spelling of the label le in the results, or "" for that of the group. otherBound is the one that cells can have.
-	bound, otherBound string
-	// regrouped is set from an edit that has changed the series of the group until its longest window begins after that.
-	regrouped bool
-}
-
-// level is the current window of one length.
-type level struct {
-	cell cell
-	// before is the total at its start. grown is set if late samples have been added to the total since then.
-	before growth
-	grown  bool
-	// shown has the outputs that the last window had. Those that the next one lacks get a stale marker.
-	shown outputSet
-}
-
-func newMerger(i *run.Instance, n *graph.Node, rules []*rule) *merger {
-	m := &merger{i: i, operator: n.Name, next: run.Next[string, Sample](i, n), configured: rules,
-		reports: map[int64]*report{}, unsaved: map[int64]bool{}, relabeled: map[metric.Labels]bool{}}
+func newMerger(i *run.Instance, n *graph.Node, configured settings) *merger {
+	m := &merger{i: i, operator: n.Name, next: run.Next[string, Sample](i, n), configured: configured,
+		inbox: inbox{}, reports: map[int64]*report{}, relabeled: map[metric.Labels]bool{}}
 	m.journal.store = i.Ctx.Store(n.Store.Name)
-	m.head.Since = map[uint32]map[int64]int64{}
 	i.Register(m)
 	return m
 }
 
 func newMergedRule(r *rule) *mergedRule {
-	return &mergedRule{rule: r, groups: map[metric.Labels]*mergedGroup{}, next: never}
+	return &mergedRule{rule: r, groups: map[metric.Labels]*mergedGroup{}, due: map[int64][]*mergedGroup{}, earliestHold: never}
 }
 
 // rule returns the rule with an id, which can be retired, or nil.
@@ -115,83 +98,35 @@ func (m *merger) rule(id uint32) *mergedRule {
 	return nil
 }
 
-func (r *mergedRule) group(labels []byte) *mergedGroup {
-	g := r.groups[metric.Labels(labels)]
+func (r *mergedRule) group(labels metric.Labels) *mergedGroup {
+	g := r.groups[labels]
 	if g == nil {
-		g = &mergedGroup{levels: make([]level, len(r.every))}
-		r.groups[metric.Labels(labels)] = g
+		g = &mergedGroup{labels: labels, levels: make([]level, len(r.every))}
+		r.groups[labels] = g
 	}
 	return g
 }
 
-// process takes a record of a collector.
+// process puts a collector's record into the inbox.
 func (m *merger) process(record *run.Record[string, []byte]) error {
 	d := metric.NewDecoder(record.Value)
-	if d.Int() == reportMessage {
-		report, err := readReport(d)
-		if err != nil {
-			return run.Broken(m.i, m.operator, err)
-		}
-		m.reports[report.partition] = report
-		m.unsaved[report.partition] = true
-		m.head.Partitions = max(m.head.Partitions, report.partitions)
-		m.follow(report)
-		m.sumUpReports()
-		return m.Punctuate()
+	received := readMessage(d)
+	if err := d.End(); err != nil {
+		return run.Broken(m.i, m.operator, err)
 	}
-	r := m.rule(uint32(d.Int()))
-	m.head.Latest = max(m.head.Latest, record.Time.UnixMilli())
-	if r == nil { // it was removed, or a later version of the program has added it
-		return nil
-	}
-	m.journal.changes = metric.AppendText(metric.AppendInts(m.journal.changes, cellsEntry), record.Value)
-	return run.Broken(m.i, m.operator, r.addCells(d))
+	m.journal.changes = received.append(metric.AppendInts(m.journal.changes, messageEntry))
+	m.inbox.add(received)
+	return nil
 }
 
-func (r *mergedRule) addCells(d *metric.Decoder) error {
-	for d.More() {
-		g := r.group(d.Text())
-		bound := d.Text()
-		c := readCell(d)
-		if len(bound) > 0 && string(bound) != g.otherBound {
-			g.otherBound = string(bound)
-		}
-		g.cells.at(c.due, c.end).merge(&c)
-		r.next = min(r.next, r.windowEnd(max(c.due, r.closed+1)))
-	}
-	return d.End()
-}
-
-// sumUpReports updates what the rules know from the reports of all collectors.
-func (m *merger) sumUpReports() {
-	if int64(len(m.reports)) < max(1, m.head.Partitions) {
-		return
-	}
-	for _, r := range m.rules {
-		r.limit = never
-		for _, report := range m.reports {
-			if own := report.rules[r.id]; own != nil {
-				r.limit = min(r.limit, own.closed)
-			} else {
-				r.limit = min(r.limit, report.watermark)
-			}
-		}
-		if doubt := m.doubt(r); doubt != r.doubt {
-			r.doubt = doubt
-			if doubt != "" {
-				m.i.Ctx.Warn(m.operator, fmt.Errorf("rule %s: %s", r.Name, doubt))
-			}
-		}
-	}
-}
-
-// Follow implements run.Timed. Only the reports of the collectors close windows.
-func (m *merger) Follow(int64) {}
+// Follow implements run.Timed. The input's watermark is the least Clock of the collectors.
+func (m *merger) Follow(watermark int64) { m.delivered = watermark }
 
 // Hold implements run.Timed.
 func (m *merger) Hold(input plan.Watermark) plan.Watermark {
+	input.Time = cmp.Or(m.head.Watermark, plan.NoTime)
 	for _, r := range m.rules {
-		input.Time = min(input.Time, r.next)
+		input.Time = min(input.Time, r.earliestHold, r.firstDue())
 	}
 	return input
 }
@@ -202,29 +137,187 @@ func (m *merger) Punctuate() error {
 		if err := cmp.Or(m.sendEnded(), m.endRetired()); err != nil {
 			return false, err
 		}
-		var r *mergedRule
-		for _, other := range m.rules {
-			if other.next <= other.limit && (r == nil || other.next < r.next) {
-				r = other
-			}
+		worked, err := m.step(m.delivered)
+		if !worked || err != nil {
+			return false, err
 		}
-		if r == nil {
-			return false, nil
-		}
-		end := r.next
-		since := m.completeness(r)
 		m.i.Ctx.Changed()
-		m.journal.changes = since.append(metric.AppendInts(m.journal.changes, closeEntry, int64(r.id), end))
-		if err := m.closeAt(r, end, since); err != nil {
-			return true, err
-		}
-		m.explainGap(r, since.levels[0])
-		if since.version == never && since.levels[0] != never {
-			m.i.Ctx.Warn(m.operator, fmt.Errorf("the processes have different series for rule %s, so its totals can count too much or too little: "+
-				"give all the same rules", r.Name))
-		}
+		m.journal.changes = metric.AppendInts(m.journal.changes, stepEntry)
 		return true, m.sendEnded()
 	})
+}
+
+// step closes the earliest windows that are due, or else applies the earliest messages up to a Clock. It reports whether there was work.
+func (m *merger) step(clock int64) (worked bool, err error) {
+	var earliest *mergedRule
+	end := int64(never)
+	for _, r := range m.rules {
+		if due := r.firstDue(); due < end {
+			earliest = r
+			end = due
+		}
+	}
+	if earliest != nil {
+		return true, m.closeAt(earliest, end)
+	}
+	messages := m.inbox.take(clock)
+	if len(messages) == 0 {
+		return false, nil
+	}
+	return true, run.Broken(m.i, m.operator, m.apply(messages))
+}
+
+// apply applies the messages with one Clock, and then finds the windows that they have made due.
+func (m *merger) apply(messages []message) error {
+	updated := map[*mergedGroup]*mergedRule{}
+	hasReports := false
+	for _, message := range messages {
+		d := metric.NewDecoder(message.body)
+		if d.Int() == reportMessage {
+			report := readReport(d)
+			if err := d.End(); err != nil {
+				return err
+			}
+			m.noteReport(message.collector, report)
+			hasReports = true
+			continue
+		}
+		r := m.rule(uint32(d.Int()))
+		if r == nil { // it was removed, or a later version of the program has added it
+			continue
+		}
+		for d.More() {
+			updated[m.update(r, message.collector, readGroupUpdate(d))] = r
+		}
+		if err := d.End(); err != nil {
+			return err
+		}
+	}
+	if hasReports && m.sumUpReports() {
+		m.forgetGroups()
+		m.scheduleAll()
+		return nil
+	}
+	for g, r := range updated {
+		r.schedule(g, m.head.Watermark)
+	}
+	return nil
+}
+
+// update applies a collector's update to its group, and returns the group.
+func (m *merger) update(r *mergedRule, collector int64, u groupUpdate) *mergedGroup {
+	g := r.group(u.labels)
+	if g.hasEnded() { // no collector waits for older windows, and a forgotten group may have had results for them
+		g.closed = max(g.closed, r.lastEnd(m.head.Watermark-m.head.Limits.MaxDelay))
+	}
+	g.setHold(collector, u.held)
+	g.otherBound = cmp.Or(u.bound, g.otherBound)
+	g.regrouped = g.regrouped || u.marks.regrouped
+	g.noteFirstRound(r.rule, u.marks.firstRound)
+	for i := range u.cells {
+		c := &u.cells[i]
+		m.reportLate(r, g, c)
+		g.cells.at(c.end).merge(c)
+	}
+	return g
+}
+
+// reportLate counts the samples of a cell that are missing from the results of their window.
+func (m *merger) reportLate(r *mergedRule, g *mergedGroup, c *cell) {
+	late := int64(0)
+	if c.end <= g.closed {
+		late = c.samples
+	} else if r.has(Last) {
+		late = c.missed
+	}
+	if late == 0 || m.replaying {
+		return
+	}
+	cause := fmt.Errorf("samples of rule %s for group %.500s missed the window that ended at %s. They count only for totals and for longer windows",
+		r.Name, g.labels.String(), plan.TimeText(c.end))
+	for range late {
+		m.i.Ctx.Dropped(m.operator, rollupinfo.DropLateSample, cause)
+	}
+}
+
+// noteReport makes a report the last one of its collector.
+func (m *merger) noteReport(collector int64, from *report) {
+	m.reports[collector] = from
+	m.head.Partitions = max(m.head.Partitions, from.partitions)
+	m.head.Latest = max(m.head.Latest, from.watermark)
+	m.follow(from)
+}
+
+// sumUpReports updates what the merger knows from all reports together. It reports whether any group can have become due.
+func (m *merger) sumUpReports() (changed bool) {
+	if int64(len(m.reports)) >= max(1, m.head.Partitions) {
+		least := int64(never)
+		for _, report := range m.reports {
+			least = min(least, report.watermark)
+		}
+		changed = least > m.head.Watermark
+		m.head.Watermark = max(m.head.Watermark, least)
+		m.updateDoubts()
+	}
+	for _, r := range m.rules {
+		added := r.complete.added
+		r.complete = m.completeness(r)
+		changed = changed || r.complete.added != added
+	}
+	return changed
+}
+
+// forgetGroups removes the groups that ended long ago, and the holds of collectors that no longer have their rule.
+func (m *merger) forgetGroups() {
+	oldest := m.head.Watermark - max(forgetAfter, m.head.Limits.MaxDelay)
+	for _, r := range m.rules {
+		lacksRule := func(collector, _ int64) bool {
+			return m.reports[collector] != nil && m.reports[collector].rules[r.id] == nil
+		}
+		for labels, g := range r.groups {
+			maps.DeleteFunc(g.holds, lacksRule)
+			needsMarks := g.firstRound > oldest || (g.regrouped && !r.isPastEdit(oldest))
+			if g.closed < oldest && g.hasEnded() && !needsMarks {
+				delete(r.groups, labels)
+			}
+		}
+	}
+}
+
+// isPastEdit reports whether all windows after a time begin after the last edit of the rule's groups.
+func (r *mergedRule) isPastEdit(time int64) bool {
+	longest := r.every[len(r.every)-1]
+	return time/longest*longest >= r.complete.version
+}
+
+// scheduleAll finds the groups that are due, and recomputes what the rules derive from their groups.
+func (m *merger) scheduleAll() {
+	for _, r := range m.rules {
+		clear(r.due)
+		r.earliestHold = never
+		r.shown = 0
+		for _, g := range r.groups {
+			r.schedule(g, m.head.Watermark)
+			r.shown += r.countShown(g)
+		}
+	}
+}
+
+// schedule adds a group to due if its next window can be closed.
+func (r *mergedRule) schedule(g *mergedGroup, watermark int64) {
+	r.earliestHold = g.limit(r.earliestHold)
+	if end := g.nextEnd(r, watermark); end <= g.limit(watermark) {
+		r.due[end] = append(r.due[end], g)
+	}
+}
+
+// firstDue returns the end of the earliest window that can be closed, or never.
+func (r *mergedRule) firstDue() int64 {
+	first := int64(never)
+	for end := range r.due {
+		first = min(first, end)
+	}
+	return first
 }
 
 // sendEnded emits the stale markers of ended.
@@ -239,124 +332,64 @@ func (m *merger) sendEnded() error {
 	return nil
 }
 
-// explainGap says why the window that has just closed, or the one before, has no results.
-func (m *merger) explainGap(r *mergedRule, since int64) {
-	switch start := r.closed - r.every[0]; {
-	case since == never:
-		m.i.Ctx.Warn(m.operator, fmt.Errorf("rule %s has no results for %s, because not all processes had it then: give all the same rules", r.Name, plan.TimeText(r.closed)))
-	case since > r.every[0] && start == r.windowEnd(since):
-		m.i.Ctx.Warn(m.operator, fmt.Errorf("the results of rule %s every %s begin at %s, because they are new or the topic lacks earlier samples",
-			r.Name, intervalText(r.Every[0]), plan.TimeText(r.closed)))
+// warn logs a warning, unless it was logged before the journal was written.
+func (m *merger) warn(format string, arguments ...any) {
+	if !m.replaying {
+		m.i.Ctx.Warn(m.operator, fmt.Errorf(format, arguments...))
 	}
 }
 
-// closeAt closes the windows of a rule with one end.
-func (m *merger) closeAt(r *mergedRule, end int64, since *completeness) error {
-	r.closed = end
-	r.next = never
-	r.conflict = ""
+// explainGaps says why the window with an end, or the one before, lacks results.
+func (m *merger) explainGaps(r *mergedRule, end int64) {
+	switch since := r.complete.levels[0]; {
+	case since == never:
+		m.warn("rule %s has no results for %s, because not all processes had it then: give all the same rules", r.Name, plan.TimeText(end))
+	case r.complete.version == never:
+		m.warn("the processes have different series for rule %s, so its totals can count too much or too little: give all the same rules", r.Name)
+	case since > r.every[0] && end-r.every[0] == r.windowEnd(since):
+		m.warn("the results of rule %s every %s begin at %s, because they are new or the topic lacks earlier samples",
+			r.Name, intervalText(r.Every[0]), plan.TimeText(end))
+	}
+}
+
+// closeAt closes a rule's due windows with one end.
+func (m *merger) closeAt(r *mergedRule, end int64) error {
+	groups := r.due[end]
+	delete(r.due, end)
 	clear(m.relabeled)
-	for i, every := range r.every {
-		if end%every == 0 {
-			r.emitted[i] = 0
-		}
+	if end > r.written {
+		r.conflict = ""
 	}
-	longest := r.every[len(r.every)-1]
-	for labels, g := range r.groups {
-		g.restartTotal(since.totals)
-		m.respell(r, labels, g, g.takeCells(r.every, end, since.totals))
-		rival := m.rival(r, labels)
-		if rival != nil {
-			r.conflict = fmt.Sprintf("its results for %.300s are left out, because rule %s has the same series: "+
-				"give them another name, or select each series in only one rule", labels.String(), rival.Name)
+	for _, g := range groups {
+		r.shown -= r.countShown(g)
+		if err := m.closeGroup(r, g, end); err != nil {
+			return err
 		}
-		for i := 0; i < len(g.levels) && end%r.every[i] == 0; i++ {
-			if rival != nil {
-				g.levels[i].shown = 0 // a stale marker would end the series of the other rule
-			} else if err := m.emitWindow(r, i, labels, g, since); err != nil {
-				return err
-			}
-			g.levels[i] = level{before: g.total, shown: g.levels[i].shown}
-		}
-		g.regrouped = g.regrouped && end/longest*longest < since.version
-		switch {
-		case slices.ContainsFunc(g.levels, func(l level) bool { return l.shown != 0 || l.cell.end != 0 || l.grown }):
-			r.next = end + r.every[0]
-		case len(g.cells) > 0:
-			r.next = min(r.next, r.windowEnd(g.cells.first()))
-		case end-g.total.time > forgetAfter && !g.regrouped:
-			delete(r.groups, labels)
-		}
+		r.shown += r.countShown(g)
+		r.schedule(g, m.head.Watermark)
 	}
+	m.explainGaps(r, end)
 	return nil
 }
 
-// takeCells adds the cells that are due at an end to the total, and to the windows that contain theirs. It returns how they spell the bound.
-// The total has only the windows after totalsSince.
-func (g *mergedGroup) takeCells(every []int64, end, totalsSince int64) (used kind) {
-	for g.cells.first() <= end {
-		c := g.cells.take()
-		if c.end > totalsSince {
-			g.addToTotal(&c, end)
+// closeGroup emits a group's windows with one end.
+func (m *merger) closeGroup(r *mergedRule, g *mergedGroup, end int64) error {
+	g.closed = end
+	g.restartTotal(r.complete.totals)
+	m.respell(r, g, g.takeCells(r.every, end, r.complete.totals))
+	rival := m.rival(r, g.labels)
+	if rival != nil {
+		r.conflict = fmt.Sprintf("its results for %.300s are left out, because rule %s has the same series: "+
+			"give them another name, or select each series in only one rule", g.labels.String(), rival.Name)
+	}
+	for i := 0; i < len(g.levels) && end%r.every[i] == 0; i++ {
+		if rival != nil {
+			g.levels[i].shown = 0 // a stale marker would end the series of the other rule
+		} else if err := m.emitWindow(r, i, g); err != nil {
+			return err
 		}
-		g.total.time = end
-		used |= c.bounds
-		g.regrouped = g.regrouped || c.regrouped
-		for i, length := range every {
-			l := &g.levels[i]
-			windowEnd := (end + length - 1) / length * length
-			if c.end > windowEnd-length {
-				l.cell.end = windowEnd
-				l.cell.merge(&c)
-			} else if c.increase > 0 || (c.histogram != nil && c.histogram.Count > 0) {
-				l.grown = true
-			}
-		}
+		g.levels[i] = level{before: g.total, shown: g.levels[i].shown}
 	}
-	return used
-}
-
-// addToTotal adds the increase of a cell to the running total, in the window with an end.
-func (g *mergedGroup) addToTotal(c *cell, end int64) {
-	total := &g.total
-	h := c.histogram
-	if h != nil && total.histogram != nil && h.Count > 0 && !metric.SameBounds(h, total.histogram) {
-		total.histogram = nil // a reset, because the total would otherwise keep only the shared bounds for ever
-	}
-	bothHistograms := h != nil && total.histogram != nil
-	if bothHistograms && (swallows(total.histogram.Count, h.Count) || swallows(total.histogram.Sum, h.Sum)) {
-		total.histogram = nil
-	}
-	if swallows(total.value, c.increase) {
-		total.value = 0
-	}
-	if total.time < end && g.regainsResolution(c) {
-		total.histogram = nil
-	}
-	*total = growth{end, total.value + c.increase, metric.Add(total.histogram, c.histogram)}
-	if h != nil && h.Count > 0 && !isFiner(h, total.histogram) {
-		g.needed = end
-	}
-}
-
-// regainsResolution reports whether the histogram of the total starts again with that of a window. One coarse sender would otherwise
-// lower its resolution for ever. PromQL takes a finer layout for a reset. That loses the observations since the last result, so it
-// waits until the longest window has shown all of them.
-func (g *mergedGroup) regainsResolution(c *cell) bool {
-	h := c.histogram
-	total := g.total.histogram
-	longest := &g.levels[len(g.levels)-1]
-	isShown := !longest.grown && (longest.cell.histogram == nil || longest.cell.histogram.Count == 0)
-	return h != nil && total != nil && h.Count > 0 && isFiner(h, total) && c.due-g.needed > forgetAfter && isShown
-}
-
-// isFiner reports whether a histogram has a higher resolution or a narrower zero bucket than another one.
-func isFiner(a, b *metric.Histogram) bool {
-	return a.Schema > b.Schema || a.ZeroThreshold < b.ZeroThreshold
-}
-
-// swallows reports whether a total is so large that rounding would lose much of an increase. One counter that wraps around to 2^64
-// is enough for that. The total then starts again at zero, which PromQL takes for a reset. Steady growth never gets there.
-func swallows(total, increase float64) bool {
-	return math.Abs(total) >= 1<<53 && increase != 0 && math.Abs(increase) < math.Abs(total)/(1<<40)
+	g.regrouped = g.regrouped && !r.isPastEdit(end)
+	return nil
 }

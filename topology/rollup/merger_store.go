@@ -2,136 +2,140 @@ package rollup
 
 import (
 	"cmp"
-	"maps"
+	"encoding/json"
 	"slices"
-
-	"github.com/golang/snappy"
 
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// An entry in the journal of a merger begins with its kind:
-//
-//	cellsEntry | a cellsMessage |
-//	closeEntry | id of the rule | end of the window | its completeness |
+// An entry in a merger's journal says that it has received the message that follows, or that it has taken one step.
 const (
-	cellsEntry = iota
-	closeEntry
+	messageEntry = iota
+	stepEntry
 )
 
 // Flush implements run.Stateful.
 func (m *merger) Flush() error {
-	if err := m.Punctuate(); err != nil || (m.head.Partitions == 0 && len(m.journal.changes) == 0) { // a watermark can arrive without a record
+	if err := m.Punctuate(); err != nil {
 		return err
 	}
-	now := m.i.Ctx.WallTime()
-	for _, partition := range slices.Sorted(maps.Keys(m.unsaved)) {
-		if err := m.journal.store.Put(rowKey(reportRow, int(partition)), snappy.Encode(nil, m.reports[partition].append(nil)), now); err != nil {
-			return run.Broken(m.i, m.operator, err)
-		}
+	if len(m.reports) == 0 && len(m.journal.changes) == 0 { // a watermark can arrive without a record
+		return nil
 	}
-	clear(m.unsaved)
 	var rules []Rule
 	for _, r := range slices.Concat(m.rules, m.retired) {
 		rules = append(rules, r.Rule)
 	}
-	return run.Broken(m.i, m.operator, m.journal.flush(&m.head, rules, m.appendSnapshot, now))
+	return run.Broken(m.i, m.operator, m.journal.flush(rules, m.appendSnapshot, m.i.Ctx.WallTime()))
 }
 
 func (m *merger) appendSnapshot(dst []byte) []byte {
+	head, _ := json.Marshal(m.head) // it has only integers
+	dst = m.inbox.append(metric.AppendText(dst, head))
+	dst = metric.AppendInts(dst, int64(len(m.reports)))
+	for collector, report := range m.reports {
+		dst = report.append(metric.AppendInts(dst, collector))
+	}
 	for _, r := range slices.Concat(m.rules, m.retired) {
-		dst = metric.AppendInts(dst, r.closed, r.next, r.written, int64(len(r.groups)))
+		dst = metric.AppendInts(dst, r.written, int64(len(r.groups)))
 		for labels, g := range r.groups {
-			dst = metric.AppendText(metric.AppendText(metric.AppendText(dst, labels), g.bound), g.otherBound)
-			dst = metric.AppendInts(g.total.append(g.cells.append(dst)), g.needed, flag(g.regrouped))
-			for i := range g.levels {
-				l := &g.levels[i]
-				dst = metric.AppendInts(l.before.append(l.cell.append(dst)), flag(l.grown), int64(l.shown))
-			}
+			dst = g.append(metric.AppendText(dst, labels))
 		}
 	}
 	return dst
 }
 
+func (g *mergedGroup) append(dst []byte) []byte {
+	dst = metric.AppendText(metric.AppendText(dst, g.bound), g.otherBound)
+	dst = g.total.append(g.cells.append(dst))
+	dst = metric.AppendInts(dst, g.closed, g.firstRound, g.needed, flag(g.regrouped), int64(len(g.holds)))
+	for collector, until := range g.holds {
+		dst = metric.AppendInts(dst, collector, until)
+	}
+	for i := range g.levels {
+		l := &g.levels[i]
+		dst = metric.AppendInts(l.before.append(l.cell.append(dst)), flag(l.grown), int64(l.shown))
+	}
+	return dst
+}
+
+func (g *mergedGroup) read(d *metric.Decoder) {
+	g.bound = string(d.Text())
+	g.otherBound = string(d.Text())
+	g.cells = readCells(d)
+	g.total = readGrowth(d)
+	g.closed = d.Int()
+	g.firstRound = d.Int()
+	g.needed = d.Int()
+	g.regrouped = d.Int() != 0
+	for range d.Count() {
+		g.setHold(d.Int(), d.Int())
+	}
+	for i := range g.levels {
+		g.levels[i] = level{cell: readCell(d), before: readGrowth(d), grown: d.Int() != 0, shown: outputSet(d.Int())}
+	}
+}
+
 // Open implements run.Stateful.
 func (m *merger) Open() error { return run.Broken(m.i, m.operator, damaged(m.restore())) }
 
-// restore loads the state with the rules that it was saved with, and then changes to those of the program.
+// restore loads the state with the settings that it was saved with, and then changes to the program's settings.
 func (m *merger) restore() error {
-	former, snapshot, changes, err := m.journal.load(&m.head)
-	for _, r := range former {
-		m.rules = append(m.rules, newMergedRule(r))
-	}
-	if err == nil {
-		err = m.loadReports()
-	}
-	if err == nil {
-		err = m.loadSnapshot(metric.NewDecoder(snapshot))
+	saved, snapshot, changes, err := m.journal.load()
+	if err == nil && snapshot != nil {
+		err = m.loadSnapshot(saved, metric.NewDecoder(snapshot))
 	}
 	if err == nil {
 		err = m.replay(metric.NewDecoder(changes))
 	}
+	if err != nil {
+		return err
+	}
 	m.split()
-	if err == nil && !sameRules(former, m.configured) {
+	if !m.configured.equal(saved[:len(m.rules)], m.head.Limits) { // the retired rules come last
 		m.edit()
 	}
 	m.sumUpReports()
-	return err
+	m.scheduleAll()
+	return nil
 }
 
-func (m *merger) loadReports() error {
-	var invalid error
-	err := m.journal.store.Scan([]byte{reportRow}, []byte{reportRow + 1}, false, func(_, row []byte) bool {
-		var r *report
-		if row, invalid = decompress(nil, row); invalid == nil {
-			r, invalid = readReport(metric.NewDecoder(row))
-			m.reports[r.partition] = r
-		}
-		return invalid == nil
-	})
-	return cmp.Or(err, invalid)
-}
-
-func (m *merger) loadSnapshot(d *metric.Decoder) error {
-	for _, r := range m.rules {
-		r.closed = d.Int()
-		r.next = d.Int()
+func (m *merger) loadSnapshot(rules []*rule, d *metric.Decoder) error {
+	if json.Unmarshal(d.Text(), &m.head) != nil {
+		return metric.ErrEncoding
+	}
+	m.inbox.read(d)
+	for range d.Count() {
+		collector := d.Int()
+		m.reports[collector] = readReport(d)
+	}
+	for _, saved := range rules {
+		r := newMergedRule(saved)
 		r.written = d.Int()
 		for range d.Count() {
-			g := r.group(d.Text())
-			g.bound = string(d.Text())
-			g.otherBound = string(d.Text())
-			g.cells = readCells(d)
-			g.total = readGrowth(d)
-			g.needed = d.Int()
-			g.regrouped = d.Int() != 0
-			for i := range g.levels {
-				g.levels[i] = level{readCell(d), readGrowth(d), d.Int() != 0, outputSet(d.Int())}
-			}
+			r.group(metric.Labels(d.Text())).read(d)
+		}
+		if _, isRetired := m.head.Retired[r.id]; isRetired {
+			m.retired = append(m.retired, r)
+		} else {
+			m.rules = append(m.rules, r)
 		}
 	}
 	return d.End()
 }
 
-func (m *merger) replay(d *metric.Decoder) (err error) {
+func (m *merger) replay(d *metric.Decoder) error {
 	m.replaying = true
 	defer func() { m.replaying = false }()
-	for d.More() && err == nil {
-		entry := d
-		kind := d.Int()
-		if kind == cellsEntry {
-			entry = metric.NewDecoder(d.Text())
-			entry.Int()
-		}
-		switch r := m.rule(uint32(entry.Int())); {
-		case r == nil:
-			return metric.ErrEncoding
-		case kind == cellsEntry:
-			err = r.addCells(entry)
-		default:
-			err = m.closeAt(r, d.Int(), readCompleteness(d, len(r.every)))
+	m.sumUpReports()
+	m.scheduleAll()
+	for d.More() {
+		if d.Int() == messageEntry {
+			m.inbox.add(readMessage(d))
+		} else if worked, err := m.step(never); !worked || err != nil {
+			return cmp.Or(err, metric.ErrEncoding)
 		}
 	}
-	return cmp.Or(err, d.End())
+	return d.End()
 }

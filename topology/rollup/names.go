@@ -127,7 +127,7 @@ func (m *merger) rival(r *mergedRule, group metric.Labels) *mergedRule {
 			continue
 		}
 		g := other.groups[group]
-		isActive := g != nil && (len(g.cells) != 0 || g.levels[0].shown != 0)
+		isActive := g != nil && (len(g.cells) != 0 || len(g.holds) != 0 || g.levels[0].shown != 0)
 		if !isActive || other.As == "" {
 			continue
 		}
@@ -143,9 +143,9 @@ func (m *merger) rival(r *mergedRule, group metric.Labels) *mergedRule {
 
 // isEcho reports whether a sample is a result that has come back, because its server also writes to the rollup. A rule that keeps the name
 // would add it to itself for ever. It has the labels of its own group, and the time of a result that was emitted.
-func (s *series) isEcho(r *metric.Reading) bool {
+func (s *series) isEcho(r *metric.Reading, watermark int64) bool {
 	for g := range s.groups.all {
-		if rule := g.rule; r.Time <= rule.Closed && rule.replacesInput && s.id == g.id && r.Time-rule.lastEnd(r.Time) <= startOffset {
+		if rule := g.rule; r.Time <= watermark && rule.replacesInput && s.id == g.id && r.Time-rule.lastEnd(r.Time) <= startOffset {
 			return true
 		}
 	}
@@ -159,7 +159,7 @@ func (c *collector) findTwin(r *collectedRule) (twin string) {
 	}
 	for labels, g := range r.groups {
 		slot, known := c.find(g.id)
-		if !known || !r.leavesOut(c.at(slot)) || !c.at(slot).existsAt(max(c.at(slot).time, r.Closed)) {
+		if !known || !r.leavesOut(c.at(slot)) || !c.at(slot).existsAt(max(c.at(slot).time, c.head.Watermark)) {
 			continue
 		}
 		// If the series is all that the group has, it has no results.

@@ -12,14 +12,14 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// A record from a collector to a merger begins with its kind:
+// The body of a message from a collector to a merger begins with its kind:
 //
-//	cellsMessage  | id of the rule | labels of a group | another spelling of its label le | one of its cells | ... |
-//	reportMessage | partition | number of partitions | watermark | id of a rule | its ruleReport | ... |
+//	updatesMessage | id of the rule | groupUpdate | ... |
+//	reportMessage  | report |
 //
-// The hash of a group chooses one of a fixed number of keys, so that many cells share a record.
+// The hash of a group chooses one of a fixed number of keys, so that many groups share a record.
 const (
-	cellsMessage = iota
+	updatesMessage = iota
 	reportMessage
 
 	messageKeys = 128
@@ -27,37 +27,103 @@ const (
 
 func messageKey(group metric.Labels) int { return int(xxhash.Sum64String(string(group)) % messageKeys) }
 
-// outbox collects the cells of one rule and window into records.
+// groupUpdate is what a collector tells a merger about a group.
+type groupUpdate struct {
+	labels metric.Labels
+	// bound is another spelling of the label le, or "".
+	bound string
+	// held is the time after which the collector keeps the group's windows open, or never.
+	held  int64
+	marks marks
+	cells cells
+}
+
+// marks say why some windows of a group are incomplete.
+type marks struct {
+	// firstRound is the time of a sample in the group's first round, or 0. See first_window.go.
+	firstRound int64
+	// regrouped is set if an edit has added series to the group or removed some.
+	regrouped bool
+}
+
+func (m marks) append(dst []byte) []byte {
+	return metric.AppendInts(dst, m.firstRound, flag(m.regrouped))
+}
+
+func readMarks(d *metric.Decoder) marks { return marks{firstRound: d.Int(), regrouped: d.Int() != 0} }
+
+func (u *groupUpdate) append(dst []byte) []byte {
+	dst = metric.AppendText(metric.AppendText(dst, u.labels), u.bound)
+	dst = metric.AppendInts(dst, never-u.held) // one byte if the group isn't held
+	return u.cells.append(u.marks.append(dst))
+}
+
+func readGroupUpdate(d *metric.Decoder) groupUpdate {
+	return groupUpdate{labels: metric.Labels(d.Text()), bound: string(d.Text()), held: never - d.Int(), marks: readMarks(d), cells: readCells(d)}
+}
+
+// updateSender takes the updates of a review. Call flush after the updates of each rule.
+type updateSender interface {
+	add(rule uint32, u groupUpdate) error
+	flush() error
+}
+
+// alreadySent discards the updates of a review that the journal repeats.
+type alreadySent struct{}
+
+func (alreadySent) add(uint32, groupUpdate) error { return nil }
+func (alreadySent) flush() error                  { return nil }
+
+// outbox collects updates into messages, and sends them.
 type outbox struct {
 	i           *run.Instance
 	next        *run.Outlet[string, []byte]
 	repartition string
-	messages    [messageKeys][]byte
+	// clock is the messages' Clock, and time is their records' timestamp.
+	clock, time int64
+	bodies      [messageKeys][]byte
 	// everyMerger has a key for each merger that gets cells.
 	everyMerger []int
 }
 
-func (o *outbox) add(rule uint32, labels metric.Labels, bound string, c *cell) error {
-	key := messageKey(labels)
-	m := o.messages[key]
-	if len(m) == 0 {
-		m = metric.AppendInts(m, cellsMessage, int64(rule))
-	}
-	m = c.append(metric.AppendText(metric.AppendText(m, labels), bound))
-	if len(m) < rowBytes {
-		o.messages[key] = m
-		return nil
-	}
-	o.messages[key] = nil
-	return o.send(key, m, c.due)
+// begin starts a review. The records carry the watermark as their time, which tells a reset how far the results have come.
+func (o *outbox) begin(clock, watermark int64) {
+	o.clock = clock
+	o.time = watermark
 }
 
-// flush sends the remaining cells of the window with an end.
-func (o *outbox) flush(end int64) error {
-	for key, m := range o.messages {
-		o.messages[key] = nil
-		if len(m) > 0 {
-			if err := o.send(key, m, end); err != nil {
+func (o *outbox) add(rule uint32, u groupUpdate) error {
+	if len(u.cells) == 0 {
+		return o.addPart(rule, u)
+	}
+	for u.cells = range slices.Chunk(u.cells, 1) { // the cells of a backlog may not fit into one record
+		if err := o.addPart(rule, u); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (o *outbox) addPart(rule uint32, u groupUpdate) error {
+	key := messageKey(u.labels)
+	body := o.bodies[key]
+	if len(body) == 0 {
+		body = metric.AppendInts(body, updatesMessage, int64(rule))
+	}
+	body = u.append(body)
+	if len(body) < rowBytes {
+		o.bodies[key] = body
+		return nil
+	}
+	o.bodies[key] = nil
+	return o.send(key, body)
+}
+
+func (o *outbox) flush() error {
+	for key, body := range o.bodies {
+		o.bodies[key] = nil
+		if len(body) > 0 {
+			if err := o.send(key, body); err != nil {
 				return err
 			}
 		}
@@ -65,53 +131,54 @@ func (o *outbox) flush(end int64) error {
 	return nil
 }
 
-// report tells the mergers how far a collector has closed the windows of each rule, and which of them are complete. It follows the
-// cells of these windows in each partition. The watermark of the app could not do that, because it has one time for all rules.
+// report tells the mergers that a collector has sent all cells up to its watermark, except for the groups that it holds.
 type report struct {
-	partition, partitions int64
-	// watermark stands for the end of the last closed window of a rule that the collector does not have, as during a deploy.
-	watermark int64
-	rules     map[uint32]*ruleReport
+	// partitions is the number of collectors.
+	partitions int64
+	watermark  int64
+	// began is eventTime.FirstNewest.
+	began int64
+	rules map[uint32]*ruleReport
 }
 
 type ruleReport struct {
-	closed int64
 	coverage
 	findings
 }
 
 func (c *collector) report() *report {
-	r := &report{int64(c.i.Ctx.Task().Partition), int64(c.head.Partitions), c.head.Watermark, map[uint32]*ruleReport{}}
+	r := &report{partitions: int64(c.head.Partitions), watermark: c.head.Watermark, began: c.head.FirstNewest, rules: map[uint32]*ruleReport{}}
 	for _, rule := range c.rules {
-		r.rules[rule.id] = &ruleReport{rule.Closed, rule.coverage, c.findings(rule)}
+		r.rules[rule.id] = &ruleReport{rule.coverage, c.findings(rule)}
 	}
 	return r
 }
 
 func (r *report) append(dst []byte) []byte {
-	dst = metric.AppendInts(dst, r.partition, r.partitions, r.watermark)
+	dst = metric.AppendInts(dst, r.partitions, r.watermark, r.began, int64(len(r.rules)))
 	for _, id := range slices.Sorted(maps.Keys(r.rules)) {
 		x := r.rules[id]
-		dst = metric.AppendInts(dst, int64(id), x.closed, x.Since, x.Length, x.FormerLength, x.LengthSince, x.QuantilesSince, int64(x.Version), x.VersionSince,
-			x.TotalsSince, flag(x.Settled), x.Series, int64(x.Labels), x.Step)
-		dst = metric.AppendText(dst, x.Twin)
+		dst = metric.AppendInts(dst, int64(id), x.Added, x.Since, x.Length, x.FormerLength, x.LengthSince, x.QuantilesSince)
+		dst = metric.AppendInts(dst, int64(x.Version), x.VersionSince, x.TotalsSince)
+		dst = metric.AppendText(metric.AppendInts(dst, flag(x.Settled), x.Series, int64(x.Labels), x.Step), x.Twin)
 	}
 	return dst
 }
 
-func readReport(d *metric.Decoder) (*report, error) {
-	r := &report{d.Int(), d.Int(), d.Int(), map[uint32]*ruleReport{}}
-	for d.More() {
+func readReport(d *metric.Decoder) *report {
+	r := &report{partitions: d.Int(), watermark: d.Int(), began: d.Int(), rules: map[uint32]*ruleReport{}}
+	for range d.Count() {
 		id := uint32(d.Int())
-		x := &ruleReport{closed: d.Int()}
-		x.coverage = coverage{d.Int(), d.Int(), d.Int(), d.Int(), d.Int(), uint64(d.Int()), d.Int(), d.Int()}
-		x.findings = findings{d.Int() != 0, d.Int(), uint64(d.Int()), d.Int(), string(d.Text())}
+		x := &ruleReport{}
+		x.coverage = coverage{Added: d.Int(), Since: d.Int(), Length: d.Int(), FormerLength: d.Int(), LengthSince: d.Int(),
+			QuantilesSince: d.Int(), Version: uint64(d.Int()), VersionSince: d.Int(), TotalsSince: d.Int()}
+		x.findings = findings{Settled: d.Int() != 0, Series: d.Int(), Labels: uint64(d.Int()), Step: d.Int(), Twin: string(d.Text())}
 		r.rules[id] = x
 		if x.Length <= 0 || x.FormerLength <= 0 {
 			d.Fail()
 		}
 	}
-	return r, d.End()
+	return r
 }
 
 // report sends a report to every merger.
@@ -119,9 +186,9 @@ func (o *outbox) report(r *report) error {
 	if o.everyMerger == nil {
 		o.findMergers()
 	}
-	m := r.append(metric.AppendInts(nil, reportMessage))
+	body := r.append(metric.AppendInts(nil, reportMessage))
 	for _, key := range o.everyMerger {
-		if err := o.send(key, m, max(0, r.watermark)); err != nil {
+		if err := o.send(key, body); err != nil {
 			return err
 		}
 	}
@@ -144,8 +211,9 @@ func (o *outbox) findMergers() {
 	}
 }
 
-func (o *outbox) send(key int, message []byte, time int64) error {
-	return emit(o.i, o.next, strconv.Itoa(key), message, time)
+func (o *outbox) send(key int, body []byte) error {
+	m := message{clock: o.clock, collector: int64(o.i.Ctx.Task().Partition), body: body}
+	return emit(o.i, o.next, strconv.Itoa(key), m.append(nil), o.time)
 }
 
 // emit sends a result that belongs to a time, and not to the current record.

@@ -2,7 +2,6 @@ package rollup
 
 import (
 	"cmp"
-	"fmt"
 
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -61,9 +60,10 @@ const (
 )
 
 // emitWindow emits the results of a group for the window of a level that has just closed.
-func (m *merger) emitWindow(r *mergedRule, level int, group metric.Labels, g *mergedGroup, since *completeness) error {
+func (m *merger) emitWindow(r *mergedRule, level int, g *mergedGroup) error {
+	since := &r.complete
 	l := &g.levels[level]
-	start := r.closed - r.every[level]
+	start := g.closed - r.every[level]
 	c := &l.cell
 	former := l.shown
 	isComplete := start >= since.levels[level]
@@ -72,9 +72,9 @@ func (m *merger) emitWindow(r *mergedRule, level int, group metric.Labels, g *me
 	if former == 0 && !hasResults {
 		return nil
 	}
-	if c.histogram != nil && c.count > 0 && !m.replaying {
-		m.i.Ctx.Warn(m.operator, fmt.Errorf("rule %s has both numbers and histograms in group %v, and leaves the numbers out of its increase: "+
-			"select one kind, or group by a label that tells them apart", r.Name, group))
+	if c.histogram != nil && c.count > 0 {
+		m.warn("rule %s has both numbers and histograms in group %v, and leaves the numbers out of its increase: "+
+			"select one kind, or group by a label that tells them apart", r.Name, g.labels)
 	}
 	for i := range r.results[level] {
 		result := &r.results[level][i]
@@ -82,19 +82,18 @@ func (m *merger) emitWindow(r *mergedRule, level int, group metric.Labels, g *me
 		var exists bool
 		if result.output == Total {
 			s, first, exists = g.totalOf(l)
-			exists = exists && r.closed > since.totals
+			exists = exists && g.closed > since.totals
 		} else {
 			s, exists = result.of(c)
 			groupComplete := !g.regrouped || start >= since.version
 			quantilesComplete := result.output != "" || c.histogram != nil || start >= since.quantiles
-			exists = exists && groupComplete && quantilesComplete
+			exists = exists && groupComplete && quantilesComplete && g.hasSeenAll(start, g.closed, since.began)
 		}
 		wasShown := former&result.bit() != 0
 		exists = exists && isComplete
 		if exists {
 			l.shown |= result.bit()
-			r.emitted[level]++
-			r.written = r.closed
+			r.written = max(r.written, g.closed)
 		} else if wasShown {
 			s = Sample{Stale: true}
 		} else {
@@ -103,15 +102,15 @@ func (m *merger) emitWindow(r *mergedRule, level int, group metric.Labels, g *me
 		if m.replaying {
 			continue
 		}
-		labels := r.labelsOf(result, g.spelled(group))
+		labels := r.labelsOf(result, g.spelled())
 		m.noteSeries(r, labels)
 		// PromQL sees only the differences between samples, so it would miss the growth in the first one. A server may refuse an old sample.
 		if result.output == Total && !wasShown {
-			if err := m.send(labels, first, max(start, r.closed-lookback)+startOffset, r.closed); err != nil {
+			if err := m.send(labels, first, max(start, g.closed-lookback)+startOffset, g.closed); err != nil {
 				return err
 			}
 		}
-		if err := m.send(labels, s, r.closed, r.closed); err != nil {
+		if err := m.send(labels, s, g.closed, g.closed); err != nil {
 			return err
 		}
 	}
@@ -138,8 +137,8 @@ func (m *merger) noteSeries(r *mergedRule, labels metric.Labels) {
 		return
 	}
 	if m.relabeled[labels] {
-		m.i.Ctx.Warn(m.operator, fmt.Errorf("the relabeling of rule %s turns several results into the series %v, of which a server keeps one: "+
-			"to add them up, remove the label with by or without", r.Name, labels))
+		m.warn("the relabeling of rule %s turns several results into the series %v, of which a server keeps one: "+
+			"to add them up, remove the label with by or without", r.Name, labels)
 	}
 	m.relabeled[labels] = true
 }
@@ -157,26 +156,36 @@ func (m *merger) send(labels metric.Labels, s Sample, time, at int64) error {
 }
 
 // shownSeries yields the series of a group whose last sample is not a stale marker, with their levels and results.
-func (r *mergedRule) shownSeries(group metric.Labels, g *mergedGroup, yield func(level int, result *result, labels metric.Labels)) {
+func (r *mergedRule) shownSeries(g *mergedGroup, yield func(level int, result *result, labels metric.Labels)) {
 	for level, results := range r.results {
 		for i := range results {
 			if g.levels[level].shown&results[i].bit() != 0 {
-				yield(level, &results[i], r.labelsOf(&results[i], g.spelled(group)))
+				yield(level, &results[i], r.labelsOf(&results[i], g.spelled()))
 			}
 		}
 	}
 }
 
-// spelled returns the labels of a group with the bound as its results spell it.
-func (g *mergedGroup) spelled(group metric.Labels) metric.Labels {
-	if g.bound == "" {
-		return group
+// countShown returns the number of series that shownSeries yields.
+func (r *mergedRule) countShown(g *mergedGroup) (n int64) {
+	for level, results := range r.results {
+		for i := range results {
+			n += flag(g.levels[level].shown&results[i].bit() != 0)
+		}
 	}
-	return group.With(bucketLabel, g.bound)
+	return n
+}
+
+// spelled returns the labels of a group with the bound as its results spell it.
+func (g *mergedGroup) spelled() metric.Labels {
+	if g.bound == "" {
+		return g.labels
+	}
+	return g.labels.With(bucketLabel, g.bound)
 }
 
 // respell changes the spelling of the bound if no series of a window has the present one. Existing queries then find the results.
-func (m *merger) respell(r *mergedRule, group metric.Labels, g *mergedGroup, used kind) {
+func (m *merger) respell(r *mergedRule, g *mergedGroup, used kind) {
 	bound := g.bound
 	if used == hasUsualBound {
 		bound = ""
@@ -187,7 +196,7 @@ func (m *merger) respell(r *mergedRule, group metric.Labels, g *mergedGroup, use
 		return
 	}
 	if !m.replaying {
-		r.shownSeries(group, g, func(_ int, _ *result, labels metric.Labels) { m.ended = append(m.ended, ending{labels, r.closed}) })
+		r.shownSeries(g, func(_ int, _ *result, labels metric.Labels) { m.ended = append(m.ended, ending{labels, g.closed}) })
 	}
 	g.bound = bound
 	for i := range g.levels {

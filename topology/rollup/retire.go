@@ -3,8 +3,6 @@ package rollup
 import (
 	"maps"
 	"slices"
-
-	"github.com/leatlog/leat/internal/metric"
 )
 
 // This file ends the totals of a rule that an edit has removed.
@@ -14,19 +12,18 @@ import (
 // close. So a collector sends its open cells of such a rule at once. A merger keeps the rule until no collector has it any more,
 // and then gives each total a last sample with all growth, and a stale marker.
 //
-// These samples follow the last closed window at once, because another rule can continue the same series with its next window.
+// These samples follow the watermark at once, because another rule can continue the same series with its next window.
 
 // sendRetired sends the cells of the rules that edit has removed. They are not in the store, so it must precede the next flush.
 func (c *collector) sendRetired() error {
 	for _, r := range c.retired {
-		for labels, g := range r.groups {
-			for i := range g.cells {
-				if err := c.out.add(r.id, labels, g.bound, &g.cells[i]); err != nil {
-					return err
-				}
+		c.out.begin(c.head.Clock+1, c.head.Watermark) // the mergers may have applied the messages up to the Clock
+		for _, g := range r.groups {
+			if err := c.out.add(r.id, groupUpdate{labels: g.labels, bound: g.bound, held: never, cells: g.cells}); err != nil {
+				return err
 			}
 		}
-		if err := c.out.flush(r.Closed); err != nil {
+		if err := c.out.flush(); err != nil {
 			return err
 		}
 	}
@@ -45,13 +42,7 @@ func (m *merger) retire(was *mergedRule) {
 	totals.Quantiles = nil
 	r := newMergedRule(newRule(totals))
 	m.carryOver(was, r)
-	if len(m.reports) > 0 { // a server may refuse an old sample, and windows can be long
-		least := int64(never)
-		for _, report := range m.reports {
-			least = min(least, report.watermark)
-		}
-		r.closed = max(r.closed, least)
-	}
+	m.head.Retired[r.id] = m.head.Watermark
 	m.retired = append(m.retired, r)
 }
 
@@ -59,15 +50,17 @@ func (m *merger) retire(was *mergedRule) {
 func (m *merger) endRetired() error {
 	for i := len(m.retired) - 1; i >= 0; i-- {
 		r := m.retired[i]
+		end := m.head.Retired[r.id]
 		hasRule := func(from *report) bool { return from.rules[r.id] != nil }
-		if m.head.Latest-r.closed <= forgetAfter && slices.ContainsFunc(slices.Collect(maps.Values(m.reports)), hasRule) {
+		if m.head.Latest-end <= forgetAfter && slices.ContainsFunc(slices.Collect(maps.Values(m.reports)), hasRule) {
 			continue
 		}
 		m.i.Ctx.Changed()
 		m.retired = slices.Delete(m.retired, i, i+1)
+		delete(m.head.Retired, r.id)
 		m.journal.outdated = true
-		for labels, g := range r.groups {
-			if err := m.endTotals(r, labels, g); err != nil {
+		for _, g := range r.groups {
+			if err := m.endTotals(r, g, end); err != nil {
 				return err
 			}
 		}
@@ -76,13 +69,12 @@ func (m *merger) endRetired() error {
 }
 
 // endTotals emits the last samples of the totals of a group.
-func (m *merger) endTotals(r *mergedRule, group metric.Labels, g *mergedGroup) error {
-	for len(g.cells) > 0 {
-		c := g.cells.take()
-		g.addToTotal(&c, r.closed)
+func (m *merger) endTotals(r *mergedRule, g *mergedGroup, end int64) error {
+	for _, c := range g.cells {
+		g.addToTotal(&c, end)
 	}
 	for i := range g.levels {
-		l, labels := &g.levels[i], r.labelsOf(&r.results[i][0], g.spelled(group))
+		l, labels := &g.levels[i], r.labelsOf(&r.results[i][0], g.spelled())
 		l.cell = cell{}
 		l.grown = true
 		now, before, _ := g.totalOf(l)
@@ -93,7 +85,7 @@ func (m *merger) endTotals(r *mergedRule, group metric.Labels, g *mergedGroup) e
 			continue
 		}
 		for j, s := range samples {
-			if err := m.send(labels, s, r.closed+endOffset+int64(j), r.closed); err != nil {
+			if err := m.send(labels, s, end+endOffset+int64(j), end); err != nil {
 				return err
 			}
 		}

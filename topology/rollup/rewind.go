@@ -27,16 +27,16 @@ const shortestGap = 2 * 60 * 1000
 // [plan.PartitionContext.Rewound], so the call is repeated with the same effect until the task has passed that.
 func (c *collector) rewind(until, newest int64) {
 	last := c.head.Newest
-	hasGap := !c.hasRequests && last > 0 && newest > max(until, last+max(c.limits.silence, shortestGap))
+	hasGap := !c.hasRequests && last > 0 && newest > max(until, last+max(c.head.Limits.Silence, shortestGap))
 	c.hasRequests = c.hasRequests || newest > 0
 	for _, r := range c.rules {
 		since := r.lastEnd(until)
 		if hasGap {
-			since = r.windowEnd(newest + c.limits.silence)
+			since = r.windowEnd(newest + c.head.Limits.Silence)
 		}
 		if since > r.TotalsSince {
 			r.TotalsSince = since
-			c.reported = 0
+			c.head.HasNews = true
 			if r.has(Total) && c.head.Task == 0 {
 				c.i.Ctx.Warn(c.operator, fmt.Errorf("the totals of rule %s have no results until %s and then start again at zero, "+
 					"because their servers can have higher ones from before the reset or the restore", r.Name, plan.TimeText(since)))

@@ -33,7 +33,14 @@ type rig struct {
 	periods    map[uint64]uint32
 }
 
+// newRig returns a rollup that began hours before noon, so that the windows of a test aren't its first ones.
 func newRig(t *testing.T, partitions int, config rollup.Config, options ...streamtest.Option) *rig {
+	r := newEmptyRig(t, partitions, config, options...)
+	r.live(point("first", -3*3600, 0))
+	return r
+}
+
+func newEmptyRig(t *testing.T, partitions int, config rollup.Config, options ...streamtest.Option) *rig {
 	return &rig{streamtest.New(t, topologyOf(config), append(options, streamtest.Partitions(int32(partitions)))...), t, config, partitions, map[uint64]uint32{}}
 }
 
@@ -55,15 +62,21 @@ func (r *rig) deploy(rules ...rollup.Rule) {
 
 // send writes a request that was received at a time.
 func (r *rig) send(received int64, points ...metric.Point) {
+	for partition, b := range r.split(points) {
+		r.write(partition, received, b)
+	}
+}
+
+func (r *rig) write(partition int, received int64, b metric.Contents) {
+	var batch rollup.Batch
+	*metric.ContentsOf(&batch) = b
+	r.Input(samples).Partition(int32(partition)).Send("", batch, time.UnixMilli(received))
+}
+
+// split returns a request's batch for each partition.
+func (r *rig) split(points []metric.Point) []metric.Contents {
 	batches := make([]metric.Contents, r.partitions)
 	newest := int64(0)
-	var rules []uint32
-	for _, rule := range r.config.Rules {
-		selector, _ := metric.ParseSelector(rule.Match)
-		if slices.ContainsFunc(points, func(p metric.Point) bool { return selector.Matches(p.Labels) }) {
-			rules = append(rules, metric.RuleID(rule.Name))
-		}
-	}
 	for _, p := range points {
 		p.Series = xxhash.Sum64String(string(p.Labels))
 		newest = max(newest, p.Time)
@@ -75,14 +88,11 @@ func (r *rig) send(received int64, points ...metric.Point) {
 		b := &batches[metric.PartitionOf(p.Series, r.partitions)]
 		b.Points = append(b.Points, p)
 	}
-	for i, b := range batches {
-		b.Partitions = r.partitions
-		b.Newest = newest
-		b.Rules = rules
-		var batch rollup.Batch
-		*metric.ContentsOf(&batch) = b
-		r.Input(samples).Partition(int32(i)).Send("", batch, time.UnixMilli(received))
+	for i := range batches {
+		batches[i].Partitions = r.partitions
+		batches[i].Newest = newest
 	}
+	return batches
 }
 
 // point returns a sample of a series such as "x,job=a", some seconds after noon.
@@ -140,7 +150,7 @@ func (r *rig) want(t *testing.T, lines ...string) {
 
 func (r *rig) wantDropped(t *testing.T, reason string, want int) {
 	t.Helper()
-	if got := r.Dropped("r-series", reason); got != want {
+	if got := r.Dropped("r-series", reason) + r.Dropped("r", reason); got != want {
 		t.Errorf("%d samples were dropped as %s, want %d", got, reason, want)
 	}
 }

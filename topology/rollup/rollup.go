@@ -40,7 +40,8 @@ func Aggregate(samples *topology.Stream[string, Batch], name string, config Conf
 	for _, m := range config.Check() {
 		mistakes = append(mistakes, m)
 	}
-	const format = "rollup-2"
+	configured := settings{rules, config.limits()}
+	const format = "rollup-3"
 	stage := prop.Properties{
 		Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.ArrivalOrder, State: prop.FromInputs, Past: prop.AllPast,
 		Holds: prop.HoldsSamples, Time: prop.Watermark, Clock: prop.NoClock, Calls: prop.NoCalls,
@@ -49,13 +50,15 @@ func Aggregate(samples *topology.Stream[string, Batch], name string, config Conf
 		Name: name + "-series", Detail: "aggregates within the partition", Format: format,
 		Kind: "rollup", Properties: stage, Routing: graph.Routing{Whole: true, SharesInput: true}, Key: serde.String, Value: serde.WithName(format, serde.Bytes),
 		Compile: func(i *run.Instance, n *graph.Node) run.Sink[string, Batch] {
-			return newCollector(i, n, name+"-cells", rules, config.limits()).process
+			return newCollector(i, n, name+"-cells", configured).process
 		},
 	})
 	return topology.Extend(cells.Repartition(name+"-cells"), run.Extension[string, []byte, Sample]{
 		Name: name, Detail: "merges the partitions", Format: format, Mistakes: mistakes, Rules: planned,
 		Kind: "rollup", Properties: stage, Routing: graph.Routing{Whole: true}, Key: serde.String, Value: sampleSerde{},
-		Compile: func(i *run.Instance, n *graph.Node) run.Sink[string, []byte] { return newMerger(i, n, rules).process },
+		Compile: func(i *run.Instance, n *graph.Node) run.Sink[string, []byte] {
+			return newMerger(i, n, configured).process
+		},
 	})
 }
 

@@ -45,7 +45,7 @@ func TestCounters(t *testing.T) {
 			r := newRig(t, 2, oneRule(rollup.Increase))
 			r.live(c.points...)
 			r.live(point("x", 125, stale))
-			r.pass(125, 170)
+			r.pass(125, 190)
 			r.want(t, "r:x:increase1m{} "+c.want)
 		})
 	}
@@ -79,7 +79,7 @@ func TestFromZeroSparesTheFirstMinutes(t *testing.T) {
 	config := oneRule(rollup.Total)
 	config.Rules[0].FromZero = true
 	config.Rules[0].Every = []time.Duration{5 * time.Minute}
-	r := newRig(t, 1, config)
+	r := newEmptyRig(t, 1, config)
 	r.live(point("x,i=old", 10, 5000))
 	r.pass(15, 400)
 	r.live(point("x,i=new", 400, 2))
@@ -92,14 +92,14 @@ func TestFromZeroSparesOldCounters(t *testing.T) {
 	config.Rules[0].FromZero = true
 	config.Rules[0].Every = []time.Duration{30 * time.Minute}
 	t.Run("after a long outage of the sender", func(t *testing.T) {
-		r := newRig(t, 1, config)
-		r.live(point("x,i=1", 10, 5000), point("x,i=2", 11, 5000))
+		r := newEmptyRig(t, 1, config)
+		r.live(point("x,i=1", -1, 5000), point("x,i=2", 0, 5000))
 		r.live(point("x,i=1", 1500, 5000), point("x,i=2", 1501, 2)) // the second one has restarted
 		r.pass(1505, 1850)
 		r.want(t, "r:x:increase30m{} 1800:2")
 	})
 	t.Run("whose labels come late because the oldest records are deleted", func(t *testing.T) {
-		r := newRig(t, 1, config)
+		r := newEmptyRig(t, 1, config)
 		r.Input(samples).SendNull("", time.UnixMilli(noon)) // so that the first batch is not at the offset 0
 		id := xxhash.Sum64String(string(point("x", 0, 0).Labels))
 		for at := int64(-500); at < 0; at += 20 {
@@ -160,64 +160,6 @@ func TestReplicasCountOnce(t *testing.T) {
 	}
 	// The counter grows by one each second. The windows differ by the offsets between the replicas.
 	r.want(t, "r:x:count1m{} 60:6 120:6 180:6 240:5", "r:x:increase1m{} 60:50 120:64 180:60 240:56", "r:x:series1m{} 60:1 120:1 180:1 240:1")
-}
-
-func TestWaitingEnds(t *testing.T) {
-	config := oneRule(rollup.Count)
-	config.MaxDelay = 10 * time.Minute
-	t.Run("after the silence", func(t *testing.T) {
-		r := newRig(t, 1, config)
-		r.live(point("x", 10, 1))
-		r.pass(15, 135)
-		r.want(t)
-		r.pass(140, 160)
-		r.send(noon+160*second, point("x", 20, 1))
-		r.want(t, "r:x:count1m{} 60:1 120:stale")
-		r.wantDropped(t, "late-sample", 1)
-	})
-	t.Run("at the greatest delay", func(t *testing.T) {
-		r := newRig(t, 1, config)
-		for at := 5.0; at <= 700; at += 5 {
-			r.send(noon+int64(at)*second, point("clock", at, 0), point("x", at/100, 1))
-			if at == 600 {
-				r.want(t)
-			}
-		}
-		r.want(t, "r:x:count1m{} 60:125 120:stale")
-	})
-	t.Run("but not because all senders pause", func(t *testing.T) {
-		r := newRig(t, 4, oneRule(rollup.Count))
-		r.live(point("x,i=1", 10, 1), point("x,i=2", 11, 1))
-		r.pass(15, 90)
-		r.Advance(time.Hour)
-		r.send(noon+20*minute, point("x,i=1", 20, 1), point("x,i=2", 21, 1))
-		r.pass(1200, 1400)
-		r.want(t, "r:x:count1m{} 60:4 120:stale")
-	})
-}
-
-// No series of the slow sender is waited for, so only its requests can keep the windows open.
-func TestWindowsWaitForNewSeriesOfASlowSender(t *testing.T) {
-	t.Run("that is catching up", func(t *testing.T) {
-		r := newRig(t, 3, oneRule(rollup.Count))
-		for at := 5.0; at <= 400; at += 5 {
-			r.live(point("clock", at, 0))
-			r.send(noon+int64(at)*second, point("x,i=ended", at/4, stale))
-			if at == 200 {
-				r.send(noon+int64(at)*second, point("x", 50, 1), point("x", 51, stale))
-			}
-		}
-		r.want(t, "r:x:count1m{} 60:1")
-	})
-	t.Run("that returns late from an outage", func(t *testing.T) {
-		r := newRig(t, 3, oneRule(rollup.Count))
-		r.pass(5, 30)
-		r.pass(630, 700)
-		r.Restart()
-		r.send(noon+700*second, point("x", 50, 1), point("x", 51, stale))
-		r.pass(705, 760)
-		r.want(t, "r:x:count1m{} 60:1 120:stale")
-	})
 }
 
 func TestOvertakenSampleIsNotTakenForARepeatedOne(t *testing.T) {
@@ -317,26 +259,22 @@ func TestReceiverWithAWrongClock(t *testing.T) {
 		r.pass(105, 260)
 		r.want(t, "r:x:count1m{} 60:1 120:stale")
 	})
-	t.Run("that is behind, does not make the difference between two others count again and again", func(t *testing.T) {
-		r := newRig(t, 1, oneRule(rollup.Count))
-		r.live(point("x", 1, 1))
-		for at := 10.0; at < 110; at++ {
-			for _, skew := range []int64{0, -3 * minute, -5 * second} {
-				r.send(noon+int64(at)*second+skew, point("clock", at, 0))
+	for name, skews := range map[string][]int64{"behind": {0, -3 * minute, -5 * second}, "ahead": {0, 50 * minute}} {
+		t.Run("that is "+name+" does not make the silence pass sooner", func(t *testing.T) {
+			r := newRig(t, 1, oneRule(rollup.Count))
+			for at := int64(600); at < 710; at++ {
+				for _, skew := range skews {
+					r.send(noon+at*second+skew, point("clock", float64(at), 0))
+				}
+				if at == 600 {
+					r.sendAt(600, point("x", 1, 1))
+				}
 			}
-		}
-		r.send(noon+110*second, point("x", 2, 1))
-		r.wantDropped(t, "late-sample", 0)
-	})
-	t.Run("beside another one, does not make the silence pass sooner", func(t *testing.T) {
-		r := newRig(t, 1, oneRule(rollup.Count))
-		r.send(noon+50*minute, point("x", 1, 1))
-		for at := 2.0; at < 110; at++ {
-			r.send(noon+int64(at)*second+int64(at)%2*50*minute, point("clock", at, 0))
-		}
-		r.send(noon+110*second, point("x", 2, 1))
-		r.wantDropped(t, "late-sample", 0)
-	})
+			r.sendAt(710, point("x", 2, 1))
+			r.pass(715, 1000)
+			r.want(t, "r:x:count1m{} 60:2 120:stale")
+		})
+	}
 }
 
 func TestSamplesBehindOneFromTheFutureAreReported(t *testing.T) {
@@ -500,21 +438,6 @@ func TestBoundsKeepTheirSpelling(t *testing.T) {
 		}
 	}
 	r.want(t, `r:x:total1m{le="1"} 0:0 60:40 120:100 180:180 240:stale`, `r:x:total1m{le="1.0"} 180:180 240:240`)
-}
-
-func TestRulesWaitOnlyForTheirOwnSeries(t *testing.T) {
-	config := oneRule(rollup.Count)
-	config.Rules = append(config.Rules, rollup.Rule{Name: "other", Match: "y", Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Count}})
-	r := newRig(t, 3, config)
-	for at := 10.0; at <= 270; at += 10 {
-		r.live(point("x", at, 1))
-		r.send(noon+int64(at)*second, point("y", at-1800, 1)) // it has been behind from the start, so its own rule waits for it
-		if at > 100 {
-			r.send(noon+int64(at)*second, point("x,i=slow", at-1800, 1)) // it can change no open window
-		}
-	}
-	r.want(t, "other:y:count1m{} -1740:6 -1680:6 -1620:6 -1560:6", "r:x:count1m{} 60:6 120:6 180:6 240:6")
-	r.wantDropped(t, "late-sample", 17)
 }
 
 func TestNamesAndRelabeling(t *testing.T) {

@@ -42,7 +42,7 @@ const (
 	Rate Output = "rate"
 	// Total is the sum of all increases so far, including those that came too late for their windows. It is a counter that does not
 	// fall when a series restarts or ends. Its first result follows an extra sample with the value before the window, so that PromQL
-	// sees the first growth too. It starts again at zero if its group has had no series for a quarter of an hour, or if it has become
+	// sees the first growth too. It starts again at zero if its group has had no series for Config.MaxDelay, or if it has become
 	// too large to show further increases. After a reset of the app or the restore of an earlier savepoint, it leaves out the windows that
 	// it has had before, and then starts again at zero.
 	Total Output = "total"
@@ -88,16 +88,16 @@ type Rule struct {
 
 // Config configures a rollup. A duration of zero has the default.
 //
-// A window of a rule closes when every series that the rule selects has a sample at or after its end, and Grace later. An outage of
-// the receivers or of the cluster does not use up Grace or Silence.
+// A result is emitted Grace after its window ends, unless a series in its own group is behind. A series is behind if its samples
+// are more than half of Grace old when they arrive. A series that merely falls silent delays nothing. If all input stops, time stands still.
 type Config struct {
 	Rules []Rule
-	// Grace is how long windows wait for series that are not known yet. Default: 15 seconds.
+	// Grace is how long a window stays open after its end. Default: 15 seconds.
 	Grace time.Duration
-	// Silence is how long windows wait for a series that sends nothing, not even a stale marker. It must be longer than the
-	// intervals of the senders. Default: 2 minutes.
+	// Silence is the longest wait for a sender that has a backlog but sends nothing: for all senders after an outage, and for a series
+	// that is behind. Default: 2 minutes.
 	Silence time.Duration
-	// MaxDelay is how far a series can be behind the newest sample and still keep windows open. It is also how long a series without
+	// MaxDelay is how far a series can be behind the newest sample and still keep its groups' windows open. It is also how long a series without
 	// samples is remembered, if that is more than 15 minutes, so that its growth counts when it returns. Default: 1 hour.
 	MaxDelay time.Duration
 }
@@ -129,7 +129,7 @@ func (c Config) Check() (mistakes []Mistake) {
 			mistakes = append(mistakes, Mistake{-1, []string{"Grace", "Silence", "MaxDelay"}[i], fmt.Sprintf("%v is too short: use at least 100ms", d)})
 		}
 	}
-	if l := c.limits(); len(mistakes) == 0 && l.maxDelay < l.grace {
+	if l := c.limits(); len(mistakes) == 0 && l.MaxDelay < l.Grace {
 		mistakes = append(mistakes, Mistake{-1, "MaxDelay", "the greatest delay is shorter than the grace, and would cut it short: raise it, or lower the grace"})
 	}
 	var valid []*rule
@@ -236,7 +236,7 @@ type rule struct {
 func (r *rule) leavesOut(s *series) bool { return r.replacesInput && s.kind&hasPassed != 0 }
 
 func newRule(r Rule) *rule {
-	c := &rule{Rule: r, id: metric.RuleID(r.Name), replacesInput: r.As == metricPlaceholder && len(r.RelabelResults) == 0}
+	c := &rule{Rule: r, id: uint32(xxhash.Sum64String(r.Name)), replacesInput: r.As == metricPlaceholder && len(r.RelabelResults) == 0}
 	c.selector, _ = metric.ParseSelector(r.Match) // Check reports these errors
 	c.inputs, _ = newRelabeler(r.RelabelInput)
 	c.renaming, _ = newRelabeler(r.RelabelResults)
@@ -341,9 +341,10 @@ func (r *rule) planned() rollupinfo.Rule {
 	return p
 }
 
-// limits are the durations of a Config in milliseconds.
-type limits struct{ grace, silence, maxDelay int64 }
-
 func (c Config) limits() limits {
-	return limits{cmp.Or(c.Grace, DefaultGrace).Milliseconds(), cmp.Or(c.Silence, 2*time.Minute).Milliseconds(), cmp.Or(c.MaxDelay, time.Hour).Milliseconds()}
+	return limits{
+		Grace:    cmp.Or(c.Grace, DefaultGrace).Milliseconds(),
+		Silence:  cmp.Or(c.Silence, metric.DefaultSilence).Milliseconds(),
+		MaxDelay: cmp.Or(c.MaxDelay, metric.DefaultMaxDelay).Milliseconds(),
+	}
 }

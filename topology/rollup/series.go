@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// series is what a collector knows about a series. The labels are only in the store. It has 64 bytes.
+// series is what a collector knows about a series. The labels are only in the store. It has 72 bytes.
 type series struct {
 	id uint64
 	// time is that of the last sample, which can be a stale marker. It is 0 in a free slot.
@@ -18,8 +18,12 @@ type series struct {
 	// value is the last value or count of a histogram, and valueTime its time, or 0 if there is none.
 	valueTime int64
 	value     float64
-	// heard has the lower half of eventTime.Clock at the arrival of the last sample, which is enough for a silence of 49 days.
+	// heard has the lower half of moment.Clock at the arrival of the last sample, which is enough for a silence of 49 days.
 	heard uint32
+	// lag is the age at which the series' oldest sample in its last request arrived.
+	lag int32
+	// counted says that the series has been added to the windows that end before time+counted. See countUntil.
+	counted int32
 	// replica has sent the last sample. step is the time between two of its samples, or 0 if that is not known yet.
 	replica uint32
 	step    int32
@@ -35,10 +39,11 @@ type series struct {
 
 type seriesMore struct {
 	histogram *metric.Histogram
-	// deltas has the last deltas and those after the watermark, in order. Exporters send several requests at once, so deltas
+	// deltas has the deltas that end after deltasSince, in order. Exporters send several requests at once, so deltas
 	// can overtake each other. Dropping one would lose its increase, whereas the next sample of a counter makes up for a dropped one.
-	deltas []delta
-	doubt  *doubt
+	deltas      []delta
+	deltasSince int64
+	doubt       *doubt
 }
 
 // delta identifies a delta. Several processes with the same labels can send deltas with the same end.
@@ -80,13 +85,13 @@ const retryTime = 60_000
 // Replicas of Prometheus scrape a target at the same interval, but at different times. A series stays with its replica, and changes
 // to another one when that has a sample for which the own one is due. So the samples that count are about one interval apart,
 // whichever replica fails or falls behind, and a counter does not seem to fall because two samples are very close.
-func (s *series) refuses(r *metric.Reading, p *eventTime, l limits) plan.DropReason {
+func (s *series) refuses(r *metric.Reading, p *moment, l limits) plan.DropReason {
 	switch elapsed := r.Time - s.time; {
 	case s.time == 0:
 	case r.Replica != s.replica:
 		// While the interval is not known, it is only certain to be less than the silence. A shorter wait could change the replica
 		// with every sample, and the interval would never be known.
-		due := cmp.Or(int64(s.step)*9/10, min(l.silence/2, lookback))
+		due := cmp.Or(int64(s.step)*9/10, min(l.Silence/2, lookback))
 		if hasNoValue(r) { // the scrape can have failed for that replica alone
 			due = lookback
 		} else if s.kind&isStale != 0 {
@@ -99,16 +104,16 @@ func (s *series) refuses(r *metric.Reading, p *eventTime, l limits) plan.DropRea
 		return rollupinfo.DropCollision
 	case elapsed > 0:
 	case r.Delta && s.more != nil:
-		return s.more.refusesDelta(r, elapsed == 0 || r.Time > p.Watermark)
+		return s.more.refusesDelta(r)
 	case elapsed == 0 && s.valueTime == s.time && !hasNoValue(r) && amountOf(r) != s.value:
 		return rollupinfo.DropCollision
 	case elapsed < 0 && -elapsed < int64(s.step) && s.replica == 0 && s.kind&isStale == 0:
 		// It lies between the last two samples, so it is not a repeated one. Older samples could be either.
 		return rollupinfo.DropUnorderedSample
-	case r.Time <= p.Received+l.grace && s.time > p.Received+l.grace:
+	case r.Time <= p.Received+l.Grace && s.time > p.Received+l.Grace:
 		// The last sample was from the future, and blocks the series until its time has come.
 		return rollupinfo.DropUnorderedSample
-	case min(-elapsed, s.silence(p)) > max(retryTime, 2*int64(s.step)):
+	case !p.isPaused() && min(-elapsed, s.silence(p)) > max(retryTime, 2*int64(s.step)):
 		// A retry repeats recent samples, or comes soon after them. So the clock of the sender was set back, which blocks the series too.
 		return rollupinfo.DropUnorderedSample
 	default:
@@ -117,32 +122,58 @@ func (s *series) refuses(r *metric.Reading, p *eventTime, l limits) plan.DropRea
 	return ""
 }
 
-// refusesDelta is refuses for a delta that is not the newest one. isKept says whether the deltas of its time are remembered.
-func (m *seriesMore) refusesDelta(r *metric.Reading, isKept bool) plan.DropReason {
-	switch at, found := slices.BinarySearchFunc(m.deltas, delta{r.Time, r.Start}, compareDeltas); {
-	case found:
+// refusesDelta is like refuses, for a delta that is not the newest one.
+func (m *seriesMore) refusesDelta(r *metric.Reading) plan.DropReason {
+	if _, found := slices.BinarySearchFunc(m.deltas, delta{r.Time, r.Start}, compareDeltas); found {
 		return plan.DropDuplicate
-	case !isKept || (at == 0 && len(m.deltas) == maxDeltas):
+	}
+	if r.Time <= m.deltasSince {
 		return rollupinfo.DropOldSample
 	}
 	return ""
+}
+
+// rememberDelta notes a delta, and forgets the deltas that end before a time.
+func (m *seriesMore) rememberDelta(r *metric.Reading, keepFrom int64) {
+	at, _ := slices.BinarySearchFunc(m.deltas, delta{r.Time, r.Start}, compareDeltas)
+	m.deltas = slices.Insert(m.deltas, at, delta{r.Time, r.Start})
+	old, _ := slices.BinarySearchFunc(m.deltas, delta{end: keepFrom}, compareDeltas)
+	old = max(old, len(m.deltas)-maxDeltas)
+	if old > 0 {
+		m.deltasSince = m.deltas[old-1].end
+		m.deltas = slices.Delete(m.deltas, 0, old)
+	}
 }
 
 // hasNoValue reports whether a sample is a stale marker or another NaN. Both end a series, because NaN would spoil a running total
 // for ever.
 func hasNoValue(r *metric.Reading) bool { return r.Histogram == nil && math.IsNaN(r.Value) }
 
+// hear notes the arrival of a sample.
+func (s *series) hear(r *metric.Reading, now *moment) {
+	lag := int32(min(max(0, now.Received-r.Time), math.MaxInt32))
+	switch {
+	case hasNoValue(r) && r.Time > now.Watermark:
+		s.lag = 0
+	case hasNoValue(r):
+		// The lag stays. Prometheus sends a removed target's stale markers late, which must not delay a punctual series. And if a
+		// series is far behind, one failed scrape must not close all the windows that it has yet to fill.
+	case s.heard == uint32(now.Clock):
+		s.lag = max(s.lag, lag)
+	default:
+		s.lag = lag
+	}
+	s.heard = uint32(now.Clock)
+}
+
 // remember makes a sample the last one of the series.
-func (s *series) remember(r *metric.Reading, clock, watermark int64) {
+func (s *series) remember(r *metric.Reading, watermark int64) {
 	if s.more == nil && (r.Delta || r.Histogram != nil) {
 		s.more = &seriesMore{}
 	}
-	s.heard = uint32(clock)
 	if r.Delta {
-		at, _ := slices.BinarySearchFunc(s.more.deltas, delta{r.Time, r.Start}, compareDeltas)
-		deltas := slices.Insert(s.more.deltas, at, delta{r.Time, r.Start})
-		old, _ := slices.BinarySearchFunc(deltas, delta{end: min(watermark+1, max(s.time, r.Time))}, compareDeltas)
-		s.more.deltas = slices.Delete(deltas, 0, max(old, len(deltas)-maxDeltas))
+		newest := max(s.time, r.Time)
+		s.more.rememberDelta(r, min(s.closedUntil(watermark)+1, newest))
 	}
 	if r.Time <= s.time {
 		return
@@ -163,6 +194,7 @@ func (s *series) remember(r *metric.Reading, clock, watermark int64) {
 		// turns for ever. The next sample of the new replica corrects the step.
 		s.step = int32(min(2*int64(s.step), lookback))
 	}
+	s.counted = int32(max(0, s.uncounted()-r.Time))
 	s.time = r.Time
 	s.replica = r.Replica
 	if hasNoValue(r) {
@@ -187,8 +219,33 @@ func (s *series) existsAt(time int64) bool {
 	return s.kind&(isStale|mayRepeat) == 0 && s.time != 0 && s.time <= time && time-s.time < lookback
 }
 
-// silence returns for how long no sample has arrived.
-func (s *series) silence(p *eventTime) int64 { return int64(uint32(p.Clock) - s.heard) }
+// uncounted returns the earliest time at which the series hasn't been counted yet.
+func (s *series) uncounted() int64 { return s.time + int64(s.counted) }
+
+// countUntil adds the series with its last value to the windows that end up to a time, for the outputs Last and Series. Either the
+// next sample does that, or the review that closes the window. Whichever comes first, each window counts the series once.
+func (s *series) countUntil(time int64) {
+	from := s.uncounted()
+	time = min(time, s.time+lookback-1)
+	if time < from || !s.existsAt(time) {
+		return
+	}
+	s.counted = int32(time + 1 - s.time)
+	for g := range s.groups.all {
+		if g.rule.leavesOut(s) {
+			continue
+		}
+		for end := g.rule.windowEnd(from); end <= time; end += g.rule.every[0] {
+			g.cells.at(end).addSeries(s)
+		}
+	}
+}
+
+// heardAt returns the Clock at which the last sample arrived.
+func (s *series) heardAt(now *moment) int64 { return now.Clock - int64(uint32(now.Clock)-s.heard) }
+
+// silence returns for how long requests have arrived without a sample of the series. It stands still if all input stops.
+func (s *series) silence(now *moment) int64 { return max(0, now.Requested-s.heardAt(now)) }
 
 // expected returns a guess at the next sample. The journal has only the difference from it.
 func (s *series) expected() metric.Reading {
@@ -196,13 +253,14 @@ func (s *series) expected() metric.Reading {
 }
 
 // append appends the series for a snapshot. The id and the groups follow from the labels.
-func (s *series) append(dst []byte, p *eventTime) []byte {
-	dst = metric.AppendInts(dst, p.Newest-s.time, s.silence(p), s.time-s.valueTime, int64(s.replica), int64(s.step), int64(s.kind&^fromLabels), int64(s.grew), int64(s.start))
+func (s *series) append(dst []byte, p *moment) []byte {
+	dst = metric.AppendInts(dst, p.Newest-s.time, p.Clock-s.heardAt(p), int64(s.lag), int64(s.counted), s.time-s.valueTime)
+	dst = metric.AppendInts(dst, int64(s.replica), int64(s.step), int64(s.kind&^fromLabels), int64(s.grew), int64(s.start))
 	dst = metric.AppendInts(metric.AppendFloat(dst, s.value, 0), flag(s.more != nil))
 	if s.more == nil {
 		return dst
 	}
-	dst = metric.AppendInts(appendOptional(dst, s.more.histogram), int64(len(s.more.deltas)))
+	dst = metric.AppendInts(appendOptional(dst, s.more.histogram), s.more.deltasSince, int64(len(s.more.deltas)))
 	for _, d := range s.more.deltas {
 		dst = metric.AppendInts(dst, s.time-d.end, d.end-d.start)
 	}
@@ -213,9 +271,11 @@ func (s *series) append(dst []byte, p *eventTime) []byte {
 	return dst
 }
 
-func (s *series) read(d *metric.Decoder, p *eventTime) {
+func (s *series) read(d *metric.Decoder, p *moment) {
 	s.time = p.Newest - d.Int()
 	s.heard = uint32(p.Clock - d.Int())
+	s.lag = int32(d.Int())
+	s.counted = int32(d.Int())
 	s.valueTime = s.time - d.Int()
 	s.replica = uint32(d.Int())
 	s.step = int32(d.Int())
@@ -224,7 +284,7 @@ func (s *series) read(d *metric.Decoder, p *eventTime) {
 	s.start = uint16(d.Int())
 	s.value = d.Float(0)
 	if d.Int() != 0 {
-		s.more = &seriesMore{histogram: readOptional(d)}
+		s.more = &seriesMore{histogram: readOptional(d), deltasSince: d.Int()}
 		for range d.Count() {
 			end := s.time - d.Int()
 			s.more.deltas = append(s.more.deltas, delta{end, end - d.Int()})

@@ -2,6 +2,7 @@ package rollup
 
 import (
 	"maps"
+	"slices"
 	"strconv"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -38,6 +39,7 @@ func (c *collector) split() error {
 		return nil
 	}
 	c.head.Partitions = int(c.head.Tasks)
+	c.head.HasNews = true
 	c.journal.outdated = true
 	before := c.slots.Len()
 	for slot, s := range c.all() {
@@ -45,10 +47,13 @@ func (c *collector) split() error {
 			c.forget(slot)
 		}
 	}
-	for _, r := range c.rules {
-		for _, g := range r.groups {
-			if former.Task != c.head.Task {
+	if former.Task != c.head.Task {
+		for _, r := range c.rules {
+			for _, g := range r.groups {
 				g.cells = nil
+			}
+			for _, g := range r.held { // the mergers know only the parent's holds
+				g.hold.announced = never
 			}
 		}
 	}
@@ -61,9 +66,24 @@ func (m *merger) split() {
 		return
 	}
 	m.journal.outdated = true
-	for _, r := range m.rules {
-		maps.DeleteFunc(r.groups, func(group metric.Labels, _ *mergedGroup) bool {
-			return ctx.TaskOf([]byte(strconv.Itoa(messageKey(group)))) != m.head.Task
+	isForeign := func(key int) bool { return ctx.TaskOf([]byte(strconv.Itoa(key))) != m.head.Task }
+	for _, r := range slices.Concat(m.rules, m.retired) {
+		maps.DeleteFunc(r.groups, func(group metric.Labels, _ *mergedGroup) bool { return isForeign(messageKey(group)) })
+	}
+	for collector, queue := range m.inbox {
+		m.inbox[collector] = slices.DeleteFunc(queue, func(waiting message) bool {
+			key, hasUpdates := waiting.updatesKey()
+			return hasUpdates && isForeign(key)
 		})
 	}
+}
+
+// updatesKey returns the key of a message with updates, or false for a report.
+func (m *message) updatesKey() (key int, ok bool) {
+	d := metric.NewDecoder(m.body)
+	if d.Int() != updatesMessage {
+		return 0, false
+	}
+	d.Int() // the rule
+	return messageKey(readGroupUpdate(d).labels), true
 }

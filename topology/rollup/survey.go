@@ -116,11 +116,11 @@ func (v *survey) step(c *collector) (done bool, err error) {
 			return false, err
 		}
 		for i, labels := range page {
-			s := &c.pages[v.page].series[i]
-			switch silence := s.silence(&c.head.eventTime); {
-			case s.time == 0 || s.kind&isStale != 0 || silence > max(lookback, c.limits.silence):
+			s := &c.pages[v.page][i]
+			switch silence := s.silence(&c.head.moment); {
+			case s.time == 0 || s.kind&isStale != 0 || silence > max(lookback, c.head.Limits.Silence):
 			case v.metrics == nil:
-				v.count(labels, c.head.Received-silence-s.time, v.Time-s.time)
+				v.count(labels, s.heardAt(&c.head.moment)-s.time, v.Time-s.time)
 			default:
 				v.examine(labels, s)
 			}

@@ -12,8 +12,8 @@ type Figures struct {
 	Series int64 `json:"series"`
 	// Resets is the number of resets of counters since the operator was opened.
 	Resets int64 `json:"resets,omitempty"`
-	// HeldRule is the rule whose windows are furthest behind. They wait for the series HeldBy, whose last sample has the time HeldAt.
-	// HeldBy is empty if the task knows only that some sender is behind. Delayed is set if HeldAt is far behind the newest sample.
+	// HeldBy is the series that is furthest behind, HeldAt the time of its last sample, and HeldRule a rule in which it holds a group.
+	// They are empty if no series is behind. Delayed is set if HeldAt is far behind the newest sample.
 	HeldRule string        `json:"held_rule,omitempty"`
 	HeldBy   string        `json:"held_by,omitempty"`
 	HeldAt   int64         `json:"held_at_ms,omitempty"`
@@ -33,13 +33,13 @@ type RuleFigures struct {
 	Name string `json:"name"`
 	// Text is a description for people.
 	Text string `json:"text"`
-	// In and Out are the numbers of series in the last window.
+	// In and Out are the numbers of live series in its input and in its results.
 	In  int64 `json:"in"`
 	Out int64 `json:"out"`
 	// Written is the end of the last window with results, or 0. Windows that begin before Since lack samples and have no results.
 	Written int64 `json:"written_ms"`
 	Since   int64 `json:"since_ms"`
-	// Closed is the end of the last closed window, with or without results, or 0. Every is the length of the shortest windows.
+	// Closed is the end of the last window that the groups without a hold have closed, or 0. Every is the length of the shortest windows.
 	Closed int64 `json:"closed_ms,omitempty"`
 	Every  int64 `json:"every_ms,omitempty"`
 	// HeldBy and HeldAt are like those of Figures, for this rule.
@@ -64,14 +64,14 @@ const KeptLabels = 16
 // Wait describes for whom the windows wait.
 func (f *Figures) Wait() string {
 	reached := time.UnixMilli(f.HeldAt).UTC().Format(time.RFC3339Nano)
-	return "the windows of rule " + f.HeldRule + " wait for " + cmp.Or(f.HeldBy, "a sender") + ", whose samples have only reached " + reached
+	return "a group of rule " + f.HeldRule + " waits for " + f.HeldBy + ", whose samples have only reached " + reached
 }
 
 // Add adds the figures of another task. The result shares no memory with them.
 func (f *Figures) Add(other *Figures) {
 	f.Series += other.Series
 	f.Resets += other.Resets
-	takesPrecedence := f.HeldAt == 0 || other.HeldAt < f.HeldAt || (other.HeldAt == f.HeldAt && f.HeldBy == "")
+	takesPrecedence := f.HeldAt == 0 || other.HeldAt < f.HeldAt
 	if other.HeldAt != 0 && takesPrecedence {
 		f.HeldRule = other.HeldRule
 		f.HeldBy = other.HeldBy
@@ -96,7 +96,7 @@ func (r *RuleFigures) add(other *RuleFigures) {
 	r.Closed = max(r.Closed, other.Closed)
 	r.Every = max(r.Every, other.Every)
 	r.Doubt = cmp.Or(r.Doubt, other.Doubt)
-	takesPrecedence := r.HeldAt == 0 || other.HeldAt < r.HeldAt || (other.HeldAt == r.HeldAt && r.HeldBy == "")
+	takesPrecedence := r.HeldAt == 0 || other.HeldAt < r.HeldAt
 	if other.HeldAt != 0 && takesPrecedence {
 		r.HeldBy = other.HeldBy
 		r.HeldAt = other.HeldAt

@@ -1,13 +1,17 @@
 package rules
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
 	"net/url"
 	"os"
 	"os/exec"
@@ -16,6 +20,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -37,16 +42,17 @@ type pace struct {
 }
 
 var (
-	shortPace = pace{500 * time.Millisecond, time.Second, 3 * time.Second, [2]time.Duration{time.Second, 2 * time.Second},
-		"{grace: 4s, silence: 10m}", "batch_send_deadline: 200ms, max_backoff: 1s,", 2}
+	shortPace = pace{500 * time.Millisecond, time.Second, 12 * time.Second, [2]time.Duration{time.Second, 2 * time.Second},
+		"{grace: 10s}", "batch_send_deadline: 200ms, max_backoff: 1s,", 2}
 	fullPace = pace{5 * time.Second, 25 * time.Second, 10 * time.Minute, [2]time.Duration{10 * time.Second, time.Minute}, "{}", "", 4}
 )
 
 // defaultSilence is how long the windows stay open after a long outage, so that all senders can come back.
 const defaultSilence = 2 * time.Minute
 
-// TestWithPrometheus lets two Prometheus servers write to two processes, which write to a third server. The processes are killed in
-// turn, and then both stay down. The results must equal those that the test computes from the samples in the first two servers.
+// TestWithPrometheus lets two Prometheus servers write to two processes through load balancers. The processes write to a third
+// server. They are killed in turn, and then both stay down. The results must equal what the test computes from the
+// samples in the first two servers.
 func TestWithPrometheus(t *testing.T) {
 	needPrometheus(t)
 	t.Parallel()
@@ -80,7 +86,11 @@ rules:
   - {name: c, match: '{__name__=~"demo_(requests|classic|native).*"}', by: [zone], every: *every, outputs: [increase, total]}
 send: {topic: true, remote_write: {url: "http://%s/api/v1/write"}}`, p.wait, p.every[0].Seconds(), p.every[1].Seconds(), store.address)
 	processes := []*server{startRollup(t, "process 0", b.Addr(), rules), startRollup(t, "process 1", b.Addr(), rules)}
-	senders := []*server{startSender(t, 0, processes[0], p), startSender(t, 1, processes[1], p)}
+	var isCutOff atomic.Bool
+	senders := []*server{
+		startSender(t, 0, startBalancer(t, processes, new(atomic.Bool)), p),
+		startSender(t, 1, startBalancer(t, processes, &isCutOff), p),
+	}
 	awaitResults := func(until time.Time) {
 		await.True(t, "the results have arrived", func() bool {
 			time.Sleep(100 * time.Millisecond)
@@ -96,14 +106,16 @@ send: {topic: true, remote_write: {url: "http://%s/api/v1/write"}}`, p.wait, p.e
 	}
 	processes[0].Kill()
 	processes[1].Kill()
+	isCutOff.Store(true)
 	time.Sleep(p.outage)
 	processes[0].start()
 	time.Sleep(p.pause) // the first sender catches up alone
+	isCutOff.Store(false)
 	processes[1].start()
 	processes[0].Kill()
 	processes[0].start()
-	end := time.Now().Add(min(p.outage, defaultSilence) + p.every[1]).Truncate(p.every[1])
-	time.Sleep(time.Until(end))
+	end := time.Now().Add(p.every[1]).Truncate(p.every[1])
+	time.Sleep(min(p.outage, defaultSilence))
 	awaitResults(end)
 
 	for _, sender := range senders {
@@ -115,6 +127,12 @@ send: {topic: true, remote_write: {url: "http://%s/api/v1/write"}}`, p.wait, p.e
 	for key := range want {
 		unsampled[key] = want[result{strings.Replace(key.series, ":total", ":increase", 1), key.time}] == nil
 	}
+	// Only totals have results for the first windows, which the rollup has seen in part.
+	emitted := resultsOf(t, b.Addr())
+	maps.DeleteFunc(want, func(key result, _ value) bool {
+		series := emitted[key.series]
+		return !strings.Contains(key.series, ":total") && len(series) > 0 && key.time < series[0].Time.UnixMilli()
+	})
 	sampled := func(results map[result]value) map[result]value {
 		maps.DeleteFunc(results, func(key result, _ value) bool { return unsampled[key] })
 		return results
@@ -132,6 +150,26 @@ send: {topic: true, remote_write: {url: "http://%s/api/v1/write"}}`, p.wait, p.e
 		maps.DeleteFunc(got, misread)
 		return sampled(got)
 	})
+}
+
+// startBalancer starts a load balancer that gives each connection to a random process, and tries the others if that one is down.
+func startBalancer(t *testing.T, processes []*server, isCutOff *atomic.Bool) *server {
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: "rollup"})
+	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
+	proxy.Transport = &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
+		if isCutOff.Load() {
+			return nil, errors.New("the sender is cut off")
+		}
+		for _, i := range rand.Perm(len(processes)) {
+			if conn, err := net.Dial("tcp", processes[i].address); err == nil {
+				return conn, nil
+			}
+		}
+		return nil, errors.New("all processes are down")
+	}}
+	web := httptest.NewServer(proxy)
+	t.Cleanup(web.Close)
+	return &server{address: web.Listener.Addr().String()}
 }
 
 // lostSamples matches the counters of Prometheus for samples that it has given up, unless they are 0.
@@ -307,6 +345,7 @@ func (v *timedValue) UnmarshalJSON(text []byte) error {
 
 type queried struct {
 	Metric             map[string]string
+	Value              timedValue
 	Values, Histograms []timedValue
 }
 

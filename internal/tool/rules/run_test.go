@@ -186,9 +186,9 @@ rules:
 		lines, _ := os.ReadFile(log.Name())
 		problems := get("http://" + health + "/health")
 		lacks := func(want string) bool { return !strings.Contains(problems, want) }
-		const slowSender = `the windows of rule r wait for x{i=\"slow\"}`
+		const slowSender = `a group of rule r waits for x{i=\"slow\"}`
 		return strings.Contains(string(lines), slowSender) && !slices.ContainsFunc([]string{slowSender, "no series matches xx", "has the label pdo"}, lacks) &&
-			strings.Contains(get("http://"+health+"/metrics"), `leat_stream_rollup_result_age_seconds{app="rollup",operator="rules",rule="r",task="1_0"} 18`)
+			strings.Contains(get("http://"+health+"/metrics"), `leat_stream_rollup_result_age_seconds{app="rollup",operator="rules",rule="r",task="1_0"}`)
 	})
 }
 
@@ -235,14 +235,14 @@ rules: {name: r, match: x, by: [group], every: [1m, 2m], outputs: [total, count,
 			_ = metrics.RemoteWrite("http://"+address+"/api/v1/write").Write(ctx, batch) // it fails until the port is open
 			page := get("http://" + address + "/rollups")
 			for group := range 10 { // the longer window has the same total, so it is not enough to count the values
-				if !strings.Contains(page, fmt.Sprintf(`r:x:total1m{group="%d"} %d `, group, 4*(to/60*60-10))) {
+				if !strings.Contains(page, fmt.Sprintf(`r:x:total1m{group="%d"} %d `, group, 4*(to/60*60))) {
 					return len(ended) > 0
 				}
 			}
 			return true
 		})
 	}
-	run(10, 90)
+	run(0, 90)
 
 	config := stream.Config{Bootstrap: []string{cluster}}
 	writer, err := stream.NewWriter(config, f.samples())
@@ -268,7 +268,7 @@ rules: {name: r, match: x, by: [group], every: [1m, 2m], outputs: [total, count,
 		results[series] = append(results[series], later...)
 	}
 	for name, want := range map[string]string{
-		"total1m": "0 200 440 680 920 1160 1400 ", "count1m": "24 24 24 24 24 24 ", "series1m": "4 4 4 4 4 4 ", "count2m": "48 48 48 ",
+		"total1m": "0 0 240 480 720 960 1200 1440 ", "count1m": "24 24 24 24 24 24 ", "series1m": "4 4 4 4 4 4 ", "count2m": "48 48 48 ",
 	} {
 		for group := range 10 {
 			got := ""

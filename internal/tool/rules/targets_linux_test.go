@@ -193,7 +193,7 @@ send: {topic: true, remote_write: {url: "%s/api/v1/write"}}`, web.URL))
 		}
 	}
 	old := start.Add(-150 * time.Minute)
-	feed(samplesOf(old, 0, 2), "the old windows have closed", closed(old.Add(time.Minute)))
+	feed(samplesOf(old, 0, 3), "the old windows have closed", closed(old.Add(2*time.Minute)))
 	var samples []rollup.Sample
 	for minute := 0; minute < 18; minute += 6 {
 		samples = samplesOf(start, minute, minute+6)

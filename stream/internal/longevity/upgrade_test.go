@@ -172,7 +172,7 @@ func (s *site) finish() {
 
 	s.finishDeposits()
 
-	s.awaitResults(100, 130, `job:requests_total:total1m{job="api"} 120: 220`, `job:requests_total:increase2m{job="api"} 120: 220`,
+	s.awaitResults(100, 130, `job:requests_total:total1m{job="api"} 120: 220`, `job:requests_total:total2m{job="api"} 120: 220`,
 		`gauges:queue_length:max1m{job="api"} 120: 930`)
 }
 

@@ -1,0 +1,110 @@
+package rollup
+
+import "github.com/leatlog/leat/internal/metric"
+
+// This file keeps the windows of a group open while one of its series is behind.
+//
+// Suppose that it is 12:20, and a sample for 12:00 arrives. Its series lags by 20 minutes. A series sends its samples in order, so
+// it has promised only that nothing before 12:00 will follow. The collector holds the series' groups at 12:00, and tells their mergers.
+// A merger closes a group's windows only up to the earliest hold of any collector. Other groups go on with the watermark.
+//
+// The series can end without notice, so its groups don't wait forever. They give up when its lag has doubled, when it has been
+// silent for Config.Silence while other requests arrived, or when it is Config.MaxDelay behind the newest sample. The first limit
+// matters for series that always lag by a few seconds, as cAdvisor's do: when one ends, it costs seconds and not minutes.
+//
+// The rejected alternative is to follow senders. A request doesn't say which server or shard has sent it.
+
+// hold keeps the windows of a group open. Its times are ends of windows, or never if they hold nothing.
+type hold struct {
+	// behind follows promised, which is the least promise of the group's series at the current review. It trails by the leeway,
+	// because a sender that is behind can also bring new series.
+	behind   trailingTime
+	promised int64
+	// doubted precedes the first window whose growth may have to be taken back. See counter.go.
+	doubted int64
+	// announced is the hold that the merger knows.
+	announced int64
+}
+
+// until returns the time up to which the group's windows may close. A nil hold holds nothing.
+func (h *hold) until() int64 {
+	if h == nil {
+		return never
+	}
+	return min(h.behind.Time, h.doubted)
+}
+
+// ensureHold returns the group's hold, and adds one that holds nothing if it is missing.
+func (g *group) ensureHold() *hold {
+	if g.hold == nil {
+		g.hold = &hold{behind: trailingTime{Time: never}, promised: never, doubted: never, announced: never}
+		g.rule.held = append(g.rule.held, g)
+	}
+	return g.hold
+}
+
+// isBehind reports whether windows wait for a series that has reached a time with a lag.
+func (m *moment) isBehind(time int64, lag int32, l limits) bool {
+	return int64(lag) > l.leeway() && time >= m.Newest-l.MaxDelay
+}
+
+// promise returns the time up to which windows can close without the series' next sample, if they wait for it at all.
+func (s *series) promise(m *moment, l limits) (time int64, waits bool) {
+	if !m.isBehind(s.time, s.lag, l) || s.silence(m) > l.Silence {
+		return 0, false
+	}
+	return max(s.time, m.Newest-2*int64(s.lag)), true
+}
+
+// updateHolds recomputes the holds of all groups, and reports whether any has released a window.
+func (c *collector) updateHolds() (released bool) {
+	now := &c.head.moment
+	for _, r := range c.rules {
+		r.slowest = slowest{}
+		for _, g := range r.held {
+			g.hold.promised = never
+			g.hold.doubted = never
+		}
+	}
+	for _, s := range c.all() {
+		if int64(s.lag) > c.head.Limits.leeway() || s.isInDoubt() {
+			s.holdGroups(now, c.head.Limits)
+		}
+	}
+	for _, r := range c.rules {
+		for _, g := range r.held {
+			g.hold.behind.follow(g.hold.promised, now.Clock, c.head.Limits)
+			released = released || g.hold.until() > g.hold.announced
+		}
+	}
+	return released
+}
+
+// holdGroups lowers the holds of the series' groups to what the series needs.
+func (s *series) holdGroups(now *moment, l limits) {
+	promise, isBehind := s.promise(now, l)
+	doubted, isDoubted := s.doubtedSample(now, l)
+	for g := range s.groups.all {
+		if g.rule.leavesOut(s) {
+			continue
+		}
+		if isBehind {
+			if h := g.ensureHold(); promise < h.promised {
+				h.promised = g.rule.lastEnd(promise)
+			}
+			g.rule.slowest.note(s)
+		}
+		if isDoubted {
+			h := g.ensureHold()
+			h.doubted = min(h.doubted, g.rule.lastEnd(doubted-1))
+		}
+	}
+}
+
+func (h *hold) append(dst []byte) []byte {
+	return metric.AppendInts(h.behind.append(dst), h.doubted, h.announced)
+}
+
+func readHold(d *metric.Decoder) hold {
+	return hold{behind: readTrailingTime(d), doubted: d.Int(), announced: d.Int()}
+}

@@ -1,0 +1,165 @@
+package rollup
+
+import (
+	"math"
+	"slices"
+
+	"github.com/leatlog/leat/internal/metric"
+)
+
+// mergedGroup is a group in a merger.
+type mergedGroup struct {
+	labels metric.Labels
+	// closed is the time up to which the group's windows have closed. It stands still while the group is dormant, so that a sender
+	// that is behind can still fill the windows for which nothing was emitted.
+	closed int64
+	// holds has the hold of each collector that has one, by partition.
+	holds map[int64]int64
+	// cells haven't been added to the levels yet. Late cells wait here for the next window that closes.
+	cells cells
+	// firstRound is the time at which the group's first round of samples ended, or 0. See first_window.go.
+	firstRound int64
+	// levels has an element for each interval.
+	levels []level
+	// total has the increases of all cells. Its time is the end of the last window that has had one.
+	total growth
+	// needed is the end of the last window whose histogram was as coarse as that of the total.
+	needed int64
+	// bound is the spelling of the label le in the results, or "" for that of the group. otherBound is the one that cells can have.
+	bound, otherBound string
+	// regrouped is set from an edit that has changed the series of the group until its longest window begins after that.
+	regrouped bool
+}
+
+// level is the current window of one length.
+type level struct {
+	cell cell
+	// before is the total at its start. grown is set if late samples have been added to the total since then.
+	before growth
+	grown  bool
+	// shown has the outputs that the last window had. Those that the next one lacks get a stale marker.
+	shown outputSet
+}
+
+// isDormant reports whether closing a window without cells would emit nothing, now or later.
+func (g *mergedGroup) isDormant() bool {
+	for i := range g.levels {
+		if l := &g.levels[i]; l.shown != 0 || l.cell.end != 0 || l.grown {
+			return false
+		}
+	}
+	return true
+}
+
+// hasEnded reports whether the group is dormant, and no collector has announced more samples.
+func (g *mergedGroup) hasEnded() bool { return len(g.cells) == 0 && len(g.holds) == 0 && g.isDormant() }
+
+// setHold notes up to which time a collector lets the windows close.
+func (g *mergedGroup) setHold(collector, until int64) {
+	switch {
+	case until == never:
+		delete(g.holds, collector)
+		if len(g.holds) == 0 {
+			g.holds = nil
+		}
+	case g.holds == nil:
+		g.holds = map[int64]int64{collector: until}
+	default:
+		g.holds[collector] = until
+	}
+}
+
+// limit returns the time up to which all collectors have sent the group's cells.
+func (g *mergedGroup) limit(watermark int64) int64 {
+	for _, until := range g.holds {
+		watermark = min(watermark, until)
+	}
+	return watermark
+}
+
+// nextEnd returns the end of the next window that needs closing, or never.
+func (g *mergedGroup) nextEnd(r *mergedRule, watermark int64) int64 {
+	if !g.isDormant() {
+		return r.windowEnd(g.closed + 1)
+	}
+	if len(g.cells) == 0 {
+		return never
+	}
+	// A new rule's first total includes the growth since the edit, so the cells before its first window wait like late ones.
+	closed := max(g.closed, r.complete.added)
+	if i := slices.IndexFunc(g.cells, func(c cell) bool { return c.end > closed }); i >= 0 {
+		return r.windowEnd(g.cells[i].end)
+	}
+	// There is only late growth. It goes into the latest possible window, because a server may refuse an old result.
+	return max(r.windowEnd(closed+1), r.lastEnd(g.limit(watermark)))
+}
+
+// takeCells adds the cells up to an end to the total, and to the windows that contain theirs. It returns how they spell the bound.
+// The total has only the windows after totalsSince.
+func (g *mergedGroup) takeCells(every []int64, end, totalsSince int64) (used kind) {
+	due := g.cells.upTo(end)
+	for _, c := range due {
+		if c.end > totalsSince {
+			g.addToTotal(&c, end)
+		}
+		g.total.time = end
+		used |= c.bounds
+		for i, length := range every {
+			l := &g.levels[i]
+			windowEnd := (end + length - 1) / length * length
+			if c.end > windowEnd-length {
+				l.cell.end = windowEnd
+				l.cell.merge(&c)
+			} else if c.increase > 0 || (c.histogram != nil && c.histogram.Count > 0) {
+				l.grown = true
+			}
+		}
+	}
+	g.cells.drop(len(due))
+	return used
+}
+
+// addToTotal adds the increase of a cell to the running total, in the window with an end.
+func (g *mergedGroup) addToTotal(c *cell, end int64) {
+	total := &g.total
+	h := c.histogram
+	if h != nil && total.histogram != nil && h.Count > 0 && !metric.SameBounds(h, total.histogram) {
+		total.histogram = nil // a reset, because the total would otherwise keep only the shared bounds for ever
+	}
+	bothHistograms := h != nil && total.histogram != nil
+	if bothHistograms && (swallows(total.histogram.Count, h.Count) || swallows(total.histogram.Sum, h.Sum)) {
+		total.histogram = nil
+	}
+	if swallows(total.value, c.increase) {
+		total.value = 0
+	}
+	if total.time < end && g.regainsResolution(c, end) {
+		total.histogram = nil
+	}
+	*total = growth{end, total.value + c.increase, metric.Add(total.histogram, c.histogram)}
+	if h != nil && h.Count > 0 && !isFiner(h, total.histogram) {
+		g.needed = end
+	}
+}
+
+// regainsResolution reports whether the histogram of the total starts again with that of a window. One coarse sender would otherwise
+// lower its resolution for ever. PromQL takes a finer layout for a reset. That loses the observations since the last result, so it
+// waits until the longest window has shown all of them.
+func (g *mergedGroup) regainsResolution(c *cell, end int64) bool {
+	h := c.histogram
+	total := g.total.histogram
+	longest := &g.levels[len(g.levels)-1]
+	isShown := !longest.grown && (longest.cell.histogram == nil || longest.cell.histogram.Count == 0)
+	return h != nil && total != nil && h.Count > 0 && isFiner(h, total) && end-g.needed > forgetAfter && isShown
+}
+
+// isFiner reports whether a histogram has a higher resolution or a narrower zero bucket than another one.
+func isFiner(a, b *metric.Histogram) bool {
+	return a.Schema > b.Schema || a.ZeroThreshold < b.ZeroThreshold
+}
+
+// swallows reports whether a total is so large that rounding would lose much of an increase. One counter that wraps around to 2^64
+// is enough for that. The total then starts again at zero, which PromQL takes for a reset. Steady growth never gets there.
+func swallows(total, increase float64) bool {
+	return math.Abs(total) >= 1<<53 && increase != 0 && math.Abs(increase) < math.Abs(total)/(1<<40)
+}

@@ -1,0 +1,65 @@
+package rollup
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/metric"
+)
+
+// trailingTime is the least value that another time has had during the last leeway. It falls at once, and rises a leeway later.
+type trailingTime struct {
+	Time int64
+	// Rises are the future values of Time. Both of their fields ascend.
+	Rises []rise
+}
+
+// rise says that a trailingTime will advance To a time At a value of moment.Clock.
+type rise struct{ To, At int64 }
+
+// lower notes that the other time is at most limit now.
+func (t *trailingTime) lower(limit int64) {
+	if limit <= t.Time {
+		t.Time = limit
+		t.Rises = t.Rises[:0]
+		return
+	}
+	if i := slices.IndexFunc(t.Rises, func(r rise) bool { return r.To >= limit }); i >= 0 {
+		t.Rises[i].To = limit
+		t.Rises = t.Rises[:i+1]
+	}
+}
+
+// follow notes the other time's current value, and applies the rises that are due.
+func (t *trailingTime) follow(value, clock int64, l limits) {
+	t.lower(value)
+	for len(t.Rises) > 0 && t.Rises[0].At <= clock {
+		t.Time = t.Rises[0].To
+		t.Rises = slices.Delete(t.Rises, 0, 1)
+	}
+	next := rise{To: value, At: clock + l.leeway()}
+	last := len(t.Rises) - 1
+	switch {
+	case value == t.Time:
+	case last >= 0 && value == t.Rises[last].To:
+	case last >= 0 && next.At-t.Rises[last].At < l.tick(): // keeps the list short
+		t.Rises[last].To = value
+	default:
+		t.Rises = append(t.Rises, next)
+	}
+}
+
+func (t *trailingTime) append(dst []byte) []byte {
+	dst = metric.AppendInts(dst, t.Time, int64(len(t.Rises)))
+	for _, r := range t.Rises {
+		dst = metric.AppendInts(dst, r.To, r.At)
+	}
+	return dst
+}
+
+func readTrailingTime(d *metric.Decoder) trailingTime {
+	t := trailingTime{Time: d.Int()}
+	for range d.Count() {
+		t.Rises = append(t.Rises, rise{To: d.Int(), At: d.Int()})
+	}
+	return t
+}
