@@ -55,6 +55,17 @@ var (
 // prose returns a document without its blocks of code and commands.
 func prose(document string) string { return codeBlock.ReplaceAllString(document, "\n") }
 
+func TestDocsShowRealYAML(t *testing.T) {
+	yamlBlock := regexp.MustCompile("(?ms)^<!-- code: (\\S+) -->\n```yaml\n(.*?)^```$")
+	for name, document := range filesWithSuffix(t, ".md") {
+		for _, m := range yamlBlock.FindAllStringSubmatch(document, -1) {
+			if m[2] != readText(t, m[1]) {
+				t.Errorf("%s differs from %s: copy the file into its block", name, m[1])
+			}
+		}
+	}
+}
+
 func TestDocsShowRealCode(t *testing.T) {
 	quoted := regexp.MustCompile(`"([^"]+)"`)
 	looksLikeGo := regexp.MustCompile(`.*( := |\b(topology|stream|program)\.[A-Z]\w*\().*`)

@@ -14,7 +14,7 @@ rules:
   - name: cluster
     match: process_resident_memory_bytes
     by: []
-    every: [10s, 1m, 1h]
+    every: [1m, 1h]
     outputs: [last, max, series]
     quantiles: [0.5, 0.99]
 

@@ -24,7 +24,7 @@ func (g *group) noteFirstRound(s *series, r *metric.Reading, h *collectorHead) {
 		g.secondRound = h.Clock
 		return
 	}
-	startedLater := !r.Delta && r.Start > h.FirstNewest && r.Start < r.Time
+	startedLater := r.Start > h.FirstNewest && r.Start < r.Time
 	// A backlog can deliver hours of samples in the first minute, with series that appeared along the way.
 	appearsInBacklog := r.Time > h.FirstNewest+longestRound && r.Time < h.FirstClock-longestRound
 	if !startedLater && !appearsInBacklog {

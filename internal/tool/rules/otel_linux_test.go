@@ -23,6 +23,9 @@ func TestWithOpenTelemetry(t *testing.T) {
 	b := brokertest.Start(t)
 	process := startRollup(t, "the process", b.Addr(), `wait: {grace: 1s}
 rules: [{name: r, match: '{job="shop"}', by: [], every: 1s, outputs: increase}]`)
+	await.True(t, "the rollup has begun before the SDK's first window", func() bool {
+		return process.send(rollup.Sample{Labels: rollup.NewLabels("clock", nil), Time: time.Now().Add(-time.Minute)}) == nil
+	})
 	sdk := exec.CommandContext(t.Context(), python, "testdata/otel.py", "http://"+process.address+"/v1/metrics")
 	sdk.Stderr = t.Output()
 	out, err := sdk.StdoutPipe()
@@ -80,7 +83,7 @@ rules: [{name: r, match: '{job="shop"}', by: [], every: 1s, outputs: increase}]`
 
 func TestOpenTelemetrySDKsNeedOnlyTheirEndpoint(t *testing.T) {
 	python := thirdparty.Python(t)
-	r := start(t, "receive: {listen: ADDRESS}\nwait: {grace: 100ms, silence: 1s}\nrules: {name: r, match: '{__name__=~\".+\"}', by: [], every: 1s, outputs: increase}")
+	r := start(t, "receive: {listen: ADDRESS}\nwait: {grace: 100ms, silence: 1s}\nrules: {name: r, match: '{__name__=~\".+\"}', by: [], every: 1s, outputs: total}")
 	for _, sdk := range []*exec.Cmd{exec.Command("go", "run", "-C", "testdata/otel", "."), exec.Command(python, "testdata/otel_defaults.py")} {
 		sdk.Env = append(os.Environ(), "OTEL_EXPORTER_OTLP_ENDPOINT=http://"+r.address)
 		if out, err := sdk.CombinedOutput(); err != nil || strings.Contains(string(out), "ailed") {
@@ -91,7 +94,7 @@ func TestOpenTelemetrySDKsNeedOnlyTheirEndpoint(t *testing.T) {
 		_ = r.send(rollup.Sample{Labels: rollup.NewLabels("clock", nil), Time: time.Now()}) // it closes the windows
 		results := resultsOf(t, r.bootstrap)
 		return !slices.ContainsFunc([]string{"go_grpc", "go_http", "python_grpc", "python_http"}, func(name string) bool {
-			return !slices.ContainsFunc(results["r:"+name+"_total:increase1s{}"], func(s rollup.Sample) bool { return s.Value == 7 })
+			return !slices.ContainsFunc(results["r:"+name+"_total:total1s{}"], func(s rollup.Sample) bool { return s.Value == 7 })
 		})
 	})
 }
