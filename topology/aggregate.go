@@ -57,12 +57,12 @@ func (g *Grouped[K, V]) AggregateRecord[A any](name string, f func(A, *Record[K,
 
 // Count is [Grouped.Count] for each key and window.
 func (g *WindowedGroup[K, V]) Count[_ onUse](name string, opts ...WindowOption) *WindowedTable[K, int64] {
-	return &WindowedTable[K, int64]{aggregateByWindow(&g.windowedFlow, name, counting[K, V](), collect(opts))}
+	return &WindowedTable[K, int64]{g.aggregate(name, inWindows(counting[K, V]()), collect(opts))}
 }
 
 // Reduce is [Grouped.Reduce] for each key and window. f also combines the sessions that a record joins.
 func (g *WindowedGroup[K, V]) Reduce[_ onUse](name string, f func(V, V) V, opts ...WindowOption) *WindowedTable[K, V] {
-	return &WindowedTable[K, V]{aggregateByWindow(&g.windowedFlow, name, reducing[K](g.out, f), collect(opts))}
+	return &WindowedTable[K, V]{g.aggregate(name, inWindows(reducing[K](g.out, f)), collect(opts))}
 }
 
 // Aggregate is [Grouped.Aggregate] for each key and window. For sessions it needs a [Merger].
@@ -72,7 +72,7 @@ func (g *WindowedGroup[K, V]) Aggregate[A any](name string, f func(A, V) A, opts
 
 // AggregateRecord is [WindowedGroup.Aggregate] for a function of the record that can fail.
 func (g *WindowedGroup[K, V]) AggregateRecord[A any](name string, f func(A, *Record[K, V]) (A, error), opts ...WindowOption) *WindowedTable[K, A] {
-	return &WindowedTable[K, A]{aggregateByWindow(&g.windowedFlow, name, aggregating(g.out, f), collect(opts))}
+	return &WindowedTable[K, A]{g.aggregate(name, inWindows(aggregating(g.out, f)), collect(opts))}
 }
 
 // ofAggregate returns the Record form of a function of an aggregate and a value. It returns nil for nil, which is a mistake
@@ -196,6 +196,13 @@ func (s flow) aggregation(name string, a traits, aggregates run.Format, o *optio
 	return op, rows
 }
 
+// inWindows returns the aggregation whose results are the aggregates of a.
+//
+//go:noinline
+func inWindows[K, V, A any](a aggregator[K, V, A]) windowedAggregation {
+	return func(g *windowedFlow, name string, o *options) table { return aggregateByWindow(g, name, a, o) }
+}
+
 // aggregateByWindow adds an aggregation in windows.
 //
 //go:noinline
@@ -219,7 +226,7 @@ func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K
 	encodable[K, V](g.out)
 	g.aggregations = append(g.aggregations, rows.node)
 	g.out.t.windows[rows.node] = g.windows
-	return table{out: rows, hasStore: true, windows: &tableWindows{g.windows, spec.Key}}
+	return table{out: rows, hasStore: true, windows: &tableWindows{Windows: g.windows, key: spec.Key}}
 }
 
 // mergerOf returns the function that combines two aggregates. It returns nil if the aggregation has none.

@@ -57,5 +57,5 @@ func (c *Cogrouped[K, A]) Aggregate(name string, opts ...TableOption) *Table[K, 
 // AggregateIn is [Cogrouped.Aggregate] for each key and window. For sessions it needs a [Merger].
 func (c *Cogrouped[K, A]) AggregateIn(name string, w Windows, opts ...WindowOption) *WindowedTable[K, A] {
 	g := &windowedFlow{out: c.merged(), windows: w}
-	return &WindowedTable[K, A]{aggregateByWindow(g, name, aggregating(g.out, applyUpdate[K, A]), collect(opts))}
+	return &WindowedTable[K, A]{g.aggregate(name, inWindows(aggregating(g.out, applyUpdate[K, A])), collect(opts))}
 }

@@ -80,6 +80,33 @@ func ExampleWallTTL() {
 	//  <nil>
 }
 
+// Page views by minute, hour and day. A view that is late for its minute still counts in its hour and its day while those are open.
+func ExampleWindowedTable_RollUp() {
+	views := topology.NewTopic("views", serde.String, serde.String) // by page
+
+	t := topology.New()
+	minutes := t.From(views).GroupByKey().
+		Window(topology.Tumbling(time.Minute).Grace(10*time.Second)).
+		Count("minutes", topology.OnWindowClose())
+	hours := minutes.RollUp("hours", topology.Tumbling(time.Hour))
+	days := hours.RollUp("days", topology.Days(time.UTC).Grace(time.Hour))
+	days.To(topology.NewTopic("daily", serde.Calendar(serde.String), serde.Int64))
+
+	p, err := t.Build()
+	if err != nil {
+		log.Fatal(err)
+	}
+	for line := range strings.Lines(p.Describe()) {
+		if _, store, found := strings.Cut(line, "; store "); found {
+			fmt.Print(store)
+		}
+	}
+	// Output:
+	// minutes; tumbling 1m0s, grace 10s, emits on close
+	// hours; tumbling 1h0m0s, grace 10s, emits on close
+	// days; days in UTC, grace 1h0m0s, emits on close
+}
+
 // The two most viewed pages of each minute, and the views of each page in each hour. Only the ranking needs a repartition.
 func ExampleWindowedTable_Top() {
 	views := topology.NewTopic("views", serde.String, serde.String) // by page
@@ -89,7 +116,7 @@ func ExampleWindowedTable_Top() {
 	t := topology.New()
 	minutes := t.From(views).GroupByKey().Window(topology.Tumbling(time.Minute)).Count("minutes", topology.OnWindowClose())
 	minutes.Top("popular", 2, cmp.Compare).To(popular)
-	minutes.Rewindow(topology.Tumbling(time.Hour)).Reduce("hours", plus, topology.OnWindowClose()).To(hourly)
+	minutes.RollUp("hours", topology.Tumbling(time.Hour)).To(hourly)
 
 	p, err := t.Build()
 	if err != nil {

@@ -72,36 +72,34 @@ func (g *Grouped[K, V]) Last[_ onUse](name string, opts ...TableOption) *Table[K
 // Sum is [Grouped.Sum] for each key and window.
 func (g *WindowedGroup[K, V]) Sum[N Number](name string, f func(V) N, opts ...WindowOption) *WindowedTable[K, N] {
 	if isFloat[N]() {
-		totals := aggregateByWindow(&g.windowedFlow, name, totalling[K]("sum", f), collect(opts))
-		return &WindowedTable[K, N]{resultsOf[WindowedKey[K]](totals, sumOf[N], nil)}
+		return &WindowedTable[K, N]{g.aggregate(name, totalByWindow[K]("sum", f, sumOf[N]), collect(opts))}
 	}
-	return &WindowedTable[K, N]{aggregateByWindow(&g.windowedFlow, name, summing[K](f), collect(opts))}
+	return &WindowedTable[K, N]{g.aggregate(name, inWindows(summing[K](f)), collect(opts))}
 }
 
 // Min is [Grouped.Min] for each key and window.
 func (g *WindowedGroup[K, V]) Min[N cmp.Ordered](name string, f func(V) N, opts ...WindowOption) *WindowedTable[K, N] {
-	return &WindowedTable[K, N]{aggregateByWindow(&g.windowedFlow, name, extreme[K]("min", f), collect(opts))}
+	return &WindowedTable[K, N]{g.aggregate(name, inWindows(extreme[K]("min", f)), collect(opts))}
 }
 
 // Max is [Grouped.Max] for each key and window.
 func (g *WindowedGroup[K, V]) Max[N cmp.Ordered](name string, f func(V) N, opts ...WindowOption) *WindowedTable[K, N] {
-	return &WindowedTable[K, N]{aggregateByWindow(&g.windowedFlow, name, extreme[K]("max", f), collect(opts))}
+	return &WindowedTable[K, N]{g.aggregate(name, inWindows(extreme[K]("max", f)), collect(opts))}
 }
 
 // Mean is [Grouped.Mean] for each key and window.
 func (g *WindowedGroup[K, V]) Mean[N Number](name string, f func(V) N, opts ...WindowOption) *WindowedTable[K, float64] {
-	totals := aggregateByWindow(&g.windowedFlow, name, totalling[K]("mean", f), collect(opts))
-	return &WindowedTable[K, float64]{resultsOf[WindowedKey[K]](totals, aggregate.Total.Mean, nil)}
+	return &WindowedTable[K, float64]{g.aggregate(name, totalByWindow[K]("mean", f, aggregate.Total.Mean), collect(opts))}
 }
 
 // First is [Grouped.First] for each key and window.
 func (g *WindowedGroup[K, V]) First[_ onUse](name string, opts ...WindowOption) *WindowedTable[K, V] {
-	return &WindowedTable[K, V]{pickByWindow[K, V](&g.windowedFlow, name, "first", collect(opts))}
+	return &WindowedTable[K, V]{g.aggregate(name, pickByWindow[K, V]("first"), collect(opts))}
 }
 
 // Last is [Grouped.Last] for each key and window.
 func (g *WindowedGroup[K, V]) Last[_ onUse](name string, opts ...WindowOption) *WindowedTable[K, V] {
-	return &WindowedTable[K, V]{pickByWindow[K, V](&g.windowedFlow, name, "last", collect(opts))}
+	return &WindowedTable[K, V]{g.aggregate(name, pickByWindow[K, V]("last"), collect(opts))}
 }
 
 func isFloat[N Number]() bool { return N(1)/2 != 0 }
@@ -203,9 +201,18 @@ func pickByKey[K, V any](s flow, name string, kind graph.Kind, o *options) table
 }
 
 //go:noinline
-func pickByWindow[K, V any](g *windowedFlow, name string, kind graph.Kind, o *options) table {
-	a := picking[K, V](g.out, name, kind, o)
-	return resultsOf[WindowedKey[K]](aggregateByWindow(g, name, a, o), timedValue[V], a.serde.(aggregate.TimedSerde[V]).Values)
+func pickByWindow[K, V any](kind graph.Kind) windowedAggregation {
+	return func(g *windowedFlow, name string, o *options) table {
+		a := picking[K, V](g.out, name, kind, o)
+		return resultsOf[WindowedKey[K]](aggregateByWindow(g, name, a, o), timedValue[V], a.serde.(aggregate.TimedSerde[V]).Values)
+	}
+}
+
+//go:noinline
+func totalByWindow[K, V any, N, R Number](kind graph.Kind, f func(V) N, result func(aggregate.Total) R) windowedAggregation {
+	return func(g *windowedFlow, name string, o *options) table {
+		return resultsOf[WindowedKey[K]](aggregateByWindow(g, name, totalling[K](kind, f), o), result, nil)
+	}
 }
 
 // resultsOf returns the table that users see of an aggregation whose aggregates have more than the result. values is the serde

@@ -17,6 +17,8 @@ type tableWindows struct {
 	Windows
 	// key is the Serde[K] of the keys without their windows.
 	key run.Format
+	// origin is the aggregation that has created the windows.
+	origin windowedOrigin
 }
 
 // Stream returns every update of the table, see [Table.Stream]. The value is null if a key was removed, as when two sessions are merged. The
@@ -60,10 +62,13 @@ func (t *WindowedTable[K, V]) DropWindow() *Stream[K, V] {
 	return &Stream[K, V]{flow{s.t, node, t.table.windows.key, s.value}}
 }
 
-// Rewindow groups the results of each key by longer windows, without a repartition topic:
+// Rewindow groups the results of each key by longer windows, without a repartition topic. Here it finds each hour's busiest minute:
 //
 //	minutes := hits.GroupByKey().Window(topology.Tumbling(time.Minute)).Count("minutes", topology.OnWindowClose())
-//	hours := minutes.Rewindow(topology.Tumbling(time.Hour)).Reduce("hours", add, topology.OnWindowClose())
+//	peaks := minutes.Rewindow(topology.Tumbling(time.Hour)).Max("peaks", topology.Identity, topology.OnWindowClose())
+//
+// A record that was late for its minute is in no result, so the hour won't see it either. For hourly totals that include such
+// records, use [WindowedTable.RollUp].
 //
 // The table must emit [OnWindowClose], because the updates of a minute would otherwise be added up. Its windows must not
 // overlap, and each must lie within the longer windows. A session counts in the windows that have its last record. The

@@ -15,6 +15,8 @@ import (
 
 var (
 	hourly      = topology.NewTopic("hourly", serde.Windowed(serde.String, time.Hour), serde.JSON[int]())
+	daily       = topology.NewTopic("daily", serde.Calendar(serde.String), serde.JSON[int]())
+	busiest     = topology.NewTopic("busiest", serde.Windowed(serde.String, time.Hour), serde.JSON[int]())
 	bestsellers = topology.NewTopic("bestsellers", serde.JSON[topology.Window](), serde.JSON[[]topology.KeyValue[string, int]]())
 )
 
@@ -25,16 +27,21 @@ func minutesAndHours() *topology.Topology {
 		Window(topology.Tumbling(time.Minute).Grace(10*time.Second)).
 		Aggregate("minutes", addCups, topology.OnWindowClose())
 
-	hours := minutes.Rewindow(topology.Tumbling(time.Hour)).
-		Reduce("hours", func(a, b int) int { return a + b }, topology.OnWindowClose())
+	hours := minutes.RollUp("hours", topology.Tumbling(time.Hour))
+	days := hours.RollUp("days", topology.Days(time.UTC).Grace(time.Hour))
 	hours.To(hourly)
+	days.To(daily)
+
+	peaks := minutes.Rewindow(topology.Tumbling(time.Hour)).
+		Max("peaks", topology.Identity, topology.OnWindowClose())
+	peaks.To(busiest)
 
 	hours.Top("bestsellers", 2, cmp.Compare).To(bestsellers)
 
 	return t
 }
 
-func TestRewindowAndTop(t *testing.T) {
+func TestLongerWindowsAndTop(t *testing.T) {
 	d := streamtest.New(t, minutesAndHours())
 	for i, product := range []string{"latte", "tea", "mocha", "latte"} {
 		d.Input(sales).Send(product, Sale{Cups: i + 1}, minute(10*i))
@@ -42,6 +49,7 @@ func TestRewindowAndTop(t *testing.T) {
 	d.Input(sales).Send("tea", Sale{Cups: 1}, minute(62))
 	const hour = "@2026-05-04T12:00:00.000Z/2026-05-04T13:00:00.000Z "
 	expect(t, d, hourly, "latte"+hour+"5", "mocha"+hour+"3", "tea"+hour+"2")
+	expect(t, d, busiest, "latte"+hour+"4", "mocha"+hour+"3", "tea"+hour+"2")
 	expect(t, d, bestsellers, hour[1:]+"[{latte 5} {mocha 3}]")
 }
 

@@ -25,6 +25,8 @@ type numbers[T any] struct {
 	text func() T
 	// write builds a To, which needs no conversion. It can be nil.
 	write func(to *step)
+	// rollUp calls RollUp. It is nil for a table without windows.
+	rollUp func(name string, w topology.Windows, opts []topology.WindowOption) *numbers[T]
 }
 
 func numbersOf[N int64 | float64](t *topology.Table[string, N]) *numbers[*table] {
@@ -39,6 +41,9 @@ func windowedNumbersOf[N int64 | float64](t *topology.WindowedTable[string, N]) 
 		text: func() *windowedTable { return t.MapValues(text[N]) },
 		write: func(to *step) {
 			write[windowedKey, N](to, t.To, t.ToSink[struct{}], keysOf(to.shapes[to.id].windows, false), decimal[N]{})
+		},
+		rollUp: func(name string, w topology.Windows, opts []topology.WindowOption) *numbers[*windowedTable] {
+			return windowedNumbersOf(t.RollUp(name, w, opts...))
 		},
 	}
 }
@@ -138,6 +143,15 @@ func (t *tally) take(other *tally) *tally {
 	return t
 }
 
+func talliesOf(t *topology.WindowedTable[string, *tally]) *numbers[*windowedTable] {
+	return &numbers[*windowedTable]{
+		text: func() *windowedTable { return t.MapValues(func(t *tally) string { return t.Sum }) },
+		rollUp: func(name string, w topology.Windows, opts []topology.WindowOption) *numbers[*windowedTable] {
+			return talliesOf(t.RollUp(name, w, opts...))
+		},
+	}
+}
+
 func (s *step) foldInPlace(t *tally, r *record) (_ *tally, err error) {
 	t = cmp.Or(t, new(tally))
 	t.Sum, err = s.foldRecord(t.Sum, r)
@@ -145,6 +159,10 @@ func (s *step) foldInPlace(t *tally, r *record) (_ *tally, err error) {
 }
 
 func (s *step) aggregate() {
+	if shorter, found := rolledUpFrom(s.Program, s.id); found {
+		s.rollUp(shorter)
+		return
+	}
 	var opts []any
 	kind := s.Windows.Kind
 	cogroup := len(s.In) > 1
@@ -221,8 +239,7 @@ func (s *step) aggregateInWindows(more []any) {
 	s.side = g.Late
 	switch {
 	case s.inPlace:
-		t := g.AggregateRecord(s.name, s.foldInPlace, opts...)
-		s.windowedNumbers = &numbers[*windowedTable]{text: func() *windowedTable { return t.MapValues(func(t *tally) string { return t.Sum }) }}
+		s.windowedNumbers = talliesOf(g.AggregateRecord(s.name, s.foldInPlace, opts...))
 	case s.Fold == model.Count:
 		s.windowedNumbers = windowedNumbersOf(g.Count(s.name, opts...))
 	case s.Fold == model.Sum && s.choose(2) == 0:

@@ -39,6 +39,9 @@ func (c Case) added() []bool {
 		changed = false
 		for id, s := range c.Program {
 			lacks := s.How.Added || slices.ContainsFunc(s.In, func(in int) bool { return added[in] })
+			if shorter, found := rolledUpFrom(c.Program, id); found && added[shorter] {
+				lacks = true
+			}
 			isRead := s.Op == model.To || s.Op == model.ToTable || s.Op == model.Aggregate || s.Op == model.JoinForeign
 			for other, o := range c.Program {
 				sharesStore := (o.Shares == id && id > 0) || (s.Shares == other && other > 0)

@@ -5,11 +5,13 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
@@ -34,6 +36,18 @@ func check(t *testing.T, c Case) {
 func TestPrograms(t *testing.T) { checkSeeds(t, ForMemory, slow.Size[uint64](100, 400)) }
 
 func TestSourcePrograms(t *testing.T) { checkSeeds(t, WithSources, slow.Size[uint64](40, 100)) }
+
+func TestRollUpPrograms(t *testing.T) {
+	withRollUp := func(seed uint64) Case {
+		for random := rand.New(rand.NewPCG(seed, 71)); ; {
+			candidate := random.Uint64()
+			if slices.ContainsFunc(memoryGenerator(candidate).p, func(s model.Step) bool { return s.How.RollUp }) {
+				return ForMemory(candidate)
+			}
+		}
+	}
+	checkSeeds(t, withRollUp, 30)
+}
 
 // checkSeeds checks the cases of the seeds from 0 up to a limit, unless -seeds names others.
 func checkSeeds(t *testing.T, caseOf func(seed uint64) Case, to uint64) {

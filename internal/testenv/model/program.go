@@ -49,7 +49,7 @@ const (
 
 	GroupBy    Op = "GroupBy"
 	GroupByKey Op = "GroupByKey"
-	// Aggregate reads a group, or two of them as Cogroup does, or a table with windows as Rewindow does.
+	// Aggregate reads a group, or two of them as Cogroup does, or a table with windows as Rewindow does. See also [Step.RollUp].
 	Aggregate Op = "Aggregate"
 
 	ToTable          Op = "ToTable"
@@ -130,6 +130,8 @@ type How struct {
 	Quiet bool
 	// AnyOrder is set for an aggregation that opts out of order.
 	AnyOrder bool
+	// RollUp is set for a result of [Step.RollUp].
+	RollUp bool
 	// Added is set for a step that a deploy adds while the app runs, together with those that need it.
 	Added bool
 	// Version and Past are those of the option Version, and History stands for WithHistory. They decide what a [Deploy] does.

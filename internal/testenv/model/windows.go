@@ -57,6 +57,18 @@ func (n *node) windows() Windows {
 	return w
 }
 
+// RollUp returns the step that the DSL's RollUp adds to an aggregation. The new step reads the aggregation's input and not its
+// results, so a record that is late for the shorter window still counts in a longer one that is open.
+func (s *Step) RollUp(w Windows, grace int64) Step {
+	longer := *s
+	longer.In = slices.Clone(s.In)
+	longer.Windows = w
+	longer.Windows.OnClose = w.OnClose || s.Windows.OnClose
+	longer.Grace = max(grace, s.Grace)
+	longer.How.RollUp = true
+	return longer
+}
+
 // windowed is an aggregation in windows.
 type windowed struct {
 	*node
