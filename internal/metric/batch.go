@@ -196,7 +196,7 @@ type Contents struct {
 // The defaults of rollup.Config that receivers need too.
 const (
 	DefaultSilence  = 2 * time.Minute
-	DefaultMaxDelay = time.Hour
+	DefaultMaxDelay = 55 * time.Minute
 )
 
 // batchFormat is the first number of an encoded batch.

@@ -110,7 +110,7 @@ func (c *collector) isDelayed(r *collectedRule) bool {
 	return r.slowest.time != 0 && r.slowest.time < c.head.Newest-lookback
 }
 
-// presence tells whether the series of a rule have ended, as after their metric was renamed. A collector keeps such series for an hour or more, so
+// presence tells whether the series of a rule have ended, as after their metric was renamed. A collector keeps such series for about an hour, so
 // their number would show that much too late. But the series of a job that runs now and then end, too. So they must have been there for three minutes
 // on end, and be gone for five and for twice as long as ever before. Times are those of moment.Clock.
 type presence struct {

@@ -14,6 +14,9 @@ import (
 //  3. After an outage, time stands still for as long again, up to Config.Silence. Senders back off exponentially, so they need
 //     about that long to return. From then on, the senders that are still catching up are behind, and rule 2 covers them.
 //
+// No window stays open once it is Config.MaxDelay behind the newest sample. That bounds the memory, and keeps results young enough
+// for their servers.
+//
 // A replay must decide the same, so no rule reads the task's clock. All waiting is measured by the records' timestamps, which say when
 // a receiver got the request. Receivers keep that clock running in every partition: they write empty batches to the partitions for
 // which a request has no samples, and idle batches for a while after the last request.
@@ -133,9 +136,10 @@ func (p *eventTime) pause(outage int64, l limits) {
 
 // advance moves the watermark.
 func (p *eventTime) advance(l limits) {
-	if p.isPaused() {
-		return
-	}
 	p.Reached.follow(p.Newest, p.Clock, l)
-	p.Watermark = max(p.Watermark, min(p.Reached.Time, p.Clock-l.Grace))
+	limit := p.Reached.Time
+	if p.isPaused() {
+		limit -= l.MaxDelay
+	}
+	p.Watermark = max(p.Watermark, min(limit, p.Clock-l.Grace))
 }

@@ -34,6 +34,16 @@ func (h *hold) until() int64 {
 	return min(h.behind.Time, h.doubted)
 }
 
+// reset prepares a hold for a review, in which the group's series will lower it. While time is paused, the senders may not have
+// returned yet, so the hold advances only to the oldest window that may stay open.
+func (h *hold) reset(now *moment, oldest int64) {
+	h.promised = never
+	if now.isPaused() {
+		h.promised = max(h.until(), oldest)
+	}
+	h.doubted = never
+}
+
 // ensureHold returns the group's hold, and adds one that holds nothing if it is missing.
 func (g *group) ensureHold() *hold {
 	if g.hold == nil {
@@ -62,8 +72,7 @@ func (c *collector) updateHolds() (released bool) {
 	for _, r := range c.rules {
 		r.slowest = slowest{}
 		for _, g := range r.held {
-			g.hold.promised = never
-			g.hold.doubted = never
+			g.hold.reset(now, r.lastEnd(now.Newest-c.head.Limits.MaxDelay))
 		}
 	}
 	for _, s := range c.all() {

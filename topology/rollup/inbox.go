@@ -34,13 +34,20 @@ func readMessage(d *metric.Decoder) message {
 
 func (in inbox) add(m message) { in[m.collector] = append(in[m.collector], m) }
 
-// take removes and returns the messages with the earliest Clock, unless that is after limit.
-func (in inbox) take(limit int64) (taken []message) {
+// earliest returns the earliest Clock of a message, or never.
+func (in inbox) earliest() int64 {
+	clock := int64(never)
 	for _, queue := range in {
 		if len(queue) > 0 {
-			limit = min(limit, queue[0].clock)
+			clock = min(clock, queue[0].clock)
 		}
 	}
+	return clock
+}
+
+// take removes and returns the messages with the earliest Clock, unless that is after limit.
+func (in inbox) take(limit int64) (taken []message) {
+	limit = min(limit, in.earliest())
 	for _, collector := range slices.Sorted(maps.Keys(in)) {
 		queue := in[collector]
 		for len(queue) > 0 && queue[0].clock <= limit {

@@ -128,6 +128,9 @@ func (m *merger) Hold(input plan.Watermark) plan.Watermark {
 	for _, r := range m.rules {
 		input.Time = min(input.Time, r.earliestHold, r.firstDue())
 	}
+	if clock := m.inbox.earliest(); clock != never {
+		input.Due = clock
+	}
 	return input
 }
 

@@ -58,10 +58,7 @@ func (c *collector) hasEndBetween(from, to int64) bool {
 
 // review updates the holds, and sends what the mergers don't know yet.
 func (c *collector) review(full bool, out updateSender) error {
-	released := false
-	if !c.head.isPaused() {
-		released = c.updateHolds()
-	}
+	released := c.updateHolds()
 	if full || released {
 		c.countSeries()
 	}

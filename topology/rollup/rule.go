@@ -98,7 +98,8 @@ type Config struct {
 	// that is behind. Default: 2 minutes.
 	Silence time.Duration
 	// MaxDelay is how far a series can be behind the newest sample and still keep its groups' windows open. It is also how long a series without
-	// samples is remembered, if that is more than 15 minutes, so that its growth counts when it returns. Default: 1 hour.
+	// samples is remembered, if that is more than 15 minutes, so that its growth counts when it returns. Default: 55 minutes,
+	// because Prometheus rejects results that are an hour old.
 	MaxDelay time.Duration
 }
 

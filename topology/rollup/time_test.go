@@ -133,6 +133,15 @@ func TestWaitingEnds(t *testing.T) {
 	})
 }
 
+// Samples that pass through will soon reach the present, and the server would then reject the oldest results.
+func TestPauseKeepsNoWindowBeyondTheGreatestDelay(t *testing.T) {
+	r := newRig(t, 2, oneRule(rollup.Count))
+	r.scrape(10, 30, "x")
+	r.sendAt(7200, point("x", 40, 1), point("x", 7000, 1), point("x", 7200, 1))
+	r.pass(7205, 7215)
+	r.want(t, "r:x:count1m{} 60:4 120:stale")
+}
+
 func TestLateStaleMarkerDelaysNothing(t *testing.T) {
 	r := newRig(t, 1, oneRule(rollup.Count))
 	r.live(point("x", 30, 1))

@@ -23,7 +23,8 @@ func TestFreshnessInPrometheus(t *testing.T) {
 		t.Skip("LEAT_TEST_FULL_SIZE is not set")
 	}
 	t.Parallel()
-	const window, scrape, lag = 30 * time.Second, 15 * time.Second, 20 * time.Minute
+	const window, scrape = 30 * time.Second, 15 * time.Second
+	const lag = 20 * time.Minute
 	store := newPrometheus(t, "store", "{}").start()
 	rules := fmt.Sprintf(`send: {remote_write: {url: "http://%s/api/v1/write"}}
 rules: {name: r, match: requests_total, by: [service], every: 30s, outputs: [total, increase], as: '{output}'}`, store.address)

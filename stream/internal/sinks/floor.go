@@ -3,6 +3,7 @@ package sinks
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -59,6 +60,19 @@ func (v *view) partition(p client.Partition) progress.Partition {
 	return progress.Partition{}
 }
 
+// watermark returns the least watermark that the readers of some sources have promised for a topic.
+func (v *view) watermark(topic string, sources []string) int64 {
+	tasks := 1
+	for _, source := range sources {
+		tasks = max(tasks, len(v.Topics[source]))
+	}
+	least := int64(math.MaxInt64)
+	for _, promised := range v.Promised(topic, sources, tasks) {
+		least = min(least, promised.Time)
+	}
+	return least
+}
+
 // round is one attempt to raise the floor.
 type round struct {
 	// covered is the end of the writer's partition when the round began. The round proves nothing about later records, so the floor
@@ -69,6 +83,8 @@ type round struct {
 	isFirst bool
 	// stages lists the topics that are still to be waited for. The last stage holds the sinks' own topics.
 	stages [][]string
+	// passed lists the topics of the previous stage.
+	passed []string
 	// goals has the unfinished partitions in stages[0]. It is nil until that stage begins.
 	goals map[client.Partition]*goal
 	// waitsFor describes what held the round up at the last view.
@@ -78,6 +94,8 @@ type round struct {
 // goal is the offset that a partition's reader has to reach.
 type goal struct {
 	end int64
+	// watermark is what the partition's writers had promised. The task must also have emitted the results that it makes due.
+	watermark int64
 	// calling is progress.Partition.Calling as of the moment when the task reached the end.
 	calling int64
 }
@@ -85,6 +103,9 @@ type goal struct {
 // reachedBy reports whether a task has committed all results of the records before the goal.
 func (g *goal) reachedBy(p progress.Partition) bool {
 	if p.Processed < min(g.end, p.End) && p.Unread == progress.Records {
+		return false
+	}
+	if due := p.Checkpoint.Input.Due(); due != 0 && due <= g.watermark {
 		return false
 	}
 	if g.calling == 0 {
@@ -124,8 +145,9 @@ func (r *round) passUpstream(v *view) bool {
 		if r.goals == nil {
 			r.goals = map[client.Partition]*goal{}
 			for _, topic := range r.stages[0] {
+				watermark := v.watermark(topic, r.passed)
 				for i, end := range v.Ends(topic) {
-					r.goals[client.Partition{Topic: topic, Partition: int32(i)}] = &goal{end: end}
+					r.goals[client.Partition{Topic: topic, Partition: int32(i)}] = &goal{end: end, watermark: watermark}
 				}
 			}
 		}
@@ -138,6 +160,7 @@ func (r *round) passUpstream(v *view) bool {
 			r.waitsFor = fmt.Sprintf("unprocessed records in %s", first)
 			return false
 		}
+		r.passed = r.stages[0]
 		r.stages = r.stages[1:]
 		r.goals = nil
 	}

@@ -51,6 +51,22 @@ func TestRoundWaitsOnlyForWhatCameBefore(t *testing.T) {
 	want(900, true, "")
 }
 
+func TestRoundWaitsForResultsThatTheWatermarkMakesDue(t *testing.T) {
+	v := &view{Snapshot: progress.NewSnapshot(0)}
+	v.Topics = map[string][]progress.Partition{"samples": {{}}, "cells": {{}}, "results": {{}}}
+	v.Topics["samples"][0].Checkpoint.Task = checkpoint.Task{Commits: 1, Promises: checkpoint.Promises{}.With("cells", plan.Watermark{Time: 50})}
+	merger := &checkpoint.Writers{Due: 50}
+	v.Topics["cells"][0].Checkpoint.Input.Writers = merger
+	r := &round{stages: [][]string{{"samples"}, {"cells"}, {"results"}}}
+	if r.passUpstream(v) {
+		t.Fatal("the round has passed a task that hasn't applied its watermark")
+	}
+	merger.Due = 51
+	if !r.passUpstream(v) {
+		t.Fatalf("the round waits for %s", r.waitsFor)
+	}
+}
+
 func TestRepeatedBatchSpansFetches(t *testing.T) {
 	r := repeat{until: 3}
 	buffer := []byte("a")

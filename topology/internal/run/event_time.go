@@ -122,7 +122,7 @@ func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]in
 		}
 		for _, s := range e.stages[added:] {
 			s.takesDue = n.Timed && !n.TimedForOthers
-			s.addsDue = n.HoldsResults
+			s.addsDue = n.HoldsResults || n.Final()
 		}
 	}
 }
