@@ -48,7 +48,7 @@ type progress struct {
 	position int64
 	// requestSamples limits the size of a request. It shrinks after a failure, which may have been a timeout.
 	requestSamples int
-	// stored has the samples behind the position that the server has accepted, in a batch of several requests that has then failed.
+	// stored has the samples after the position that the server has accepted, in a batch of several requests that has then failed.
 	stored map[place]bool
 	// searchedUntil grows by searchPause each time that a rejected request is halved.
 	searchedUntil time.Time

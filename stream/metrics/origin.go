@@ -113,7 +113,7 @@ func findKnownSenders(points []point) *knownSenders {
 	return known
 }
 
-// sweep removes the instruments whose series would have repeated their labels by a minute.
+// sweep removes the instruments that have ended: their series would have repeated their labels by now. minute counts from the Unix epoch.
 func (seen instruments) sweep(minute int64) {
 	maps.DeleteFunc(seen, func(_ uint64, s sighting) bool { return minute-s.noted > 2*seriesMinutes })
 }

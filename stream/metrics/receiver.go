@@ -335,7 +335,7 @@ func (r *Receiver) pack(q *request, failing bool) (records []*topology.Record[st
 		r.written[partition] = lastRecord{q.now, max(q.reached(), r.written[partition].newest)}
 	}
 	for partition, points := range byPartition {
-		marksEmptyRequest := partition == 0 && len(q.points) == q.leftOut
+		marksEmptyRequest := partition == 0 && len(q.points) == q.leftOut // a refusal needs at least one record
 		needsEmptyBatch := len(points) == 0 && (failing || r.written[partition].needsUpdate(q) || marksEmptyRequest)
 		if needsEmptyBatch {
 			add(partition, nil)

@@ -71,7 +71,8 @@ func (c *cell) addSeries(s *series) {
 	}
 }
 
-// merge adds the samples of another cell, and its series if both windows have the same end.
+// merge adds the samples of another cell, and its series if both windows have the same end. It leaves out samples and missed,
+// which the merger needs only when a cell arrives.
 func (c *cell) merge(other *cell) {
 	if c.count == 0 {
 		c.min = other.min

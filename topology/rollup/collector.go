@@ -106,10 +106,10 @@ type group struct {
 	hold *hold
 	// marks go to the merger with the next update.
 	marks marks
-	// secondRound is the Clock at which the group's first round ended, or 0. See first_window.go.
-	secondRound int64
-	labels      metric.Labels
-	members     int
+	// roundEndClock is the Clock at which the group's first round ended, or 0. See first_window.go.
+	roundEndClock int64
+	labels        metric.Labels
+	members       int
 	// bound is another spelling of the label le that a series has, or "".
 	bound string
 	// id is that of a series with the labels of the group.
@@ -190,7 +190,7 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 		h.HasNews = true
 	}
 	ticked := h.receive(r.Time.UnixMilli(), b, c.head.Limits)
-	if b.Refused > 0 && int(h.Task) < b.Partitions { // the others have it from their parent
+	if b.Refused > 0 && int(h.Task) < b.Partitions { // after a rescale, new tasks read their parent's records too
 		c.drop(rollupinfo.DropRefusedSample, b.Refused, errors.New(b.Refusal))
 	}
 	c.logRecord()
@@ -270,7 +270,6 @@ func (c *collector) take(p *metric.Point) plan.DropReason {
 		p.Passed = p.Passed || s.isEcho(&p.Reading, c.head.Watermark)
 		c.logSample(slot, s, &p.Reading)
 		reason = c.apply(s, &p.Reading)
-		c.head.Interval = cmp.Or(int64(s.step), c.head.Interval)
 	}
 	if s.groups == nil && reason != plan.DropDuplicate && reason != rollupinfo.DropReplica { // no result is affected
 		return ""

@@ -153,7 +153,7 @@ func (c *collector) appendSnapshot(dst []byte) []byte {
 }
 
 func (g *group) append(dst []byte) []byte {
-	dst = metric.AppendInts(g.marks.append(g.cells.append(dst)), g.secondRound, flag(g.hold != nil))
+	dst = metric.AppendInts(g.marks.append(g.cells.append(dst)), g.roundEndClock, flag(g.hold != nil))
 	if g.hold != nil {
 		dst = g.hold.append(dst)
 	}
@@ -163,7 +163,7 @@ func (g *group) append(dst []byte) []byte {
 func (g *group) read(d *metric.Decoder) {
 	g.cells = readCells(d)
 	g.marks = readMarks(d)
-	g.secondRound = d.Int()
+	g.roundEndClock = d.Int()
 	if d.Int() != 0 {
 		*g.ensureHold() = readHold(d)
 	}

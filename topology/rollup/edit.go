@@ -25,7 +25,7 @@ import (
 //
 // The totals of a new rule have all growth from the edit on, and those of a removed one all growth up to it, see retire.go.
 
-// coverage says what the cells of a rule in a collector are good for. All times are the starts of the first windows that are.
+// coverage says which results can be computed from a collector's cells. Each time is the start of the first such window.
 type coverage struct {
 	// Added is the time at which the rule begins if an edit has added it, or 0.
 	Added int64
@@ -81,7 +81,7 @@ func (c *collector) edit() error {
 		c.byID[r.id] = kept
 	}
 	for _, id := range slices.Sorted(maps.Keys(former)) {
-		if c.byID[id] == nil && former[id].has(Total) {
+		if c.byID[id] == nil {
 			c.retired = append(c.retired, former[id])
 		}
 	}
@@ -160,7 +160,10 @@ func (m *merger) edit() {
 	for _, to := range m.configured.rules {
 		r := newMergedRule(to)
 		// The merger has ignored the cells of a new rule if a collector has had it first. A removed rule can have had the same series.
-		begins := m.head.Latest + min(m.head.Latest, 1)
+		begins := int64(0)
+		if m.head.Latest > 0 {
+			begins = m.head.Latest + 1
+		}
 		if i := slices.IndexFunc(former, func(was *mergedRule) bool { return was.id == to.id }); i >= 0 {
 			m.carryOver(former[i], r)
 			begins = former[i].lastEnd(m.head.Watermark)
@@ -183,7 +186,7 @@ func (m *merger) edit() {
 		m.retire(removed)
 	}
 	for _, report := range m.reports {
-		m.follow(report)
+		m.noteCellLengths(report)
 	}
 }
 
@@ -192,6 +195,9 @@ func (m *merger) carryOver(was, r *mergedRule) {
 	r.written = was.written
 	r.groups = was.groups
 	for _, g := range r.groups {
+		if !g.expectsSamples() && g.nextEnd(was, m.head.Watermark) > m.head.Watermark { // a server may refuse an old stale marker
+			g.closed = max(g.closed, was.lastEnd(m.head.Watermark-lookback))
+		}
 		levels := make([]level, len(r.every))
 		for i, every := range r.every {
 			levels[i].before = g.total
@@ -215,8 +221,8 @@ func (m *merger) carryOver(was, r *mergedRule) {
 	}
 }
 
-// follow notes which windows cannot be computed from the cells of a collector.
-func (m *merger) follow(from *report) {
+// noteCellLengths notes which windows cannot be computed from the cells of a collector.
+func (m *merger) noteCellLengths(from *report) {
 	for id, own := range from.rules {
 		for every, since := range m.head.Since[id] {
 			if every%own.Length != 0 {

@@ -67,9 +67,9 @@ type eventTime struct {
 	// Reached follows Newest. It trails by the leeway, so that the first request after a quiet period can't close a window
 	// just before the other senders' requests arrive.
 	Reached trailingTime
-	// Interval is the sampling interval of the series that was heard last, or 0. The next request is due within that time.
-	Interval int64
-	// SlowTimestamp is the greatest timestamp that was more than a grace before the Clock.
+	Gaps    recentGaps
+	// SlowTimestamp is the greatest timestamp that was more than a grace before the Clock. It never goes back, so that
+	// the difference between two slow receivers counts only once.
 	SlowTimestamp int64
 
 	// FirstClock and FirstNewest are Clock and Newest at the first request.
@@ -107,7 +107,8 @@ func (p *eventTime) moveClock(timestamp int64, l limits) {
 	p.Received = timestamp
 	p.Clock = max(p.Clock, timestamp)
 	if timestamp < p.Clock-l.Grace && timestamp > p.SlowTimestamp {
-		p.Clock += min(timestamp/2-p.SlowTimestamp/2, l.leeway())
+		elapsed := min(timestamp-p.SlowTimestamp, l.Grace)
+		p.Clock += elapsed / 2
 		p.SlowTimestamp = timestamp
 	}
 }
@@ -120,17 +121,34 @@ func (p *eventTime) noteRequest(failing bool, l limits) {
 		return
 	}
 	p.Requested = p.Clock
-	// The senders may have been cut off instead. Such a gap doesn't extend a pause, or a rare sender could stop time for good.
-	if p.Interval > 0 && !p.isPaused() {
-		p.pause(gap-p.Interval, l)
+	// An unusually long gap means that the senders were cut off. It doesn't extend a pause, because a rare sender's requests would
+	// then keep time paused.
+	if usual := p.Gaps.longest(); usual > 0 && !p.isPaused() {
+		p.pause(gap-usual, l)
 	}
+	p.Gaps.note(gap, p.Clock)
+}
+
+// recentGaps remembers the longest gap between two requests for one to two minutes. A gap counts only up to longestRound, so that
+// one outage doesn't make the next one look usual.
+type recentGaps struct {
+	// Current covers the time from the Clock Since, and Previous the period before.
+	Current, Previous, Since int64
+}
+
+func (g *recentGaps) longest() int64 { return max(g.Current, g.Previous) }
+
+func (g *recentGaps) note(gap, clock int64) {
+	if clock-g.Since >= longestRound {
+		*g = recentGaps{Previous: g.Current, Since: clock}
+	}
+	g.Current = max(g.Current, min(gap, longestRound))
 }
 
 // pause stops time after an outage of the given length.
 func (p *eventTime) pause(outage int64, l limits) {
 	if outage > l.leeway() {
 		p.PausedUntil = max(p.PausedUntil, p.Clock+min(outage, l.Silence))
-		p.Interval = 0 // its series may have ended
 	}
 }
 
@@ -138,7 +156,7 @@ func (p *eventTime) pause(outage int64, l limits) {
 func (p *eventTime) advance(l limits) {
 	p.Reached.follow(p.Newest, p.Clock, l)
 	limit := p.Reached.Time
-	if p.isPaused() {
+	if p.isPaused() { // only the windows that have become too old may close
 		limit -= l.MaxDelay
 	}
 	p.Watermark = max(p.Watermark, min(limit, p.Clock-l.Grace))

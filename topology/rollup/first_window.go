@@ -16,12 +16,12 @@ const longestRound = 60_000
 
 // noteFirstRound marks the group if a sample is the first one of a series that probably existed before the rollup.
 func (g *group) noteFirstRound(s *series, r *metric.Reading, h *collectorHead) {
-	roundIsOver := g.secondRound != 0 && h.Clock > g.secondRound
+	roundIsOver := g.roundEndClock != 0 && h.Clock > g.roundEndClock
 	if roundIsOver || h.Clock > h.FirstClock+longestRound {
 		return
 	}
 	if s.time != 0 {
-		g.secondRound = h.Clock
+		g.roundEndClock = h.Clock
 		return
 	}
 	startedLater := r.Start > h.FirstNewest && r.Start < r.Time

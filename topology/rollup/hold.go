@@ -34,16 +34,6 @@ func (h *hold) until() int64 {
 	return min(h.behind.Time, h.doubted)
 }
 
-// reset prepares a hold for a review, in which the group's series will lower it. While time is paused, the senders may not have
-// returned yet, so the hold advances only to the oldest window that may stay open.
-func (h *hold) reset(now *moment, oldest int64) {
-	h.promised = never
-	if now.isPaused() {
-		h.promised = max(h.until(), oldest)
-	}
-	h.doubted = never
-}
-
 // ensureHold returns the group's hold, and adds one that holds nothing if it is missing.
 func (g *group) ensureHold() *hold {
 	if g.hold == nil {
@@ -72,7 +62,8 @@ func (c *collector) updateHolds() (released bool) {
 	for _, r := range c.rules {
 		r.slowest = slowest{}
 		for _, g := range r.held {
-			g.hold.reset(now, r.lastEnd(now.Newest-c.head.Limits.MaxDelay))
+			g.hold.promised = never
+			g.hold.doubted = never
 		}
 	}
 	for _, s := range c.all() {
@@ -89,6 +80,20 @@ func (c *collector) updateHolds() (released bool) {
 	return released
 }
 
+// expireHolds replaces updateHolds while time is paused. The senders may not have returned yet, so it releases only the windows that
+// have become too old.
+func (c *collector) expireHolds() (released bool) {
+	for _, r := range c.rules {
+		oldest := r.lastEnd(c.head.Newest - c.head.Limits.MaxDelay)
+		for _, g := range r.held {
+			g.hold.behind.raise(oldest)
+			g.hold.doubted = max(g.hold.doubted, oldest)
+			released = released || g.hold.until() > g.hold.announced
+		}
+	}
+	return released
+}
+
 // holdGroups lowers the holds of the series' groups to what the series needs.
 func (s *series) holdGroups(now *moment, l limits) {
 	promise, isBehind := s.promise(now, l)
@@ -98,9 +103,8 @@ func (s *series) holdGroups(now *moment, l limits) {
 			continue
 		}
 		if isBehind {
-			if h := g.ensureHold(); promise < h.promised {
-				h.promised = g.rule.lastEnd(promise)
-			}
+			h := g.ensureHold()
+			h.promised = min(h.promised, g.rule.lastEnd(promise))
 			g.rule.slowest.note(s)
 		}
 		if isDoubted {

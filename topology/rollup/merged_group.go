@@ -10,8 +10,8 @@ import (
 // mergedGroup is a group in a merger.
 type mergedGroup struct {
 	labels metric.Labels
-	// closed is the time up to which the group's windows have closed. It stands still while the group is dormant, so that a sender
-	// that is behind can still fill the windows for which nothing was emitted.
+	// closed is the time up to which the group's windows have closed. It stands still while there is nothing to emit, so that a
+	// sender that is behind can still fill those windows.
 	closed int64
 	// holds has the hold of each collector that has one, by partition.
 	holds map[int64]int64
@@ -41,18 +41,11 @@ type level struct {
 	shown outputSet
 }
 
-// isDormant reports whether closing a window without cells would emit nothing, now or later.
-func (g *mergedGroup) isDormant() bool {
-	for i := range g.levels {
-		if l := &g.levels[i]; l.shown != 0 || l.cell.end != 0 || l.grown {
-			return false
-		}
-	}
-	return true
-}
+// isActive reports whether closing the window can emit a result or a stale marker, even without further cells.
+func (l *level) isActive() bool { return l.shown != 0 || l.cell.end != 0 || l.grown }
 
-// hasEnded reports whether the group is dormant, and no collector has announced more samples.
-func (g *mergedGroup) hasEnded() bool { return len(g.cells) == 0 && len(g.holds) == 0 && g.isDormant() }
+// expectsSamples reports whether the group has cells, or a collector has announced some.
+func (g *mergedGroup) expectsSamples() bool { return len(g.cells) > 0 || len(g.holds) > 0 }
 
 // setHold notes up to which time a collector lets the windows close.
 func (g *mergedGroup) setHold(collector, until int64) {
@@ -79,9 +72,17 @@ func (g *mergedGroup) limit(watermark int64) int64 {
 
 // nextEnd returns the end of the next window that needs closing, or never.
 func (g *mergedGroup) nextEnd(r *mergedRule, watermark int64) int64 {
-	if !g.isDormant() {
-		return r.windowEnd(g.closed + 1)
+	next := g.nextCellEnd(r, watermark)
+	for i, length := range r.every {
+		if g.levels[i].isActive() {
+			next = min(next, (g.closed/length+1)*length)
+		}
 	}
+	return next
+}
+
+// nextCellEnd returns the end of the window by which the group should take its next cells, or never.
+func (g *mergedGroup) nextCellEnd(r *mergedRule, watermark int64) int64 {
 	if len(g.cells) == 0 {
 		return never
 	}

@@ -3,7 +3,6 @@ package rollup
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -210,7 +209,7 @@ func (m *merger) apply(messages []message) error {
 // update applies a collector's update to its group, and returns the group.
 func (m *merger) update(r *mergedRule, collector int64, u groupUpdate) *mergedGroup {
 	g := r.group(u.labels)
-	if g.hasEnded() { // no collector waits for older windows, and a forgotten group may have had results for them
+	if !g.expectsSamples() { // no collector waits for older windows, and a forgotten group may have had results for them
 		g.closed = max(g.closed, r.lastEnd(m.head.Watermark-m.head.Limits.MaxDelay))
 	}
 	g.setHold(collector, u.held)
@@ -248,7 +247,7 @@ func (m *merger) noteReport(collector int64, from *report) {
 	m.reports[collector] = from
 	m.head.Partitions = max(m.head.Partitions, from.partitions)
 	m.head.Latest = max(m.head.Latest, from.watermark)
-	m.follow(from)
+	m.noteCellLengths(from)
 }
 
 // sumUpReports updates what the merger knows from all reports together. It reports whether any group can have become due.
@@ -270,17 +269,16 @@ func (m *merger) sumUpReports() (changed bool) {
 	return changed
 }
 
-// forgetGroups removes the groups that ended long ago, and the holds of collectors that no longer have their rule.
+// forgetGroups removes the groups that ended long ago.
 func (m *merger) forgetGroups() {
 	oldest := m.head.Watermark - max(forgetAfter, m.head.Limits.MaxDelay)
 	for _, r := range m.rules {
-		lacksRule := func(collector, _ int64) bool {
-			return m.reports[collector] != nil && m.reports[collector].rules[r.id] == nil
-		}
 		for labels, g := range r.groups {
-			maps.DeleteFunc(g.holds, lacksRule)
+			if g.closed >= oldest || g.expectsSamples() {
+				continue
+			}
 			needsMarks := g.firstRound > oldest || (g.regrouped && !r.isPastEdit(oldest))
-			if g.closed < oldest && g.hasEnded() && !needsMarks {
+			if !needsMarks && g.nextEnd(r, m.head.Watermark) == never {
 				delete(r.groups, labels)
 			}
 		}

@@ -96,8 +96,10 @@ func (o *outbox) add(rule uint32, u groupUpdate) error {
 	if len(u.cells) == 0 {
 		return o.addPart(rule, u)
 	}
-	for u.cells = range slices.Chunk(u.cells, 1) { // the cells of a backlog may not fit into one record
-		if err := o.addPart(rule, u); err != nil {
+	for i := range u.cells { // the cells of a backlog may not fit into one record
+		part := u
+		part.cells = u.cells[i : i+1]
+		if err := o.addPart(rule, part); err != nil {
 			return err
 		}
 	}

@@ -14,10 +14,14 @@ import (
 //
 // These samples follow the watermark at once, because another rule can continue the same series with its next window.
 
-// sendRetired sends the cells of the rules that edit has removed. They are not in the store, so it must precede the next flush.
+// sendRetired sends the cells of the rules that edit has removed, and ends their holds. They are not in the store, so it must precede
+// the next flush. The report tells the mergers that the released windows are incomplete.
 func (c *collector) sendRetired() error {
+	if len(c.retired) == 0 {
+		return nil
+	}
+	c.out.begin(c.head.Clock+1, c.head.Watermark) // the mergers may have applied the messages up to the Clock
 	for _, r := range c.retired {
-		c.out.begin(c.head.Clock+1, c.head.Watermark) // the mergers may have applied the messages up to the Clock
 		for _, g := range r.groups {
 			if err := c.out.add(r.id, groupUpdate{labels: g.labels, bound: g.bound, held: never, cells: g.cells}); err != nil {
 				return err
@@ -28,7 +32,7 @@ func (c *collector) sendRetired() error {
 		}
 	}
 	c.retired = nil
-	return nil
+	return c.out.report(c.report())
 }
 
 // retire ends all results of a removed rule but its totals.

@@ -58,7 +58,12 @@ func (c *collector) hasEndBetween(from, to int64) bool {
 
 // review updates the holds, and sends what the mergers don't know yet.
 func (c *collector) review(full bool, out updateSender) error {
-	released := c.updateHolds()
+	var released bool
+	if c.head.isPaused() {
+		released = c.expireHolds()
+	} else {
+		released = c.updateHolds()
+	}
 	if full || released {
 		c.countSeries()
 	}
@@ -83,7 +88,8 @@ func (c *collector) countSeries() {
 	}
 }
 
-// closedUntil returns the latest time up to which a group of the series has stopped waiting for it.
+// closedUntil returns the latest time up to which a group of the series has stopped waiting for it. A series that is behind holds
+// all its groups, so any group that is held longer is waiting for some other series.
 func (s *series) closedUntil(watermark int64) int64 {
 	latest := int64(0)
 	hasGroup := false

@@ -142,6 +142,31 @@ func TestPauseKeepsNoWindowBeyondTheGreatestDelay(t *testing.T) {
 	r.want(t, "r:x:count1m{} 60:4 120:stale")
 }
 
+func TestGapsBetweenBatchesAreNoOutages(t *testing.T) {
+	r := newRig(t, 1, oneRule(rollup.Count))
+	for now := 30.0; now <= 300; now += 30 {
+		var points []metric.Point
+		for at := now - 25; at <= now; at += 5 {
+			points = append(points, point("x", at, 1))
+		}
+		r.sendAt(now, points...)
+	}
+	r.want(t, "r:x:count1m{} 60:12 120:12 180:12 240:12")
+}
+
+// Only the minutes that had results are closed while the sender is away, although the hour is still open.
+func TestReturningSenderFillsTheWindowsWithoutResults(t *testing.T) {
+	config := oneRule(rollup.Count)
+	config.Rules[0].Every = seconds(60, 3600)
+	r := newRig(t, 1, config)
+	r.live(point("x", 10, 1))
+	r.pass(15, 600)
+	r.sendAt(605, point("x", 100, 1), point("x", 400, 1), point("x", 605, 1))
+	r.pass(610, 620)
+	r.want(t, "r:x:count1m{} 60:1 120:stale 420:1 480:stale")
+	r.wantDropped(t, "late-sample", 1)
+}
+
 func TestLateStaleMarkerDelaysNothing(t *testing.T) {
 	r := newRig(t, 1, oneRule(rollup.Count))
 	r.live(point("x", 30, 1))

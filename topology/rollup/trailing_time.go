@@ -29,6 +29,12 @@ func (t *trailingTime) lower(limit int64) {
 	}
 }
 
+// raise advances Time to at least limit, without waiting.
+func (t *trailingTime) raise(limit int64) {
+	t.Time = max(t.Time, limit)
+	t.Rises = slices.DeleteFunc(t.Rises, func(r rise) bool { return r.To <= limit })
+}
+
 // follow notes the other time's current value, and applies the rises that are due.
 func (t *trailingTime) follow(value, clock int64, l limits) {
 	t.lower(value)

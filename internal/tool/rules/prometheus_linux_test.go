@@ -187,13 +187,13 @@ func (s *server) mustHaveSentAll() {
 	}
 }
 
-// awaitEqual compares the results when there are enough of them. It leaves out the samples with which totals begin, which are between the ends of windows.
+// awaitEqual waits until the results are as wanted. It leaves out the samples with which totals begin, which are between the ends of windows.
 func awaitEqual(t *testing.T, want map[result]value, read func() map[result]value) {
 	t.Helper()
 	isStart := func(key result, _ value) bool { return key.time%1000 != 0 }
 	maps.DeleteFunc(want, isStart)
 	var got map[result]value
-	for deadline := time.Now().Add(await.Timeout); len(got) < len(want) && time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(await.Timeout); !maps.EqualFunc(got, want, value.equal) && time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
 		// A series can exist in a window without a sample, for example on a slow machine. want lacks its increase, which is 0.
 		got = read()
 		maps.DeleteFunc(got, func(key result, v value) bool {
@@ -449,6 +449,15 @@ func increase(before, after value) value {
 	return growth
 }
 
+// equal reports whether both values exist, and differ only by rounding.
+func (v value) equal(want value) bool {
+	equal := v != nil && want != nil
+	for _, part := range slices.Concat(slices.Collect(maps.Keys(v)), slices.Collect(maps.Keys(want))) {
+		equal = equal && math.Abs(v[part]-want[part]) <= 1e-9*max(1, math.Abs(want[part]))
+	}
+	return equal
+}
+
 func compare(t *testing.T, got, want map[result]value) {
 	t.Helper()
 	mistakes := 0
@@ -456,11 +465,7 @@ func compare(t *testing.T, got, want map[result]value) {
 	maps.Copy(all, want)
 	for key := range all {
 		g, w := got[key], want[key]
-		equal := g != nil && w != nil
-		for _, part := range slices.Concat(slices.Collect(maps.Keys(g)), slices.Collect(maps.Keys(w))) {
-			equal = equal && math.Abs(g[part]-w[part]) <= 1e-9*max(1, math.Abs(w[part]))
-		}
-		if equal {
+		if g.equal(w) {
 			continue
 		}
 		mistakes++

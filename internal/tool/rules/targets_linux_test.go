@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -187,13 +186,8 @@ send: {topic: true, remote_write: {url: "%s/api/v1/write"}}`, web.URL))
 			return done()
 		})
 	}
-	closed := func(end time.Time) func() bool {
-		return func() bool {
-			return slices.ContainsFunc(resultsOf(t, b.Addr())[steady], func(s rollup.Sample) bool { return s.Time.Equal(end) })
-		}
-	}
 	old := start.Add(-150 * time.Minute)
-	feed(samplesOf(old, 0, 3), "the old windows have closed", closed(old.Add(2*time.Minute)))
+	feed(samplesOf(old, 0, 3), "an old window has closed", func() bool { return len(resultsOf(t, b.Addr())[steady]) > 0 })
 	var samples []rollup.Sample
 	for minute := 0; minute < 18; minute += 6 {
 		samples = samplesOf(start, minute, minute+6)
@@ -206,7 +200,14 @@ send: {topic: true, remote_write: {url: "%s/api/v1/write"}}`, web.URL))
 		// Otherwise the next round would hold the same batch again.
 		await.True(t, "the process sends again", func() bool { return answers.Load() > before })
 	}
-	feed(samples[len(samples)-1:], "the windows have closed", closed(start.Add(17*time.Minute)))
+	feed(samples[len(samples)-1:], "the windows of all groups have closed", func() bool {
+		for _, series := range resultsOf(t, b.Addr()) {
+			if series[len(series)-1].Time.Before(start.Add(17 * time.Minute)) {
+				return false
+			}
+		}
+		return true
+	})
 	results = valuesOf(resultsOf(t, b.Addr()), time.Now().UnixMilli())
 	maps.DeleteFunc(results, func(key result, _ value) bool { return key.time < start.UnixMilli() })
 	return process, results

@@ -96,7 +96,8 @@ type goal struct {
 	end int64
 	// watermark is what the partition's writers had promised. The task must also have emitted the results that it makes due.
 	watermark int64
-	// calling is progress.Partition.Calling as of the moment when the task reached the end.
+	// calling identifies the work that the task had begun but not finished when it reached the end, such as closing many windows.
+	// That work is done once progress.Partition.Calling changes.
 	calling int64
 }
 
