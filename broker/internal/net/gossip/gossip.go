@@ -295,12 +295,26 @@ func (g *Gossip) run() {
 		case <-g.stop:
 			return
 		case <-g.meta:
-			if err := g.list.UpdateNode(updateTimeout); err != nil {
-				g.cfg.Logger.Debug().Err(err).Msg("gossip: other nodes learn a change of this node late")
-			}
 		case <-timer.C:
 			timer.Reset(g.join())
 		}
+		g.announce()
+	}
+}
+
+// announce sends this node's Meta to the others, unless memberlist already has the current one.
+//
+// One attempt isn't enough. If memberlist refutes a suspicion during an update, the refutation wins and keeps the
+// previous Meta. The other nodes would then never learn this node's id, and couldn't connect to it.
+func (g *Gossip) announce() {
+	g.mu.Lock()
+	current := g.members[g.cfg.Name].Meta == g.own
+	g.mu.Unlock()
+	if current {
+		return
+	}
+	if err := g.list.UpdateNode(updateTimeout); err != nil {
+		g.cfg.Logger.Debug().Err(err).Msg("gossip: other nodes learn a change of this node late")
 	}
 }
 

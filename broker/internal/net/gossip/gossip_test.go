@@ -8,6 +8,8 @@ import (
 
 	"github.com/rs/zerolog"
 	"go.uber.org/goleak"
+
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -39,7 +41,7 @@ func (n *network) start(name string, change func(*Config)) *Gossip {
 // until waits until the condition holds, which changes of members bring about.
 func (n *network) until(what string, holds func() bool) {
 	n.t.Helper()
-	limit := time.After(20 * time.Second)
+	limit := time.After(await.Timeout)
 	for !holds() {
 		select {
 		case <-n.changed:
@@ -50,6 +52,16 @@ func (n *network) until(what string, holds func() bool) {
 }
 
 func newNetwork(t *testing.T) *network { return &network{t, make(chan struct{}, 1)} }
+
+func TestLostUpdateIsRepeated(t *testing.T) {
+	n := newNetwork(t)
+	g := n.start("a", func(c *Config) { c.Join = []string{"127.0.0.1:1"} }) // a node that is alone retries sooner
+	defer g.Close()
+	g.mu.Lock()
+	g.own.Node = 7 // as if memberlist had dropped the update after SetMeta
+	g.mu.Unlock()
+	n.until("the new id", func() bool { return g.Members()[0].Node == 7 })
+}
 
 func TestMembersFindOneAnother(t *testing.T) {
 	n := newNetwork(t)

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/security/certs"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 func must[T any](value T, err error) T {
@@ -73,7 +74,7 @@ func ping(t *testing.T, configure func(*Config)) {
 	a, b := n.start("a", configure), n.start("b", configure)
 	defer a.Kill()
 	defer b.Kill()
-	for end := time.Now().Add(time.Minute); ; {
+	for end := time.Now().Add(await.Timeout); ; {
 		if _, err := a.list.Ping("b", must(net.ResolveUDPAddr("udp", b.Address()))); err == nil {
 			return
 		} else if time.Now().After(end) {
