@@ -46,6 +46,9 @@ type producerPlace struct {
 }
 
 // verifying contains the batches that are being verified, and those that wait for them.
+//
+// The request that creates a queue owns it until appendWaiting deletes it. A queue still has its owner while it is empty,
+// which happens for a moment after a refusal.
 type verifying struct {
 	mu     sync.Mutex
 	queues map[producerPlace][]*transactionalAppend
@@ -73,10 +76,10 @@ func (op *produceOp) appendTransactional(body *kmsg.ProduceRequest, name string,
 	if v.queues == nil {
 		v.queues = map[producerPlace][]*transactionalAppend{}
 	}
-	waiting := v.queues[a.place]
+	waiting, owned := v.queues[a.place]
 	v.queues[a.place] = append(waiting, a)
 	v.mu.Unlock()
-	if len(waiting) == 0 {
+	if !owned {
 		op.h.appendWaiting(a.place, &op.asking)
 	}
 }

@@ -74,6 +74,40 @@ func TestPartitionsOfARequestJoinTogether(t *testing.T) {
 	}
 }
 
+// A producer retries so quickly that the goroutine that refused its batch hasn't deleted the empty queue yet. If both
+// goroutines worked on the queue, they would handle the retry twice.
+func TestRetryAfterARefusalIsVerifiedOnce(t *testing.T) {
+	b := startBroker(t, vfs.NewMem(), nil)
+	defer b.stop()
+	coordinator := &slowCoordinator{}
+	b.handler.Transactions = coordinator
+	b.create("orders", 1)
+	place := producerPlace{topic: idOf("orders"), producerID: 7}
+	b.handler.verifying.queues = map[producerPlace][]*transactionalAppend{place: {}}
+	call := b.beginTransaction()
+
+	var next unverified
+	b.handler.appendWaiting(place, &next) // the refusing goroutine continues
+	b.handler.verify(next)
+	if len(coordinator.answers) != 1 {
+		t.Fatalf("the coordinator was asked %d times", len(coordinator.answers))
+	}
+	coordinator.answers[0]([]*kerr.Error{nil})
+	if p := call.result().(*kmsg.ProduceResponse).Topics[0].Partitions[0]; p.ErrorCode != 0 {
+		t.Error(kerr.ErrorForCode(p.ErrorCode))
+	}
+}
+
+// beginTransaction sends the first batch of producer 7, epoch 1, to the topic "orders".
+func (b *testBroker) beginTransaction() *pendingCall {
+	batch := record.NewBuilder(record.CodecNone)
+	batch.SetProducer(7, 1, 0)
+	batch.SetTransactional()
+	batch.Append(time.Now().UnixMilli(), nil, []byte("x"), nil)
+	topic := kmsg.ProduceRequestTopic{Topic: "orders", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch.Build(nil)}}}
+	return b.send(&kmsg.ProduceRequest{TransactionID: new("app"), Acks: 1, Topics: []kmsg.ProduceRequestTopic{topic}}, implicitAddVersion)
+}
+
 type ignoredAppend struct{}
 
 func (ignoredAppend) Appended(int, *kerr.Error, int64, int64, int64) {}
@@ -89,12 +123,7 @@ func TestMarkerDuringVerificationRefusesNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	batch := record.NewBuilder(record.CodecNone)
-	batch.SetProducer(7, 1, 0)
-	batch.SetTransactional()
-	batch.Append(time.Now().UnixMilli(), nil, []byte("x"), nil)
-	topic := kmsg.ProduceRequestTopic{Topic: "orders", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch.Build(nil)}}}
-	call := b.send(&kmsg.ProduceRequest{TransactionID: new("app"), Acks: 1, Topics: []kmsg.ProduceRequestTopic{topic}}, implicitAddVersion)
+	call := b.beginTransaction()
 
 	replica.AppendMarker(storage.AppendMarker(nil, 7, 1, true, 0, time.Now().UnixMilli()), true, ignoredAppend{})
 	coordinator.answers[0]([]*kerr.Error{nil})
