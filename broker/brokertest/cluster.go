@@ -1,6 +1,7 @@
 package brokertest
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -121,8 +122,11 @@ func (c *Cluster) Restart(nodes ...int) {
 	all.Wait()
 	for n, err := range errs {
 		if err != nil {
-			c.t.Fatalf("brokertest: start the node with the gossip address %s: %v", starting[n].config.Gossip, err)
+			errs[n] = fmt.Errorf("start the node with the gossip address %s: %w", starting[n].config.Gossip, err)
 		}
+	}
+	if err := errors.Join(errs...); err != nil { // one node's failure often explains why the others time out
+		c.t.Fatalf("brokertest: %v", err)
 	}
 }
 
