@@ -33,11 +33,6 @@ func memoryGenerator(seed uint64) *generator {
 
 func (g *generator) finishForMemory(seed uint64) Case {
 	c := g.finish(seed)
-	if c.addsOrderedRollUp() {
-		for id := range c.Program {
-			c.Program[id].How.Added = false
-		}
-	}
 	hasTwoApps := slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.Op == model.Cut })
 	if mayRebuild(seed) && !hasTwoApps && c.added() == nil {
 		c.Raises = 1 + seed%1000

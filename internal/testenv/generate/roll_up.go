@@ -34,20 +34,6 @@ func (g *generator) addRollUps(seed uint64) {
 	}
 }
 
-// addsOrderedRollUp reports whether a deploy adds an order-dependent aggregation together with its RollUp. The long windows would
-// often span the cutover, where the order can differ from the model's. See "Known differences" in docs/contributing/generator.md.
-func (c Case) addsOrderedRollUp() bool {
-	added := c.added()
-	for id := range added {
-		shorter, found := rolledUpFrom(c.Program, id)
-		needsOrder := c.Program[id].Fold == model.Chain || c.Program[id].Fold == model.Reduce
-		if found && added[shorter] && needsOrder {
-			return true
-		}
-	}
-	return false
-}
-
 // rolledUpFrom returns the step on whose table a step calls RollUp. If the shrinker has removed or changed that step, there is
 // none, and the aggregation is written out in full.
 func rolledUpFrom(p model.Program, id int) (shorter int, found bool) {
