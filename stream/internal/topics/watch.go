@@ -156,6 +156,8 @@ func (m *Manager) refresh(ctx context.Context, used []string) (changed bool, err
 		}
 		return false, nil
 	}
+	var deleted []string
+	defer func() { m.reportDeleted(deleted) }() // after the unlock, because Config.OnError may ask for the health
 	w := &m.watched
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -165,7 +167,9 @@ func (m *Manager) refresh(ctx context.Context, used []string) (changed bool, err
 	before := m.Layout()
 	for _, name := range used {
 		if n, known := before.Partitions[name]; n > 0 || !known { // it was there
-			m.notePresence(name, topics[name] != nil)
+			if m.notePresence(name, topics[name] != nil) {
+				deleted = append(deleted, name)
+			}
 		}
 	}
 	now := maps.Clone(before.Partitions)
@@ -232,8 +236,8 @@ func (m *Manager) resize(before *assign.Layout, now map[string]int32) (bool, err
 	return slices.ContainsFunc(read, func(name string) bool { return before.Partitions[name] != now[name] }), nil
 }
 
-// notePresence reports the deletion of a topic, and its return.
-func (m *Manager) notePresence(topic string, there bool) {
+// notePresence records whether a check has found a topic, and logs a deleted topic's return.
+func (m *Manager) notePresence(topic string, there bool) (newlyDeleted bool) {
 	missing := m.watched.missing
 	switch {
 	case there:
@@ -243,11 +247,16 @@ func (m *Manager) notePresence(topic string, there bool) {
 		delete(missing, topic)
 	case missing[topic] < deletedAfter:
 		missing[topic]++
-		if missing[topic] == deletedAfter {
-			err := fmt.Errorf("topic %q: %w: the app waits until it is created again", topic, ErrTopicDeleted)
-			m.log.Warn().Str("topic", topic).Msg("a topic was deleted; waiting until it is created again")
-			m.monitor.Report(err)
-		}
+		return missing[topic] == deletedAfter
+	}
+	return false
+}
+
+func (m *Manager) reportDeleted(topics []string) {
+	for _, topic := range topics {
+		err := fmt.Errorf("topic %q: %w: the app waits until it is created again", topic, ErrTopicDeleted)
+		m.log.Warn().Str("topic", topic).Msg("a topic was deleted; waiting until it is created again")
+		m.monitor.Report(err)
 	}
 }
 
