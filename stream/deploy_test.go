@@ -192,6 +192,7 @@ func TestDrainReadsOnlyTheInputThatRecordsNeed(t *testing.T) {
 	c.produce(prices, row("tea", "3", 4), row("tea", "4", 6))
 	c.drain(p)
 	c.awaitRows(out, map[string]string{"tea": "3"})
+	c.awaitOffset(prices, 1) // the output can get its transaction marker before the offsets do
 	if orders, prices := c.committedOffset(orders), c.committedOffset(prices); orders != 1 || prices != 1 {
 		t.Errorf("the drain has read %d orders and %d prices", orders, prices)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -88,6 +89,15 @@ func (c *recorded) write(topic string, commit bool, records ...string) {
 	}
 	c.must(p.Flush(ctx))
 	c.must(p.EndTransaction(ctx, commit))
+	c.awaitMarkers()
+}
+
+// awaitMarkers waits until readers see all ended transactions. The coordinator confirms a commit before it writes the markers.
+func (c *recorded) awaitMarkers() {
+	await.True(c.t, "the transaction markers", func() bool {
+		ending, err := c.client.Admin().ListTransactions(c.t.Context(), nil, []string{"PrepareCommit", "PrepareAbort"})
+		return err == nil && len(ending) == 0
+	})
 }
 
 func (c *recorded) run(ctx context.Context, t *topology.Topology, arguments ...string) (stdout, stderr string, err error) {
@@ -107,6 +117,7 @@ func (c *recorded) run(ctx context.Context, t *topology.Topology, arguments ...s
 func (c *recorded) deploy(t *topology.Topology) {
 	_, _, err := c.run(c.t.Context(), t, "--until-end")
 	c.must(err)
+	c.awaitMarkers()
 }
 
 // diff compares a topology with the deployed one. It checks the error, and that the report has some texts, apart from spacing.

@@ -156,8 +156,9 @@ func (c *cluster) mirror(from *cluster, names ...string) {
 	}
 }
 
+// committed returns the app's offsets. It waits for a commit whose transaction markers are still being written.
 func (c *cluster) committed() map[client.Partition]client.Offset {
-	return get(c.client.CommittedSoFar(c.Context(), c.config.AppID, nil))(c)
+	return get(c.client.CommittedOffsets(c.Context(), c.config.AppID, nil))(c)
 }
 
 // process is an app that runs.
