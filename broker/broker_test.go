@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/wire"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 // testConfig is a broker on a free port with a disk in memory.
@@ -167,7 +168,7 @@ func TestFailedDisk(t *testing.T) {
 	}
 	select {
 	case <-b.Done():
-	case <-time.After(10 * time.Second):
+	case <-time.After(await.Timeout):
 		t.Fatal("the broker goes on without its metadata log")
 	}
 	if b.Ready() || b.Err() == nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 func onDisk(fs vfs.FS) brokertest.Option {
@@ -37,7 +38,7 @@ func crashClient(t *testing.T, b *brokertest.Broker, opts ...kgo.Opt) *kgo.Clien
 }
 
 func crashContext(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), await.Timeout)
 	t.Cleanup(cancel)
 	return ctx
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/report"
@@ -332,7 +333,7 @@ func TestHealthShowsWhatWaits(t *testing.T) {
 	c.produce(in, numbered(1)...)
 	await := func(what string, reached func(report.TaskHealth) bool) {
 		t.Helper()
-		for end := time.Now().Add(30 * time.Second); ; time.Sleep(time.Millisecond) {
+		for end := time.Now().Add(await.Timeout); ; time.Sleep(time.Millisecond) {
 			if h := app.Health(); len(h.Tasks) == 1 && reached(h.Tasks[0]) {
 				return
 			} else if time.Now().After(end) {

@@ -25,6 +25,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/badger"
@@ -341,7 +342,7 @@ func (k *killing) run(t *testing.T, rounds int) {
 		k.running[i] = k.ledger.start(t, v)
 		select {
 		case <-k.running[i].ended:
-		case <-time.After(60 * time.Second):
+		case <-time.After(await.Timeout):
 			t.Fatalf("round %d: process %d did not come to %q for the %dth time", round, i, v.Step, v.Nth)
 		}
 		k.running[i] = k.ledger.start(t, k.victims[i])
@@ -405,7 +406,7 @@ func (k *killing) poll(t *testing.T, what string, reached func() bool) {
 	t.Helper()
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
-	timeout := time.After(60 * time.Second)
+	timeout := time.After(await.Timeout)
 	for !reached() {
 		select {
 		case <-ticker.C:
@@ -469,7 +470,7 @@ func readCommitted(t *testing.T, addr, topic string) []*kgo.Record {
 			left[o.Partition] = o.Offset
 		}
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	defer cancel()
 	var out []*kgo.Record
 	for len(left) > 0 {

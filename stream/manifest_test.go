@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
@@ -89,7 +90,7 @@ func (c *cluster) deleted(topic string) {
 	if err := c.client.DeleteTopics(c.t.Context(), topic); err != nil {
 		c.t.Fatal(err)
 	}
-	for timeout := time.After(30 * time.Second); ; {
+	for timeout := time.After(await.Timeout); ; {
 		topics, err := c.client.Topics(c.t.Context(), topic)
 		if err != nil {
 			c.t.Fatal(err)
@@ -327,7 +328,7 @@ func TestRollingUpgrade(t *testing.T) {
 	case <-waits:
 	case err := <-other.done:
 		t.Fatalf("the other program ended: %v", err)
-	case <-time.After(40 * time.Second):
+	case <-time.After(await.Timeout):
 		t.Fatal("the other program does not say that it waits")
 	}
 	c.produce(counted.in, words(10)...)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 )
@@ -198,7 +199,7 @@ func TestStaticMemberDiesAsItGivesUpTasks(t *testing.T) {
 	other := c.start(p, nil)
 	select {
 	case <-gaveUp:
-	case <-time.After(40 * time.Second):
+	case <-time.After(await.Timeout):
 		t.Fatal("no task was to move")
 	}
 	dies.kill()

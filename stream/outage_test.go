@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 )
@@ -100,7 +101,7 @@ func (o *outage) await(t *testing.T) {
 	for _, c := range []chan struct{}{o.began, o.told} {
 		select {
 		case <-c:
-		case <-time.After(30 * time.Second):
+		case <-time.After(await.Timeout):
 			t.Fatal("the app has not noticed that its broker is away")
 		}
 	}
@@ -221,7 +222,7 @@ func TestStopEndsTheWaitForBrokers(t *testing.T) {
 	b.Restart() // it has forgotten the member
 	select {
 	case <-second.began:
-	case <-time.After(30 * time.Second):
+	case <-time.After(await.Timeout):
 		t.Fatal("the app has not asked for a producer")
 	}
 	app.stop()
@@ -231,7 +232,7 @@ func TestStopEndsTheWaitForBrokers(t *testing.T) {
 		if err != nil {
 			t.Errorf("nothing was left to be committed: %v", err)
 		}
-	case <-time.After(30 * time.Second):
+	case <-time.After(await.Timeout):
 		t.Error("the app does not stop")
 	}
 }

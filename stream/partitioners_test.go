@@ -12,6 +12,7 @@ import (
 	"github.com/IBM/sarama"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
@@ -123,7 +124,7 @@ func TestKeysOfOtherPartitioners(t *testing.T) {
 				if !errors.As(err, &wrong) || wrong.Topic != in || wrong.Partitioner != string(test.by) {
 					t.Fatalf("reported %v", err)
 				}
-			case <-time.After(time.Minute):
+			case <-time.After(await.Timeout):
 				t.Fatal("nothing is reported")
 			}
 			app.stopped()

@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
@@ -149,7 +150,7 @@ func TestExpiredWindowsLeaveTheChangelog(t *testing.T) {
 		if start > 0 {
 			break
 		}
-		if time.Since(begin) > 30*time.Second {
+		if time.Since(begin) > await.Timeout {
 			t.Fatal("nothing is deleted")
 		}
 		time.Sleep(50 * time.Millisecond) // the commit behind the last result may be under way

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
@@ -171,22 +172,22 @@ func TestWriteDuringAnOutage(t *testing.T) {
 	if err := w.Write(short, "k", "2"); !errors.Is(err, stream.ErrUnacknowledged) || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("write during the outage: %v", err)
 	}
-	await := func(reported bool) {
+	awaitOutage := func(reported bool) {
 		t.Helper()
-		for deadline := time.Now().Add(time.Minute); (view.Err() != nil) != reported; time.Sleep(10 * time.Millisecond) {
+		for deadline := time.Now().Add(await.Timeout); (view.Err() != nil) != reported; time.Sleep(10 * time.Millisecond) {
 			if time.Now().After(deadline) {
 				t.Fatalf("error of the view: %v", view.Err())
 			}
 		}
 	}
 	if slow.Enabled() { // the view reports an outage after 10 seconds
-		await(true)
+		awaitOutage(true)
 	}
 	b.Restart()
 	if err := w.Write(t.Context(), "k", "3"); err != nil {
 		t.Fatal(err)
 	}
-	await(false)
+	awaitOutage(false)
 	if got := read(t, cfg, topic)["k"]; !slices.Equal(got, []string{"1", "2", "3"}) {
 		t.Errorf("read %v", got)
 	}
@@ -195,7 +196,7 @@ func TestWriteDuringAnOutage(t *testing.T) {
 
 func awaitRow(t *testing.T, view *stream.TopicView[string, string], key, want string) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(await.Timeout); ; time.Sleep(5 * time.Millisecond) {
 		value, found, err := view.Get(key)
 		if err != nil || time.Now().After(deadline) {
 			t.Fatalf("%s = %q, %v, %v, want %q; %v", key, value, found, err, want, view.Err())

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
@@ -254,7 +256,16 @@ func TestDeletedTopicIsReportedAndReadAgain(t *testing.T) {
 	b := c.topic("b", 2)
 	out := c.topic("out", 1)
 	told := newErrorLog()
-	app := c.start(copies(t, out, a, b), func(cfg *stream.Config) { cfg.OnError = told.add })
+	var started atomic.Pointer[running]
+	app := c.start(copies(t, out, a, b), func(cfg *stream.Config) {
+		cfg.OnError = func(err error) {
+			if app := started.Load(); app != nil {
+				app.Health() // must not deadlock
+			}
+			told.add(err)
+		}
+	})
+	started.Store(app)
 	app.reach(stream.Running)
 	r := c.reader(out)
 	c.write(a, "a%d", 0, 1)
@@ -284,7 +295,7 @@ func TestAddedPartitionsAreWritten(t *testing.T) {
 	r := c.reader(out)
 	all := make(map[int32]bool)
 	for begin := time.Now(); len(all) < 4; {
-		if time.Since(begin) > 30*time.Second {
+		if time.Since(begin) > await.Timeout {
 			t.Fatalf("only partitions %v are written", all)
 		}
 		c.produce(in, lines("N", 100)...)

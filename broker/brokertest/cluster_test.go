@@ -30,7 +30,7 @@ func admin(t *testing.T, addrs ...string) *kadm.Client {
 }
 
 func clusterContext(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	t.Cleanup(cancel)
 	return ctx
 }

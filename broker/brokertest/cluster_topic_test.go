@@ -4,13 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 // TestMetadataIsATopic: every change of the cluster is a record of
@@ -19,7 +19,7 @@ import (
 func TestMetadataIsATopic(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	defer cancel()
 	client, err := kgo.NewClient(kgo.AlwaysRetryEOF(), kgo.SeedBrokers(b.Addr()), kgo.ConsumeTopics("__cluster_metadata"),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))

@@ -57,7 +57,7 @@ func latest(t *testing.T, addrs []string) (values map[string]string, records int
 		t.Fatal(err)
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	defer cancel()
 	values = map[string]string{}
 	for last := int64(-1); last < end.Offset-1 && ctx.Err() == nil; {

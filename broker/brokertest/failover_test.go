@@ -131,7 +131,7 @@ func TestFailoverTime(t *testing.T) {
 			t.Fatal(err)
 		}
 		produce := func() {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 			defer cancel()
 			if err := client.ProduceSync(ctx, kgo.StringRecord(fmt.Sprint(n))).FirstErr(); err != nil {
 				t.Fatal(err)

@@ -31,7 +31,7 @@ func oneNodeOnly(t *testing.T, why string) {
 }
 
 // testTimeout bounds what a test waits for.
-const testTimeout = 30 * time.Second
+const testTimeout = await.Timeout
 
 func testContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)

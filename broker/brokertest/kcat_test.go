@@ -7,13 +7,13 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
@@ -28,7 +28,7 @@ func needKcat(t *testing.T) {
 // called from any goroutine.
 func kcat(t *testing.T, b *brokertest.Broker, stdin string, args ...string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	defer cancel()
 	var out, complaints bytes.Buffer
 	command := exec.CommandContext(ctx, "kcat", append([]string{"-b", b.Addr()}, args...)...)

@@ -26,7 +26,7 @@ type attempt struct {
 // transaction.
 func produceAndEnd(t *testing.T, c *kgo.Client, end kgo.TransactionEndTry, between func(), values ...string) attempt {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	defer cancel()
 	if err := c.BeginTransaction(); err != nil {
 		t.Fatal(err)
@@ -137,7 +137,7 @@ func checkAttempts(t *testing.T, addrs []string, attempts []attempt) {
 	}
 	defer c.Close()
 	var seen []string
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	defer cancel()
 	for last := attempts[len(attempts)-1].values; ctx.Err() == nil; {
 		c.PollFetches(ctx).EachRecord(func(r *kgo.Record) { seen = append(seen, string(r.Value)) })

@@ -58,7 +58,7 @@ func valuesOf(t *testing.T, addrs []string, topic string, level kgo.IsolationLev
 		t.Fatal(err)
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	defer cancel()
 	var values []string
 	for len(values) < want && ctx.Err() == nil {
@@ -198,7 +198,7 @@ func copyAll(t *testing.T, addr string, n int, opts []kgo.Opt) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	defer cancel()
 	for round, copied := 0, 0; copied < n; round++ {
 		records := s.PollRecords(ctx, 7).Records()

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/stream/streamtest"
@@ -53,7 +54,7 @@ func TestProgram(t *testing.T) {
 	}
 	for round := range 2 {
 		more()
-		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+		ctx, stop := context.WithTimeout(t.Context(), await.Timeout)
 		top, table := countLines(file)
 		apps := make(chan *stream.App, 1)
 		p := program.New("logs", top, append(parts(table), program.Go(func(_ context.Context, r *program.Running) error {

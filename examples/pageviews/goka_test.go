@@ -15,6 +15,7 @@ import (
 	"github.com/lovoo/goka/storage"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 )
@@ -44,7 +45,7 @@ func TestGokaInTheApp(t *testing.T) {
 	sessions := 0 // each has one view
 	at := time.Now().Add(-24 * time.Hour)
 	for run := range 2 {
-		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+		ctx, stop := context.WithTimeout(t.Context(), await.Timeout)
 		top, _ := follow()
 		p := program.New("pageviews", top, append(reports(), visitEachMinute(&at))...)
 		p.Args = []string{"--data-dir", dir, "--listen", "127.0.0.1:0", "--http", ""}
@@ -88,7 +89,7 @@ func TestGokaByItself(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	ctx, stop := context.WithTimeout(t.Context(), await.Timeout)
 	defer stop()
 	ended := make(chan error, 1)
 	go func() { ended <- p.Run(ctx) }()

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/stream/streamtest"
 )
@@ -41,7 +42,7 @@ func TestSessions(t *testing.T) {
 
 // The site shows what its visitors do, and rejects other activities.
 func TestProgram(t *testing.T) {
-	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	ctx, stop := context.WithTimeout(t.Context(), await.Timeout)
 	defer stop()
 	var shown state
 	visit := func(ctx context.Context, r *program.Running) error {

@@ -6,8 +6,8 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 )
@@ -25,7 +25,7 @@ func TestResultsArePrintedWhileThePipeIsOpen(t *testing.T) {
 	p.Stdin = io.MultiReader(strings.NewReader("Be\n"), stdin)
 	p.Stdout = stdout
 	p.Stderr = io.Discard
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	defer cancel()
 	go func() { stdout.CloseWithError(p.Run(ctx)) }()
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -63,7 +64,7 @@ func run(t *testing.T, input string, t2 *topology.Topology, arguments []string, 
 	p.Stdin = strings.NewReader(input)
 	p.Stdout = &out
 	p.Stderr = &log
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	defer cancel()
 	err := p.Run(ctx)
 	if ctx.Err() != nil {

@@ -88,7 +88,7 @@ func read(t *testing.T, c *client.Client, p client.Partition, from int64, n int,
 	f.Open(p, from, client.ResetFail, inbox)
 	var got []string
 	var records client.Records
-	timeout := time.After(20 * time.Second)
+	timeout := time.After(await.Timeout)
 	for len(got) < n {
 		select {
 		case <-inbox.Ready():
@@ -181,7 +181,7 @@ func readWithKgo(t *testing.T, topic string, partition int32, n int) []string {
 		t.Fatal(err)
 	}
 	defer k.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	defer cancel()
 	var got []string
 	for len(got) < n {
@@ -235,7 +235,7 @@ func TestOffsetsOutOfRange(t *testing.T) {
 		for {
 			select {
 			case <-inbox.Ready():
-			case <-time.After(20 * time.Second):
+			case <-time.After(await.Timeout):
 				t.Fatal("nothing came")
 			}
 			for _, b := range inbox.Take(nil) {
@@ -445,7 +445,7 @@ func (m *member) expect(t *testing.T, want ...string) {
 			if slices.Contains(want, got) {
 				return
 			}
-		case <-time.After(20 * time.Second):
+		case <-time.After(await.Timeout):
 			t.Fatalf("was not assigned %q", want)
 		}
 	}

@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -310,7 +309,7 @@ func TestGlobalTableAndRestore(t *testing.T) {
 	t.Cleanup(func() { must(t, <-ended) })
 	await.True(t, "the app runs", func() bool { return app.State() == stream.Running || len(ended) > 0 })
 
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	defer cancel()
 	lookups := map[string]string{}
 	for p, l := range c.logs {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 func resolve(t *testing.T, args ...string) (broker.Config, error) {
@@ -82,7 +83,7 @@ func TestRunUntilStopped(t *testing.T) {
 		}
 	case err := <-done:
 		t.Fatal(err)
-	case <-time.After(20 * time.Second):
+	case <-time.After(await.Timeout):
 		t.Fatal("not ready")
 	}
 	stop()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
@@ -18,7 +19,7 @@ func quorumOf(t *testing.T, address string, fits func(roles map[int32]string) bo
 	t.Helper()
 	var out string
 	var err error
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(await.Timeout); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
 		if out, err = runCluster("quorum", "describe", "--json", "--bootstrap", address); err != nil {
 			continue
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 // startBroker starts a cluster of one and returns its address.
@@ -77,7 +78,7 @@ func TestClusterCommands(t *testing.T) {
 // waitUntil fails the test if holds does not return true within a minute.
 func waitUntil(t *testing.T, what string, holds func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !holds(); time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(await.Timeout); !holds(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("never saw %s", what)
 		}

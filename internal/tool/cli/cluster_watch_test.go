@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
@@ -49,7 +50,7 @@ func watchCluster(t *testing.T, args ...string) (lines <-chan string, ended <-ch
 // awaitLine returns the first line that contains all words.
 func awaitLine(t *testing.T, lines <-chan string, words ...string) string {
 	t.Helper()
-	limit := time.After(time.Minute)
+	limit := time.After(await.Timeout)
 	for {
 		select {
 		case line := <-lines:

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
@@ -210,7 +211,7 @@ func (w *walk) ready(names ...string) {
 			}
 		case <-n.ended:
 			w.t.Fatalf("%s ended", n.line)
-		case <-time.After(time.Minute):
+		case <-time.After(await.Timeout):
 			w.t.Fatalf("%s is not ready after a minute", n.line)
 		}
 	}
@@ -280,7 +281,7 @@ func (w *walk) shows(want, line string) {
 	w.written(line)
 	pattern := regexp.MustCompile(want)
 	var out string
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(await.Timeout); ; time.Sleep(100 * time.Millisecond) {
 		out = w.run("", line)
 		if pattern.MatchString(out) {
 			return

@@ -11,13 +11,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
@@ -192,7 +192,7 @@ func TestConsumeSaysWhyItWaits(t *testing.T) {
 	leader := r.inSync(1).Leader
 	defer r.cluster.Kill(r.node(leader)) // a clean stop would report the damage
 	noError(t, os.Truncate(r.path(leader, "orders-0/00000000000000000000.log"), 0))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	notes := output{line: make(chan string, 10)}
 	cmd := consumeCommand()
 	done := make(chan error)

@@ -144,7 +144,7 @@ func TestTopologyACLs(t *testing.T) {
 		t.Errorf("without permissions: %v", err)
 	}
 
-	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	ctx, stop := context.WithTimeout(t.Context(), await.Timeout)
 	defer stop()
 	ended := make(chan error, 1)
 	go func() {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 // listMachine is a state machine whose state is the list of applied values.
@@ -306,7 +307,7 @@ func TestNodeAnswersEveryProposal(t *testing.T) {
 			if err != nil && !errors.Is(err, ErrClosed) {
 				t.Fatal(err)
 			}
-		case <-time.After(30 * time.Second):
+		case <-time.After(await.Timeout):
 			t.Fatal("a proposal was never answered")
 		}
 	}

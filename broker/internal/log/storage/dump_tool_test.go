@@ -9,10 +9,10 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/thirdparty"
 )
 
@@ -22,7 +22,7 @@ var complaint = regexp.MustCompile(`(?i)mismatch|out of order|exception|corrupt|
 // dumpSegments runs Apache Kafka's DumpLogSegments.
 func dumpSegments(t *testing.T, files []string, options ...string) (string, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	defer cancel()
 	java := thirdparty.Java(thirdparty.KafkaJars(t), append([]string{"org.apache.kafka.tools.DumpLogSegments", "--files", strings.Join(files, ",")}, options...)...)
 	out, err := exec.CommandContext(ctx, java[0], java[1:]...).CombinedOutput()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
@@ -423,7 +424,7 @@ func TestBulkSkipsTheJournal(t *testing.T) {
 		select {
 		case <-allSyncing:
 			return nil
-		case <-time.After(time.Minute):
+		case <-time.After(await.Timeout):
 			return errors.New("the logs are not synced at the same time")
 		}
 	}))
