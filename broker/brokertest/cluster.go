@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
@@ -139,9 +140,21 @@ func (c *Cluster) Stop() {
 	all.Wait()
 }
 
-// Controller returns the index of the node that is the active controller, or -1 if no running node
-// knows one.
+// Controller returns the index of the node that is the active controller. A busy machine can cause an election
+// at any time, so Controller waits until a running node knows the winner. After a minute it fails the test.
 func (c *Cluster) Controller() int {
+	c.t.Helper()
+	for began := time.Now(); ; time.Sleep(10 * time.Millisecond) {
+		if i, ok := c.knownController(); ok {
+			return i
+		}
+		if time.Since(began) > startTimeout {
+			c.t.Fatal("brokertest: the cluster has no active controller: start a majority of its voters")
+		}
+	}
+}
+
+func (c *Cluster) knownController() (index int, ok bool) {
 	for _, b := range c.nodes {
 		r := b.Running()
 		if r == nil {
@@ -149,9 +162,9 @@ func (c *Cluster) Controller() int {
 		}
 		for i, other := range c.nodes {
 			if o := other.Running(); o != nil && o.NodeID() == r.Controller() {
-				return i
+				return i, true
 			}
 		}
 	}
-	return -1
+	return 0, false
 }

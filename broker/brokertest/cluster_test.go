@@ -128,7 +128,6 @@ func TestClusterOutlivesItsNodes(t *testing.T) {
 	var topics []string
 	for victim := range 3 {
 		if victim == 2 {
-			await.True(t, "a controller", func() bool { return c.Controller() >= 0 })
 			victim = c.Controller() // in any case one of them
 		}
 		c.Kill(victim)
@@ -157,7 +156,6 @@ func TestControllerHandsOver(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3)
-	await.True(t, "a controller", func() bool { return c.Controller() >= 0 })
 	old := c.Controller()
 	id := c.Node(old).Running().NodeID()
 	other := c.Node((old + 1) % 3).Running()
@@ -171,7 +169,6 @@ func TestControllerHandsOver(t *testing.T) {
 	t.Logf("another controller %v after the stop began", time.Since(start))
 	<-stopped
 
-	await.True(t, "a controller", func() bool { return c.Controller() >= 0 })
 	killed := c.Controller()
 	last := c.Node(3 - old - killed).Running()
 	c.Restart(old)

@@ -37,7 +37,6 @@ func TestDeadLeaderIsReplacedBeforeItsSessionEnds(t *testing.T) {
 		await.True(t, "all in sync", func() bool { return replicated(t, a, "orders", 3) })
 		victim := leaderOf(t, a, c, "orders")
 		if n%2 == 1 {
-			await.True(t, "a controller", func() bool { return c.Controller() >= 0 })
 			victim = c.Controller()
 		}
 		c.Kill(victim)

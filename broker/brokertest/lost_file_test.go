@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -32,10 +33,16 @@ func crashedCluster(t *testing.T, opts ...brokertest.Option) (c *brokertest.Clus
 		client.produce()
 	}
 	leader = electPreferred(t, c) // on a busy machine, a session may have expired and moved the leader
+	// The leader dies last. Otherwise the two other nodes might have time to fence it and elect a new leader.
+	var followers sync.WaitGroup
 	for i := range c.Size() {
 		c.Node(i).Config().NodeID = c.Node(i).Running().NodeID()
-		c.Kill(i)
+		if i != leader {
+			followers.Go(c.Node(i).Kill)
+		}
 	}
+	followers.Wait()
+	c.Kill(leader)
 	return c, client, leader
 }
 
@@ -113,8 +120,11 @@ func TestReplicasLeadAfterTheRecoveryTimeoutWithAnAlert(t *testing.T) {
 	client.addrs = slices.Delete(c.Addrs(), absent, absent+1)
 	client.produce()
 	client.check()
-	_, metrics := get(t, "http://"+c.Node(c.Controller()).Running().AdminAddr()+"/metrics")
-	if !strings.Contains(metrics, "\nleat_unclean_elections_total 1\n") {
+	counted := func(node int) bool {
+		_, metrics := get(t, "http://"+c.Node(node).Running().AdminAddr()+"/metrics")
+		return strings.Contains(metrics, "\nleat_unclean_elections_total 1\n")
+	}
+	if !counted((absent+1)%3) && !counted((absent+2)%3) { // the controller may have changed since the election
 		t.Error("the election is not counted as unclean")
 	}
 }
