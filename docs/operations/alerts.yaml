@@ -372,7 +372,7 @@ groups:
           severity: warning
         annotations:
           summary: "App {{ $labels.app }}: Rollup {{ $labels.subject }} has got late samples"
-          description: "Increase `grace` for senders that pause, or `max_delay` for senders that are far behind."
+          description: "Increase `grace` for senders that pause, `silence` if they were already behind, or `max_delay` for senders that are far behind."
       - alert: LeatUnorderedSamples
         expr: max by (app, subject) (leat_stream_problem{kind="unordered-samples"})
         for: 2m

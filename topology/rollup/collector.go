@@ -287,7 +287,7 @@ func (c *collector) missUntil(time int64) {
 // apply adds a sample to the windows of its series, and returns the result of take.
 func (c *collector) apply(s *series, r *metric.Reading) (reason plan.DropReason) {
 	p := &c.head.eventTime
-	s.hear(r, &p.moment)
+	s.hear(r, &p.moment, c.head.Limits)
 	s.countUntil(r.Time - 1)
 	if r.Time > p.Forgotten {
 		s.kind &^= mayRepeat
@@ -328,8 +328,8 @@ func (g *group) add(s *series, r *metric.Reading, v *verdict, h *collectorHead) 
 	}
 	g.noteFirstRound(s, r, h)
 	end := rule.windowEnd(r.Time)
-	if h.isBehind(r.Time, s.lag, h.Limits) { // the series may have caught up or ended by the next review
-		g.ensureHold().behind.lower(end - rule.every[0])
+	if s.isBehind(h.Limits) { // the series may have caught up or ended by the next review
+		g.ensureHold().behind.lower(rule.lastEnd(max(r.Time-1, h.oldest(h.Limits))))
 	}
 	cell := g.cells.at(end)
 	cell.samples++

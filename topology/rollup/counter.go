@@ -337,7 +337,7 @@ func (s *series) doubtedSample(now *moment, l limits) (time int64, found bool) {
 	}
 	d := s.more.doubt
 	isOverdue := s.silence(now) > d.interval+l.leeway()
-	if len(d.counted) == 0 || s.time > d.holdUntil || isOverdue || s.time < now.Newest-l.MaxDelay {
+	if len(d.counted) == 0 || s.time > d.holdUntil || isOverdue || s.time < now.oldest(l) {
 		return 0, false
 	}
 	return d.counted[0].time, true

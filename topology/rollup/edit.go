@@ -27,7 +27,7 @@ import (
 
 // coverage says which results can be computed from a collector's cells. Each time is the start of the first such window.
 type coverage struct {
-	// Added is the time at which the rule begins if an edit has added it, or 0.
+	// Added is the time of the edit that added the rule, or 0. Unlike the other times, it can lie within a window.
 	Added int64
 	// Since is the time after which the collector has added all samples.
 	Since int64
@@ -110,7 +110,7 @@ func (c *collector) edit() error {
 		start := r.windowEnd(missed)
 		r.ruleTimes = ruleTimes{
 			Edited:   c.head.Clock,
-			coverage: coverage{Added: start, Since: start, Length: r.every[0], FormerLength: r.every[0], QuantilesSince: never, Version: r.version},
+			coverage: coverage{Added: missed, Since: start, Length: r.every[0], FormerLength: r.every[0], QuantilesSince: never, Version: r.version},
 		}
 		r.change(r.rule, start, watermark)
 	}

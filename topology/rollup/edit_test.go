@@ -46,7 +46,7 @@ func TestEdits(t *testing.T) {
 		"more series in a group": {func(r *rollup.Rule) { r.Match = `x{env="p"}` }, "keeps its total",
 			[]string{`increase1m{env="p"} 60:50 120:60 180:stale 240:120 300:120 360:120`, `total1m{env="p"} 0:0 60:50 120:110 180:200 240:320 300:440 360:560`}},
 		"another rule with the same results": {func(r *rollup.Rule) { r.Name = "renamed" }, "rule r was removed",
-			[]string{endedIncrease + " 240:60 300:60 360:60", `total1m{env="p"} 0:0 60:50 120:110 125:140 125:stale 180:0 240:90 300:150 360:210`}},
+			[]string{endedIncrease + " 240:60 300:60 360:60", `total1m{env="p"} 0:0 60:50 120:110 125:140 125:stale 150:0 240:90 300:150 360:210`}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			after := before
@@ -98,7 +98,7 @@ func TestTotalsOfARemovedRuleGetAllGrowth(t *testing.T) {
 func TestResultsReplaceWhatNoLongerPasses(t *testing.T) {
 	other := rollup.Rule{Name: "other", Match: "y", Every: seconds(60), Outputs: []rollup.Output{rollup.Last}}
 	for output, want := range map[rollup.Output]map[float64]string{
-		rollup.Total: {150: "x{} 180:0 240:90 300:150 360:210", 270: "x{} 240:0 300:30 360:90"},
+		rollup.Total: {150: "x{} 150:0 240:90 300:150 360:210", 270: "x{} 240:0 300:30 360:90"},
 		rollup.Last:  {150: "x{} 240:240 300:300 360:360", 270: "x{} 300:300 360:360"},
 	} {
 		for passesUntil, want := range want {

@@ -59,6 +59,9 @@ func readMoment(d *metric.Decoder) moment {
 	return m
 }
 
+// oldest returns the time before which no window stays open.
+func (m *moment) oldest(l limits) int64 { return m.Newest - l.MaxDelay }
+
 func (m *moment) isPaused() bool { return m.PausedUntil != 0 }
 
 // eventTime is the event time of a collector.

@@ -8,9 +8,9 @@ import "github.com/leatlog/leat/internal/metric"
 // it has promised only that nothing before 12:00 will follow. The collector holds the series' groups at 12:00, and tells their mergers.
 // A merger closes a group's windows only up to the earliest hold of any collector. Other groups go on with the watermark.
 //
-// The series can end without notice, so its groups don't wait forever. They give up when its lag has doubled, when it has been
-// silent for Config.Silence while other requests arrived, or when it is Config.MaxDelay behind the newest sample. The first limit
-// matters for series that always lag by a few seconds, as cAdvisor's do: when one ends, it costs seconds and not minutes.
+// The series can end without notice, so its groups don't wait forever. They give up when its lag has doubled, or when it has been
+// silent for Config.Silence while other requests arrived. The first limit matters for series that always lag by a few seconds, as
+// cAdvisor's do: when one ends, it costs seconds and not minutes.
 //
 // The rejected alternative is to follow senders. A request doesn't say which server or shard has sent it.
 
@@ -43,17 +43,14 @@ func (g *group) ensureHold() *hold {
 	return g.hold
 }
 
-// isBehind reports whether windows wait for a series that has reached a time with a lag.
-func (m *moment) isBehind(time int64, lag int32, l limits) bool {
-	return int64(lag) > l.leeway() && time >= m.Newest-l.MaxDelay
-}
+func (s *series) isBehind(l limits) bool { return int64(s.lag) > l.leeway() }
 
 // promise returns the time up to which windows can close without the series' next sample, if they wait for it at all.
 func (s *series) promise(m *moment, l limits) (time int64, waits bool) {
-	if !m.isBehind(s.time, s.lag, l) || s.silence(m) > l.Silence {
+	if !s.isBehind(l) || s.silence(m) > l.Silence {
 		return 0, false
 	}
-	return max(s.time, m.Newest-2*int64(s.lag)), true
+	return max(s.time, m.Newest-2*int64(s.lag), m.oldest(l)), true
 }
 
 // updateHolds recomputes the holds of all groups, and reports whether any has released a window.
@@ -67,7 +64,7 @@ func (c *collector) updateHolds() (released bool) {
 		}
 	}
 	for _, s := range c.all() {
-		if int64(s.lag) > c.head.Limits.leeway() || s.isInDoubt() {
+		if s.isBehind(c.head.Limits) || s.isInDoubt() {
 			s.holdGroups(now, c.head.Limits)
 		}
 	}
@@ -84,7 +81,7 @@ func (c *collector) updateHolds() (released bool) {
 // have become too old.
 func (c *collector) expireHolds() (released bool) {
 	for _, r := range c.rules {
-		oldest := r.lastEnd(c.head.Newest - c.head.Limits.MaxDelay)
+		oldest := r.lastEnd(c.head.oldest(c.head.Limits))
 		for _, g := range r.held {
 			g.hold.behind.raise(oldest)
 			g.hold.doubted = max(g.hold.doubted, oldest)

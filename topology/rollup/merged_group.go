@@ -87,7 +87,7 @@ func (g *mergedGroup) nextCellEnd(r *mergedRule, watermark int64) int64 {
 		return never
 	}
 	// A new rule's first total includes the growth since the edit, so the cells before its first window wait like late ones.
-	closed := max(g.closed, r.complete.added)
+	closed := max(g.closed, r.windowEnd(r.complete.added))
 	if i := slices.IndexFunc(g.cells, func(c cell) bool { return c.end > closed }); i >= 0 {
 		return r.windowEnd(g.cells[i].end)
 	}

@@ -106,7 +106,7 @@ func (m *merger) emitWindow(r *mergedRule, level int, g *mergedGroup) error {
 		m.noteSeries(r, labels)
 		// PromQL sees only the differences between samples, so it would miss the growth in the first one. A server may refuse an old sample.
 		if result.output == Total && !wasShown {
-			if err := m.send(labels, first, max(start, g.closed-lookback)+startOffset, g.closed); err != nil {
+			if err := m.send(labels, first, max(m.growthSince(r, level, g), g.closed-lookback)+startOffset, g.closed); err != nil {
 				return err
 			}
 		}
@@ -115,6 +115,18 @@ func (m *merger) emitWindow(r *mergedRule, level int, g *mergedGroup) error {
 		}
 	}
 	return nil
+}
+
+// growthSince returns the time since which a total has grown in the window that has just closed. A new rule's first window includes
+// the growth since the edit, so its rate would be too high if the total began with the window.
+func (m *merger) growthSince(r *mergedRule, level int, g *mergedGroup) int64 {
+	start := g.closed - r.every[level]
+	isFirstWindow := start == r.windowEnd(r.complete.added) && g.levels[level].before.time == 0
+	if !isFirstWindow {
+		return start
+	}
+	edited := max(r.complete.added, m.head.Since[r.id][r.every[level]])
+	return (edited + 999) / 1000 * 1000 // whole seconds, like the ends of windows
 }
 
 // totalOf returns the total at the end and at the start of the window of a level.

@@ -20,7 +20,7 @@ type series struct {
 	value     float64
 	// heard has the lower half of moment.Clock at the arrival of the last sample, which is enough for a silence of 49 days.
 	heard uint32
-	// lag is the age at which the series' oldest sample in its last request arrived.
+	// lag is the age at which the series' oldest sample in its last request arrived, or 0 if there is no point in waiting for it.
 	lag int32
 	// counted says that the series has been added to the windows that end before time+counted. See countUntil.
 	counted int32
@@ -150,7 +150,8 @@ func (m *seriesMore) rememberDelta(r *metric.Reading, keepFrom int64) {
 func hasNoValue(r *metric.Reading) bool { return r.Histogram == nil && math.IsNaN(r.Value) }
 
 // hear notes the arrival of a sample.
-func (s *series) hear(r *metric.Reading, now *moment) {
+func (s *series) hear(r *metric.Reading, now *moment, l limits) {
+	isCatchingUp := s.time != 0 && r.Time-s.time > 2*(now.Clock-s.heardAt(now))
 	lag := int32(min(max(0, now.Received-r.Time), math.MaxInt32))
 	switch {
 	case hasNoValue(r) && r.Time > now.Watermark:
@@ -158,6 +159,8 @@ func (s *series) hear(r *metric.Reading, now *moment) {
 	case hasNoValue(r):
 		// The lag stays. Prometheus sends a removed target's stale markers late, which must not delay a punctual series. And if a
 		// series is far behind, one failed scrape must not close all the windows that it has yet to fill.
+	case r.Time < now.oldest(l) && !isCatchingUp: // its clock is probably wrong, so it would never reach an open window
+		s.lag = 0
 	case s.heard == uint32(now.Clock):
 		s.lag = max(s.lag, lag)
 	default:

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -140,6 +141,20 @@ func TestPauseKeepsNoWindowBeyondTheGreatestDelay(t *testing.T) {
 	r.sendAt(7200, point("x", 40, 1), point("x", 7000, 1), point("x", 7200, 1))
 	r.pass(7205, 7215)
 	r.want(t, "r:x:count1m{} 60:4 120:stale")
+}
+
+// The sender begins three hours behind, and catches up by ten minutes every five seconds.
+func TestGroupWaitsForASenderThatWillReachItsOpenWindows(t *testing.T) {
+	config := oneRule(rollup.Count)
+	config.Rules[0].Every = seconds(1200)
+	r := newRig(t, 2, config)
+	for i := 0.0; i < 18; i++ {
+		r.sendAt(10800+5*i, point("x", 600*i+300, 1), point("x", 600*i+600, 1))
+	}
+	r.pass(10890, 10905)
+	if got := r.lines(); !strings.HasSuffix(got, "8400:4 9600:4 10800:4") {
+		t.Errorf("the windows within the greatest delay are incomplete: %s", got)
+	}
 }
 
 func TestGapsBetweenBatchesAreNoOutages(t *testing.T) {

@@ -187,7 +187,7 @@ var ProblemKinds = []ProblemKind{
 	{EarlyLookups, Warning, "Join {subject} has processed {count} before the first row of its table", "record",
 		"The table's rows are later than these records. If the rows also apply to older records, read them with `LoadFirst` into a table without versions, and run `leat app reset`."},
 	{LateSamples, Warning, "Rollup {subject} has got {count}", "late sample",
-		"Increase `grace` for senders that pause, or `max_delay` for senders that are far behind."},
+		"Increase `grace` for senders that pause, `silence` if they were already behind, or `max_delay` for senders that are far behind."},
 	{UnorderedSamples, Warning, "Rollup {subject} has dropped {count} that a later one had overtaken", "sample",
 		"Let the sender send one request at a time. If two senders have the same labels, tell them apart or set `replica_label`."},
 	{CollidingSamples, Warning, "Rollup {subject} has left out {count} of series that seem to have two senders", "sample",
