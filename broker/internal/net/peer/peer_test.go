@@ -136,8 +136,12 @@ func TestNodeThatIsStarting(t *testing.T) {
 
 func TestRequestIsGivenUp(t *testing.T) {
 	n := startNode(t, 2, "cluster")
-	n.stall = make(chan struct{})
+	n.stall = make(chan struct{}, 1)
 	c := n.client(t, 1, "")
+	n.stall <- struct{}{} // let one request through, so that the deadline below can't expire during the handshake
+	if _, err := c.Request(t.Context(), 2, &kmsg.BrokerHeartbeatRequest{}); err != nil {
+		t.Fatal(err)
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if _, err := c.Request(ctx, 2, &kmsg.BrokerHeartbeatRequest{}); !errors.Is(err, context.DeadlineExceeded) {
