@@ -265,7 +265,7 @@ func (c *collector) take(p *metric.Point) plan.DropReason {
 		return rollupinfo.DropUnknownSeries
 	}
 	s := c.at(slot)
-	reason := s.refuses(&p.Reading, &c.head.moment, c.head.Limits)
+	reason := s.refuses(&p.Reading, &c.head.eventTime, c.head.Limits)
 	if reason == "" {
 		p.Passed = p.Passed || s.isEcho(&p.Reading, c.head.Watermark)
 		c.logSample(slot, s, &p.Reading)

@@ -69,6 +69,22 @@ func TestLateGrowthGoesIntoOpenWindows(t *testing.T) {
 	r.wantDropped(t, "late-sample", 10)
 }
 
+func TestDeltaOfAForgottenSeriesCountsOnce(t *testing.T) {
+	config := oneRule(rollup.Total)
+	config.MaxDelay = time.Minute
+	r := newRig(t, 1, config)
+	first, second := point("x", 10, 5), point("x", 1500, 2)
+	first.Delta = true
+	second.Delta = true
+	r.live(first)
+	r.pass(15, 1495)
+	r.sendAt(1500, second, first)
+	r.pass(1505, 1700)
+	if got := r.visibleGrowth()["r:x:total1m{}"]; got != 7 {
+		t.Errorf("the total has grown by %v", got)
+	}
+}
+
 func TestCollidingSendersInventNothing(t *testing.T) {
 	slow.Test(t)
 	// A counter grows by one each second. It is scraped at an offset, by a server whose clock can be ahead.

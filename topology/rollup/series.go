@@ -85,7 +85,7 @@ const retryTime = 60_000
 // Replicas of Prometheus scrape a target at the same interval, but at different times. A series stays with its replica, and changes
 // to another one when that has a sample for which the own one is due. So the samples that count are about one interval apart,
 // whichever replica fails or falls behind, and a counter does not seem to fall because two samples are very close.
-func (s *series) refuses(r *metric.Reading, p *moment, l limits) plan.DropReason {
+func (s *series) refuses(r *metric.Reading, p *eventTime, l limits) plan.DropReason {
 	switch elapsed := r.Time - s.time; {
 	case s.time == 0:
 	case r.Replica != s.replica:
@@ -104,7 +104,7 @@ func (s *series) refuses(r *metric.Reading, p *moment, l limits) plan.DropReason
 		return rollupinfo.DropCollision
 	case elapsed > 0:
 	case r.Delta && s.more != nil:
-		return s.more.refusesDelta(r)
+		return s.more.refusesDelta(r, p.Forgotten)
 	case elapsed == 0 && s.valueTime == s.time && !hasNoValue(r) && amountOf(r) != s.value:
 		return rollupinfo.DropCollision
 	case elapsed < 0 && -elapsed < int64(s.step) && s.replica == 0 && s.kind&isStale == 0:
@@ -113,7 +113,7 @@ func (s *series) refuses(r *metric.Reading, p *moment, l limits) plan.DropReason
 	case r.Time <= p.Received+l.Grace && s.time > p.Received+l.Grace:
 		// The last sample was from the future, and blocks the series until its time has come.
 		return rollupinfo.DropUnorderedSample
-	case !p.isPaused() && min(-elapsed, s.silence(p)) > max(retryTime, 2*int64(s.step)):
+	case !p.isPaused() && min(-elapsed, s.silence(&p.moment)) > max(retryTime, 2*int64(s.step)):
 		// A retry repeats recent samples, or comes soon after them. So the clock of the sender was set back, which blocks the series too.
 		return rollupinfo.DropUnorderedSample
 	default:
@@ -122,12 +122,13 @@ func (s *series) refuses(r *metric.Reading, p *moment, l limits) plan.DropReason
 	return ""
 }
 
-// refusesDelta is like refuses, for a delta that is not the newest one.
-func (m *seriesMore) refusesDelta(r *metric.Reading) plan.DropReason {
+// refusesDelta is like refuses, for a delta that is not the newest one. A delta up to the time forgotten may have counted before
+// the collector forgot its series.
+func (m *seriesMore) refusesDelta(r *metric.Reading, forgotten int64) plan.DropReason {
 	if _, found := slices.BinarySearchFunc(m.deltas, delta{r.Time, r.Start}, compareDeltas); found {
 		return plan.DropDuplicate
 	}
-	if r.Time <= m.deltasSince {
+	if r.Time <= max(m.deltasSince, forgotten) {
 		return rollupinfo.DropOldSample
 	}
 	return ""
