@@ -436,7 +436,7 @@ func (c *collector) sweep() error {
 			continue
 		}
 		if s.groups != nil {
-			if s.time >= h.Watermark-c.head.Limits.MaxDelay {
+			if min(h.Watermark-s.time, s.silence(&h.moment)) <= h.Limits.MaxDelay { // a lagging series is remembered just as long
 				continue
 			}
 			h.Forgotten = max(h.Forgotten, s.time)

@@ -23,9 +23,9 @@ type mergedGroup struct {
 	levels []level
 	// total has the increases of all cells. Its time is the end of the last window that has had one.
 	total growth
-	// needed is the end of the last window whose histogram was as coarse as that of the total.
+	// needed is the end of the last window whose histogram was as coarse as the total's.
 	needed int64
-	// bound is the spelling of the label le in the results, or "" for that of the group. otherBound is the one that cells can have.
+	// bound is how the results spell the label le, or "" if they use the group's spelling. otherBound is a spelling that cells have used.
 	bound, otherBound string
 	// regrouped is set from an edit that has changed the series of the group until its longest window begins after that.
 	regrouped bool
@@ -143,7 +143,7 @@ func (g *mergedGroup) addToTotal(c *cell, end int64) {
 	}
 }
 
-// regainsResolution reports whether the histogram of the total starts again with that of a window. One coarse sender would otherwise
+// regainsResolution reports whether the total's histogram starts again with a window's. One coarse sender would otherwise
 // lower its resolution for ever. PromQL takes a finer layout for a reset. That loses the observations since the last result, so it
 // waits until the longest window has shown all of them.
 func (g *mergedGroup) regainsResolution(c *cell, end int64) bool {

@@ -235,7 +235,8 @@ func (m *merger) reportLate(r *mergedRule, g *mergedGroup, c *cell) {
 	if late == 0 || m.replaying {
 		return
 	}
-	cause := fmt.Errorf("samples of rule %s for group %.500s missed the window that ended at %s. They count only for totals and for longer windows",
+	cause := fmt.Errorf("samples of rule %s for group %.500s missed the window that ended at %s. "+
+		"They count only for totals and for longer windows",
 		r.Name, g.labels.String(), plan.TimeText(c.end))
 	for range late {
 		m.i.Ctx.Dropped(m.operator, rollupinfo.DropLateSample, cause)
