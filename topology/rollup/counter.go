@@ -127,6 +127,9 @@ func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
 	case r.Start > s.valueTime && r.Start < r.Time, s.hasOtherStart(r) && amountOf(r) < s.value:
 		v.reset = true // it may have passed its former value already
 		s.endDoubt()
+	case r.Time-s.valueTime >= lookback && !s.isColliding(): // after a long pause, any value can come from the same sender
+		v.growth, v.reset = since(s.last(), r)
+		s.endDoubt()
 	default:
 		v.growth, v.reset = since(s.last(), r)
 		if s.kind&isCounter != 0 && (s.isInDoubt() || s.isSuspect(r, &v)) {
@@ -215,6 +218,8 @@ func (s *series) isOffBeat(r *metric.Reading) bool {
 }
 
 func (s *series) isInDoubt() bool { return s.more != nil && s.more.doubt != nil }
+
+func (s *series) isColliding() bool { return s.isInDoubt() && s.more.doubt.colliding }
 
 // isSuspect reports whether a sample begins a doubt.
 func (s *series) isSuspect(r *metric.Reading, v *verdict) bool {

@@ -69,6 +69,17 @@ func TestLateGrowthGoesIntoOpenWindows(t *testing.T) {
 	r.wantDropped(t, "late-sample", 10)
 }
 
+func TestRestartDuringALongPauseIsNoCollision(t *testing.T) {
+	r := newRig(t, 1, oneRule(rollup.Total))
+	r.live(point("x", 10, 570), point("x", 25, 576))
+	r.pass(30, 400)
+	r.live(point("x", 400, 571), point("x", 415, 589))
+	r.pass(420, 500)
+	if got := r.visibleGrowth()["r:x:total1m{}"]; got != 6+589 {
+		t.Errorf("the total has grown by %v", got)
+	}
+}
+
 func TestDeltaOfAForgottenSeriesCountsOnce(t *testing.T) {
 	config := oneRule(rollup.Total)
 	config.MaxDelay = time.Minute

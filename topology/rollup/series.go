@@ -203,7 +203,7 @@ func (s *series) remember(r *metric.Reading, watermark int64) {
 	s.replica = r.Replica
 	if hasNoValue(r) {
 		s.kind |= isStale
-		if s.isInDoubt() && !s.more.doubt.colliding { // the target was down, which explains its resets
+		if !s.isColliding() { // the target was down, which explains its resets
 			s.endDoubt()
 		}
 		return // the value stays, because a counter continues after a failed scrape
