@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/cut"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/pause"
@@ -229,18 +230,19 @@ func (r *rebuildRun) wake() {
 }
 
 // awaitComplete waits until the rebuild has processed exactly the input that the previous program has committed.
-func (r *rebuildRun) awaitComplete(ctx context.Context) error {
+// It returns the rebuild's latest turns.
+func (r *rebuildRun) awaitComplete(ctx context.Context) (plan.Turns, error) {
 	logged := time.Now()
 	for {
 		status, err := r.follower.Poll(ctx)
 		switch {
 		case err != nil:
-			return fmt.Errorf("wait for the rebuild: %w", err)
+			return nil, fmt.Errorf("wait for the rebuild: %w", err)
 		case status.Complete && status.Gap != nil:
-			return status.Gap
+			return nil, status.Gap
 		case status.Complete:
 			r.log.Info().Msg("the rebuild is complete; switching to the rebuilt stores")
-			return nil
+			return status.LatestTurns, nil
 		}
 		if time.Since(logged) >= rebuildLogInterval {
 			logged = time.Now()
@@ -249,7 +251,7 @@ func (r *rebuildRun) awaitComplete(ctx context.Context) error {
 		}
 		r.wake()
 		if !pause.For(ctx, cutoverPoll) {
-			return ctx.Err()
+			return nil, ctx.Err()
 		}
 	}
 }

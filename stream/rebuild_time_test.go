@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -370,4 +372,28 @@ func TestLongerRetentionCorrectsPastWindows(t *testing.T) {
 		return string(binary.BigEndian.AppendUint64([]byte("k"), uint64(minute(start)*1000)))
 	}
 	r.awaitRows(r.rows, map[string]string{key(0): "A", key(60): "B"})
+}
+
+func TestLaggingPartitionIsCountedAfterARebuild(t *testing.T) {
+	r := newRebuilding(t)
+	const leading, lagging = "0", "1" // these keys are in different partitions
+	r.produce(r.in, row(leading, "b", minute(5)))
+	r.run(planOf(t, func(from func(string) texts) { from(r.in).To(textTopic(r.events)) }))
+	r.produce(r.in, row(lagging, "a", minute(1)))
+
+	next := planOf(t, func(from func(string) texts) {
+		from(r.in).GroupBy("all", everything).Reduce("trail", concatenate).To(textTopic(r.rows))
+	})
+	metrics := prometheus.NewRegistry()
+	r.start(next, func(cfg *stream.Config) { cfg.Metrics = metrics })
+	await.True(t, "the record is counted as out of order", func() bool {
+		for _, family := range must(metrics.Gather())(t) {
+			for _, m := range family.GetMetric() {
+				if family.GetName() == "leat_stream_out_of_order_records_total" && m.GetCounter().GetValue() > 0 {
+					return true
+				}
+			}
+		}
+		return false
+	})
 }

@@ -45,23 +45,24 @@ func (d *Driver) Deploy(top *topology.Topology) error {
 	if err := change.Refusal(); err != nil {
 		return err
 	}
+	var rebuilt plan.Turns
 	if change.Rebuild != nil {
-		if err := d.rebuild(change); err != nil {
+		if rebuilt, err = d.rebuild(change); err != nil {
 			return fmt.Errorf("the rebuild has failed, and the stores are unchanged: %w", err)
 		}
 	}
-	d.cluster = change.Adopt()
+	d.cluster = change.Adopt(rebuilt)
 	d.plan = d.cluster.Plan()
 	d.Crash()
 	return nil
 }
 
-// rebuild runs a deploy's rebuild in a driver of its own, until it can be adopted.
-func (d *Driver) rebuild(change *memcluster.Deploy) error {
+// rebuild runs a deploy's rebuild in a driver of its own, until it can be adopted. It returns the rebuild's latest turns.
+func (d *Driver) rebuild(change *memcluster.Deploy) (plan.Turns, error) {
 	d.t.Helper()
 	cluster, err := change.StartRebuild()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	second := &Driver{t: d.t, plan: cluster.Plan(), cluster: cluster, now: d.now, cacheBytes: d.cacheBytes, observer: newObserver()}
 	readBack(second.plan)
@@ -70,8 +71,9 @@ func (d *Driver) rebuild(change *memcluster.Deploy) error {
 	second.close()
 	if err != nil {
 		cluster.Rebuild.Discard()
+		return nil, err
 	}
-	return err
+	return cluster.Rebuild.Position(second.now).LatestTurns(), nil
 }
 
 func (d *Driver) reachCut() error {

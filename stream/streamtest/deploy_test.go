@@ -108,3 +108,48 @@ func TestDeployContinuesAfterTheLastClosedWindow(t *testing.T) {
 	d.Input(pageViews).Send("ann", "home", minute(130))
 	expectNewCounts(t, out, 1, 2)
 }
+
+// The app's own task never sees record b, because only the rebuild has sent it through the repartition.
+func TestRecordsThatReachARebuiltStoreTooLateAreCounted(t *testing.T) {
+	trails := topology.NewTopic("trails", serde.String, serde.String)
+	copying := func() *topology.Topology {
+		top := topology.New()
+		top.From(pageViews).To(topology.NewTopic("copies", serde.String, serde.String))
+		return top
+	}
+	concatenating := func(version int) *topology.Topology {
+		top := topology.New()
+		top.From(pageViews).Filter(func(page string) bool { return version > 1 || page != "b" }, topology.Version(version)).
+			GroupBy("all", func(string) string { return "all" }).
+			Reduce("trail", func(trail, page string) string { return trail + page }).To(trails)
+		return top
+	}
+	for name, test := range map[string]struct {
+		previous *topology.Topology
+		lagging  time.Time
+	}{
+		"new repartition":  {copying(), minute(1)},
+		"same millisecond": {copying(), minute(5)},
+		"changed filter":   {concatenating(1), minute(1)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := streamtest.New(t, test.previous, streamtest.Partitions(2))
+			expect := func(want string) {
+				t.Helper()
+				rows := d.Output(trails).Read()
+				counted := d.OutOfOrder("test-all-repartition")
+				if len(rows) == 0 || rows[len(rows)-1].Value != want || counted != 1 {
+					t.Fatalf("the output has %v with %d records out of order, want %s with 1", rows, counted, want)
+				}
+			}
+			d.Input(pageViews).Partition(1).Send("bob", "b", minute(5))
+			mustDeploy(t, d, concatenating(2))
+			mustDeploy(t, d, concatenating(2)) // the next manifest must keep the rebuild's turns
+			d.Input(pageViews).Partition(0).Send("ann", "a", test.lagging)
+			d.Input(pageViews).Partition(1).Send("bob", "c", minute(5))
+			expect("bac")
+			mustDeploy(t, d, concatenating(3))
+			expect("abc")
+		})
+	}
+}

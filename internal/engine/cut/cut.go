@@ -18,6 +18,7 @@ import (
 // Rebuild describes a rebuild and the program that it follows. It is immutable.
 type Rebuild struct {
 	serving, own *deploy.Manifest
+	plan         *plan.Physical
 	inputs       []string
 	// idleMS has each input's idle time.
 	idleMS map[string]int64
@@ -46,7 +47,7 @@ func Plan(program *plan.Physical, app string, r *deploy.Rebuild, partitions map[
 
 // New describes a rebuild that runs a plan under an app ID. idle is the app's idle time.
 func New(serving *deploy.Manifest, p *plan.Physical, app string, idle time.Duration) *Rebuild {
-	r := &Rebuild{serving: serving, own: deploy.NewManifest(p, app, nil), idleMS: map[string]int64{}, feeds: map[string]feed{}}
+	r := &Rebuild{serving: serving, own: deploy.NewManifest(p, app, nil), plan: p, idleMS: map[string]int64{}, feeds: map[string]feed{}}
 	for _, sub := range p.SubTopologies {
 		for _, source := range sub.Sources {
 			if !source.Internal {
@@ -183,6 +184,28 @@ func (p *Position) hasConfirmed(topic string, step checkpoint.Step) bool {
 func (p *Position) Complete() bool {
 	topics, _ := p.OwnTopics()
 	return p.Cut.Step.Rests && !slices.ContainsFunc(topics, func(topic string) bool { return !p.hasConfirmed(topic, p.Cut.Step) })
+}
+
+// LatestTurns returns how far the rebuild's tasks have advanced in their ordered sources. It uses the app's topic names.
+func (p *Position) LatestTurns() plan.Turns {
+	turns := plan.Turns{}
+	for _, sub := range p.plan.SubTopologies {
+		var topics []string
+		for _, source := range sub.Sources {
+			topics = append(topics, source.FullName(p.own.App))
+		}
+		commits := commitsIn(p.rebuilt, topics)
+		for i, source := range sub.Sources {
+			if !source.Ordered {
+				continue
+			}
+			name := source.FullName(p.serving.App)
+			for partition := range commits[topics[i]] {
+				turns[name] = append(turns[name], commits.OfTask(topics, partition).Task.LatestTurn)
+			}
+		}
+	}
+	return turns
 }
 
 // bounds returns a store's bounds for each partition.

@@ -122,6 +122,44 @@ func (m *Manifest) cutOver(old *Manifest, commits Commits) (needsGeneration bool
 	return true
 }
 
+// AdoptTurns records the latest turns of a complete rebuild. Call it after [Manifest.Succeed], with the same commits.
+//
+// Suppose that the previous program didn't need order. It has processed 12:05 in one partition, but not yet 12:01 in
+// another. The rebuilt store then includes 12:05, and will receive 12:01 out of order. The app's checkpoints don't always
+// show that: the repartition topic may be new, or the previous program may have filtered out the record from 12:05.
+//
+// To keep the manifest small, it leaves out the topics whose checkpoints have already reached the rebuild's turns.
+func (m *Manifest) AdoptTurns(rebuilt plan.Turns, commits Commits) {
+	earlier := m.RebuiltTurns
+	m.RebuiltTurns = plan.Turns{}
+	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
+		var turns []plan.Turn
+		isAhead := false
+		for partition := range max(len(rebuilt[t.Topic]), len(earlier[t.Topic])) {
+			turn := m.translateTurn(rebuilt.At(t.Topic, partition))
+			if previous := earlier.At(t.Topic, partition); previous.Compare(&turn) > 0 {
+				turn = previous
+			}
+			turns = append(turns, turn)
+			committed := commits.OfTask([]string{t.Topic}, partition).Task.LatestTurn
+			isAhead = isAhead || turn.Compare(&committed) > 0
+		}
+		if isAhead {
+			m.RebuiltTurns[t.Topic] = turns
+		}
+	}
+}
+
+// translateTurn converts a rebuild's turn into the app's. A rebuild is a new app, so its ranks ignore earlier deploys.
+// It also has fewer outputs, so its paths aren't comparable.
+func (m *Manifest) translateTurn(turn plan.Turn) plan.Turn {
+	turn.Path = ""
+	if i := slices.IndexFunc(m.Ranks, func(r plan.Rank) bool { return plan.FirstRank(r.Number) == turn.Rank }); i >= 0 {
+		turn.Rank = m.Ranks[i].Rank
+	}
+	return turn
+}
+
 // inputsFeeding returns the input topics whose records change an operator's store.
 func (m *Manifest) inputsFeeding(o *ManifestOperator) []string {
 	return m.feedOf(slices.Concat(m.writersOf(o)...)...).topics

@@ -223,6 +223,7 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	}
 	m.Renewed = old.Renewed.Union(commits.renewed())
 	m.Ranks = keepRanks(m.Ranks, old.Ranks)
+	m.RebuiltTurns = old.RebuiltTurns
 	m.Generation = old.Generation
 	m.Backfilled = old.backfilled(commits)
 	for _, partitions := range commits { // they can outlast the manifest, in a reset or a restore
@@ -336,7 +337,7 @@ func (m *Manifest) backfilledIn(s *ManifestStore, commits Commits) int64 {
 
 // Deployment returns the deployment for a manifest after [Manifest.Succeed].
 func (m *Manifest) Deployment() *plan.Deployment {
-	d := &plan.Deployment{Generation: m.Generation, Began: map[string]int64{}, Ranks: m.Ranks}
+	d := &plan.Deployment{Generation: m.Generation, Began: map[string]int64{}, Ranks: m.Ranks, Rebuilt: m.RebuiltTurns}
 	for _, c := range m.Corrections { // first, because they read past the caches that a backfill can fill
 		if b, needed := c.backfill(m); needed {
 			d.Backfills = append(d.Backfills, b)

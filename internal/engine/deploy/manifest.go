@@ -71,6 +71,8 @@ type Manifest struct {
 	// Cutover and Corrections describe what is unfinished after a rebuild. See cutover.go.
 	Cutover     *Cutover     `json:"cutover,omitempty"`
 	Corrections []Correction `json:"corrections,omitempty"`
+	// RebuiltTurns lets tasks count the records that reach a rebuilt store too late, see [Manifest.AdoptTurns]. Compare ignores it.
+	RebuiltTurns plan.Turns `json:"rebuilt_turns,omitempty"`
 	// Ranks order records with the same time, see ranks.go. Compare ignores them.
 	Ranks []plan.Rank `json:"ranks,omitempty"`
 	// EndsAtRecreation is set if the committed offsets of the app were deleted together with an input. It has the ends that the

@@ -147,9 +147,14 @@ func (d *Deploy) Refusal() error {
 	return nil
 }
 
-// Adopt records the new program's manifest, and returns the cluster for its workers.
-func (d *Deploy) Adopt() *Cluster {
-	d.Program.Succeed(d.Running, d.serving.Offsets())
+// Adopt records the new program's manifest, and returns the cluster for its workers. rebuilt has the latest turns
+// of the complete rebuild, if the deploy has one.
+func (d *Deploy) Adopt(rebuilt plan.Turns) *Cluster {
+	commits := d.serving.Offsets()
+	d.Program.Succeed(d.Running, commits)
+	if d.Rebuild != nil {
+		d.Program.AdoptTurns(rebuilt, commits)
+	}
 	next := d.next
 	next.Manifest = d.Program
 	next.Deployment = d.Program.Deployment()

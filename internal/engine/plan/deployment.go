@@ -20,6 +20,20 @@ type Deployment struct {
 	Began map[string]int64
 	// Ranks are sorted by Number.
 	Ranks []Rank
+	// Rebuilt says how far the adopted rebuilds had advanced in their ordered sources. A record with an earlier turn is
+	// out of order for a rebuilt store, even if the app's own task has never seen a later record.
+	Rebuilt Turns
+}
+
+// Turns holds turns by full topic name and partition.
+type Turns map[string][]Turn
+
+// At returns a partition's turn. If the partition has none, the result's time is [NoTime].
+func (t Turns) At(topic string, partition int) Turn {
+	if partition >= len(t[topic]) {
+		return Turn{Time: NoTime}
+	}
+	return t[topic][partition]
 }
 
 // Backfill sends a table's existing rows to the operators that one deploy added downstream of the table, or to

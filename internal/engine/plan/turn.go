@@ -24,12 +24,12 @@ import (
 // appends that number to Path as a step, so "to" sorts before "be". Every further topic adds another step.
 type Turn struct {
 	// Time is in milliseconds since the Unix epoch.
-	Time int64 `cbor:"1,keyasint,omitzero" unit:"time"`
+	Time int64 `json:"time" cbor:"1,keyasint,omitzero" unit:"time"`
 	// Rank breaks ties in Time: tables before streams, sources before timers, and timers in operator order. See [Rank].
-	Rank      int32  `cbor:"2,keyasint,omitzero"`
-	Partition int32  `cbor:"3,keyasint,omitzero"`
-	Offset    int64  `cbor:"4,keyasint,omitzero" unit:"number"`
-	Path      string `cbor:"5,keyasint,omitzero"`
+	Rank      int32  `json:"rank,omitempty" cbor:"2,keyasint,omitzero"`
+	Partition int32  `json:"partition,omitempty" cbor:"3,keyasint,omitzero"`
+	Offset    int64  `json:"offset,omitempty" cbor:"4,keyasint,omitzero" unit:"number"`
+	Path      string `json:"path,omitempty" cbor:"5,keyasint,omitzero"`
 }
 
 // LastRank is the rank of records that have no position in the reference model, such as records released by wall time.

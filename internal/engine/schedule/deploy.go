@@ -97,16 +97,18 @@ func (w *World) Deploy(p *plan.Physical) {
 		w.produce()
 	}
 	w.useRebuild(d)
+	var rebuilt plan.Turns
 	if w.rebuild != nil {
 		w.completeRebuild()
 		if w.err == nil && w.returnsToServing() {
 			w.Deploy(p)
 			return
 		}
+		rebuilt = w.rebuild.Position(w.now).LatestTurns()
 		w.rebuild.Over = true // its processes keep running, as if they had missed the adoption
 	}
 	if w.err == nil {
-		w.apps[0] = w.newApp(d.Adopt())
+		w.apps[0] = w.newApp(d.Adopt(rebuilt))
 		w.Deployed = d.Program
 		w.startWithRandomWorkers(w.apps[0])
 	}

@@ -19,6 +19,9 @@ type source struct {
 	committed checkpoint.Checkpoint
 	hasCommit bool
 
+	// rebuiltTurn is the source's entry in [plan.Deployment.Rebuilt]. It only serves to count records. Raising the task's
+	// latest turn instead would also postpone the updates of the stores that weren't rebuilt.
+	rebuiltTurn plan.Turn
 	// proof is the proof of order that an ordered source is using, see proof.go.
 	proof plan.Progress
 	// fetchedAtIdleStep is the buffer's end at the last idle step, see [Task.stepPastIdle].
@@ -41,9 +44,13 @@ func (t *Task) newSource(index int) *source {
 			drain:      &t.drain,
 			sortMemory: sortMemory{limit: t.cfg.SortBytes, spill: t.cfg.Spill},
 		},
-		exists:    t.cfg.ID.Partition < t.cfg.Partitions[index],
-		start:     -1,
-		committed: checkpoint.Initial(),
+		exists:      t.cfg.ID.Partition < t.cfg.Partitions[index],
+		start:       -1,
+		committed:   checkpoint.Initial(),
+		rebuiltTurn: noTurn,
+	}
+	if t.cfg.Deployment != nil {
+		s.rebuiltTurn = t.cfg.Deployment.Rebuilt.At(s.topic, int(s.number))
 	}
 	if index < len(t.cfg.TopicIDs) {
 		s.topicID = t.cfg.TopicIDs[index]

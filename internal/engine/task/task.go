@@ -266,7 +266,7 @@ func (t *Task) checkOrder(s *source) {
 	if !ok || turn.Time == plan.NoTime {
 		return
 	}
-	inOrder := t.time.reach(&turn)
+	inOrder := t.time.reach(&turn) && turn.Compare(&s.rebuiltTurn) >= 0
 	if !inOrder && t.cfg.OutOfOrder != nil {
 		t.cfg.OutOfOrder(s.topic)
 	}

@@ -165,6 +165,8 @@ type Status struct {
 	Complete bool
 	// Gap is the result of [cut.Position.CheckSeamless].
 	Gap error
+	// LatestTurns is the result of [cut.Position.LatestTurns].
+	LatestTurns plan.Turns
 }
 
 // Behind returns how many offsets the rebuild has yet to commit in order to reach some targets.
@@ -182,6 +184,7 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 		return Status{}, err
 	}
 	s := Status{Cut: Offsets{}, Targets: Offsets{}, Committed: Offsets{}, Complete: position.Complete(), Gap: position.CheckSeamless()}
+	s.LatestTurns = position.LatestTurns()
 	s.Sorting = map[client.Partition]plan.Turn{}
 	topics, _ := f.rebuild.OwnTopics()
 	for _, topic := range topics {

@@ -116,6 +116,8 @@ type verdict struct {
 	differences  []deploy.Difference
 	manifest     *deploy.Manifest
 	deployment   *plan.Deployment
+	// commits are the offsets at which the manifest takes over.
+	commits deploy.Commits
 	// rebuild must be complete before the manifest is recorded. It is usually nil.
 	rebuild *deploy.Rebuild
 }
@@ -153,7 +155,7 @@ func (m *Manager) settlePlan(ctx context.Context, topicExists, hasTasks bool) (v
 			}
 			return v, err
 		}
-		if err := m.awaitRebuild(ctx, v); errors.Is(err, rebuild.ErrOver) { // another process has recorded its plan meanwhile
+		if err := m.awaitRebuild(ctx, &v); errors.Is(err, rebuild.ErrOver) { // another process has recorded its plan meanwhile
 			if found, end, err = m.lastManifests(ctx, true); err != nil {
 				return v, err
 			}
@@ -256,9 +258,16 @@ func (m *Manager) judge(ctx context.Context, found [][]byte, commits deploy.Comm
 	if err := m.noteRecreation(ctx, old, mine); err != nil {
 		return v, err
 	}
-	v.deployment = mine.Deployment()
-	v.encoded, err = mine.Encode()
+	v.commits = commits
+	err = v.deriveFromManifest()
 	return v, err
+}
+
+// deriveFromManifest sets the fields that follow from v.manifest.
+func (v *verdict) deriveFromManifest() (err error) {
+	v.deployment = v.manifest.Deployment()
+	v.encoded, err = v.manifest.Encode()
+	return err
 }
 
 // createBeforeManifest creates the topics that must exist when a manifest is recorded. Without its new changelog, a

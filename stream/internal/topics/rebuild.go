@@ -82,15 +82,21 @@ func (m *Manager) hasChangelogsOf(v verdict) bool {
 }
 
 // awaitRebuild waits until the changelogs in a verdict are complete, so that the app can adopt them.
-func (m *Manager) awaitRebuild(ctx context.Context, v verdict) error {
+// It then adds the rebuild's latest turns to the verdict.
+func (m *Manager) awaitRebuild(ctx context.Context, v *verdict) error {
 	isUnexpected := v.rebuild != nil && m.atStart.rebuild == nil
-	if isUnexpected || !m.hasChangelogsOf(v) {
+	if isUnexpected || !m.hasChangelogsOf(*v) {
 		return errOtherRebuild
 	}
 	if v.rebuild == nil {
 		return nil
 	}
-	return m.AwaitRebuild(ctx)
+	turns, err := m.AwaitRebuild(ctx)
+	if err != nil {
+		return err
+	}
+	v.manifest.AdoptTurns(turns, v.commits)
+	return v.deriveFromManifest()
 }
 
 // refuseDeadLetters refuses a rebuild while dead letters wait. The rebuild reads their records again, so a redrive would

@@ -51,8 +51,9 @@ type Manager struct {
 	// Checked gets the topics after each check, and those that were deleted and created again since the last one. Set it
 	// before Watch and Refresh. It must not block.
 	Checked func(found map[string]*client.Topic, recreated []*client.Topic)
-	// AwaitRebuild waits until the [Manager.PendingRebuild] is complete. If there is one, set this before Settle.
-	AwaitRebuild func(context.Context) error
+	// AwaitRebuild waits until the [Manager.PendingRebuild] is complete, and returns its latest turns. If there is
+	// such a rebuild, set this before Settle.
+	AwaitRebuild func(context.Context) (plan.Turns, error)
 	// Fed returns a new map for progress.Snapshot.Fed. Set it before MeasureProgress.
 	Fed func() map[string]int64
 
