@@ -91,8 +91,12 @@ func (t *remoteTarget) write(ctx context.Context, b span, samples []outgoing) (e
 	if len(d.stored) > 0 {
 		samples = slices.DeleteFunc(samples, func(s outgoing) bool { return d.stored[s.place] })
 	}
+	samples, err = d.offerRecomputed(ctx, samples)
 	samples, aside := d.setAside(samples)
-	if err = d.sendAll(ctx, samples, d.send); err == nil {
+	if err == nil {
+		err = d.sendAll(ctx, samples, d.send)
+	}
+	if err == nil {
 		err = d.sendAll(ctx, aside, d.sendSuspects)
 	}
 	switch {

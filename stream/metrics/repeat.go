@@ -3,6 +3,7 @@ package metrics
 import (
 	"context"
 	"errors"
+	"net/http"
 	"regexp"
 	"slices"
 
@@ -133,4 +134,51 @@ func (d *delivery) skipStored(ctx context.Context, tenant string, samples []outg
 		zerolog.Ctx(ctx).Info().Int("samples", stored).Msg("the target had already stored samples whose response was lost")
 	}
 	return append(rest, samples[stored:]...), err
+}
+
+// offerRecomputed sends the results that a reset has computed again, and returns the other samples.
+//
+// Prometheus already has these results and rejects them, whereas a new server accepts them. Searching a day's history for the
+// rejected ones would delay the live results for hours, so a rejected request is given up as a whole.
+func (d *delivery) offerRecomputed(ctx context.Context, samples []outgoing) ([]outgoing, error) {
+	var recomputed []outgoing
+	for i := range samples {
+		if samples[i].Recomputed {
+			recomputed = append(recomputed, samples[i])
+		}
+	}
+	if len(recomputed) == 0 {
+		return samples, nil
+	}
+	for tenant, rest := range d.tenants.split(ctx, recomputed) {
+		for len(rest) > 0 {
+			n := d.fitIntoRequest(rest)
+			if err := d.offer(ctx, tenant, rest[:n]); err != nil {
+				return nil, err
+			}
+			rest = rest[n:]
+		}
+	}
+	return slices.DeleteFunc(samples, func(s outgoing) bool { return s.Recomputed }), nil
+}
+
+// offer sends recomputed results, and only logs a rejection.
+func (d *delivery) offer(ctx context.Context, tenant string, samples []outgoing) error {
+	err := d.post(ctx, tenant, samples)
+	answer, answered := errors.AsType[*answerError](err)
+	switch {
+	case err == nil:
+	case !answered || !answer.blamesSamples():
+		return err
+	case answer.status == http.StatusRequestEntityTooLarge && len(samples) > 1:
+		if err := d.offer(ctx, tenant, samples[:len(samples)/2]); err != nil {
+			return err
+		}
+		return d.offer(ctx, tenant, samples[len(samples)/2:])
+	default:
+		zerolog.Ctx(ctx).Warn().Err(err).Int("results", len(samples)).
+			Msg("the target rejects results that were recomputed after a reset or a restore, and keeps what it had")
+	}
+	d.accepted = append(d.accepted, samples)
+	return nil
 }

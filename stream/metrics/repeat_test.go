@@ -111,3 +111,21 @@ func TestRequestsShrinkUntilASlowServerTakesThem(t *testing.T) {
 		b.Repeated = true
 	}
 }
+
+func TestRejectedHistoryCostsOneRequest(t *testing.T) {
+	s := newStore(t, func(lines []string) int {
+		if strings.Contains(strings.Join(lines, " "), "history") {
+			return http.StatusBadRequest
+		}
+		return 0
+	})
+	old := sample("history", 1, 1)
+	old.Recomputed = true
+	samples := append(slices.Repeat([]rollup.Sample{old}, 1000), sample("live", 2, 2))
+	must(t, RemoteWrite(s.url).Write(t.Context(), batchOf(0, samples...)))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.requests != 2 {
+		t.Errorf("the server has received %d requests, want one for the history and one for the live result", s.requests)
+	}
+}

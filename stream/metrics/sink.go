@@ -50,7 +50,7 @@ const lead = 5 * time.Minute
 //
 // The samples of a series are sent in order. A backlog is sent in time order, to within five minutes, across all of an app's sinks
 // that have the same address, headers and HTTP client. If a response is lost, the sink finds out which samples the server has
-// stored, and sends the rest.
+// stored, and sends the rest. If the server rejects samples with rollup.Sample.Recomputed, the sink logs that and moves on.
 //
 // If the server rejects a sample with the status 400, 409 or 422, the error policy of the sink applies to it. So it does after
 // the status 500, if the answer blames a histogram or the age of a sample. A server will never accept a sample that is too old, so give

@@ -110,6 +110,7 @@ func (m *merger) emitWindow(r *mergedRule, level int, g *mergedGroup) error {
 				return err
 			}
 		}
+		s.Recomputed = g.closed <= since.totals
 		if err := m.send(labels, s, g.closed, g.closed); err != nil {
 			return err
 		}

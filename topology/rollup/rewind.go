@@ -14,6 +14,7 @@ import (
 // app has lost some of the samples since the save, or has had other rules.
 //
 // So totals have no results for the windows that the server can have got before. After these, they really start again at zero.
+// The other outputs are emitted again, with Sample.Recomputed.
 //
 // The command that rewinds the app notes how far its results had got, see [checkpoint.Task.Rewound]. It cannot know that if the former
 // cluster is lost. But then the samples since the save are lost too, and the collector finds a gap before the first new ones. The

@@ -77,6 +77,8 @@ type Sample struct {
 	Histogram *Histogram
 	// Stale marks the end of the series, so that queries do not show its last value for five more minutes.
 	Stale bool
+	// Recomputed is set after a reset or a restore, if an earlier run may have emitted this result. JSON leaves it out.
+	Recomputed bool
 }
 
 type jsonSample struct {
@@ -126,7 +128,11 @@ func (sampleSerde) Append(dst []byte, s Sample) ([]byte, error) {
 		r.Value = metric.StaleMarker()
 		r.Histogram = nil
 	}
-	return r.Append(metric.AppendText(dst, s.Labels), "", &metric.Reading{}), nil
+	dst = r.Append(metric.AppendText(dst, s.Labels), "", &metric.Reading{})
+	if s.Recomputed {
+		dst = metric.AppendInts(dst, 1)
+	}
+	return dst, nil
 }
 
 func (sampleSerde) Decode(data []byte) (Sample, error) {
@@ -137,6 +143,7 @@ func (sampleSerde) Decode(data []byte) (Sample, error) {
 	if !s.Stale {
 		s.Value = r.Value
 	}
+	s.Recomputed = d.More() && d.Int() != 0
 	return s, d.End()
 }
 
