@@ -31,7 +31,7 @@ import (
 // The load of the workload "rollup". Requests and shards are like those of a Prometheus that is catching up.
 const (
 	scrapeInterval             = 15 * time.Second
-	warmRounds, measuredRounds = 4, 8
+	warmRounds, measuredRounds = 5, 8
 	requestSamples, shards     = 2000, 16
 	keysPerSeries              = 20 // the flag --keys has this many times the number of series
 )
@@ -248,7 +248,10 @@ func (l rollupLoad) run(ctx context.Context, t *trial) error {
 		err = retry(ctx, func() error { return postSamples(ctx, a.address, snappy.Encode(nil, nil)) }, a.process)
 	}
 	if err == nil {
-		err = load.send(ctx, a.address, 0, warmRounds)
+		err = load.send(ctx, a.address, 0, 1) // windows can wait only for series that they know
+	}
+	if err == nil {
+		err = load.send(ctx, a.address, 1, warmRounds)
 	}
 	if err == nil {
 		err = a.await(ctx, series*warmRounds, false)
@@ -330,7 +333,8 @@ func (t *trial) startRollup(addresses []string, match, send string) (*aggregator
 				time.Sleep(50 * time.Millisecond)
 			}
 		}()
-		return awaitCount(ctx, addresses[1], samples)
+		firstRound := t.keys / keysPerSeries // it ends a window that the rollup has seen only in part
+		return awaitCount(ctx, addresses[1], samples-firstRound)
 	}}, nil
 }
 
