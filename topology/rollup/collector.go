@@ -97,25 +97,25 @@ func (r *collectedRule) reviewed(full bool) iter.Seq[*group] {
 	return slices.Values(r.held)
 }
 
-// group is the series of a partition that a rule aggregates together.
+// group is the series of a partition that a rule aggregates together. The fields that each sample needs come first.
 type group struct {
-	rule *collectedRule
+	// alone is the list with only this group.
+	alone groupList
+	rule  *collectedRule
 	// cells have the samples that the merger doesn't know yet.
 	cells cells
 	// hold is nil unless the group waits for one of its series.
 	hold *hold
-	// marks go to the merger with the next update.
-	marks marks
 	// roundEndClock is the Clock at which the group's first round ended, or 0. See first_window.go.
 	roundEndClock int64
 	labels        metric.Labels
 	members       int
+	// marks go to the merger with the next update.
+	marks marks
 	// bound is another spelling of the label le that a series has, or "".
 	bound string
 	// id is that of a series with the labels of the group.
 	id uint64
-	// alone is the list with only this group.
-	alone groupList
 }
 
 // hasUnsent reports whether the merger still needs an update of the group.
@@ -329,7 +329,11 @@ func (g *group) add(s *series, r *metric.Reading, v *verdict, h *collectorHead) 
 	g.noteFirstRound(s, r, h)
 	end := rule.windowEnd(r.Time)
 	if s.isBehind(h.Limits) { // the series may have caught up or ended by the next review
-		g.ensureHold().behind.lower(rule.lastEnd(max(r.Time-1, h.oldest(h.Limits))))
+		start := end - rule.every[0]
+		if oldest := h.oldest(h.Limits); start < oldest {
+			start = rule.lastEnd(oldest)
+		}
+		g.ensureHold().behind.lower(start)
 	}
 	cell := g.cells.at(end)
 	cell.samples++

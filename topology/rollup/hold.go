@@ -14,7 +14,7 @@ import "github.com/leatlog/leat/internal/metric"
 //
 // The rejected alternative is to follow senders. A request doesn't say which server or shard has sent it.
 
-// hold keeps the windows of a group open. Its times are ends of windows, or never if they hold nothing.
+// hold keeps the windows of a group open. Its times are never if they hold nothing.
 type hold struct {
 	// behind follows promised, which is the least promise of the group's series at the current review. It trails by the leeway,
 	// because a sender that is behind can also bring new series.
@@ -32,6 +32,14 @@ func (h *hold) until() int64 {
 		return never
 	}
 	return min(h.behind.Time, h.doubted)
+}
+
+// holdAt rounds a promise down to the end of a window, so that a hold changes only once per window.
+func (r *rule) holdAt(promise int64) int64 {
+	if promise == never {
+		return never
+	}
+	return r.lastEnd(promise)
 }
 
 // ensureHold returns the group's hold, and adds one that holds nothing if it is missing.
@@ -70,7 +78,7 @@ func (c *collector) updateHolds() (released bool) {
 	}
 	for _, r := range c.rules {
 		for _, g := range r.held {
-			g.hold.behind.follow(g.hold.promised, now.Clock, c.head.Limits)
+			g.hold.behind.follow(r.holdAt(g.hold.promised), now.Clock, c.head.Limits)
 			released = released || g.hold.until() > g.hold.announced
 		}
 	}
@@ -101,7 +109,7 @@ func (s *series) holdGroups(now *moment, l limits) {
 		}
 		if isBehind {
 			h := g.ensureHold()
-			h.promised = min(h.promised, g.rule.lastEnd(promise))
+			h.promised = min(h.promised, promise)
 			g.rule.slowest.note(s)
 		}
 		if isDoubted {

@@ -16,7 +16,7 @@ import (
 // There is at most one review for each value of the Clock, and its messages carry that value. See inbox.go for the reason.
 
 // reviewRate limits the reviews of a large collector, in series per millisecond. Each review looks at all series.
-const reviewRate = 500
+const reviewRate = 1000
 
 // reviewIfDue advances the watermark and runs a review, if it is time for one. Call it when the Clock has moved.
 func (c *collector) reviewIfDue() error {
