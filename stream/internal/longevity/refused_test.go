@@ -23,6 +23,24 @@ func TestOlderCheckpointsNeedAReset(t *testing.T) {
 	s.finish()
 }
 
+// Only the rollup's state has an older format in this data. The other apps must continue as they are.
+func TestOlderRollupNeedsAReset(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, extract(t, "testdata/refused/rollup-format-2.zip"))
+	if err := s.command(t.Context(), "rollup"); err == nil || !strings.Contains(err.Error(), "rollup-2") {
+		t.Fatalf("got %v, want a refusal that names the format", err)
+	}
+	config := s.config
+	config.AppID = "rollup"
+	_, err := admin.Reset(t.Context(), config, admin.ResetOptions{})
+	must(t, err)
+
+	defer s.start(apps...)()
+	s.finishDeposits()
+	const restartedTotal = `job:requests_total:total1m{job="api"} 120: 120` // the first minute was sent before the reset
+	s.awaitResults(100, 130, restartedTotal, `gauges:queue_length:max1m{job="api"} 120: 930`)
+}
+
 func TestOlderSavepointStillRecoversEntities(t *testing.T) {
 	t.Parallel()
 	savepoint := filepath.Join(extract(t, refusedData), "savepoints", "service")
