@@ -154,7 +154,7 @@ func TestRecordsOfAddedPartitionsForClosedWindows(t *testing.T) {
 	g.seconds(2, 5, 2)
 	await.True(t, "the records are counted", func() bool {
 		problems := g.apps[0].Health().Problems
-		return len(problems) == 1 && problems[0].Kind == "closed-windows" && problems[0].Count == 3
+		return len(problems) == 1 && problems[0].Kind == "late-records" && problems[0].Count == 3
 	})
 	g.apps[0].stopped()
 	if log := g.log.String(); !strings.Contains(log, `"cause":"partitions were added to topic `+g.in) {

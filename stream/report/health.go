@@ -71,7 +71,8 @@ type Problem struct {
 	// Ending is set if the cause has gone. Such a problem is listed for another 45 seconds, so that it does not come and go.
 	Ending bool `json:"ending,omitempty"`
 
-	// Severity is "critical" if a part of the app makes no progress, and otherwise "warning".
+	// Severity is "critical" if a part of the app makes no progress, and "warning" if the app works but needs a person.
+	// Both fire an alert. It is "hint" for something that healthy apps also do, such as dropping a few late records.
 	Severity string `json:"severity"`
 	// Title describes what is wrong, and Next what to do about it. Next has commands and names of the API between backquotes.
 	Title string `json:"title"`

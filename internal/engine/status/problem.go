@@ -16,12 +16,19 @@ type Problem = report.Problem
 
 // The severities of a [Problem].
 const (
+	// Critical means that a part of the app makes no progress, or drops nearly all of its records. It fires an alert.
 	Critical = "critical"
-	Warning  = "warning"
+	// Warning means that the app makes progress, but a person has to act. It fires an alert too.
+	Warning = "warning"
+	// Hint is for things that healthy apps also do. A hint helps with a diagnosis, but never fires an alert.
+	Hint = "hint"
 )
 
 // The kinds of a [Problem].
 const (
+	Down                 = "down"
+	Stopped              = "stopped"
+	FailedReload         = "failed-reload"
 	FailingTasks         = "failing-tasks"
 	StuckTasks           = "stuck-tasks"
 	StuckProcess         = "stuck-process"
@@ -41,15 +48,12 @@ const (
 	ImplausibleTime      = "implausible-time"
 	StuckTime            = "stuck-time"
 	MisplacedKeys        = "misplaced-keys"
-	SplitKeys            = "split-keys"
 	MissedDeletions      = "missed-deletions"
 	RejectedCalls        = "rejected-calls"
-	StoppedSource        = "stopped-source"
 	FailingSource        = "failing-source"
 	SourceWarning        = "source-warning"
 	StuckSink            = "stuck-sink"
 	PausedAfterFailures  = "paused-after-failures"
-	FailingRecords       = "failing-records"
 	ParkedMessages       = "parked-messages"
 	FailingCalls         = "failing-calls"
 	UnreadableBatch      = "unreadable-batch"
@@ -62,18 +66,15 @@ const (
 	UncountedDeadLetters = "uncounted-dead-letters"
 	SkippedRecords       = "skipped-records"
 	LateRecords          = "late-records"
-	ClosedWindows        = "closed-windows"
 	OutOfOrder           = "out-of-order"
 	Disorder             = "disorder"
 	RecordsLackKey       = "records-without-key"
 	UnmatchedRecords     = "unmatched-records"
 	EarlyLookups         = "early-lookups"
 	LateSamples          = "late-samples"
-	UnorderedSamples     = "unordered-samples"
 	CollidingSamples     = "colliding-samples"
 	DoubtfulRule         = "doubtful-rule"
 	RefusedSamples       = "refused-samples"
-	UnknownSeries        = "unknown-series"
 	DelayedRollup        = "delayed-rollup"
 	HotKeyProblem        = "hot-key"
 )
@@ -86,42 +87,48 @@ type ProblemKind struct {
 	Next        string
 }
 
-// ProblemKinds has all kinds, the most urgent first. docs/operations/alerts.yaml is generated from it.
+// ProblemKinds has all kinds, the most urgent first. docs/operations/problems.md is generated from it.
 var ProblemKinds = []ProblemKind{
+	{Down, Critical, "The last process has failed, was killed or has lost the cluster", "",
+		"Look for the reason at the end of the process's log. If there is none, check whether it ran out of memory. " +
+			"If the process is still running, check that it can reach the brokers. Otherwise start it again."},
+	{AppRestarts, Critical, "A process has crashed {count} in a row, and has only just restarted", "time",
+		"Look for the reason at the end of the previous process's log. If there is none, check whether it ran out of memory."},
 	{MissingTopic, Critical, "Topic {subject} was deleted", "",
-		"Create the topic again. The app then continues by itself."},
+		"Create the topic again, and the app will continue by itself."},
 	{FailingTasks, Critical, "Errors have stopped {count}", "task",
 		"Fix the cause of the error, or give the operator a policy with `OnError`."},
-	{StoppedSource, Critical, "Source {subject} cannot continue from its position", "",
-		"Bring the missing input back and restart the process, or start the source over with `--restart-source`. Windows and joins wait for the source."},
 	{FailingSource, Critical, "Source {subject} cannot read", "",
-		"Fix the cause of the error. The source tries again by itself, and windows and joins wait for it."},
-	{StuckProcess, Critical, "A process waits for its cluster or its group", "",
-		"Check that it can reach all brokers, and look for another process that is stuck or keeps restarting. It continues by itself."},
+		"Fix the cause of the error, and the source will retry by itself. Windows and joins wait until then. " +
+			"If the source has stopped because its position is gone, restore the missing input and restart the process, or start over with `--restart-source`."},
+	{StuckProcess, Critical, "A process is waiting for the brokers or for a rebalance", "",
+		"Check that the process can reach every broker, and look for another process that is stuck or keeps restarting."},
 	{StuckTasks, Critical, "Something blocks {count}", "task",
 		"If a function does not return, set timeouts for its calls and restart the process. Otherwise check the brokers and the disk."},
-	{StuckCalls, Critical, "A call of operator {subject} gets no result in {count}", "task",
-		"Check the system that it calls. The records wait, and the operator tries again by itself."},
+	{StuckCalls, Critical, "Operator {subject} has a call that keeps failing or doesn't return in {count}", "task",
+		"Check the service that the operator calls. No records are lost, and the operator will retry by itself."},
 	{StuckInput, Critical, "Records wait in {count} of topic {subject} and are not processed", "partition",
-		"`leat app describe` says for what they wait. If it is an open transaction, stop its producer or end it with `leat txn abort`."},
+		"`leat app describe` shows what the records are waiting for. If it is an open transaction, stop its producer or run `leat txn abort`."},
 	{StuckSink, Critical, "Sink {subject} cannot write", "",
-		"Check the target of the sink. Its records wait, and it tries again by itself."},
+		"Check the target system. No records are lost, and the sink will retry by itself."},
 	{PausedAfterFailures, Critical, "Operator {subject} has paused {count} after too many failures in a row", "partition",
 		"Fix the cause of the error. The operator then continues by itself. To drop further records instead, restart the process."},
-	{FailingRecords, Critical, "Operator {subject} has failed on {count} in a row", "record",
-		"The cause is probably a service or a format, and not the records. Fix it, and use `Temporary` or `PauseAfter` to keep such records."},
-	{LosingOperator, Critical, "Operator {subject} loses nearly all of its input, {count} so far", "record",
-		"The other problems of the app have an example and a remedy. Usually a service refuses its calls, or a producer has changed its format, its keys or its times."},
-	{UnreadableBatch, Critical, "The app waits at a batch that it cannot read in {count} of topic {subject}", "partition",
-		"Repair the batch with `leat partition verify`. If no replica has its records, continue without them with `leat app skip`."},
-	{OutOfSpace, Critical, "The disk of the stores is full", "",
-		"Free some space in the state directory. The tasks then continue by themselves."},
+	{LosingOperator, Critical, "Operator {subject} is dropping nearly all of its input, {count} so far", "record",
+		"Check whether a service is rejecting the operator's calls, or a producer has changed its format, keys or timestamps. " +
+			"The app's other problems show an example. To keep records during an outage, use `Temporary` or `PauseAfter`."},
+	{UnreadableBatch, Critical, "An unreadable batch blocks {count} of topic {subject}", "partition",
+		"Repair the batch with `leat partition verify`. If no replica has an intact copy, skip its records with `leat app skip`."},
+	{OutOfSpace, Critical, "The app is running out of disk space", "",
+		"Free some space in the state directory, and the tasks will continue by themselves. " +
+			"If a rollup's topics are full instead, check that its targets accept the results, or raise `samples.max_bytes`."},
+	{Stopped, Warning, "The app is not running and is {count} behind", "record",
+		"Start the app. If a deploy should have started it, read the new process's log."},
+	{FailedReload, Warning, "A reload has failed, so the previous version is still running", "",
+		"The log has the reason. Correct the file and reload it before you restart the process, because the restart may fail too."},
 	{SourceWarning, Warning, "Source {subject} needs attention", "",
 		"Follow the advice in the source's message. The source keeps reading."},
-	{AppRestarts, Warning, "A process has crashed {count} in a row, and has only just started again", "time",
-		"The end of its former log has the reason. If there is none, check whether it has run out of memory."},
-	{FallingBehind, Warning, "The app falls further and further behind in {count} of {subject}", "partition",
-		"The console shows which operator takes the time. Make it faster, or add workers or processes. For a sink, check its target."},
+	{FallingBehind, Warning, "The lag keeps growing in {count} of {subject}", "partition",
+		"Find the slowest operator in the console and make it faster, or add workers or processes. If a sink is lagging, check its target system."},
 	{StoppedOperator, Warning, "Operator {subject} has passed on nothing of the last {count}", "record",
 		"Check whether a producer has changed its fields or keys. If the operator is meant to be quiet at times, add the problem to `Config.ExpectedProblems`."},
 	{StoppedMatches, Warning, "Join {subject} has found no match for the last {count}", "record",
@@ -138,70 +145,65 @@ var ProblemKinds = []ProblemKind{
 		"What its keys wait for no longer comes in time, so check the system that sends it. If this is normal at times, add the problem to `Config.ExpectedProblems`."},
 	{RecordsLackValue, Warning, "Operator {subject} gets nearly only null values, and has dropped {count}", "record",
 		"Check the producer. If it is meant to send only tombstones at times, add the problem to `Config.ExpectedProblems`."},
-	{ExpiredResults, Warning, "Topic {subject} is about to delete {count} of the app", "result",
-		"Results keep their event time, and the retention counts from that. Raise `retention.ms` of the topic with `leat topic alter`, " +
-			"or set `message.timestamp.type=LogAppendTime`. If they are already gone, process their input again."},
-	{MisplacedKeys, Warning, "The keys of topic {subject} are in other partitions than its join expects", "",
-		"Its producers use another partitioner, so the join misses matches. Add `PartitionedBy` to its `From`, and run `leat app reset`."},
-	{SplitKeys, Warning, "The records of one key come in several partitions of topic {subject}", "",
-		"Each task has only a part of the state of such a key. A producer has changed its partitioner, or two have different ones. " +
-			"Add `PartitionedBy(topology.OtherHash)` to its `From`, and run `leat app reset`."},
-	{ImplausibleTime, Warning, "The event times of source {subject} cannot be right", "",
-		"Correct the function of `EventTime` or the producer. Windows and joins have used these times, so run `leat app reset` afterwards."},
-	{StuckTime, Warning, "Event time stands still behind {subject} in {count}", "partition",
-		"Records arrive, but no window closes. Check `EventTime` and the clock of the producer. If a partition gets no records, lower `IdleTimeout`."},
-	{PausedTasks, Warning, "The program has paused {count}", "task",
-		"Call `App.Resume`, or restart the process."},
-	{OtherVersion, Warning, "A process waits until those of another version have left", "",
-		"This is normal during a deploy. Otherwise stop the processes of one version. `leat app describe` shows those that have the tasks."},
+	{ExpiredResults, Warning, "Topic {subject} is about to delete {count} that the app has just written", "result",
+		"Retention counts from a result's event time. Raise the topic's `retention.ms` with `leat topic alter`, " +
+			"or set `message.timestamp.type=LogAppendTime`. If the results are already gone, reprocess their input."},
+	{MisplacedKeys, Warning, "Topic {subject} has keys in unexpected partitions", "",
+		"A producer uses a different partitioner, so joins miss matches or a key's state is split between tasks. " +
+			"Add `PartitionedBy` to the topic's `From`, with `topology.OtherHash` if its producers disagree. The deploy will rebuild the affected stores."},
+	{ImplausibleTime, Warning, "Source {subject} has implausible event times", "",
+		"Correct the producer or the `EventTime` function. If you change the function, raise the `Version` of the downstream windows and joins to rebuild them."},
+	{StuckTime, Warning, "Event time has stopped advancing for {subject} in {count}", "partition",
+		"No windows are closing. Check `EventTime` and the producer's clock. If a partition receives no records, lower `IdleTimeout`. " +
+			"For a rollup, check that samples are arriving."},
 	{LostRecords, Warning, "The app could not read {count} of topic {subject}", "offset",
-		"Check the retention of the topic and the logs of the brokers. Write the records again if you still have them."},
+		"Check the topic's retention and the brokers' logs. If you still have the records, produce them again."},
 	{MissedDeletions, Warning, "The app may have missed deletions in topic {subject}", "",
-		"If keys were deleted while it was away, their rows stay in its tables and outputs. Rebuild the tables with `leat app reset`, and give the outputs new targets. " +
-			"Raise `delete.retention.ms` of the topic above your longest outage."},
+		"Keys that were deleted while the app was stopped may still be in its tables and outputs. Rebuild those tables by raising their `Version`. " +
+			"Then raise the topic's `delete.retention.ms` above your longest outage."},
 	{ParkedMessages, Warning, "Entity {subject} has {count}", "parked message",
-		"Their keys take no commands. Deploy a fix, and they continue. `leat entity parked` lists them, and `leat entity discard` gives one up."},
+		"The affected keys won't accept commands until you deploy a fix. `leat entity parked` lists the messages, and `leat entity discard` drops one."},
 	{FailingCalls, Warning, "Entity {subject} has {count}", "failing call",
-		"Check the system that it calls. `leat entity parked` lists the calls, and `leat entity discard` gives one up. " +
-			"To ask again and again until something is ready, return that as a result and set a timeout."},
+		"Check the service that the entity calls. `leat entity parked` lists the calls, and `leat entity discard` drops one. " +
+			"If the call polls until something is ready, return a result instead of an error, and set a timeout for the next attempt."},
 	{DeadLetters, Warning, "Topic {subject} has {count}", "waiting dead letter",
-		"Fix the cause, and process them again in the console or with `leat app redrive`. Its option `--discard` removes those that come too late."},
-	{UncountedDeadLetters, Warning, "The app may not read its dead letters in topic {subject}", "",
-		"Allow it to read the topic, so that it can report them. `leat topology acls` prints the permissions."},
+		"Fix the cause, then reprocess the dead letters in the console or with `leat app redrive`. Add `--discard` to drop them instead."},
+	{UncountedDeadLetters, Warning, "The app isn't allowed to count its dead letters in topic {subject}", "",
+		"Allow the app to read the topic. `leat topology acls` prints the permissions that it needs."},
 	{SkippedRecords, Warning, "Operator {subject} has skipped {count} after errors", "record",
 		"Fix the cause of the error. Use `DeadLetter` to keep such records. If they are meant to be dropped, add the problem to `Config.ExpectedProblems`."},
-	{LateRecords, Warning, "Operator {subject} has dropped {count}", "late record",
-		"Increase `Grace`, or read them with `Late`. For a versioned table, keep a longer history. If they are far behind, check the clocks of the producers. " +
-			"If a record from the future has made them late, correct its producer, and keep such records out with `MaxAhead`."},
-	{ClosedWindows, Warning, "Operator {subject} has dropped {count} for closed windows", "record",
-		"If their partition had been idle, increase `IdleTimeout`."},
-	{OutOfOrder, Warning, "Topic {subject} has delivered {count} out of order", "record",
-		"Such records are processed after their turn, so a replay can differ. If their producer is slow, increase `Config.OrderDelay`. " +
-			"If a table is newer than its stream, use `LoadFirst`. If another app writes the topic, look for a process of that app which was stuck."},
-	{Disorder, Warning, "Operator {subject} has got {count} behind later ones", "record",
-		"Give the source the option `Disorder`, or a longer one. If other apps write its topic, give each its own."},
 	{RecordsLackKey, Warning, "Operator {subject} has dropped {count} without a key", "record",
 		"Set a key in the producer, or use `GroupBy`."},
-	{UnmatchedRecords, Warning, "Operator {subject} has dropped {count} without a matching row", "record",
-		"Let the join wait longer, or read its second stream."},
-	{EarlyLookups, Warning, "Join {subject} has processed {count} before the first row of its table", "record",
-		"The table's rows are later than these records. If the rows also apply to older records, read them with `LoadFirst` into a table without versions, and run `leat app reset`."},
-	{LateSamples, Warning, "Rollup {subject} has got {count}", "late sample",
+	{LateSamples, Warning, "Rollup {subject} has received {count}", "late sample",
 		"Increase `grace` for senders that pause, `silence` if they were already behind, or `max_delay` for senders that are far behind."},
-	{UnorderedSamples, Warning, "Rollup {subject} has dropped {count} that a later one had overtaken", "sample",
-		"Let the sender send one request at a time. If two senders have the same labels, tell them apart or set `replica_label`."},
-	{CollidingSamples, Warning, "Rollup {subject} has left out {count} of series that seem to have two senders", "sample",
-		"Give each sender a label of its own, such as `instance`. For replicas set `replica_label`, and check their clocks. If the series is no counter, use other outputs."},
-	{RefusedSamples, Warning, "The receivers of rollup {subject} have refused {count}", "sample",
-		"Correct the sender, or raise the limit that the example names."},
-	{UnknownSeries, Warning, "Rollup {subject} has no labels for {count}", "sample",
-		"This is normal for the first ten minutes of a topic whose oldest records are deleted. The windows of that time have no results."},
-	{DelayedRollup, Warning, "Some results of rollup {subject} wait for a sender that is more than five minutes behind", "",
-		"This is normal while a sender catches up. Otherwise correct its clock, or lower `max_delay`."},
-	{DoubtfulRule, Warning, "Rule {subject} of a rollup does not fit its series", "",
-		"Correct the rule or the sender. `/health` and the console say what does not fit."},
-	{HotKeyProblem, Warning, "Operator {subject} has a hot key", "",
-		"More processes do not help with one key. Choose a finer key, or aggregate in two steps."},
+	{CollidingSamples, Warning, "Rollup {subject} has dropped {count} that conflicted with others in the same series", "sample",
+		"Give each sender a unique label, such as `instance`. For replicas, set `replica_label` and check their clocks. " +
+			"If there is only one sender, make it send one request at a time. If the series isn't a counter, use other outputs."},
+	{RefusedSamples, Warning, "Rollup {subject} has refused {count}", "sample",
+		"Correct the sender, or raise the limit that the problem's detail names."},
+	{DoubtfulRule, Warning, "Rollup rule {subject} doesn't fit the incoming series", "",
+		"Correct the rule or the sender. The problem's detail describes the mismatch."},
+	{PausedTasks, Hint, "The program has paused {count}", "task",
+		"To continue, call `App.Resume` or restart the process."},
+	{OtherVersion, Hint, "A process is waiting for another version's processes to stop", "",
+		"This is normal during a deploy. Otherwise, stop one of the two versions. `leat app describe` shows which version has the tasks."},
+	{LateRecords, Hint, "Operator {subject} has dropped {count}", "late record",
+		"Increase `Grace`, or handle the records with `Late`. If their partition had been idle, increase `IdleTimeout`. For a versioned table, keep a longer history. " +
+			"If the records are far behind, check the producers' clocks. If a record from the future made them late, reject such records with `MaxAhead`."},
+	{OutOfOrder, Hint, "Topic {subject} has delivered {count} out of order", "record",
+		"The records were processed, but a replay may give different results. If their producer is slow, increase `Config.OrderDelay`. " +
+			"If a table is newer than its stream, use `LoadFirst`. If another app writes the topic, check whether one of its processes was stuck."},
+	{Disorder, Hint, "Operator {subject} has received {count} out of timestamp order", "record",
+		"Add `Disorder` to the source, or increase its bound. If several apps write to the topic, give each app its own topic."},
+	{UnmatchedRecords, Hint, "Operator {subject} has dropped {count} without a matching row", "record",
+		"Let the join wait longer, or handle its stream of unmatched records."},
+	{EarlyLookups, Hint, "Join {subject} has processed {count} before the first row of its table", "record",
+		"The table's rows are newer than these records. If the rows also apply to older records, read them with `LoadFirst` into an unversioned table. " +
+			"To correct past results, raise the join's `Version` if it feeds a store, or write to a new topic with `WithHistory`."},
+	{DelayedRollup, Hint, "Rollup {subject} is holding back results for a sender that is more than five minutes behind", "",
+		"This is normal while a sender catches up. Otherwise, correct the sender's clock or lower `max_delay`."},
+	{HotKeyProblem, Hint, "Operator {subject} has a hot key", "",
+		"One task processes all of a key's records, so more processes won't help. If the app can't keep up, choose a finer key or aggregate in two steps."},
 }
 
 // Explain returns problems for people, the most urgent first. It adds up those with the same kind and subject, which come from

@@ -96,7 +96,7 @@ func (a *app) problems() (problems []problem) {
 // aboutTopics has the kinds of problems whose subject is a topic, although its source can have the same name.
 var aboutTopics = []string{
 	status.DeadLetters, status.UncountedDeadLetters, status.MissingTopic, status.LostRecords, status.OutOfOrder, status.StuckInput,
-	status.FallingBehind, status.MisplacedKeys, status.ExpiredResults, status.SplitKeys, status.MissedDeletions,
+	status.FallingBehind, status.MisplacedKeys, status.ExpiredResults, status.MissedDeletions,
 }
 
 // pageOf returns the page that shows the most about a problem, and the text of its link.
@@ -108,7 +108,7 @@ func (a *app) pageOf(p status.Problem) (path, text string) {
 		return link("apps", a.App, "dead-letters"), "Show dead letters"
 	case slices.Contains(a.EntityNames, p.Subject):
 		return link("apps", a.App, "entities", p.Subject), "Show the entity"
-	case p.Kind == status.StoppedSource, p.Kind == status.FailingSource, p.Kind == status.SourceWarning:
+	case p.Kind == status.FailingSource, p.Kind == status.SourceWarning:
 		for _, o := range a.graph.Operators {
 			if orZero(o.Feed).Source == p.Subject {
 				return link("apps", a.App, "operators", o.Name), "Show the source"

@@ -152,7 +152,7 @@ var brokenApps = []struct {
 			}
 		})
 	}},
-	{"the producer for a count of 20 keys changes its partitioner", "split-keys in", "", 40 * second, func(r *rig) {
+	{"the producer for a count of 20 keys changes its partitioner", "misplaced-keys in", "in several partitions", 40 * second, func(r *rig) {
 		r.From(in).GroupByKey().Count("counts")
 		r.feed("in", 10, 2*second, r.changed(func(i int) plan.Record { return plain(i % 20) }, func(i int) plan.Record {
 			return inPartition(client.PartitionBy(plan.LibrdkafkaHash, plain(i%20).Key, 2), plain(i%20))

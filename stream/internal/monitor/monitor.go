@@ -241,7 +241,8 @@ func (m *Monitor) Reset(topic string, err error) {
 func (m *Monitor) FoundSplitKeys(topic string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.split = append(m.split, status.Problem{Kind: status.SplitKeys, Subject: topic})
+	const detail = "records with the same key arrive in several partitions: use topology.PartitionedBy(topology.OtherHash)"
+	m.split = append(m.split, status.Problem{Kind: status.MisplacedKeys, Subject: topic, Detail: detail})
 }
 
 // FoundPartitioner reports that the producers of a topic use another partitioner than Kafka's clients.

@@ -33,16 +33,15 @@ const (
 // problemOfDrop has the reasons for which a dropped record is a problem. Dead letters are one for as long as they wait, and
 // the other reasons are the purpose of their operator.
 var problemOfDrop = map[plan.DropReason]string{
-	plan.DropLate: status.LateRecords, plan.DropClosed: status.ClosedWindows, plan.DropError: status.SkippedRecords,
+	plan.DropLate: status.LateRecords, plan.DropClosed: status.LateRecords, plan.DropError: status.SkippedRecords,
 	plan.DropNullKey: status.RecordsLackKey, plan.DropUnmatched: status.UnmatchedRecords,
-	rollupinfo.DropLateSample: status.LateSamples, rollupinfo.DropRefusedSample: status.RefusedSamples, rollupinfo.DropUnknownSeries: status.UnknownSeries,
-	rollupinfo.DropUnorderedSample: status.UnorderedSamples, rollupinfo.DropOldSample: status.LateSamples, rollupinfo.DropCollision: status.CollidingSamples,
+	rollupinfo.DropLateSample: status.LateSamples, rollupinfo.DropRefusedSample: status.RefusedSamples,
+	rollupinfo.DropUnorderedSample: status.CollidingSamples, rollupinfo.DropOldSample: status.LateSamples, rollupinfo.DropCollision: status.CollidingSamples,
 }
 
 // summaries has the kinds of problems that the log sums up, with the field for their subject and the message.
 var summaries = map[string]struct{ subject, message string }{
 	status.LateRecords:    {"operator", "late records are missing from the results; this one was furthest behind"},
-	status.ClosedWindows:  {"operator", "records are missing from the results, because their windows had closed"},
 	status.ExpiredResults: {"topic", "results are older than the retention of their topic, so the cluster is about to delete them: raise retention.ms of the topic"},
 	status.EarlyLookups:   {"operator", "records found no match, because the table's rows are later than they are"},
 	status.Disorder:       {"operator", "records were too far behind later ones of their partition; sort them with topology.Disorder at their source"},
@@ -185,7 +184,7 @@ func (m *Monitor) logSummaries(now time.Time, all bool) {
 		if t.missing > 0 {
 			line.Ints32("partitions", t.partitions).Stringer("missing_grace", t.missing)
 		}
-		if in := &m.incidents; key.kind == status.ClosedWindows && now.Sub(in.grownAt) < lossLasts {
+		if in := &m.incidents; key.kind == status.LateRecords && t.missing == 0 && now.Sub(in.grownAt) < lossLasts {
 			line.Str("cause", fmt.Sprintf("partitions were added to topic %s at %s, and they cannot hold back windows that had closed by then",
 				in.grown, in.grownAt.UTC().Format(time.RFC3339)))
 		}
@@ -239,7 +238,7 @@ func (m *Monitor) SetStreaks(owner string, streaks ...plan.Streak) {
 	delete(m.streaks, owner)
 	for _, s := range streaks {
 		if s.Length >= plan.LongStreak {
-			m.streaks[owner] = append(m.streaks[owner], status.Problem{Kind: status.FailingRecords, Subject: s.Operator, Count: int64(s.Length), Detail: s.Example})
+			m.streaks[owner] = append(m.streaks[owner], status.Problem{Kind: status.LosingOperator, Subject: s.Operator, Count: int64(s.Length), Detail: s.Example})
 		}
 	}
 }
@@ -269,7 +268,7 @@ func (m *Monitor) noteAgents(task string, agents []plan.AgentFigures) (waiting i
 // problems returns all problems of the process. h is its health without them.
 func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	recent := slices.DeleteFunc(m.incidents.problems(now), func(p status.Problem) bool {
-		return (p.Kind == status.LateRecords || p.Kind == status.ClosedWindows) && m.readsLate(p.Subject)
+		return p.Kind == status.LateRecords && m.readsLate(p.Subject)
 	})
 	m.mu.RLock()
 	letters := slices.Collect(maps.Values(m.letters))
@@ -278,6 +277,9 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	symptoms := m.symptoms
 	crashes := m.crashes
 	m.mu.RUnlock()
+	symptoms = slices.DeleteFunc(slices.Clone(symptoms), func(p status.Problem) bool { // a streak has already counted these records
+		return slices.ContainsFunc(streaks, func(s status.Problem) bool { return s.Kind == p.Kind && s.Subject == p.Subject })
+	})
 	recent = append(recent, crashes.problems(now)...)
 	present := status.Explain(slices.Concat(symptoms, h.standstills(), unreadable, streaks, letters, recent, m.flow.hotKeys(now), m.flow.rollupProblems()))
 	problems := status.Explain(m.steady.hold(now, slices.DeleteFunc(present, m.expects)))
@@ -320,7 +322,7 @@ func (h *Health) standstills() (problems []status.Problem) {
 	}
 	for _, s := range h.Sources {
 		if s.State == report.SourceStopped {
-			add(status.StoppedSource, s.Source, 0, s.Failure.Error)
+			add(status.FailingSource, s.Source, 0, "the source has stopped: "+s.Failure.Error)
 		} else if s.Failure != nil && s.Failure.Attempts >= fewestSourceFailures {
 			add(status.FailingSource, s.Source, 0, s.Failure.Error)
 		}

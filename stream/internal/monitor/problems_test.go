@@ -86,10 +86,10 @@ func TestHealthAndMetricsHaveTheSameProblems(t *testing.T) {
 	}
 	want := []string{
 		"Topic gone was deleted", "Operator db has paused 2 partitions after too many failures in a row",
-		"The disk of the stores is full", "The program has paused 3 tasks", "The app could not read 3 offsets of topic in",
+		"The app is running out of disk space", "The app could not read 3 offsets of topic in",
 		"Topic failed has 20,000 waiting dead letters", "Operator parse has skipped 1 record after errors",
+		"Operator parse has dropped 1 record without a key", "The program has paused 3 tasks",
 		"Operator minutes has dropped 2 late records", "Topic prices has delivered 10 records out of order",
-		"Operator parse has dropped 1 record without a key",
 	}
 	if !slices.Equal(titles, want) {
 		t.Errorf("got\n%s", strings.Join(titles, "\n"))

@@ -17,7 +17,7 @@ func lasts(patience time.Duration) time.Duration { return patience * 3 / 2 }
 // at once, or are about single records and last for an hour.
 var measured = []string{
 	status.FailingTasks, status.StuckProcess, status.StuckTasks, status.StuckCalls, status.StuckInput, status.StuckSink, status.StuckTime,
-	status.FallingBehind, status.StoppedOperator, status.ImplausibleTime, status.FailingRecords, status.FailingCalls, status.OutOfSpace,
+	status.FallingBehind, status.StoppedOperator, status.ImplausibleTime, status.FailingCalls, status.OutOfSpace,
 	status.DelayedRollup, status.HotKeyProblem, status.LosingOperator, status.RecordsLackValue, status.StoppedMatches,
 	status.RejectedCommands, status.RejectedCalls, status.ExpiringTimeouts, status.FewerMatches, status.MissingField,
 }

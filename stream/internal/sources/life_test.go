@@ -47,7 +47,7 @@ func TestRestartingASourceThatCannotResume(t *testing.T) {
 	c.must(c.runToEnd(copyTable(newScript(row("a", "A"), row("b", "B")))))
 	replaced := copyTable(newScript(row("c", "C")))
 	p := c.start(replaced)
-	await.True(t, "the source stops", func() bool { return p.hasProblem(status.StoppedSource) })
+	await.True(t, "the source stops", func() bool { return p.hasProblem(status.FailingSource) })
 	c.wantError(p.EndInput(t.Context()), "--restart-source orders")
 	c.wantError(admin.RestartSource(t.Context(), c.config, "orders"), "the app is running")
 	c.must(p.stop())

@@ -46,7 +46,7 @@ func TestStreakIsAProblemUntilARecordSucceeds(t *testing.T) {
 	}})
 	r.send("xa" + strings.Repeat("x", 1001))
 	r.run(top)
-	r.awaitCritical("failing-records check 1001", "failing-records out 1001")
+	r.awaitCritical("losing-operator check 1001", "losing-operator out 1001")
 	r.send("a")
 	r.awaitCritical()
 }
