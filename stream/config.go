@@ -188,7 +188,7 @@ type Config struct {
 	OnError   func(error)
 
 	// ExpectedProblems has problems that are normal for this app, so that its health, its metrics and the console leave them out. An
-	// entry is a kind of [Problem] with its subject, such as "stopped-operator:alarms", or only a kind. Default: none.
+	// entry is a kind of [Problem] with its subject, such as "skipped-records:parse", or only a kind. Default: none.
 	ExpectedProblems []string
 
 	tuning tuning

@@ -3,8 +3,6 @@ package eventsource
 import (
 	"cmp"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 )
 
@@ -41,7 +39,7 @@ func (h *handling) countMessage(m *message, why *refusal) {
 		h.decisions = entityinfo.Decisions{}
 	}
 	before := h.decisions[d]
-	h.decisions[d] = entityinfo.DecisionCount{Messages: before.Messages + 1, Reason: reason, Keys: before.Keys | 1<<(xxhash.Sum64String(h.key)%64)}
+	h.decisions[d] = entityinfo.DecisionCount{Messages: before.Messages + 1, Reason: reason}
 }
 
 // TakeDecisions implements [plan.Agent].

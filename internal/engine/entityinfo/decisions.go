@@ -42,8 +42,6 @@ type Decisions map[Decision]DecisionCount
 type DecisionCount struct {
 	Messages uint64
 	Reason   string
-	// Keys has one bit for each of their keys, which is chosen by its hash. So it tells a few keys from many.
-	Keys uint64
 }
 
 // DefaultCorrelation returns the correlation id of a command that has none. The record of the command lacks it, so the console computes it, too.

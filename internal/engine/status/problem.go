@@ -35,21 +35,15 @@ const (
 	StuckInput           = "stuck-input"
 	StuckCalls           = "stuck-calls"
 	FallingBehind        = "falling-behind"
-	StoppedOperator      = "stopped-operator"
-	StoppedMatches       = "stopped-matches"
-	FewerMatches         = "fewer-matches"
+	UnmetExpectation     = "unmet-expectation"
 	MissingField         = "missing-field"
-	RejectedCommands     = "rejected-commands"
-	ExpiringTimeouts     = "expiring-timeouts"
 	AppRestarts          = "app-restarts"
 	LosingOperator       = "losing-operator"
-	RecordsLackValue     = "records-without-value"
 	ExpiredResults       = "expired-results"
 	ImplausibleTime      = "implausible-time"
 	StuckTime            = "stuck-time"
 	MisplacedKeys        = "misplaced-keys"
 	MissedDeletions      = "missed-deletions"
-	RejectedCalls        = "rejected-calls"
 	FailingSource        = "failing-source"
 	SourceWarning        = "source-warning"
 	StuckSink            = "stuck-sink"
@@ -129,22 +123,10 @@ var ProblemKinds = []ProblemKind{
 		"Follow the advice in the source's message. The source keeps reading."},
 	{FallingBehind, Warning, "The lag keeps growing in {count} of {subject}", "partition",
 		"Find the slowest operator in the console and make it faster, or add workers or processes. If a sink is lagging, check its target system."},
-	{StoppedOperator, Warning, "Operator {subject} has passed on nothing of the last {count}", "record",
-		"Check whether a producer has changed its fields or keys. If the operator is meant to be quiet at times, add the problem to `Config.ExpectedProblems`."},
-	{StoppedMatches, Warning, "Join {subject} has found no match for the last {count}", "record",
-		"Its results lack the other side. Check whether a producer has stopped or has changed its keys. If this is normal at times, add the problem to `Config.ExpectedProblems`."},
-	{FewerMatches, Warning, "Join {subject} finds fewer matches than it used to, and has missed {count}", "record",
-		"Check whether one of the producers has changed its keys, or whether the table no longer gets new rows. If this is normal at times, add the problem to `Config.ExpectedProblems`."},
-	{MissingField, Warning, "The values of source {subject} lack a field that they used to have", "",
-		"The app computes with a zero in its place. Correct the producer, or let the type read the new field too. If the field is optional, give it the tag `omitempty`."},
-	{RejectedCommands, Warning, "Entity {subject} has accepted none of the last {count} of one type", "command",
-		"Check whether their sender or the rules of the entity have changed. If this is normal at times, add the problem to `Config.ExpectedProblems`."},
-	{RejectedCalls, Warning, "None of the last {count} of one type has succeeded in entity {subject}", "call",
-		"Check the system that it calls, and its credentials. If this is normal at times, add the problem to `Config.ExpectedProblems`."},
-	{ExpiringTimeouts, Warning, "Entity {subject} has cancelled none of the last {count} of one type", "timeout",
-		"What its keys wait for no longer comes in time, so check the system that sends it. If this is normal at times, add the problem to `Config.ExpectedProblems`."},
-	{RecordsLackValue, Warning, "Operator {subject} gets nearly only null values, and has dropped {count}", "record",
-		"Check the producer. If it is meant to send only tombstones at times, add the problem to `Config.ExpectedProblems`."},
+	{UnmetExpectation, Warning, "Operator {subject} does not meet a declared expectation", "",
+		"Check that its producers are running, write to the right topic, and haven't changed their keys or values. If the measured value is normal, change the `Expect` call."},
+	{MissingField, Warning, "The records of topic {subject} lack a field that the program reads", "",
+		"The app computes with a zero in its place. Correct the field's `json` tag or the producer. If the field is optional, add `omitempty` to its tag."},
 	{ExpiredResults, Warning, "Topic {subject} is about to delete {count} that the app has just written", "result",
 		"Retention counts from a result's event time. Raise the topic's `retention.ms` with `leat topic alter`, " +
 			"or set `message.timestamp.type=LogAppendTime`. If the results are already gone, reprocess their input."},

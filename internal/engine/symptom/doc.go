@@ -5,11 +5,7 @@
 // are only a few ways in which a failure shows, so this package watches those, and names the cause afterwards if it can:
 //
 //   - Work waits and does not advance, or falls further and further behind. See [Stalls].
-//   - An operator gets records and has stopped passing them on. See [Passage].
-//   - A join finds far fewer matches than it used to. See [Matches].
-//   - Values no longer have a field that the program reads. See [ExpectedFields].
 //   - An operator loses nearly all of its records. See [Losses].
-//   - The commands or sagas of an entity used to end well, and no longer do. See [Entity].
 //   - Event times cannot be true. See [Times].
 //
 // None of them may fire for an app that is only unusual: one that is idle, filters out nearly everything, replays a year of history,

@@ -442,3 +442,15 @@ func withError(why, err string) string {
 	}
 	return why + "; the last error: " + err
 }
+
+// reach returns about the length of the windows of an operator, or 0.
+func reach(o *plan.Operator) time.Duration {
+	w := o.Windows
+	switch {
+	case w == nil:
+		return 0
+	case w.Calendar != nil:
+		return 31 * 24 * time.Hour
+	}
+	return time.Duration(min(max(w.SizeMS, w.GapMS, w.BeforeMS, w.AfterMS), year)) * time.Millisecond
+}

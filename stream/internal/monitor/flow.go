@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/engine/status"
-	"github.com/leatlog/leat/internal/engine/symptom"
 )
 
 const (
@@ -47,8 +46,8 @@ type operatorID struct {
 
 type operatorFlow struct {
 	in, out meter
-	// unwatched counts the records since Watch last looked.
-	unwatched symptom.Flow
+	// unwatched counts the input records since Watch last looked.
+	unwatched uint64
 	// spent is the time in seconds for timed records.
 	spent, timed float64
 	// keys has the estimated number of records of the most frequent keys, among keyed records.
@@ -136,6 +135,18 @@ func (f *flow) collect(now time.Time, task plan.TaskID, operators plan.Observabl
 	}
 }
 
+// takeInputs returns the number of records that each operator has received since the last call.
+func (f *flow) takeInputs() map[string]uint64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	inputs := map[string]uint64{}
+	for id, o := range f.operators {
+		inputs[id.name] += o.unwatched
+		o.unwatched = 0
+	}
+	return inputs
+}
+
 // forget removes the figures that describe the state of a task, because another process now reports them.
 func (f *flow) forget(task plan.TaskID) {
 	f.mu.Lock()
@@ -150,9 +161,7 @@ func (f *flow) forget(task plan.TaskID) {
 func (o *operatorFlow) add(now time.Time, figures plan.OperatorFigures) {
 	o.in.add(now, figures.In)
 	o.out.add(now, figures.Out)
-	o.unwatched.In += figures.In
-	o.unwatched.Out += figures.Out
-	o.unwatched.Unmatched += figures.Unmatched
+	o.unwatched += figures.In
 	if o.timed >= recentRecords {
 		o.scale(0.5)
 	}

@@ -46,7 +46,6 @@ type Monitor struct {
 
 	cfg       Config
 	flow      flow
-	fields    fields
 	incidents incidents
 	steady    steady
 	fatal     chan error

@@ -17,9 +17,9 @@ func lasts(patience time.Duration) time.Duration { return patience * 3 / 2 }
 // at once, or are about single records and last for an hour.
 var measured = []string{
 	status.FailingTasks, status.StuckProcess, status.StuckTasks, status.StuckCalls, status.StuckInput, status.StuckSink, status.StuckTime,
-	status.FallingBehind, status.StoppedOperator, status.ImplausibleTime, status.FailingCalls, status.OutOfSpace,
-	status.DelayedRollup, status.HotKeyProblem, status.LosingOperator, status.RecordsLackValue, status.StoppedMatches,
-	status.RejectedCommands, status.RejectedCalls, status.ExpiringTimeouts, status.FewerMatches, status.MissingField,
+	status.FallingBehind, status.ImplausibleTime, status.FailingCalls, status.OutOfSpace,
+	status.DelayedRollup, status.HotKeyProblem, status.LosingOperator,
+	status.MissingField, status.UnmetExpectation,
 }
 
 // steady keeps problems from flapping. An alert whose problem vanishes for a moment starts its delay again, and may never fire. It is safe for

@@ -26,13 +26,8 @@ type watch struct {
 	*Monitor
 	patience time.Duration
 	finder   *symptom.Stalls
-	// passages, matches and entities describe the records of these tasks. Other partitions can have other records, so a rebalance begins anew.
-	tasks    []plan.TaskID
-	passages map[operatorID]*symptom.Passage
-	matches  map[operatorID]*symptom.Matches
-	entities map[operatorID]*symptom.Entity
-	// losses has those of each operator, for each of the two kinds of problems that they can be.
-	losses map[incidentKey]*symptom.Losses
+	// losses is indexed by operator.
+	losses map[string]*symptom.Losses
 	// logged has the symptoms whose beginning is in the log.
 	logged map[incidentKey]string
 }
@@ -44,7 +39,7 @@ func (m *Monitor) Watch(ctx context.Context, limits symptom.Limits) {
 	m.steady.lasts = lasts(limits.Patience)
 	m.steady.mu.Unlock()
 	w := &watch{Monitor: m, patience: limits.Patience, finder: symptom.NewStalls(m.cfg.Plan, limits), logged: map[incidentKey]string{}}
-	w.losses = map[incidentKey]*symptom.Losses{}
+	w.losses = map[string]*symptom.Losses{}
 	for pause.For(ctx, w.finder.Interval()) {
 		w.look(time.Now())
 	}
@@ -54,10 +49,7 @@ func (w *watch) look(now time.Time) {
 	work := w.work(now)
 	stalls := w.finder.Observe(now, work)
 	w.incidents.blame(now, work.Tasks)
-	w.followTasks()
-	stopped, got := w.stoppedOperators(now)
-	found := slices.Concat(w.problemsOf(stalls, work), stopped, w.setbacks(now), w.losingOperators(now, got), w.fields.missing(now),
-		implausibleTimes(work), w.misplacedKeys())
+	found := slices.Concat(w.problemsOf(stalls, work), w.losingOperators(now), implausibleTimes(work), w.misplacedKeys())
 	found = slices.DeleteFunc(found, w.expects)
 	w.mu.Lock()
 	w.stalls = stalls
@@ -126,84 +118,26 @@ func (w *watch) problemsOf(stalls []symptom.Stall, work *symptom.Process) (probl
 	return problems
 }
 
-// followTasks forgets what was usual if the process has got other tasks.
-func (w *watch) followTasks() {
-	owned := w.Owned()
-	if w.passages != nil && slices.Equal(owned, w.tasks) {
-		return
-	}
-	w.tasks = owned
-	w.entities = map[operatorID]*symptom.Entity{}
-	w.passages = map[operatorID]*symptom.Passage{}
-	w.matches = map[operatorID]*symptom.Matches{}
-	w.fields.restart(w.cfg.Plan, w.patience)
-	for _, sub := range w.cfg.Plan.SubTopologies {
-		for _, o := range sub.Operators {
-			if p := symptom.NewPassage(w.cfg.Plan, &o, w.patience); p != nil {
-				w.passages[operatorID{sub.ID, o.Name}] = p
-			}
-			if m := symptom.NewMatches(&o, w.patience); m != nil {
-				w.matches[operatorID{sub.ID, o.Name}] = m
-			}
-		}
-	}
-}
-
-// stoppedOperators also returns the number of records that each operator has got since the last call.
-func (w *watch) stoppedOperators(now time.Time) (problems []status.Problem, got map[string]uint64) {
-	change := w.fields.lastChange()
-	got = map[string]uint64{}
-	w.flow.mu.Lock()
-	defer w.flow.mu.Unlock()
-	flows := map[operatorID]symptom.Flow{}
-	for id, o := range w.flow.operators {
-		got[id.name] += o.unwatched.In
-		flows[id] = o.unwatched
-		o.unwatched = symptom.Flow{}
-	}
-	for id, passage := range w.passages {
-		flow := flows[id]
-		for _, name := range passage.Loops {
-			flow.Returned += flows[operatorID{id.sub, name}].Out
-		}
-		if ended, why := passage.Observe(now, flow, change); ended > 0 {
-			p := status.Problem{Kind: status.StoppedOperator, Subject: id.name, Count: int64(ended), Detail: why}
-			if passage.KeepsUnmatched() {
-				p.Kind = status.StoppedMatches
-			}
-			problems = append(problems, p)
-		}
-	}
-	for id, matches := range w.matches {
-		if missed, why := matches.Observe(now, flows[id]); missed > 0 {
-			problems = append(problems, status.Problem{Kind: status.FewerMatches, Subject: id.name, Count: int64(missed), Detail: why})
-		}
-	}
-	return problems, got
-}
-
 // losingOperators returns the operators that drop nearly all of the records that they get, unless that is their purpose.
-func (w *watch) losingOperators(now time.Time, got map[string]uint64) (problems []status.Problem) {
-	lost := map[incidentKey]uint64{}
+func (w *watch) losingOperators(now time.Time) (problems []status.Problem) {
+	got := w.flow.takeInputs()
+	lost := map[string]uint64{}
 	for drop, n := range w.incidents.takeDrops() {
-		key := incidentKey{status.LosingOperator, drop.operator}
 		switch reason := drop.reason; {
 		case w.expects(status.Problem{Kind: problemOfDrop[reason], Subject: drop.operator}):
 			continue
-		case reason == plan.DropNullValue: // a tombstone is not a mistake, so this is only a warning
-			key.kind = status.RecordsLackValue
 		case reason == plan.DropError, reason == plan.DropDeadLetter, reason == plan.DropNullKey:
 		case reason != plan.DropLate && reason != plan.DropClosed, w.readsLate(drop.operator):
 			continue
 		}
-		lost[key] += n
-		if w.losses[key] == nil {
-			w.losses[key] = &symptom.Losses{}
+		lost[drop.operator] += n
+		if w.losses[drop.operator] == nil {
+			w.losses[drop.operator] = &symptom.Losses{}
 		}
 	}
-	for key, losses := range w.losses {
-		if n := losses.Observe(now, w.patience, got[key.subject], lost[key]); n > 0 {
-			problems = append(problems, status.Problem{Kind: key.kind, Subject: key.subject, Count: int64(n)})
+	for operator, losses := range w.losses {
+		if n := losses.Observe(now, w.patience, got[operator], lost[operator]); n > 0 {
+			problems = append(problems, status.Problem{Kind: status.LosingOperator, Subject: operator, Count: int64(n)})
 		}
 	}
 	return problems

@@ -14,7 +14,6 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/intake"
 	"github.com/leatlog/leat/stream/internal/keys"
-	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/pause"
 	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/stream/report"
@@ -43,7 +42,7 @@ func (c *cluster) FetchSource(s plan.Source, p client.Partition, topic [16]byte,
 	} else if c.cfg.Topics.Internal(p.Topic) {
 		reset = client.ResetFail
 	}
-	f := &sourceFeed{Feed: c.intake.Add(p, topic, from, reset), cfg: c.cfg.Worker, topics: c.cfg.Topics, monitor: c.cfg.Monitor, partitions: c.cfg.Topics.Layout().Partitions[p.Topic]}
+	f := &sourceFeed{Feed: c.intake.Add(p, topic, from, reset), cfg: c.cfg.Worker, topics: c.cfg.Topics, partitions: c.cfg.Topics.Layout().Partitions[p.Topic]}
 	if s.Keyed && f.partitions > 1 {
 		f.keys = c.cfg.Keys[p.Topic]
 	}
@@ -58,12 +57,11 @@ func (c *cluster) FetchInherited(p client.Partition, topic [16]byte, from int64)
 	return c.intake.Add(p, topic, from, client.ResetNearest)
 }
 
-// sourceFeed explains lost records, and shows the records to the manager of topics and the monitor, and the keys to their watch.
+// sourceFeed explains lost records, and shows the records to the manager of topics, and the keys to their watch.
 type sourceFeed struct {
 	*intake.Feed
 	cfg        *worker.Config
 	topics     *topics.Manager
-	monitor    *monitor.Monitor
 	keys       *keys.Watch // nil if the partitions of the keys do not matter
 	partitions int32
 }
@@ -80,9 +78,6 @@ func (f *sourceFeed) Next() (*worker.Chunk, error) {
 	}
 	if chunk != nil {
 		f.topics.Fetched(f.Partition, chunk.Records)
-	}
-	if chunk != nil && len(chunk.Records) > 0 && !f.topics.Internal(f.Partition.Topic) {
-		f.monitor.SampleValue(f.Partition.Topic, chunk.Records[0].Value)
 	}
 	if chunk != nil && f.keys != nil {
 		f.keys.Sample(f.cfg.Now(), f.Partition.Partition, f.partitions, chunk.Records)
