@@ -146,6 +146,7 @@ var layers = []layer{
 	}},
 	{"typed stores and coordinator services", []entry{
 		{"broker/internal/coordinator/service", impure},
+		{"internal/tool/apphealth", impure},
 		{"stream/internal/eventlog", impure},
 		{"topology/internal/run/stores", pure},
 	}},
@@ -234,6 +235,8 @@ var layers = []layer{
 
 // pureFiles must follow the rules for pure packages, although the rest of their package doesn't.
 var pureFiles = []string{
+	"internal/tool/apphealth/assess.go",
+	"internal/tool/apphealth/facts.go",
 	"internal/tool/console/decode.go",
 	"internal/tool/console/decode_formats.go",
 	"internal/tool/console/filter.go",

@@ -231,6 +231,8 @@ type tuning struct {
 	WarmUps int
 	// Patience is how long work may wait without progress before that is a problem.
 	Patience time.Duration
+	// QueryListener replaces the query port's socket, unless it is nil.
+	QueryListener net.Listener
 }
 
 var defaultTuning = tuning{

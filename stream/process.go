@@ -262,7 +262,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	p.atEnd(p.included.Close)
 	p.queries, err = query.Start(query.Config{
 		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Topics: p.topics, Monitor: m, Port: cfg.queryPort(), Included: p.included,
-		SecuredCluster: cfg.TLS != nil || cfg.SASL != nil, Rebuild: a.rebuildQueries, Process: p.member.Process,
+		SecuredCluster: cfg.TLS != nil || cfg.SASL != nil, Rebuild: a.rebuildQueries, Process: p.member.Process, Listener: cfg.tuning.QueryListener,
 		Health: func() monitor.Health { return monitor.Health(a.Health()) },
 	})
 	if err != nil {

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"errors"
+	"net"
 	"time"
 
 	"github.com/leatlog/leat/stream/internal/testhook"
@@ -10,6 +11,7 @@ import (
 func init() {
 	testhook.Kill = func(app any, cut func()) { app.(*App).kill(cut) }
 	testhook.SetWatchInterval = func(app any, d time.Duration) { app.(*App).watchInterval = d }
+	testhook.SetQueryListener = func(app any, l net.Listener) { app.(*App).cfg.tuning.QueryListener = l }
 	testhook.SetPatience = func(app any, d time.Duration) { app.(*App).cfg.tuning.Patience = d }
 }
 

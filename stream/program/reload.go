@@ -5,11 +5,13 @@ import (
 	"errors"
 	"net/http"
 	"os"
+	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 )
@@ -19,7 +21,8 @@ import (
 // configuration, the broker and the ports stay. Options that allow a loss, such as --accept-lost-records, apply only to the first app.
 //
 // If load fails, or the new app fails before it has run or cannot use the state, the former topology continues. The log then has the
-// error, and the metric leat_program_last_reload_successful is 0. So a part must be able to run again, and must unregister its metrics.
+// error, the app reports the problem "failed-reload", and the metric leat_program_last_reload_successful is 0.
+// So a part must be able to run again, and must unregister its metrics.
 // A program with --until-end does not reload.
 func Reload(signals <-chan os.Signal, load func() (*Program, error)) Part {
 	return Part{reload: &reloader{signals: signals, load: load}}
@@ -32,10 +35,10 @@ func GoAcrossReloads(f func(ctx context.Context, r *Running) error) Part {
 }
 
 type reloader struct {
-	signals    <-chan os.Signal
-	load       func() (*Program, error)
-	log        zerolog.Logger
-	successful prometheus.Gauge
+	signals <-chan os.Signal
+	load    func() (*Program, error)
+	log     zerolog.Logger
+	failed  atomic.Bool // the last attempt
 }
 
 // version is a program with its plan.
@@ -47,10 +50,14 @@ type version struct {
 // run runs one version after the other, until ctx ends or one fails for good. r has the app of the first.
 func (l *reloader) run(ctx context.Context, o *options, current version, r *Running, c *cluster, w *web) error {
 	l.log = c.log
-	l.successful = prometheus.NewGauge(prometheus.GaugeOpts{Name: "leat_program_last_reload_successful",
-		Help: "0 if the last reload has failed, so that the former topology still runs, and otherwise 1."})
-	l.successful.Set(1)
-	if err := c.metrics.Register(l.successful); err != nil {
+	successful := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "leat_program_last_reload_successful",
+		Help: "0 if the last reload has failed, so that the former topology still runs, and otherwise 1."}, func() float64 {
+		if l.failed.Load() {
+			return 0
+		}
+		return 1
+	})
+	if err := c.metrics.Register(successful); err != nil {
 		return err
 	}
 	var former *version // to return to, if the current one is the result of a reload
@@ -62,6 +69,7 @@ func (l *reloader) run(ctx context.Context, o *options, current version, r *Runn
 			err = r.newApp(ctx, current, c, w)
 		}
 		if err == nil {
+			status.AddCheck(r.App, l.problems)
 			next, err = l.runUntilReload(ctx, o, current, r, c, former != nil)
 		}
 		_, refused := errors.AsType[*stream.PlanError](err)
@@ -99,7 +107,7 @@ func (l *reloader) runUntilReload(ctx context.Context, o *options, v version, r 
 		case <-ready:
 			ready = nil
 			if reloaded {
-				l.successful.Set(1)
+				l.failed.Store(false)
 				l.log.Info().Msg("reloaded: the new topology is running")
 			}
 		case <-l.signals:
@@ -122,8 +130,15 @@ func (l *reloader) runUntilReload(ctx context.Context, o *options, v version, r 
 	}
 }
 
+func (l *reloader) problems() []status.Problem {
+	if l.failed.Load() {
+		return []status.Problem{{Kind: status.FailedReload}}
+	}
+	return nil
+}
+
 func (l *reloader) fail(err error) {
-	l.successful.Set(0)
+	l.failed.Store(true)
 	l.log.Error().Err(err).Msg("the reload has failed, and the former topology continues")
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/internal/security/httpguard"
 )
@@ -56,17 +57,25 @@ const (
 
 // NewClient returns a client. It reads the files now, and again for each connection.
 func NewClient(with Credentials, logger zerolog.Logger) (*Client, error) {
+	return NewClientWithDialer(with, logger, nil)
+}
+
+// NewClientWithDialer returns a client that uses dial for ports without TLS. If dial is nil, the client uses TCP.
+func NewClientWithDialer(with Credentials, logger zerolog.Logger, dial client.Dialer) (*Client, error) {
 	store, err := certs.Open(with.Files, logger)
 	if err != nil {
 		return nil, fmt.Errorf("certificates for query ports: %w", err)
 	}
 	dialer := &net.Dialer{Timeout: requestTimeout}
+	if dial == nil {
+		dial = dialer.DialContext
+	}
 	return &Client{token: with.Token, memory: semaphore.NewWeighted(clientMemory), http: http.Client{
 		Timeout:       requestTimeout,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
 			MaxIdleConns: 1024, MaxIdleConnsPerHost: 16, IdleConnTimeout: 30 * time.Second, DisableCompression: true, MaxResponseHeaderBytes: 16 << 10,
-			DialContext: dialer.DialContext,
+			DialContext: dial,
 			DialTLSContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 				return (&tls.Dialer{NetDialer: dialer, Config: store.Client()}).DialContext(ctx, network, address)
 			},

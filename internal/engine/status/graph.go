@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
@@ -45,6 +46,25 @@ func NewGraph(p *plan.Physical, app string) Graph {
 	}
 	g.Topics = union(g.Topics, g.DeadLetters)
 	g.DeadLetters = union(g.DeadLetters, nil)
+	return g
+}
+
+// GraphOfManifest returns the operators, edges and stores of a stored plan, without figures.
+func GraphOfManifest(m *deploy.Manifest) (g Graph) {
+	for _, o := range m.Operators {
+		g.addOperator(plan.Operator{
+			Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Detail: o.Detail, Topic: o.Topic, Store: o.Store,
+			Inputs: o.Inputs, Lookups: o.Lookups,
+		})
+	}
+	for _, t := range m.Repartitions {
+		if o := g.Operator(t.Operator); o != nil && o.Role == prop.Sink {
+			o.Topic = t.Topic
+		}
+	}
+	for _, s := range m.Stores {
+		g.Stores = append(g.Stores, Store{Name: s.Name, Kind: s.Kind, KeyFormat: s.Key, ValueFormat: s.Value})
+	}
 	return g
 }
 

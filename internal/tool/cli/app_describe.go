@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -23,6 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/security/printable"
+	"github.com/leatlog/leat/internal/tool/apphealth"
 	"github.com/leatlog/leat/internal/tool/inspect"
 	"github.com/leatlog/leat/stream"
 )
@@ -30,20 +31,19 @@ import (
 // appJSON is a described app in JSON output.
 type appJSON struct {
 	App string `json:"app"`
-	// State is running, failing, rebalancing, restoring, rebuilding, stopped or retired.
-	// It is resetting, rescaling or half-restored if that is incomplete.
-	State string `json:"state"`
-	Lag   int64  `json:"lag"`
-	// Problems are those of all processes that answer.
-	Problems  []status.Problem `json:"problems"`
-	Processes []processJSON    `json:"processes"`
-	Sources   []sourceJSON     `json:"sources"`
+	apphealth.Assessment
+	Lag       int64         `json:"lag"`
+	Processes []processJSON `json:"processes"`
+	Sources   []sourceJSON  `json:"sources"`
 	// Rebuilds are those that the app hasn't adopted yet.
 	Rebuilds []rebuildJSON `json:"rebuilds,omitempty"`
 	// UnusedTopics are the internal topics that earlier versions of the app have left behind.
 	UnusedTopics []string `json:"unused_topics,omitempty"`
 	// Checkpoints has all checkpoints with --checkpoints, and otherwise only the first unreadable one.
 	Checkpoints []checkpointJSON `json:"checkpoints,omitempty"`
+
+	// groupErr says why the processes and the lag are unknown, or is nil.
+	groupErr error
 }
 
 // processJSON is a process of an app. Health is nil if the process does not answer queries.
@@ -83,24 +83,47 @@ func appList(c *connection) *cobra.Command {
 				if owner, isRebuild := plan.RebuildOwner(name); isRebuild && slices.Contains(names, owner) {
 					continue
 				}
-				app, err := s.describeApp(ctx, name)
-				if err == nil {
-					apps = append(apps, app)
-				} else if err := s.tolerateOutage(err, "the state of app "+name+" is unknown"); err != nil {
+				app, err := s.describeApp(ctx, name, names)
+				if err != nil {
 					return err
 				}
+				apps = append(apps, app)
 			}
-			return s.print(apps, func(w io.Writer) {
-				row(w, "APP", "STATE", "PROCESSES", "TASKS", "LAG", "PROBLEMS")
-				for _, app := range apps {
-					tasks := 0
-					for _, p := range app.Processes {
-						tasks += len(p.Tasks)
-					}
-					row(w, app.App, app.stateWithProgress(), len(app.Processes), tasks, app.Lag, len(app.Problems))
+			err = s.print(apps, func(w io.Writer) { printApps(w, apps) })
+			for _, app := range apps {
+				for _, gap := range app.Unchecked {
+					s.warn("app %s: %s: %s", app.App, gap.Title, gap.Reason)
 				}
-			})
+			}
+			return err
 		}),
+	}
+}
+
+func printApps(w io.Writer, apps []*appJSON) {
+	row(w, "APP", "STATE", "HEALTH", "PROCESSES", "TASKS", "LAG", "PROBLEMS")
+	for _, app := range apps {
+		if app.groupErr != nil {
+			row(w, app.App, app.State, app.Verdict, "-", "-", "-", app.problemCell())
+			continue
+		}
+		tasks := 0
+		for _, p := range app.Processes {
+			tasks += len(p.Tasks)
+		}
+		row(w, app.App, app.stateWithProgress(), app.Verdict, len(app.Processes), tasks, app.Lag, app.problemCell())
+	}
+}
+
+// problemCell returns the number of problems for the list. It never claims that an unchecked app has none.
+func (a *appJSON) problemCell() string {
+	switch n := a.ProblemCount(); {
+	case len(a.Unchecked) == 0:
+		return fmt.Sprint(n)
+	case n == 0:
+		return "unknown"
+	default:
+		return fmt.Sprint("at least ", n)
 	}
 }
 
@@ -117,17 +140,15 @@ func (s *session) findApps(ctx context.Context) ([]string, error) {
 	}
 	failed := []error{err}
 	candidates := make(map[string]bool)
-	for name := range topics {
-		if app, ok := strings.CutSuffix(name, plan.ManifestTopicName("")); ok && app != "" {
-			candidates[app] = true
-		}
+	for _, id := range appsWithPlans(topics) {
+		candidates[id] = true
 	}
 	for _, g := range groups {
 		candidates[g.Group] = true
 	}
 	var apps []string
 	for _, name := range slices.Sorted(maps.Keys(candidates)) {
-		is, err := s.isApp(ctx, name)
+		is, err := apphealth.IsApp(ctx, s.Client, name)
 		if is {
 			apps = append(apps, name)
 		}
@@ -136,35 +157,44 @@ func (s *session) findApps(ctx context.Context) ([]string, error) {
 	return apps, errors.Join(failed...)
 }
 
-// isApp reports whether an app has run, or waits during its first start.
-func (s *session) isApp(ctx context.Context, name string) (bool, error) {
-	if is, err := plantopic.IsApp(ctx, s.Client, name); is || err != nil {
-		return is, err
+// appsWithPlans returns the IDs that the names of plan topics suggest, in order.
+func appsWithPlans(topics map[string]*client.Topic) (ids []string) {
+	for name := range topics {
+		if id, ok := strings.CutSuffix(name, plan.ManifestTopicName("")); ok && id != "" {
+			ids = append(ids, id)
+		}
 	}
-	stalls, err := plantopic.ReadStalls(ctx, s.Client, name, time.Now())
-	return len(stalls) > 0, err
+	slices.Sort(ids)
+	return ids
 }
 
 func appDescribe(c *connection) *cobra.Command {
 	var checkpoints bool
 	cmd := &cobra.Command{
 		Use:   "describe APP",
-		Short: "Show an app's problems, processes, versions, tasks, lag and restores",
-		Long: `Show an app's problems, processes, versions, tasks, lag and restores. Problems and restores come from the
+		Short: "Show an app's health, problems, processes, versions, tasks, lag and restores",
+		Long: `Show an app's health, problems, processes, versions, tasks, lag and restores. Problems and restores come from the
 query ports of the processes. If these are secured, set LEAT_QUERY_TOKEN, or LEAT_QUERY_KEYSTORE and
-LEAT_QUERY_TRUSTSTORE.`,
+LEAT_QUERY_TRUSTSTORE. Otherwise the app's health is unknown.`,
 		Args: cobra.ExactArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
-			is, err := s.isApp(ctx, args[0])
+			is, err := apphealth.IsApp(ctx, s.Client, args[0])
 			if err != nil {
 				return err
 			}
 			if !is {
 				return fmt.Errorf("app %q: %w", args[0], stream.ErrNoApp)
 			}
-			app, err := s.describeApp(ctx, args[0])
+			topics, err := s.Topics(ctx)
 			if err != nil {
 				return err
+			}
+			app, err := s.describeApp(ctx, args[0], appsWithPlans(topics))
+			if err != nil {
+				return err
+			}
+			if app.groupErr != nil {
+				return app.groupErr
 			}
 			app.Checkpoints, err = s.readCheckpoints(ctx, args[0], checkpoints)
 			if err != nil {
@@ -177,98 +207,73 @@ LEAT_QUERY_TRUSTSTORE.`,
 	return cmd
 }
 
-func (s *session) describeApp(ctx context.Context, name string) (*appJSON, error) {
-	app := &appJSON{App: name, State: "stopped", Processes: []processJSON{}, Sources: []sourceJSON{}}
-	stored, err := s.readPlanTopic(ctx, name)
-	if err := s.tolerateOutage(err, "it is unknown whether app "+name+" is retired, or being reset, rescaled or restored"); err != nil {
-		return nil, err
-	}
-	app.UnusedTopics = stored.unused
-	group, err := s.DescribeGroup(ctx, name)
-	if errors.Is(err, client.ErrUnknownGroup) {
-		group = &client.GroupDescription{}
-		err = nil
-	} else if err == nil {
-		err = app.addSources(ctx, s)
-	}
+// describeApp describes an app, and looks for its rebuilds among the IDs in apps.
+func (s *session) describeApp(ctx context.Context, name string, apps []string) (*appJSON, error) {
+	facts, healths, err := s.gatherFacts(ctx, name, apps)
 	if err != nil {
 		return nil, err
 	}
-	ports, err := status.NewClient(status.CredentialsFrom(os.Getenv), zerolog.Nop())
+	app := &appJSON{App: name, Assessment: apphealth.Assess(facts, time.Now()), Processes: []processJSON{}, Sources: []sourceJSON{}, groupErr: facts.GroupErr}
+	for _, p := range facts.Processes {
+		app.Processes = append(app.Processes, describeProcess(p, healths[p.MemberID]))
+	}
+	for _, rebuild := range facts.Rebuilds {
+		app.addRebuild(rebuild)
+	}
+	if app.groupErr == nil {
+		app.groupErr = app.addSources(ctx, s)
+	}
+	if facts.PlanErr == nil {
+		app.UnusedTopics, err = s.unusedTopics(ctx, name)
+	}
+	return app, s.tolerateOutage(err, "it is unknown whether app "+name+" has unused topics")
+}
+
+// gatherFacts also returns the complete answers of the processes, by member ID.
+func (s *session) gatherFacts(ctx context.Context, name string, apps []string) (*apphealth.Facts, map[string]*stream.Health, error) {
+	env := environmentOf(ctx)
+	ports, err := status.NewClientWithDialer(status.CredentialsFrom(env.Getenv), zerolog.Nop(), env.Dial)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer ports.Close()
-	for _, m := range group.Members {
-		p := describeProcess(ctx, ports, name, m)
-		app.Processes = append(app.Processes, p)
-		if p.Health != nil {
-			app.Problems = append(app.Problems, p.Health.Problems...)
+	var mu sync.Mutex
+	healths := map[string]*stream.Health{}
+	ask := func(ctx context.Context, p apphealth.Process) (*status.Status, error) {
+		h := &stream.Health{}
+		if err := ports.Get(ctx, p.Process, status.HealthPath, nil, h); err != nil {
+			return nil, err
 		}
+		mu.Lock()
+		defer mu.Unlock()
+		healths[p.MemberID] = h
+		return &status.Status{State: h.State.String(), Paused: h.Paused, Problems: h.Problems, Rebuild: h.Rebuild}, nil
 	}
-	for _, stall := range stored.stalls {
-		app.Problems = append(app.Problems, status.Problem{Kind: status.UnreadableBatch, Subject: stall.Topic, Count: 1, Detail: stall.Detail})
-	}
-	app.Problems = status.Explain(app.Problems)
-	switch {
-	case stored.mark.State == plantopic.Retired:
-		app.State = "retired"
-	case stored.mark.State == plantopic.Restoring:
-		app.State = "half-restored"
-	case stored.manifest != nil && stored.manifest.Resetting:
-		app.State = "resetting"
-	case stored.manifest != nil && stored.manifest.Rescaling != 0:
-		app.State = "rescaling"
-	case len(group.Members) == 0 && len(stored.stalls) == 0:
-	case status.Failing(app.Problems):
-		app.State = "failing"
-	case group.State != "Stable":
-		app.State = "rebalancing"
-	default:
-		app.State = "running"
-		for _, p := range app.Processes {
-			if p.Health != nil && p.Health.State != stream.Running {
-				app.State = p.Health.State.String()
-			}
-		}
-	}
-	err = app.addRebuilds(ctx, s, stored.manifest)
-	return app, s.tolerateOutage(err, "it is unknown whether app "+name+" is rebuilding stores")
+	g := apphealth.Gatherer{Client: s.Client, Apps: apps, Ask: ask, Timeout: s.timeout / 3}
+	return g.Gather(ctx, name), healths, ctx.Err()
 }
 
-// storedState is what an app's plan topic says about its state.
-type storedState struct {
-	manifest *deploy.Manifest // nil if there is none that this version can read
-	stalls   []plantopic.Stall
-	mark     plantopic.Mark
-	unused   []string // topics
-}
-
-func (s *session) readPlanTopic(ctx context.Context, app string) (stored storedState, err error) {
-	stored.manifest, err = plantopic.ReadManifest(ctx, s.Client, app)
-	if err != nil && !errors.Is(err, deploy.ErrManifest) {
-		return stored, err
+func (s *session) unusedTopics(ctx context.Context, app string) ([]string, error) {
+	manifest, err := plantopic.ReadManifest(ctx, s.Client, app)
+	if errors.Is(err, deploy.ErrManifest) || errors.Is(err, client.ErrNotAuthorized) {
+		return nil, nil
 	}
-	stored.stalls, err = plantopic.ReadStalls(ctx, s.Client, app, time.Now())
 	if err != nil {
-		return stored, err
+		return nil, err
 	}
-	history, err := plantopic.ReadHistory(ctx, s.Client, app)
-	if err != nil {
-		return stored, err
-	}
-	stored.mark = history.Mark
-	stored.unused, err = plantopic.UnusedTopics(ctx, s.Client, stored.manifest)
+	unused, err := plantopic.UnusedTopics(ctx, s.Client, manifest)
 	if errors.Is(err, client.ErrNotAuthorized) { // the user can't see which of them still exist
-		stored.unused = stored.manifest.UnusedTopics()
-		return stored, nil
+		return manifest.UnusedTopics(), nil
 	}
-	return stored, err
+	return unused, err
 }
 
 // addSources adds the topics that the app reads, with their lag.
 func (a *appJSON) addSources(ctx context.Context, s *session) error {
 	group, err := inspect.DescribeGroup(ctx, s.Client, a.App)
+	if errors.Is(err, client.ErrUnknownGroup) {
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -295,25 +300,17 @@ func (a *appJSON) addSources(ctx context.Context, s *session) error {
 }
 
 // describeProcess returns what the group and the process itself report about a process.
-func describeProcess(ctx context.Context, ports *status.Client, app string, m client.GroupMember) processJSON {
-	found := status.ProcessOf(app, m)
-	p := processJSON{ID: m.ID, InstanceID: m.InstanceID, Host: found.Host, Version: found.Version, Address: found.Address, Tasks: found.Tasks, Standbys: found.Standbys}
-	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
-	defer cancel()
-	health := &stream.Health{}
-	if err := ports.Get(ctx, found, status.HealthPath, nil, health); err != nil {
-		p.NoHealth = err.Error()
-		return p
+func describeProcess(p apphealth.Process, health *stream.Health) processJSON {
+	out := processJSON{ID: p.MemberID, InstanceID: p.InstanceID, Host: p.Host, Version: p.Version, Address: p.Address, Tasks: p.Tasks, Standbys: p.Standbys, Health: health}
+	if p.Err != nil {
+		out.NoHealth = p.Err.Error()
 	}
-	p.Health = health
-	return p
+	return out
 }
-
-// healthTimeout bounds the wait for each process.
-const healthTimeout = 2 * time.Second
 
 func printApp(w io.Writer, app *appJSON) {
 	fmt.Fprintf(w, "app %s, %s, lag %d\n", printable.String(app.App), app.State, app.Lag)
+	fmt.Fprintf(w, "health: %s\n", app.Verdict)
 	if app.State == "resetting" {
 		fmt.Fprintf(w, "a reset is incomplete: run `leat app reset %s` again\n", app.App)
 	}
@@ -325,6 +322,10 @@ func printApp(w io.Writer, app *appJSON) {
 	}
 	for _, r := range app.Rebuilds {
 		printRebuild(w, app, r)
+	}
+	for _, gap := range app.Unchecked {
+		fmt.Fprintf(w, "\nunknown: %s\n", gap.Title)
+		row(w, "  reason:", gap.Reason)
 	}
 	for _, p := range app.Problems {
 		fmt.Fprintf(w, "\n%s: %s\n", p.Severity, printable.String(p.Title))

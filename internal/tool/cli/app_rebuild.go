@@ -1,17 +1,13 @@
 package cli
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/security/printable"
+	"github.com/leatlog/leat/internal/tool/apphealth"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -24,46 +20,9 @@ type rebuildJSON struct {
 	*report.Rebuild
 }
 
-// addRebuilds adds the app's pending rebuilds and their problems. manifest can be nil.
-func (a *appJSON) addRebuilds(ctx context.Context, s *session, manifest *deploy.Manifest) error {
-	topics, err := s.TopicNames(ctx)
-	if err != nil {
-		return err
-	}
-	adopted := map[string]bool{}
-	for _, id := range manifest.Rebuilds() {
-		adopted[plan.RebuildApp(a.App, id)] = true
-	}
-	slices.Sort(topics)
-	for _, topic := range topics {
-		name, isPlan := strings.CutSuffix(topic, plan.ManifestTopicName(""))
-		if owner, _ := plan.RebuildOwner(name); !isPlan || owner != a.App || adopted[name] {
-			continue
-		}
-		rebuild, err := s.describeApp(ctx, name)
-		if err != nil {
-			return err
-		}
-		a.addRebuild(rebuild)
-	}
-	return nil
-}
-
-func (a *appJSON) addRebuild(rebuild *appJSON) {
-	r := rebuildJSON{App: rebuild.App, Processes: len(rebuild.Processes)}
-	for _, p := range rebuild.Processes {
-		if p.Health != nil {
-			r.Rebuild = status.LongerRebuild(r.Rebuild, p.Health.Rebuild)
-		}
-	}
-	a.Rebuilds = append(a.Rebuilds, r)
-	for _, p := range rebuild.Problems {
-		p.Title = status.RebuildPrefix + p.Title
-		a.Problems = append(a.Problems, p)
-	}
-	isUneventful := a.State == "running" || a.State == "stopped"
-	if r.Processes > 0 && isUneventful {
-		a.State = "rebuilding"
+func (a *appJSON) addRebuild(rebuild *apphealth.Facts) {
+	if rebuild.GroupErr == nil { // otherwise the assessment lists it as unchecked
+		a.Rebuilds = append(a.Rebuilds, rebuildJSON{App: rebuild.App, Processes: len(rebuild.Processes), Rebuild: rebuild.RebuildProgress()})
 	}
 }
 

@@ -6,7 +6,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/tool/apphealth"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
@@ -82,11 +84,11 @@ func TestRebuildIsPartOfItsApp(t *testing.T) {
 }
 
 func TestListShowsTheEstimateOfARebuild(t *testing.T) {
-	process := func(total int64) processJSON {
-		return processJSON{Health: &stream.Health{Rebuild: &report.Rebuild{Progress: report.CatchUp{Total: total, Left: 300, SecondsLeft: 90}}}}
+	process := func(total int64) apphealth.Process {
+		return apphealth.Process{Status: &status.Status{Rebuild: &report.Rebuild{Progress: report.CatchUp{Total: total, Left: 300, SecondsLeft: 90}}}}
 	}
-	app := &appJSON{State: "running"}
-	app.addRebuild(&appJSON{Processes: []processJSON{process(310), process(500), {}}})
+	app := &appJSON{Assessment: apphealth.Assessment{State: "rebuilding"}}
+	app.addRebuild(&apphealth.Facts{Processes: []apphealth.Process{process(310), process(500), {}}})
 	if got := app.stateWithProgress(); got != "rebuilding (40%, 1m30s left)" {
 		t.Errorf("the state is %q", got)
 	}

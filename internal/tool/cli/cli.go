@@ -108,7 +108,7 @@ func (c *connection) run(cmd *cobra.Command, do func(ctx context.Context, s *ses
 		return err
 	}
 	config := client.Config{
-		Bootstrap: c.cluster.Bootstrap, TLS: c.cluster.TLS, SASL: c.cluster.SASL,
+		Bootstrap: c.cluster.Bootstrap, TLS: c.cluster.TLS, SASL: c.cluster.SASL, Dialer: environmentOf(ctx).Dial,
 		ClientID: "leat-cli", Logger: zerolog.Nop(), RetryTimeout: c.timeout, Unreadable: c.unreadable,
 	}
 	connect := (*client.Client).Ping

@@ -8,8 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-
-	"golang.org/x/sync/errgroup"
+	"time"
 
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -17,12 +16,13 @@ import (
 	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/apphealth"
 	"github.com/leatlog/leat/stream/report"
 )
 
 const (
-	// maxProcesses and maxGraphParts limit the work for an app, whose members can report anything.
-	maxProcesses, maxGraphParts = 100, 5000
+	// maxGraphParts limits the work for an app, whose members can report anything.
+	maxGraphParts = 5000
 	// askedAtOnce is the number of processes of an app, and of apps, that are asked at the same time.
 	askedAtOnce = 8
 )
@@ -40,12 +40,15 @@ const (
 // appHead is the part of an app that all its pages show.
 type appHead struct {
 	App string `json:"app"`
-	// State is stopped, down, failing, paused, rebuilding, unreachable, or the state of a process.
-	State        string `json:"state"`
-	Access       string `json:"access"`
-	ProblemCount int    `json:"-"`
-	HasProcesses bool   `json:"-"`
-	HasRollups   bool   `json:"-"`
+	// State and Health come from the [apphealth.Assessment].
+	State        string            `json:"state"`
+	Health       apphealth.Verdict `json:"health"`
+	Access       string            `json:"access"`
+	ProblemCount int               `json:"-"`
+	HasProcesses bool              `json:"-"`
+	HasRollups   bool              `json:"-"`
+	// FromPlan is set if the page shows the stored plan's topology, which has no figures.
+	FromPlan bool `json:"from_plan,omitempty"`
 	// EntityNames are those of its event-sourced entities, in order.
 	EntityNames []string `json:"-"`
 }
@@ -53,14 +56,12 @@ type appHead struct {
 // app is a stream app as a visitor may see it.
 type app struct {
 	appHead
-	lag       *int64
-	lagging   bool // see groupRow
-	absence   absence
-	processes []processRow
-	rebuilds  []rebuildRow
-	graph     status.Graph
-	// reported has the problems of all processes.
-	reported []status.Problem
+	lag        *int64
+	facts      *apphealth.Facts
+	assessment apphealth.Assessment
+	processes  []processRow
+	rebuilds   []*app
+	graph      status.Graph
 	// plan is that of a process. If none answers, it is the one that ran last, or nil.
 	plan *deploy.Manifest
 }
@@ -90,9 +91,9 @@ func (r *request) app(ctx context.Context) (*app, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, g := range s.groups {
-		if g.App && g.Name == r.name("app") {
-			return r.loadApp(ctx, r.ports, g)
+	for _, g := range s.apps {
+		if g.Name == r.name("app") {
+			return r.loadApp(ctx, r.ports, s, g)
 		}
 	}
 	if len(s.gaps) > 0 {
@@ -115,93 +116,109 @@ var (
 	errNoProcess  = statusError{http.StatusServiceUnavailable, "no process of the app answers: look at its tasks"}
 )
 
-func (s *session) loadApp(ctx context.Context, ports *status.Lease, g groupRow) (*app, error) {
-	group, err := s.client.DescribeGroup(ctx, g.Name)
+func (s *session) loadApp(ctx context.Context, ports *status.Lease, now *snapshot, g groupRow) (*app, error) {
+	ask := func(ctx context.Context, p apphealth.Process) (answer *status.Status, err error) {
+		err = s.console.contain(func() error {
+			answer, err = askStatus(ctx, ports, p.Process)
+			return err
+		})
+		return answer, err
+	}
+	gatherer := apphealth.Gatherer{Client: s.client, Apps: now.appIDs(), Ask: ask, Timeout: s.console.partTimeout, Excludes: s.console.excludes}
+	facts := gatherer.Gather(ctx, g.Name)
+	if errors.Is(facts.GroupErr, client.ErrNotAuthorized) {
+		return nil, facts.GroupErr
+	}
+	return s.newApp(ctx, facts, g.Lag)
+}
+
+// newApp returns what the visitor may see of the facts. lag is the group's lag, or nil.
+func (s *session) newApp(ctx context.Context, facts *apphealth.Facts, lag *int64) (a *app, err error) {
+	a = &app{appHead: appHead{App: facts.App, HasProcesses: len(facts.Processes) > 0}, facts: facts, lag: lag, processes: []processRow{}}
+	for _, p := range facts.Processes {
+		row := processRow{Process: p.Process, status: p.Status}
+		if p.Err != nil {
+			row.Unreachable = quoted(p.Err.Error())
+		}
+		a.processes = append(a.processes, row)
+	}
+	for _, running := range facts.RunningRebuilds() {
+		rebuild, err := s.newApp(ctx, running, nil)
+		if err != nil {
+			return nil, err
+		}
+		a.rebuilds = append(a.rebuilds, rebuild)
+	}
+	topics := a.findPlan()
+	a.Access, err = s.accessTo(ctx, topics.Topics)
 	if err != nil {
 		return nil, err
 	}
-	a := &app{appHead: appHead{App: g.Name}, lag: g.Lag, lagging: g.Lagging, processes: []processRow{}}
-	for _, m := range group.Members {
-		a.processes = append(a.processes, processRow{Process: status.ProcessOf(g.Name, m)})
-	}
-	asking, cancel := context.WithTimeout(ctx, s.console.partTimeout)
-	defer cancel()
-	a.ask(asking, s.console, ports)
+	a.withhold()
+	a.graph.Add(topics)
+	a.combine()
+	a.graph.FindHolders()
+	a.EntityNames = a.findEntities()
+	a.HasRollups = hasRollups(&a.graph)
+
+	a.assessment = apphealth.Assess(facts, time.Now())
+	a.State = a.assessment.State
+	a.Health = a.assessment.Verdict
+	a.ProblemCount = a.assessment.ProblemCount()
+	return a, nil
+}
+
+// findPlan sets the app's plan, and returns a graph with the topics that decide what the visitor may see.
+func (a *app) findPlan() *status.Graph {
 	topics := &status.Graph{}
 	for _, p := range a.answering() {
 		topics.Add(&status.Graph{Topics: p.status.Topics})
 		a.plan = cmp.Or(a.plan, p.status.Plan)
 	}
 	if len(a.answering()) == 0 {
-		var hidden bool
-		a.plan, hidden, err = s.storedPlan(ctx, a.App)
-		if err != nil {
-			return nil, err
-		}
+		a.plan = a.facts.Manifest
 		topics = topicsOf(a.plan)
-		if hidden {
-			topics.Topics = []string{plan.ManifestTopicName(a.App)} // everyone may read an empty list of topics
+		if a.facts.PlanErr != nil {
+			topics.Topics = append(topics.Topics, plan.ManifestTopicName(a.App)) // everyone may read an empty list of topics
 		}
 	}
-	a.rebuilds, err = s.loadRebuilds(ctx, ports, g)
-	if err != nil {
-		return nil, err
+	for _, stall := range a.facts.Stalls {
+		topics.Topics = append(topics.Topics, stall.Topic)
 	}
-	a.HasProcesses = len(a.processes) > 0
-	if !a.HasProcesses && len(a.rebuilds) == 0 {
-		a.absence, err = s.absenceOf(ctx, g, a.plan != nil)
-		if err != nil {
-			return nil, err
-		}
-	}
-	a.Access, err = s.accessTo(ctx, topics.Topics)
-	if err != nil {
-		return nil, err
-	}
-	a.graph.Add(topics)
-	a.combine()
-	a.graph.FindHolders()
-	a.EntityNames = a.findEntities()
-	a.addUpProblems()
-	a.State = a.stateIn(group.State)
-	isUneventful := a.State == "running" || a.State == "stopped"
-	if len(a.rebuilds) > 0 && isUneventful {
-		a.State = "rebuilding"
-	}
-	a.HasRollups = hasRollups(&a.graph)
-	return a, nil
+	return topics
 }
 
-// ask gets the status of the processes.
-func (a *app) ask(ctx context.Context, c *Console, ports *status.Lease) {
-	var asking errgroup.Group
-	asking.SetLimit(askedAtOnce)
-	for i := range a.processes {
-		p := &a.processes[i]
-		if i >= maxProcesses {
-			p.Unreachable = fmt.Sprintf("the console asks only %d processes of an app", maxProcesses)
-			continue
-		}
-		asking.Go(func() error {
-			if err := c.contain(func() error { return p.ask(ctx, ports) }); err != nil {
-				p.Unreachable = quoted(err.Error())
-			}
-			return nil
-		})
+// withhold removes from the facts what the visitor may not see. That never changes the verdict.
+func (a *app) withhold() {
+	if a.Access == seeRecords {
+		return
 	}
-	_ = asking.Wait() // each process has its own error
+	hide := func(name *string) {
+		if a.Access == seeTasks && *name != "" {
+			*name = "(hidden)"
+		}
+	}
+	for _, p := range a.answering() {
+		p.status.Withhold()
+		for i := range p.status.Problems {
+			hide(&p.status.Problems[i].Subject)
+		}
+	}
+	for i := range a.facts.Stalls {
+		a.facts.Stalls[i].Detail = ""
+		hide(&a.facts.Stalls[i].Topic)
+	}
 }
 
-func (p *processRow) ask(ctx context.Context, ports *status.Lease) error {
+func askStatus(ctx context.Context, ports *status.Lease, p status.Process) (*status.Status, error) {
 	answer := &status.Status{}
-	if err := ports.Get(ctx, p.Process, status.StatusPath, nil, answer); err != nil {
-		return err
+	if err := ports.Get(ctx, p, status.StatusPath, nil, answer); err != nil {
+		return nil, err
 	}
 	if !plausible(&answer.Graph) || len(answer.Tasks) > maxGraphParts || partsOf(answer.Plan) > maxGraphParts {
-		return errors.New("its answer is too large or has invalid numbers")
+		return nil, errors.New("the process's answer is too large or has invalid numbers")
 	}
-	p.status = answer
-	return nil
+	return answer, nil
 }
 
 // plausible reports whether a graph can be added to others in little time and without an overflow.
@@ -232,26 +249,27 @@ func partsOf(m *deploy.Manifest) int {
 	if m == nil {
 		return 0
 	}
-	return len(m.Topics) + len(m.Globals) + len(m.Operators) + len(m.Stores) + len(m.Repartitions) + len(m.RetiredStores) + len(m.RetiredRepartitions)
+	edges := 0
+	for _, o := range m.Operators {
+		edges += max(0, len(o.Inputs)-1) // the first edge counts with its operator
+	}
+	return edges + len(m.Topics) + len(m.Globals) + len(m.Operators) + len(m.Stores) + len(m.Repartitions) + len(m.RetiredStores) + len(m.RetiredRepartitions)
 }
 
 func (a *app) answering() []processRow {
 	return slices.DeleteFunc(slices.Clone(a.processes), func(p processRow) bool { return p.status == nil })
 }
 
-// storedPlan returns the plan that an app ran last. It is nil if there is none that the visitor can read. hidden reports
-// that an ACL or an exclusion is the reason.
-func (s *session) storedPlan(ctx context.Context, name string) (m *deploy.Manifest, hidden bool, err error) {
-	hidden = s.console.excludes(plan.ManifestTopicName(name))
-	if hidden || !plan.ValidName(name) {
-		return nil, hidden, nil
+// storedPlan returns the plan that an app ran last. It is nil if there is none that the visitor can read.
+func (s *session) storedPlan(ctx context.Context, name string) (*deploy.Manifest, error) {
+	if s.console.excludes(plan.ManifestTopicName(name)) || !plan.ValidName(name) {
+		return nil, nil
 	}
-	m, err = plantopic.ReadManifest(ctx, s.client, name)
-	hidden = errors.Is(err, client.ErrNotAuthorized)
-	if hidden || errors.Is(err, deploy.ErrManifest) {
-		return nil, hidden, nil
+	m, err := plantopic.ReadManifest(ctx, s.client, name)
+	if errors.Is(err, client.ErrNotAuthorized) || errors.Is(err, deploy.ErrManifest) {
+		return nil, nil
 	}
-	return m, false, err
+	return m, err
 }
 
 // topicsOf returns a graph with only the topics of a plan, which can be nil.
@@ -296,9 +314,6 @@ func (a *app) combine() {
 		if p.status == nil {
 			continue
 		}
-		if a.Access != seeRecords {
-			p.status.Withhold()
-		}
 		p.State = p.status.State
 		p.LastError = p.status.LastError
 		if p.LastError != "" {
@@ -328,27 +343,6 @@ func (a *app) combine() {
 	}
 }
 
-func (a *app) stateIn(groupState string) string {
-	switch {
-	case a.absence >= missed:
-		return "down"
-	case len(a.processes) == 0:
-		return "stopped"
-	case status.Failing(a.reported):
-		return "failing"
-	case groupState != "Stable":
-		return "rebalancing"
-	case len(a.answering()) == 0: // it may as well be stuck
-		return "unreachable"
-	}
-	for _, p := range a.answering() {
-		if p.State != "running" {
-			return fmt.Sprintf("%.20s", p.State)
-		}
-	}
-	return "running"
-}
-
 // catchUp returns the progress of the processes that work through a backlog, or nil.
 func (a *app) catchUp() (sum *report.CatchUp) {
 	shrinks := true
@@ -370,12 +364,9 @@ func (a *app) catchUp() (sum *report.CatchUp) {
 // quoted prepares a text of an app for the action of a problem. A record in an error must not look like a suggested command.
 func quoted(text string) string { return fmt.Sprintf("%.300s", strings.ReplaceAll(text, "`", "'")) }
 
-// gaps explains what the pages of the app leave out.
-func (a *app) gaps() (problems []problem) {
-	if i := slices.IndexFunc(a.processes, func(p processRow) bool { return p.status == nil }); i >= 0 && a.State != "rebalancing" {
-		problems = append(problems, problem{Severity: warning, Action: a.processes[i].Unreachable + ".",
-			Title: fmt.Sprintf("The figures lack %d of %d processes", len(a.processes)-len(a.answering()), len(a.processes))})
-	}
+// gaps explains what the app's pages leave out.
+func (a *app) gaps() []problem {
+	problems := a.unchecked()
 	switch {
 	case a.Access == seeTasks:
 		problems = append(problems, problem{Severity: info, Title: "The topology is hidden", Action: "The app uses a topic that you may not describe, or that is excluded from the console."})

@@ -20,6 +20,8 @@ type drawing struct {
 	Arrows []arrow
 	// Folded is the number of operators that are a part of an arrow or of an entity.
 	Folded int
+	// Live is set if the picture has figures, and links to the pages that need a running process.
+	Live bool
 }
 
 // box is an operator. Strips below its name show its drops and its store.
@@ -104,7 +106,7 @@ func fold(operators []operatorRow, arrows []arrow) ([]operatorRow, []arrow) {
 
 // Drawing returns the picture, or nil if the topology is too large for one.
 func (d topologyData) Drawing() *drawing {
-	out := &drawing{}
+	out := &drawing{Live: !d.FromPlan}
 	byName := map[string]operatorRow{}
 	for _, o := range d.Operators {
 		byName[o.Name] = o

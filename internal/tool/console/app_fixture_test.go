@@ -201,6 +201,13 @@ func newProblemShowcase(t *testing.T) (*fixture, []showcase) {
 	f := newFixture(t)
 	f.console.refresh = 2 * time.Second
 	plantProblems(f)
-	f.until("/api/", "hot-key")
-	return f, []showcase{{"problems", "/", "light"}, {"problem-apps", "/apps", ""}, {"problem-sink", "/apps/archive/operators/database", ""}}
+	stop := f.run("old-archive", archiveTopology())
+	stop()
+	f.pretend("no-port", "p", "")
+	f.until("/api/", "no query port")
+	f.until("/api/apps", "hot-key")
+	return f, []showcase{
+		{"problems", "/", "light"}, {"problem-apps", "/apps", ""}, {"problem-sink", "/apps/archive/operators/database", ""},
+		{"stopped-app", "/apps/old-archive", ""},
+	}
 }

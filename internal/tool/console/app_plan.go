@@ -47,7 +47,7 @@ func (r *request) runningPlan(ctx context.Context) (planData, error) {
 		return planData{}, err
 	}
 	// A start compares with the stored plan, which also has the retired stores. An app without state stores none.
-	stored, _, err := r.storedPlan(ctx, a.App)
+	stored, err := r.storedPlan(ctx, a.App)
 	if err != nil {
 		return planData{}, err
 	}

@@ -1,96 +1,45 @@
 package console
 
 import (
-	"context"
 	"fmt"
 	"slices"
-	"time"
 
-	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/status"
 )
 
-const (
-	// maxAppProblems limits the problems of one process, which can report anything.
-	maxAppProblems = 200
-	// overviewProblems and listedProblems are the numbers of problems of apps on the overview and below the list of apps.
-	overviewProblems, listedProblems = 10, 100
-)
+// overviewProblems and listedProblems are the numbers of problems of apps on the overview and below the list of apps.
+const overviewProblems, listedProblems = 10, 100
 
-// addUpProblems sets the problems of the app from those of its processes.
-func (a *app) addUpProblems() {
-	var all []status.Problem
-	for _, p := range a.answering() {
-		all = append(all, p.status.Problems[:min(len(p.status.Problems), maxAppProblems)]...)
-	}
-	for i := range all {
-		if a.Access == seeTasks && all[i].Subject != "" {
-			all[i].Subject = "(hidden)"
-		}
-	}
-	a.reported = status.Explain(all)
-	a.ProblemCount = len(a.problems())
-}
-
-// absence says how bad it is that an app has no process.
-type absence int
-
-const (
-	harmless absence = iota // it has one, or nothing has waited for long
-	awaited                 // records wait
-	missed                  // more and more records wait, and it is not known to have been stopped on purpose
-	crashed
-)
-
-// deployTime is how long an app may have no process after a regular stop.
-const deployTime = time.Minute
-
-// absenceOf judges an app without processes. One that has no plan cannot say how it has ended, so the age of its lag has to do.
-func (s *session) absenceOf(ctx context.Context, g groupRow, hasPlan bool) (absence, error) {
-	intent := plantopic.NoIntent
-	since := time.Time{}
-	var err error
-	if hasPlan {
-		intent, since, err = plantopic.ReadIntent(ctx, s.client, g.Name)
-	}
-	switch lag, written := float64(orZero(g.Lag)), orZero(g.Written); {
-	case intent == plantopic.Running:
-		return crashed, err
-	case lag == 0, time.Since(since) < deployTime:
-		return harmless, err
-	case intent == plantopic.Stopped, written == 0:
-		return awaited, err
-	case lag < written*deployTime.Seconds():
-		return harmless, err
-	}
-	return missed, err
-}
-
-// problems returns what is wrong with the app.
+// problems returns the assessment's problems with their links. A rebuild's problem leads to the rebuild's own pages.
 func (a *app) problems() (problems []problem) {
-	if a.absence != harmless {
-		p := problem{Severity: warning, App: a.App, Title: "It is not running and is " + count(a.lag, "record") + " behind",
-			Action: "Start it. If it has failed, the end of its log has the reason.", Link: link("apps", a.App), LinkText: "Show the app"}
-		if a.absence >= missed {
-			p.Severity = critical
+	for _, p := range a.assessment.Problems {
+		owner := a
+		if i := slices.IndexFunc(a.rebuilds, func(r *app) bool { return r.App == p.Rebuild }); i >= 0 {
+			owner = a.rebuilds[i]
 		}
-		if a.absence == crashed {
-			p.Title = "Its last process has failed, was killed or has lost the cluster"
-			p.Action = "The end of its log has the reason. If there is none, check whether it has run out of memory. " +
-				"If it still runs, check that it reaches the brokers. Otherwise start it again."
-		}
-		return []problem{p}
-	}
-	if silent := len(a.processes) - len(a.answering()); silent > 0 && a.lagging { // only a process can tell a replay from a stall
-		problems = append(problems, problem{Severity: warning, App: a.App, Title: "It is " + count(a.lag, "record") + " behind, and not all of its processes answer",
-			Action: "Read their logs. The console needs their query ports to find the reason.", Link: link("apps", a.App, "tasks"), LinkText: "Show tasks"})
-	}
-	for _, p := range a.reported {
 		shown := problem{Severity: p.Severity, App: a.App, Kind: p.Kind, Title: p.Title, Detail: fmt.Sprintf("%.500s", p.Detail), Ending: p.Ending, Action: p.Next}
-		shown.Link, shown.LinkText = a.pageOf(p)
+		shown.Subject = fmt.Sprintf("%.300s", p.Subject)
+		shown.Link, shown.LinkText = owner.pageOf(p.Problem)
 		problems = append(problems, shown)
 	}
-	return append(problems, a.rebuildProblems()...)
+	return problems
+}
+
+// unchecked returns what the assessment couldn't check, as entries for a list of problems.
+func (a *app) unchecked() (problems []problem) {
+	for _, gap := range a.assessment.Unchecked {
+		problems = append(problems, problem{Severity: unchecked, Title: gap.Title, Action: quoted(gap.Reason) + "."})
+	}
+	return problems
+}
+
+// listedProblems returns the entries for pages that show several apps.
+func (a *app) listedProblems() []problem {
+	problems := bySeverity(a.problems(), a.unchecked())
+	for i := range problems {
+		problems[i].App = a.App
+	}
+	return problems
 }
 
 // aboutTopics has the kinds of problems whose subject is a topic, although its source can have the same name.
@@ -102,6 +51,8 @@ var aboutTopics = []string{
 // pageOf returns the page that shows the most about a problem, and the text of its link.
 func (a *app) pageOf(p status.Problem) (path, text string) {
 	switch {
+	case !a.HasProcesses:
+		return link("apps", a.App), "Show the app"
 	case p.Subject == "" || a.Access == seeTasks:
 		return link("apps", a.App, "tasks"), "Show tasks"
 	case p.Kind == status.DeadLetters && a.Access == seeRecords:

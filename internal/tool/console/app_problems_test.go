@@ -9,7 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -111,7 +113,7 @@ func TestBrowserFindsEachProblemFromTheOverview(t *testing.T) {
 		b.see(c.where, c.evidence)
 	}
 	b.visit("/apps")
-	b.see("table tr:has([href$=revenue])", "3 problems")
+	b.see("table tr:has([href$=revenue])", "1 problem") // late records and the hot key are hints
 	if b.Eval(`!!document.querySelector("table .good")`) == true {
 		t.Error("an app with problems is green")
 	}
@@ -252,5 +254,21 @@ func TestLagOfAnAppIncludesItsSinks(t *testing.T) {
 	await.True(t, "the overview has the sum", func() bool {
 		d := get[overviewData](f, "/")
 		return len(d.Apps) == 1 && orZero(d.Apps[0].Lag) == 43
+	})
+}
+
+func TestAppWithoutAGroupIsListed(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.topic("meal-plan", 1)
+	f.topic("shop-plan", 1)
+	must(t, plantopic.Write(t.Context(), f.client, "meal", "monday", []byte("soup"), time.Now()))
+	manifest, err := (&deploy.Manifest{Format: deploy.ManifestFormat, App: "shop"}).Encode()
+	must(t, err)
+	must(t, plantopic.Write(t.Context(), f.client, "shop", "shop", manifest, time.Now()))
+	must(t, plantopic.WriteIntent(t.Context(), f.client, "shop", plantopic.Running, time.Now()))
+	await.True(t, "the only app is down", func() bool {
+		apps := get[appsData](f, "/apps").Apps
+		return len(apps) == 1 && apps[0].State == "down"
 	})
 }

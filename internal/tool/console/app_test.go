@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/tool/apphealth"
 )
 
 var revenuePages = []string{"", "/operators", "/operators/totals", "/operators/convert", "/stores/totals", "/tasks", "/topics", "/dead-letters", "/plan"}
@@ -182,8 +183,11 @@ func TestOverviewAndSearchShowApps(t *testing.T) {
 			return row.App == "invoicing" && row.State == "stopped" && len(row.Problems) == 0
 		})
 	})
-	must(t, plantopic.WriteIntent(t.Context(), a.client, "invoicing", plantopic.Stopped, time.Now().Add(-deployTime)))
-	a.until("/", "App invoicing</a>: It is not running and is 1 record behind")
+	must(t, plantopic.WriteIntent(t.Context(), a.client, "invoicing", plantopic.Stopped, time.Now().Add(-apphealth.DeployTime)))
+	a.until("/", "App invoicing</a>: The app is not running and is 1 record behind")
+	if body := a.until("/apps/invoicing", "the plan that ran last"); !strings.Contains(body, "Store invoices") || strings.Contains(body, "/stores/") {
+		t.Errorf("the stopped app's topology lacks its store, or links to its rows: %s", body)
+	}
 	for _, page := range []string{"", "/operators", "/tasks", "/dead-letters", "/plan"} {
 		a.text("/apps/invoicing" + page)
 	}

@@ -54,6 +54,7 @@ func topologyPage(ctx context.Context, r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	a.fallBackToPlan()
 	d := topologyData{
 		appRow: a.row(), Operators: a.operators(), Edges: append([]status.Edge{}, a.graph.Edges...), Sources: []sourceRow{}, Stores: []storeRow{},
 		Entities: a.entityRows(), Unfolded: r.FormValue("operators") == "all",
@@ -71,6 +72,16 @@ func topologyPage(ctx context.Context, r *request) (any, error) {
 		"dropped": func(o operatorRow) float64 { return float64(o.AllDropped()) },
 	})
 	return d, nil
+}
+
+// fallBackToPlan takes the topology from the plan in the cluster if no process has described it.
+func (a *app) fallBackToPlan() {
+	if len(a.answering()) > 0 || !a.plan.IsRecorded() || partsOf(a.plan) > maxGraphParts {
+		return
+	}
+	a.graph = status.GraphOfManifest(a.plan)
+	a.EntityNames = a.findEntities()
+	a.FromPlan = true
 }
 
 // ListedStores returns the stores without those of entities, whose pages show their contents, unless the picture is unfolded.

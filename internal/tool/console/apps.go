@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/tool/apphealth"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -37,12 +38,17 @@ type appRow struct {
 }
 
 func (a *app) row() appRow {
-	row := appRow{appHead: a.appHead, Processes: len(a.processes), Lag: a.lag, WatermarkAge: a.watermarkAge(), CatchUp: a.catchUp(), Problems: bySeverity(a.problems())}
-	row.Rebuilds = a.rebuilds
+	row := appRow{appHead: a.appHead, Processes: len(a.processes), Lag: a.lag, WatermarkAge: a.watermarkAge(), CatchUp: a.catchUp(), Problems: a.listedProblems()}
+	for _, rebuild := range a.rebuilds {
+		row.Rebuilds = append(row.Rebuilds, rebuild.asRebuild())
+	}
 	for _, p := range a.processes {
 		row.Tasks += len(p.Tasks)
 	}
 	for _, o := range a.operators() {
+		if a.FromPlan {
+			break // the figures are unknown, not zero
+		}
 		add(&row.Dropped, new(int64(o.AllDropped())))
 		switch o.Role {
 		case prop.Source:
@@ -110,9 +116,9 @@ func (s *session) apps(ctx context.Context, now *snapshot) []appRow {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	rows := slices.Clone(v.rows)
-	for _, g := range now.groups {
-		if g.isListedApp() && v.rows == nil { // the first survey has not ended
-			rows = append(rows, appRow{appHead: appHead{App: g.Name, State: loading, Access: seeTasks}, Lag: g.Lag})
+	if v.rows == nil { // the first survey has not ended
+		for _, g := range now.listedApps() {
+			rows = append(rows, appRow{appHead: appHead{App: g.Name, State: loading, Health: apphealth.Unknown, Access: seeTasks}, Lag: g.Lag})
 		}
 	}
 	return rows
@@ -124,7 +130,7 @@ const loading = "loading"
 func (s *session) surveyApps(now *snapshot) []appRow {
 	ctx, cancel := context.WithTimeout(s.ctx, loadTimeout-defaultPartTimeout)
 	defer cancel()
-	groups := slices.DeleteFunc(slices.Clone(now.groups), func(g groupRow) bool { return !g.isListedApp() })
+	groups := now.listedApps()
 	rows := make([]appRow, len(groups))
 	var loading errgroup.Group
 	loading.SetLimit(askedAtOnce)
@@ -133,7 +139,7 @@ func (s *session) surveyApps(now *snapshot) []appRow {
 			ports := s.console.ports.Lease()
 			defer ports.Release()
 			err := s.console.contain(func() error {
-				a, err := s.loadApp(ctx, ports, g)
+				a, err := s.loadApp(ctx, ports, now, g)
 				if err == nil {
 					rows[i] = a.row()
 					s.history.addApp(time.Now(), rows[i])
@@ -141,8 +147,8 @@ func (s *session) surveyApps(now *snapshot) []appRow {
 				return err
 			})
 			if err != nil {
-				rows[i] = appRow{appHead: appHead{App: g.Name, State: "unknown", Access: seeTasks}, Lag: g.Lag,
-					Problems: []problem{{Severity: warning, Title: "The console could not load app " + g.Name, Action: errorText(err)}}}
+				rows[i] = appRow{appHead: appHead{App: g.Name, State: "unknown", Health: apphealth.Unknown, Access: seeTasks}, Lag: g.Lag,
+					Problems: []problem{{Severity: unchecked, Title: "The console could not load app " + g.Name, Action: errorText(err)}}}
 			}
 			return nil
 		})
@@ -153,10 +159,8 @@ func (s *session) surveyApps(now *snapshot) []appRow {
 
 // appResults returns the apps, their entities and their stores for the search.
 func (s *session) appResults(ctx context.Context, now *snapshot) (all []searchResult) {
-	for _, g := range now.groups {
-		if g.isListedApp() {
-			all = append(all, searchResult{"app", g.Name, "", link("apps", g.Name)})
-		}
+	for _, g := range now.listedApps() {
+		all = append(all, searchResult{"app", g.Name, "", link("apps", g.Name)})
 	}
 	ctx, cancel := context.WithTimeout(ctx, appsPatience)
 	defer cancel()

@@ -32,6 +32,8 @@ type Config struct {
 	ExcludeTopics []string
 	// Apps gives access to the query ports of apps. Default: [status.CredentialsFrom] the environment.
 	Apps status.Credentials
+	// DialApps connects to query ports without TLS. Default: TCP.
+	DialApps client.Dialer
 	// Schemas decodes and encodes keys and values that have a schema id. Default: they are shown as bytes.
 	Schemas plan.SchemaConverter
 	// RollupApp is an app on whose metrics rollups the console opens. Default: it opens on the overview.
@@ -90,7 +92,7 @@ func New(cfg Config) (*Console, error) {
 			return nil, fmt.Errorf("invalid pattern %q for excluded topics: use a name, with * for any characters", pattern)
 		}
 	}
-	ports, err := status.NewClient(cmp.Or(cfg.Apps, status.CredentialsFrom(os.Getenv)), cfg.Logger)
+	ports, err := status.NewClientWithDialer(cmp.Or(cfg.Apps, status.CredentialsFrom(os.Getenv)), cfg.Logger, cfg.DialApps)
 	if err != nil {
 		return nil, err
 	}

@@ -71,8 +71,8 @@ func (a *app) entityRow(name string) entityRow {
 			row.Rejected += d.Rate
 		}
 	}
-	for _, p := range a.reported {
-		if p.Kind == status.ParkedMessages && p.Subject == name {
+	for _, p := range a.assessment.Problems {
+		if p.Kind == status.ParkedMessages && p.Subject == name && p.Rebuild == "" {
 			row.Parked += p.Count
 		}
 	}

@@ -113,9 +113,7 @@ func TestStatusOfAnAppIsLimited(t *testing.T) {
 	c, err := New(Config{})
 	must(t, err)
 	defer c.Close()
-	a := &app{processes: []processRow{{Process: status.Process{Address: liar}}}}
-	a.ask(t.Context(), c, c.ports.Lease())
-	if len(a.answering()) > 0 {
+	if _, err := askStatus(t.Context(), c.ports.Lease(), status.Process{Address: liar}); err == nil {
 		t.Error("the console keeps a huge plan")
 	}
 }

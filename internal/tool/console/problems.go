@@ -12,20 +12,23 @@ import (
 
 // The severities of problems are also CSS classes.
 const (
-	critical = status.Critical
-	warning  = status.Warning
-	info     = "info"
+	critical  = status.Critical
+	warning   = status.Warning
+	unchecked = "unknown"
+	hint      = status.Hint
+	info      = "info"
 )
 
-var severities = []string{critical, warning, info}
+var severities = []string{critical, warning, unchecked, hint, info}
 
 // problem is something that is wrong, and what to do about it.
 type problem struct {
 	Severity string `json:"severity"`
-	// App is the app that has the problem, unless the page belongs to it. Kind is that of a status.Problem. Both can be "".
-	App   string `json:"app,omitempty"`
-	Kind  string `json:"kind,omitempty"`
-	Title string `json:"title"`
+	// App is the app that has the problem, unless the page belongs to it. Kind and Subject come from a status.Problem. All can be "".
+	App     string `json:"app,omitempty"`
+	Kind    string `json:"kind,omitempty"`
+	Subject string `json:"subject,omitempty"`
+	Title   string `json:"title"`
 	// Detail is an example, such as the text of an error, or "".
 	Detail string `json:"detail,omitempty"`
 	// Ending is set if the cause has gone a moment ago.
@@ -76,7 +79,7 @@ func lagging(lag *int64, written *float64) bool {
 }
 
 func (s *snapshot) lagProblems() (problems []problem) {
-	groups := slices.DeleteFunc(slices.Clone(s.groups), func(g groupRow) bool { return !g.Lagging || g.App }) // see app.problems
+	groups := slices.DeleteFunc(slices.Clone(s.groups), func(g groupRow) bool { return !g.Lagging || g.App }) // an app reports its own lag
 	slices.SortStableFunc(groups, func(a, b groupRow) int { return cmp.Compare(*b.Lag, *a.Lag) })
 	for i, g := range groups {
 		if i == maxLagging {

@@ -42,6 +42,8 @@ type session struct {
 	snapshots cached[*snapshot]
 	manifests manifests
 	history   history
+	// isPlan says, by topic ID, whether a topic is an app's plan topic. It is only used while a snapshot is loaded.
+	isPlan map[[16]byte]bool
 
 	appSurvey    appSurvey
 	uploadedPlan atomic.Pointer[uploadedPlan]

@@ -34,6 +34,7 @@ type snapshot struct {
 	copies    map[replica]int64 // sizes
 	brokers   []brokerRow
 	groups    []groupRow      // ordered by name
+	apps      []groupRow      // ordered by name, with rebuilds and with apps that have no group
 	quorum    *inspect.Quorum // nil if the cluster does not tell
 	// written and consumed are records per second.
 	written, consumed *float64
@@ -70,10 +71,6 @@ type groupRow struct {
 	Consumed *float64 `json:"consumed_per_second"`
 	// Lagging reports whether the lag of the group, or of one of its partitions, is a problem.
 	Lagging bool `json:"lagging"`
-
-	// rebuilds names the groups of an app's rebuilds, in which isRebuild is set.
-	rebuilds  []string
-	isRebuild bool
 }
 
 // snapshot returns a recent snapshot. Requests share it, so it does not depend on the context of one.
@@ -83,6 +80,7 @@ func (s *session) snapshot() (*snapshot, error) {
 		if err == nil {
 			now.before = s.history.base(now.offsetSample)
 			now.summarize()
+			s.findApps(now)
 			s.history.add(now)
 		}
 		return now, err
@@ -160,8 +158,8 @@ func (s *snapshot) loadGroups(ctx context.Context, c *client.Client) (err error)
 // maxDescribedGroups limits the requests of findAppsWithoutOffsets.
 const maxDescribedGroups = 20
 
-// findAppsWithoutOffsets asks for the protocol of running groups that have no other sign of an app. An app without state has no plan
-// topic, and loses its offsets if its input is deleted. It must not vanish from the console just when it is broken.
+// findAppsWithoutOffsets asks for the protocol of running groups that have no other sign of an app. The visitor may not see
+// the plan topic, and an app loses its offsets if its input is deleted. It must not vanish from the console just when it is broken.
 func (s *snapshot) findAppsWithoutOffsets(ctx context.Context, c *client.Client) {
 	asked := 0
 	for i := range s.groups {
@@ -240,7 +238,6 @@ func (s *snapshot) summarize() {
 		g.Topics = slices.Compact(g.Topics)
 		add(&s.consumed, g.Consumed)
 	}
-	s.attachRebuilds()
 }
 
 // writeRate returns the offsets per second by which a partition grows.

@@ -78,6 +78,8 @@ type disk struct {
 	// full has the answer for senders while there is no room, and is nil otherwise.
 	full        atomic.Pointer[error]
 	used, limit prometheus.Gauge
+	// nearlyFull is set while the queues have more than 90% of their limit.
+	nearlyFull atomic.Bool
 
 	// settings has what the topics have been given. expired is when old records were last deleted, and logged when a message was.
 	settings map[string]map[string]string
@@ -245,6 +247,7 @@ func (d *disk) makeRoom(ctx context.Context, limit int64, queues map[string]queu
 		d.used.Set(float64(used))
 		d.limit.Set(float64(limit))
 		if used < limit/4*3 || part == 0 || failed != nil {
+			d.nearlyFull.Store(used > limit/10*9)
 			d.decide(used, limit, sizes, extents)
 			return failed
 		}

@@ -90,6 +90,7 @@ func TestFullDiskStopsSendersAndLosesNothing(t *testing.T) {
 	await.True(t, "a sender has to wait", func() bool {
 		return strings.Contains(fmt.Sprint(send()), "samples.max_bytes")
 	})
+	await.True(t, "the app reports it", func() bool { return strings.Contains(r.page("/health"), "out-of-space") })
 	up.Store(true)
 	want := accepted * len(samples)
 	await.True(t, "all results arrive", func() bool { return send() == nil && to.count("r:x:count1s") >= want })

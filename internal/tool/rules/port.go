@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/metrics"
 	"github.com/leatlog/leat/stream/program"
@@ -25,6 +26,8 @@ type port struct {
 	hasPassed bool
 	// retire ends the work of the present receiver in the background.
 	retire func()
+	// disk is nil until serve has started.
+	disk atomic.Pointer[disk]
 }
 
 // setup is a file with the page of its results.
@@ -37,12 +40,22 @@ func newPort() *port { return &port{changes: make(chan *setup), retire: func() {
 
 // changeWhenReady makes the port follow a file as soon as its rules run. If they are refused, the senders notice nothing of it.
 func (p *port) changeWhenReady(ctx context.Context, r *program.Running, s *setup) error {
+	status.AddCheck(r.App, p.problems)
 	if err := r.AwaitReady(ctx); err != nil {
 		return err
 	}
 	select {
 	case p.changes <- s:
 	case <-ctx.Done():
+	}
+	return nil
+}
+
+// problems reports that the port is about to refuse samples.
+func (p *port) problems() []status.Problem {
+	if d := p.disk.Load(); d != nil && d.nearlyFull.Load() {
+		const detail = "the rollup's topics have reached 90% of samples.max_bytes, and senders will be refused at the limit"
+		return []status.Problem{{Kind: status.OutOfSpace, Subject: "samples.max_bytes", Detail: detail}}
 	}
 	return nil
 }
@@ -67,6 +80,7 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer stop()
+	p.disk.Store(disk)
 	watching.Go(func() { disk.run(ctx) })
 	p.samples = limited{writer, disk}
 	p.passing = limited{passing, disk}

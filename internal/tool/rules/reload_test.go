@@ -41,6 +41,9 @@ func TestReload(t *testing.T) {
 		if !strings.Contains(r.page("/metrics"), "\nleat_program_last_reload_successful "+successful) {
 			t.Errorf("the metric of the reload is not %s", successful)
 		}
+		if health := r.page("/health"); strings.Contains(health, "failed-reload") != (successful == "0") {
+			t.Errorf("the metric is %s, but the health is %s", successful, health)
+		}
 	}
 	check(kept, "1")
 	r.reload(head+"- {name: bad, interval: 1s}\n"+send, "did you mean every")

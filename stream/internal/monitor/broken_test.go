@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -15,7 +16,9 @@ import (
 )
 
 // Each app is broken from the start, or after half a minute. It must report the problem soon, and then without a break.
+// The console, both commands and the alert rules must agree with it.
 func TestBrokenAppsHaveAProblem(t *testing.T) {
+	alerts := newAlertCheck(t)
 	for i, c := range brokenApps {
 		t.Run(c.name, func(t *testing.T) {
 			if i >= 3 {
@@ -24,9 +27,14 @@ func TestBrokenAppsHaveAProblem(t *testing.T) {
 			inVirtualTime(t, func(r *rig) {
 				c.prepare(r)
 				r.start()
+				scraped := alerts.scrape(r)
 				r.within("the app reports "+c.problem, c.within, func() bool { return r.has(c.problem, c.detail) })
 				r.Logf("after %v: %q", time.Since(r.began), r.problems())
-				r.always("the problem stays for the delay of its alert", 2*minute+10*second, func() bool { return r.has(c.problem, "") })
+				r.within("the app reports more than a hint", minute, func() bool { return len(r.ownView().alerting()) > 0 })
+				r.always("the problem stays for the delay of its alert", alertDelay, func() bool { return r.has(c.problem, "") })
+				r.checkAgreement()
+				synctest.Wait() // so that no problem begins between the last view and the last scrape
+				scraped.expect(r.ownView().alerting())
 			})
 		})
 	}

@@ -69,6 +69,7 @@ type Monitor struct {
 	letters    map[string]status.Problem   // by topic
 	streaks    map[string][]status.Problem // by task or partition of a sink
 	unreadable []status.Problem            // replaced, never changed
+	checks     []func() []status.Problem   // see AddCheck
 	catchUp    catchUp
 	crashes    crashes
 	offsets    offsets

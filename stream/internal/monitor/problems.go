@@ -205,6 +205,13 @@ func (m *Monitor) PartitionsAdded(topic string) {
 	m.incidents.grownAt = time.Now()
 }
 
+// AddCheck implements [status.AddCheck].
+func (m *Monitor) AddCheck(check func() []status.Problem) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.checks = append(m.checks, check)
+}
+
 // SetDeadLetters sets the problem of a dead-letter topic, or removes it if p is nil.
 func (m *Monitor) SetDeadLetters(topic string, p *status.Problem) {
 	m.mu.Lock()
@@ -276,7 +283,11 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	unreadable := m.unreadable
 	symptoms := m.symptoms
 	crashes := m.crashes
+	checks := m.checks
 	m.mu.RUnlock()
+	for _, check := range checks {
+		recent = append(recent, check()...)
+	}
 	symptoms = slices.DeleteFunc(slices.Clone(symptoms), func(p status.Problem) bool { // a streak has already counted these records
 		return slices.ContainsFunc(streaks, func(s status.Problem) bool { return s.Kind == p.Kind && s.Subject == p.Subject })
 	})

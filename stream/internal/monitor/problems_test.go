@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -214,6 +215,19 @@ func TestCatchUpLogsItsProgress(t *testing.T) {
 	for second := range int64(60) {
 		if fast.observe(time.Unix(second, 0), 50_000, false) || fast.current() != nil {
 			t.Fatal("an app that keeps up has a backlog")
+		}
+	}
+}
+
+func TestRuleIsStuckOnlyIfItClosesNoWindows(t *testing.T) {
+	figures := &rollupinfo.Figures{Rules: []rollupinfo.RuleFigures{{Name: "all", Every: 60_000}}}
+	f := &flow{operators: map[operatorID]*operatorFlow{{}: {rollups: map[int32]*rollupinfo.Figures{0: figures}}}}
+	var progress ruleProgress
+	for minute := range int64(30) {
+		figures.Rules[0].Closed = 60_000 * min(minute, 20) // years behind the clock
+		got := progress.stuckRules(time.Unix(1e9+60*minute, 0), f)
+		if (len(got) == 1) != (minute > 26) {
+			t.Errorf("at minute %d: %+v", minute, got)
 		}
 	}
 }

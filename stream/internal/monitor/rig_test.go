@@ -15,11 +15,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -40,6 +42,9 @@ type rig struct {
 	background sync.WaitGroup
 	// cut keeps the apps from the broker.
 	cut atomic.Bool
+	// ports has each process's query port. laterMetrics has the metrics of the processes after the first.
+	ports        []*broker.MemoryListener
+	laterMetrics []*prometheus.Registry
 }
 
 func topic(name string) topology.Topic[string, string] {
@@ -68,7 +73,7 @@ func inVirtualTime(t *testing.T, test func(*rig)) {
 		}
 		r.cfg = stream.Config{
 			AppID: "app", Bootstrap: []string{b.Addr()}, Dialer: r.dial, Workers: 1, Metrics: r.metrics, MemoryBytes: 256 << 20,
-			LivenessListen: "off", Query: stream.QueryPort{Listen: "off"},
+			LivenessListen: "off", Query: stream.QueryPort{Token: queryToken},
 		}
 		test(r)
 	})
@@ -108,7 +113,12 @@ func (r *rig) start() *stream.App {
 	app, err := stream.New(built, r.cfg)
 	r.must(err)
 	r.apps = append(r.apps, app)
-	r.cfg.Metrics = nil
+	port := broker.NewMemoryListener(fmt.Sprint("127.0.0.2:", len(r.apps)))
+	testhook.SetQueryListener(app, port)
+	r.ports = append(r.ports, port)
+	next := prometheus.NewRegistry()
+	r.laterMetrics = append(r.laterMetrics, next)
+	r.cfg.Metrics = next
 	r.background.Go(func() {
 		if err := app.Run(r.ctx); err != nil && r.ctx.Err() == nil {
 			r.Errorf("the app has ended: %v", err)

@@ -48,6 +48,52 @@ func (f *flow) rollupProblems() (problems []status.Problem) {
 	return problems
 }
 
+// rollupOverdue is how long a rule's next window may be overdue before that is a problem.
+const rollupOverdue = 5 * time.Minute
+
+// ruleProgress remembers when each rule last closed a window in each partition.
+type ruleProgress map[rulePartition]closedWindow
+
+type rulePartition struct {
+	operator  operatorID
+	rule      string
+	partition int32
+}
+
+type closedWindow struct {
+	endMS  int64
+	seenAt time.Time
+}
+
+// stuckRules returns the rules that have stopped closing windows. A rule that works through a backlog has old results, but isn't stuck.
+func (p *ruleProgress) stuckRules(now time.Time, f *flow) (problems []status.Problem) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	previous := *p
+	current := ruleProgress{}
+	for id, o := range f.operators {
+		for partition, figures := range o.rollups {
+			for _, rule := range figures.Rules {
+				if rule.Closed <= 0 {
+					continue
+				}
+				key := rulePartition{id, rule.Name, partition}
+				last := previous[key]
+				if last.endMS != rule.Closed {
+					last = closedWindow{rule.Closed, now}
+				}
+				current[key] = last
+				if now.Sub(last.seenAt) > time.Duration(rule.Every)*time.Millisecond+rollupOverdue {
+					detail := "the rule's last window ended at " + plan.TimeText(rule.Closed)
+					problems = append(problems, status.Problem{Kind: status.StuckTime, Subject: rule.Name, Count: 1, Detail: detail})
+				}
+			}
+		}
+	}
+	*p = current
+	return problems
+}
+
 // rollupMetrics has the metrics of rollups. It computes the ages at each scrape, so they also grow while a task is stuck.
 type rollupMetrics struct{ flow *flow }
 

@@ -30,6 +30,7 @@ type watch struct {
 	losses map[string]*symptom.Losses
 	// logged has the symptoms whose beginning is in the log.
 	logged map[incidentKey]string
+	rules  ruleProgress
 }
 
 // Watch looks for the symptoms of a broken app until ctx ends, see package symptom. It needs a goroutine of its own, because any
@@ -50,6 +51,7 @@ func (w *watch) look(now time.Time) {
 	stalls := w.finder.Observe(now, work)
 	w.incidents.blame(now, work.Tasks)
 	found := slices.Concat(w.problemsOf(stalls, work), w.losingOperators(now), implausibleTimes(work), w.misplacedKeys())
+	found = append(found, w.rules.stuckRules(now, &w.flow)...)
 	found = slices.DeleteFunc(found, w.expects)
 	w.mu.Lock()
 	w.stalls = stalls

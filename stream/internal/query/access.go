@@ -44,6 +44,8 @@ func (q *Service) withholdsRecords() bool {
 func (q *Service) openQueryPort() (net.Listener, error) {
 	address, local := q.cfg.Port.Listen, q.cfg.Client.LocalHost()
 	switch {
+	case q.cfg.Listener != nil:
+		return q.cfg.Listener, nil
 	case address == Off, address == "" && local == "": // an app that reaches its brokers without TCP opens no socket
 		return nil, nil
 	case address == "" && q.cfg.Port.secured():

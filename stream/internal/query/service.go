@@ -66,6 +66,8 @@ type Config struct {
 	Topics  *topics.Manager
 	Monitor *monitor.Monitor
 	Port    Port
+	// Listener replaces the port's socket, unless it is nil.
+	Listener net.Listener
 	// Included follows the progress of the app.
 	Included *included.Tracker
 	// SecuredCluster reports whether the connections to brokers use TLS or SASL.

@@ -1,7 +1,10 @@
 // Package testhook lets the tests of other packages do to an App what no program may do.
 package testhook
 
-import "time"
+import (
+	"net"
+	"time"
+)
 
 // Package stream sets these. Each takes a *stream.App.
 var (
@@ -10,6 +13,8 @@ var (
 	Kill func(app any, cut func())
 	// SetWatchInterval sets the time between two checks of the topics. Call it before Run.
 	SetWatchInterval func(app any, d time.Duration)
+	// SetQueryListener serves the query port on l instead of a socket. Call it before Run.
+	SetQueryListener func(app any, l net.Listener)
 	// SetPatience sets how long work may wait without progress before that is a problem. Call it before Run.
 	SetPatience func(app any, d time.Duration)
 )

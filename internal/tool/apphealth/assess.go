@@ -1,0 +1,210 @@
+// Package apphealth answers the question whether a stream app is healthy. A [Gatherer] collects [Facts] from the cluster and
+// from the app's processes, and [Assess] draws the conclusion. The console and the leat command only present the result.
+package apphealth
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/engine/status"
+)
+
+// Verdict sums up an app's health in one word.
+type Verdict string
+
+// The verdicts. An app gets the first one that applies.
+const (
+	// Failing means that the app has a critical problem. A crashed app is failing.
+	Failing Verdict = "failing"
+	// Stopped means that the app is known to have been stopped on purpose.
+	Stopped Verdict = "stopped"
+	// Warning means that the app has a problem whose severity is [status.Warning].
+	Warning Verdict = "warning"
+	// Unknown means that no problem was found, but that something couldn't be checked.
+	Unknown Verdict = "unknown"
+	// Healthy means that every process has answered, and has reported nothing worse than a hint.
+	Healthy Verdict = "healthy"
+)
+
+// Assessment is the result of [Assess]. Its JSON is part of the output of `leat app describe`.
+type Assessment struct {
+	// State says what the app is doing: running, failing, down, stopped, paused, rebalancing, restoring, rebuilding, retired
+	// or unknown. It is resetting, rescaling or half-restored while that operation is incomplete.
+	State   string  `json:"state"`
+	Verdict Verdict `json:"health"`
+	// Problems is ordered by severity. It is nil instead of empty if problems may have been overlooked.
+	Problems  []Problem `json:"problems"`
+	Unchecked []Gap     `json:"unchecked,omitempty"`
+}
+
+// Problem is a problem of an app or of one of its rebuilds.
+type Problem struct {
+	status.Problem
+	// Rebuild is the app ID of the rebuild that has the problem, or "".
+	Rebuild string `json:"rebuild,omitempty"`
+}
+
+// Gap is something that couldn't be checked.
+type Gap struct {
+	Title string `json:"title"`
+	// Reason can quote an untrusted process.
+	Reason string `json:"reason"`
+}
+
+const (
+	// DeployTime is how long records may wait for a stopped app before that is a problem.
+	DeployTime = time.Minute
+	// maxProblems limits the problems of one process, which can report anything.
+	maxProblems = 200
+	// rebuildPrefix starts the titles that are about one of the app's rebuilds.
+	rebuildPrefix = "Rebuild: "
+)
+
+// Assess judges an app's health.
+func Assess(f *Facts, now time.Time) Assessment {
+	own := status.Explain(f.problems(now))
+	a := Assessment{State: f.state(status.Failing(own)), Unchecked: f.gaps()}
+	for _, p := range own {
+		a.Problems = append(a.Problems, Problem{Problem: p})
+	}
+	for _, rebuild := range f.RunningRebuilds() {
+		a.addRebuild(rebuild.App, Assess(rebuild, now))
+	}
+	order := []string{status.Critical, status.Warning, status.Hint}
+	slices.SortStableFunc(a.Problems, func(p, q Problem) int { return slices.Index(order, p.Severity) - slices.Index(order, q.Severity) })
+
+	isComplete := len(a.Unchecked) == 0
+	if isComplete && a.Problems == nil {
+		a.Problems = []Problem{}
+	}
+	switch {
+	case a.count(status.Critical) > 0:
+		a.Verdict = Failing
+	case f.lockedState() != "", f.isAbsent() && isComplete:
+		a.Verdict = Stopped
+	case a.count(status.Warning) > 0:
+		a.Verdict = Warning
+	case !isComplete:
+		a.Verdict = Unknown
+	default:
+		a.Verdict = Healthy
+	}
+	return a
+}
+
+// ProblemCount returns the number of known problems, without the hints.
+func (a *Assessment) ProblemCount() int { return len(a.Problems) - a.count(status.Hint) }
+
+func (a *Assessment) count(severity string) (n int) {
+	for _, p := range a.Problems {
+		if p.Severity == severity {
+			n++
+		}
+	}
+	return n
+}
+
+func (a *Assessment) addRebuild(id string, rebuild Assessment) {
+	for _, p := range rebuild.Problems {
+		p.Title = rebuildPrefix + p.Title
+		p.Rebuild = id
+		a.Problems = append(a.Problems, p)
+	}
+	for _, gap := range rebuild.Unchecked {
+		gap.Title = rebuildPrefix + gap.Title
+		a.Unchecked = append(a.Unchecked, gap)
+	}
+	if slices.Contains([]string{"running", "stopped", "unknown"}, a.State) {
+		a.State = "rebuilding"
+	}
+}
+
+// lockedState returns the state of an app that isn't allowed to start, or "".
+func (f *Facts) lockedState() string {
+	switch {
+	case f.Mark == plantopic.Retired:
+		return "retired"
+	case f.Mark == plantopic.Restoring:
+		return "half-restored"
+	case f.Manifest != nil && f.Manifest.Resetting:
+		return "resetting"
+	case f.Manifest != nil && f.Manifest.Rescaling != 0:
+		return "rescaling"
+	}
+	return ""
+}
+
+// isAbsent reports whether the app could run, but is known to have no process.
+func (f *Facts) isAbsent() bool {
+	return !f.mayBeRunning() && len(f.RunningRebuilds()) == 0 && f.lockedState() == ""
+}
+
+func (f *Facts) hasCrashed() bool { return f.isAbsent() && f.Intent == plantopic.Running }
+
+func (f *Facts) problems(now time.Time) (problems []status.Problem) {
+	for _, answer := range f.answers() {
+		problems = append(problems, answer.Problems[:min(len(answer.Problems), maxProblems)]...)
+	}
+	for _, stall := range f.Stalls[:min(len(f.Stalls), maxProblems)] {
+		problems = append(problems, status.Problem{Kind: status.UnreadableBatch, Subject: stall.Topic, Count: 1, Detail: stall.Detail})
+	}
+	switch {
+	case f.hasCrashed():
+		problems = append(problems, status.Problem{Kind: status.Down})
+	case f.isAbsent() && f.Backlog > 0 && now.Sub(f.IntentTime) >= DeployTime:
+		problems = append(problems, status.Problem{Kind: status.Stopped, Count: f.Backlog})
+	}
+	return problems
+}
+
+func (f *Facts) gaps() (gaps []Gap) {
+	if f.GroupErr != nil {
+		gaps = append(gaps, Gap{"The app's group couldn't be checked", f.GroupErr.Error()})
+	}
+	switch {
+	case f.PlanErr != nil:
+		gaps = append(gaps, Gap{"The app's plan topic couldn't be checked", f.PlanErr.Error()})
+	case f.isAbsent() && f.Manifest != nil && f.Intent == plantopic.NoIntent:
+		gaps = append(gaps, Gap{"The app hasn't completed a start on this cluster", "if it should be running, read its log"})
+	}
+	silent := slices.DeleteFunc(slices.Clone(f.Processes), func(p Process) bool { return p.Status != nil })
+	if len(silent) == 0 {
+		return gaps
+	}
+	gap := Gap{fmt.Sprintf("%d of %d processes couldn't be checked", len(silent), len(f.Processes)), silent[0].Err.Error()}
+	if len(f.Processes) == 1 {
+		gap.Title = "The app's process couldn't be checked"
+	}
+	if f.Rebalancing && silent[0].Address == "" {
+		gap.Reason = "processes can't be found during a rebalance: try again in a few seconds"
+	}
+	return append(gaps, gap)
+}
+
+func (f *Facts) state(isFailing bool) string {
+	switch {
+	case f.lockedState() != "":
+		return f.lockedState()
+	case f.hasCrashed():
+		return "down"
+	case !f.mayBeRunning():
+		return "stopped"
+	case isFailing:
+		return "failing"
+	case f.Rebalancing:
+		return "rebalancing"
+	case len(f.answers()) == 0:
+		return "unknown"
+	}
+	for _, answer := range f.answers() {
+		if answer.Paused {
+			return "paused"
+		}
+		if answer.State != "running" {
+			return fmt.Sprintf("%.20s", answer.State)
+		}
+	}
+	return "running"
+}

@@ -1,0 +1,73 @@
+package apphealth
+
+import (
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/stream/report"
+)
+
+// Facts is what could be found out about an app, and why the rest couldn't.
+type Facts struct {
+	App string
+
+	// These fields describe the app's group. They are incomplete if GroupErr is set.
+	Processes   []Process
+	Rebalancing bool
+	Backlog     int64 // the lag in offsets, which is only measured if the group is empty
+	GroupErr    error
+
+	// These fields come from the app's plan topic. They are incomplete if PlanErr is set. As long as a process answers,
+	// only Stalls is needed, and the others may be empty.
+	Stalls     []plantopic.Stall
+	Manifest   *deploy.Manifest // nil if there is none that this release can read
+	Mark       plantopic.MarkState
+	Intent     plantopic.Intent
+	IntentTime time.Time
+	PlanErr    error
+
+	// Rebuilds are the rebuilds that the app hasn't adopted yet, whether or not they are running.
+	Rebuilds []*Facts
+}
+
+// Process is a member of the app's group. Either Status or Err is set.
+type Process struct {
+	status.Process
+	MemberID, InstanceID string
+	Status               *status.Status
+	Err                  error
+}
+
+func (f *Facts) answers() (answers []*status.Status) {
+	for _, p := range f.Processes {
+		if p.Status != nil {
+			answers = append(answers, p.Status)
+		}
+	}
+	return answers
+}
+
+// mayBeRunning also counts a process that has stalled before it could join the group.
+func (f *Facts) mayBeRunning() bool {
+	return len(f.Processes) > 0 || len(f.Stalls) > 0 || f.GroupErr != nil
+}
+
+// RunningRebuilds returns the rebuilds that aren't known to have stopped. Only these affect the app's health.
+func (f *Facts) RunningRebuilds() []*Facts {
+	return slices.DeleteFunc(slices.Clone(f.Rebuilds), func(r *Facts) bool { return !r.mayBeRunning() })
+}
+
+// RebuildProgress returns a rebuild's progress, or nil if none of its processes reports any. Each process counts from its
+// own start, so the report with the greatest total covers the most.
+func (f *Facts) RebuildProgress() (longest *report.Rebuild) {
+	for _, answer := range f.answers() {
+		r := answer.Rebuild
+		if r != nil && (longest == nil || r.Progress.Total > longest.Progress.Total) {
+			longest = r
+		}
+	}
+	return longest
+}

@@ -1,0 +1,150 @@
+package apphealth
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/inspect"
+)
+
+const (
+	// maxProcesses limits the work for an app, because any client can join a group.
+	maxProcesses = 100
+	askedAtOnce  = 8
+)
+
+// Gatherer collects the [Facts] about apps.
+type Gatherer struct {
+	Client *client.Client
+	// Apps lists the IDs among which the gatherer looks for an app's rebuilds.
+	Apps []string
+	// Ask asks a process's query port, and is called concurrently. The assessment needs the fields State, Paused, Problems
+	// and Rebuild. Timeout limits the wait for all of an app's processes.
+	Ask     func(context.Context, Process) (*status.Status, error)
+	Timeout time.Duration
+	// Excludes reports whether a topic must not be looked at. It can be nil.
+	Excludes func(topic string) bool
+}
+
+// IsApp reports whether an app with this ID has run, or has stalled during its first start.
+func IsApp(ctx context.Context, c *client.Client, id string) (bool, error) {
+	if is, err := plantopic.IsApp(ctx, c, id); is || err != nil {
+		return is, err
+	}
+	stalls, err := plantopic.ReadStalls(ctx, c, id, time.Now())
+	return len(stalls) > 0, err
+}
+
+// Gather returns the facts about an app and its rebuilds. Errors are facts too.
+func (g *Gatherer) Gather(ctx context.Context, app string) *Facts {
+	rebuilds := slices.DeleteFunc(slices.Clone(g.Apps), func(id string) bool {
+		owner, isRebuild := plan.RebuildOwner(id)
+		return !isRebuild || owner != app
+	})
+	f := &Facts{App: app}
+	// A process notes its stop before it leaves the group. If we read the plan topic first, a stop could look like a crash.
+	f.GroupErr = g.readGroup(ctx, f)
+	g.askProcesses(ctx, f)
+	hasAnswers := len(f.answers()) > 0
+	f.PlanErr = g.readPlanTopic(ctx, f, !hasAnswers || len(rebuilds) > 0)
+	if hasAnswers && errors.Is(f.PlanErr, client.ErrNotAuthorized) {
+		f.PlanErr = nil // watching a running app needs no access to its topics
+	}
+	isAdopted := map[string]bool{}
+	for _, id := range f.Manifest.Rebuilds() {
+		isAdopted[plan.RebuildApp(app, id)] = true
+	}
+	for _, id := range rebuilds {
+		if !isAdopted[id] {
+			f.Rebuilds = append(f.Rebuilds, g.Gather(ctx, id))
+		}
+	}
+	return f
+}
+
+func (g *Gatherer) excludes(topic string) bool { return g.Excludes != nil && g.Excludes(topic) }
+
+func (g *Gatherer) readGroup(ctx context.Context, f *Facts) error {
+	group, err := g.Client.DescribeGroup(ctx, f.App)
+	if err == nil && len(group.Members) == 0 {
+		f.Backlog, err = g.backlog(ctx, f.App)
+	}
+	if errors.Is(err, client.ErrUnknownGroup) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	f.Rebalancing = len(group.Members) > 0 && group.State != "Stable"
+	for _, m := range group.Members {
+		f.Processes = append(f.Processes, Process{Process: status.ProcessOf(f.App, m), MemberID: m.ID, InstanceID: m.InstanceID})
+	}
+	return nil
+}
+
+func (g *Gatherer) backlog(ctx context.Context, app string) (sum int64, err error) {
+	group, err := inspect.DescribeGroup(ctx, g.Client, app)
+	if err != nil {
+		return 0, err
+	}
+	for _, o := range group.Offsets {
+		if o.Lag != nil && !g.excludes(o.Topic) {
+			sum += *o.Lag
+		}
+	}
+	return sum, nil
+}
+
+func (g *Gatherer) askProcesses(ctx context.Context, f *Facts) {
+	ctx, cancel := context.WithTimeout(ctx, g.Timeout)
+	defer cancel()
+	var asking errgroup.Group
+	asking.SetLimit(askedAtOnce)
+	for i := range f.Processes {
+		p := &f.Processes[i]
+		if i >= maxProcesses {
+			p.Err = fmt.Errorf("only an app's first %d processes are asked", maxProcesses)
+			continue
+		}
+		asking.Go(func() error {
+			p.Status, p.Err = g.Ask(ctx, *p)
+			return nil
+		})
+	}
+	_ = asking.Wait() // each process has its own error
+}
+
+// readPlanTopic reads the stalls, and the other facts if everything is set.
+func (g *Gatherer) readPlanTopic(ctx context.Context, f *Facts, everything bool) (err error) {
+	if g.excludes(plan.ManifestTopicName(f.App)) {
+		return fmt.Errorf("the topic is excluded: %w", client.ErrNotAuthorized)
+	}
+	if !plan.ValidName(f.App) {
+		return nil
+	}
+	f.Stalls, err = plantopic.ReadStalls(ctx, g.Client, f.App, time.Now())
+	if err != nil || !everything {
+		return err
+	}
+	f.Manifest, err = plantopic.ReadManifest(ctx, g.Client, f.App)
+	if err != nil && !errors.Is(err, deploy.ErrManifest) {
+		return err
+	}
+	history, err := plantopic.ReadHistory(ctx, g.Client, f.App)
+	if err != nil {
+		return err
+	}
+	f.Mark = history.Mark.State
+	f.Intent, f.IntentTime, err = plantopic.ReadIntent(ctx, g.Client, f.App)
+	return err
+}

@@ -1,0 +1,67 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/apphealth"
+)
+
+// startRecords is more than an app writes to its plan topic before its first manifest.
+const startRecords = 100
+
+// findApps sets the snapshot's apps. An app that crashed before its first commit, or whose offsets have expired, has a plan topic
+// but no group. A user's topic can have such a name too, so the session reads the topic, and remembers the answer.
+func (s *session) findApps(now *snapshot) {
+	ctx, cancel := context.WithTimeout(s.ctx, s.console.partTimeout)
+	defer cancel()
+	hasGroup := map[string]bool{}
+	for _, g := range now.groups {
+		hasGroup[g.Name] = true
+		if g.App {
+			now.apps = append(now.apps, g)
+		}
+	}
+	isPlan := map[[16]byte]bool{}
+	for name, topic := range now.topics {
+		id, hasSuffix := strings.CutSuffix(name, plan.ManifestTopicName(""))
+		if !hasSuffix || hasGroup[id] {
+			continue
+		}
+		isApp, isSettled := s.isPlan[topic.ID]
+		end := now.ends[client.Partition{Topic: name}]
+		if !isSettled && end > 0 && len(now.gaps) == 0 && ctx.Err() == nil {
+			isApp, _ = apphealth.IsApp(ctx, s.client, id) // the visitor may not be allowed to see the app
+			isSettled = isApp || end > startRecords
+		}
+		if isSettled {
+			isPlan[topic.ID] = isApp
+		}
+		if isApp {
+			now.apps = append(now.apps, groupRow{Name: id, App: true})
+		}
+	}
+	s.isPlan = isPlan
+	slices.SortFunc(now.apps, func(a, b groupRow) int { return cmp.Compare(a.Name, b.Name) })
+}
+
+// appIDs returns the IDs of all apps and rebuilds.
+func (s *snapshot) appIDs() (ids []string) {
+	for _, g := range s.apps {
+		ids = append(ids, g.Name)
+	}
+	return ids
+}
+
+// listedApps returns the apps without their rebuilds. A rebuild whose app is gone stays in the list.
+func (s *snapshot) listedApps() []groupRow {
+	ids := s.appIDs()
+	return slices.DeleteFunc(slices.Clone(s.apps), func(g groupRow) bool {
+		owner, isRebuild := plan.RebuildOwner(g.Name)
+		return isRebuild && slices.Contains(ids, owner)
+	})
+}
