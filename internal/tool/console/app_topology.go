@@ -74,9 +74,9 @@ func topologyPage(ctx context.Context, r *request) (any, error) {
 	return d, nil
 }
 
-// fallBackToPlan takes the topology from the plan in the cluster if no process has described it.
+// fallBackToPlan takes the topology from the plan in the cluster if no process has described it. A rebalance is too short for that.
 func (a *app) fallBackToPlan() {
-	if len(a.answering()) > 0 || !a.plan.IsRecorded() || partsOf(a.plan) > maxGraphParts {
+	if len(a.answering()) > 0 || a.facts.Rebalancing || !a.plan.IsRecorded() || partsOf(a.plan) > maxGraphParts {
 		return
 	}
 	a.graph = status.GraphOfManifest(a.plan)
