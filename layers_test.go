@@ -122,6 +122,7 @@ var layers = []layer{
 		{"internal/engine/status", impure},
 		{"internal/engine/task", pure},
 		{"state/statetest", impure},
+		{"stream/internal/expect", pure},
 		{"topology/internal/pass", pure},
 		{"topology/internal/run", pure},
 		{"topology/serde/schema", impure},

@@ -185,6 +185,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer start(p.whenSettled(p.sources.Run))() // also during a drain, in which a join may need the rest of a snapshot
 	defer start(p.tidy)()
 	defer start(func(ctx context.Context) { a.countDeadLetters(ctx, p) })()
+	defer start(p.whenSettled(func(ctx context.Context) { a.watchRecords(ctx, p) }))()
 	defer start(p.whenSettled(func(ctx context.Context) {
 		p.topics.MeasureProgress(ctx, progress.Limits{Order: a.cfg.OrderDelay, Idle: a.cfg.IdleTimeout}, p.wakeWorkers)
 	}))()

@@ -62,6 +62,7 @@ func (a *App) endInput(ctx context.Context, p *process) error {
 		}
 	}
 	results.Finish(a.monitor.Warn)
+	a.logFindings(ctx, p)
 	return a.awaitProcessed(ctx, p, func() bool { return true })
 }
 

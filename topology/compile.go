@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/pass"
 	"github.com/leatlog/leat/topology/internal/run"
-	"github.com/leatlog/leat/topology/internal/run/stores"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -20,6 +19,7 @@ import (
 func (t *Topology) plan(g *graph.Graph) *plan.Physical {
 	p := &plan.Physical{Globals: slices.Clone(t.globalTopics), Declared: maps.Clone(t.declared), Entities: slices.Clone(t.entities),
 		Schemas: slices.Clone(t.schemas), Recoders: maps.Clone(t.recoders), Exceptions: exceptionsOf(g), Dropped: t.droppedNames()}
+	p.Decoded = maps.Clone(t.decoded)
 	for id := range g.SubTopologies {
 		p.SubTopologies = append(p.SubTopologies, t.subTopology(g, id))
 	}
@@ -82,7 +82,6 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 			Held: n.Held, Follows: n.Role == prop.Source && (n.Awaited || len(leaders) > 0), Leaders: leaders, Leads: n.Leads, Rank: n.Rank,
 			DisorderMS: n.Disorder.Milliseconds(), TakesOver: n.Handover, HasSnapshot: n.HasSnapshot, Written: pass.IsWritten(g, n), Meets: pass.Meets(g, n)})
 		if topic := t.code[n.Origin].Topic; n.Role == prop.Source && topic != nil {
-			s.Sources[len(s.Sources)-1].Fields = stores.FieldsOf(topic.Value)
 			s.Sources[len(s.Sources)-1].LimitsAhead = topic.Ahead != nil
 		}
 	}
@@ -121,6 +120,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 			s.Stores = append(s.Stores, *index)
 		}
 	}
+	s.Expectations = t.expectationsOf(g, id)
 	s.Routings = t.routings(g, part)
 	code := t.code[:len(t.code):len(t.code)] // without operators that are added later
 	s.NewUsing = func(ctx plan.Context, registry *serde.Registry) (plan.Processor, error) {
@@ -183,6 +183,7 @@ func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator
 	o := plan.Operator{Name: n.Name, KindLabel: string(n.Kind), Topic: n.Topic, Detail: n.Detail, Windows: n.Windows, TTL: n.TTL, Formerly: n.Formerly, Chain: g.Nodes[n.Chain].Name}
 	o.Properties = n.Properties
 	o.Lookups = n.Lookups
+	o.Joins = joinsRecords(n)
 	o.WaitMS = n.Wait.Milliseconds()
 	o.Rules = n.Rules
 	o.Rank = n.Rank

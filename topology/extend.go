@@ -1,6 +1,9 @@
 package topology
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/state"
@@ -30,5 +33,15 @@ func Extend[K, V, R any](s *Stream[K, V], e extension[K, V, R]) *Stream[K, R] {
 // entity can be created only by the packages of Leat.
 type entity = entityinfo.Entity
 
-// DeclareEntity adds an event-sourced entity to the plan. Programs cannot create its argument, and call eventsource.Add.
-func DeclareEntity(t *Topology, e entity) { t.entities = append(t.entities, e) }
+// DeclareEntity adds an event-sourced entity to the plan, with the expectations for each type of its messages. Programs cannot
+// create its argument, and call eventsource.Add.
+func DeclareEntity(t *Topology, e entity, expectations map[string][]Expectation) {
+	t.entities = append(t.entities, e)
+	node := slices.IndexFunc(t.graph.Nodes, func(n *graph.Node) bool { return n.Name == e.Name })
+	if node < 0 { // its name is invalid, which is already a mistake
+		return
+	}
+	for _, message := range slices.Sorted(maps.Keys(expectations)) {
+		t.expect(expected{node: node, message: message}, expectations[message])
+	}
+}

@@ -9,13 +9,26 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
 	"github.com/leatlog/leat/topology/serde"
 )
 
 // From reads a topic. Read each topic once, and use the stream as often as you like. By default an app
 // without committed offsets starts at the oldest record.
 func (t *Topology) From[K, V any](topic Topic[K, V], opts ...SourceOption) *Stream[K, V] {
+	if _, unpacks := topic.Value.(plan.Unpacker[V]); !unpacks {
+		t.decodes(topic.Name, topic.Value)
+	}
 	return from(t, topic, collect(opts))
+}
+
+// decodes notes the struct into which a topic's values are decoded, so that the app can check its fields.
+//
+//go:noinline
+func (t *Topology) decodes(topic string, values run.Format) {
+	if object := stores.ObjectOf(values); object != nil {
+		t.decoded[topic] = object
+	}
 }
 
 func from[K, V any](t *Topology, topic Topic[K, V], o *options) *Stream[K, V] {

@@ -104,6 +104,7 @@ func (t *Topology) Global[K, V any](topic Topic[K, V]) *GlobalTable[K, V] {
 	t.Declare(topic)
 	if !t.globals[topic.Name] {
 		t.globals[topic.Name] = true
+		t.decodes(topic.Name, topic.Value)
 		t.globalTopics = append(t.globalTopics, topic.Name)
 		t.recoders[topic.Name] = func(r *serde.Registry) plan.Recoder { return plan.NewRecoder(r, topic.Name, topic.Key, topic.Value) }
 	}

@@ -83,6 +83,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/shape"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/pass"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -105,6 +106,8 @@ type Topology struct {
 	feeds        []plan.Feed
 	entities     []entityinfo.Entity
 	dropped      []droppedStore
+	expected     []expected
+	decoded      map[string]*shape.Object // by topic
 	// keyTypes has the types of the keys of sources and repartitions, by node.
 	keyTypes map[int]reflect.Type
 	// topicTypes has the types in the topic that the compiler may insert behind a node, see [encodable].
@@ -118,7 +121,7 @@ type Topology struct {
 
 // New returns an empty topology. [OnError] sets the default policy of its operators.
 func New(opts ...ErrorOption) *Topology {
-	t := &Topology{names: map[string]bool{}, stores: map[ProcessorStore]int{}, globals: map[string]bool{},
+	t := &Topology{names: map[string]bool{}, stores: map[ProcessorStore]int{}, globals: map[string]bool{}, decoded: map[string]*shape.Object{},
 		declared: map[string]plan.TopicSettings{}, targets: map[int]*plan.Target{}, keyTypes: map[int]reflect.Type{},
 		topicTypes: map[int][]plan.StoredType{}, windows: map[int]Windows{}, recoders: map[string]func(*serde.Registry) plan.Recoder{}}
 	o := collect(opts)
@@ -174,7 +177,7 @@ func (t *Topology) Build(opts ...BuildOption) (*Plan, error) {
 	}
 	problems := slices.Concat(t.problems, pass.Run(g, trace))
 	if len(problems) == 0 {
-		problems = append(t.checkKeySerdes(g), t.checkRecoded(g)...)
+		problems = slices.Concat(t.checkKeySerdes(g), t.checkRecoded(g), t.checkExpectations(g))
 	}
 	problems = slices.Concat(problems, t.checkUnused(), t.checkDropped(g))
 	if len(problems) > 0 {

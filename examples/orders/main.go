@@ -46,7 +46,7 @@ func deliver() *topology.Topology {
 		Repartition("by-number").Distinct("seen-orders", 24*time.Hour).
 		SelectKey(func(o Order) string { return o.Customer }).Repartition("by-customer").
 		JoinTableWithin("waiting-orders", t.From(customers).ToTable("customers"), time.Minute, func(o Order, c Customer) Delivery { return Delivery{o, c} })
-	joined.To(deliveries)
+	joined.Expect(topology.MatchedAtLeast(0.9)).To(deliveries) // alerts if more than a tenth of the orders have no customer
 	unknown.To(unmatched)
 	return t
 }

@@ -19,7 +19,7 @@ func Add(t *topology.Topology, entities ...AnyEntity) {
 		all = append(all, e.definition())
 	}
 	for _, d := range all {
-		mistakes := d.check()
+		mistakes := append(d.check(), d.checkExpected()...)
 		for _, h := range d.handlers {
 			if h.other != nil && !slices.Contains(all, h.other) {
 				mistakes = append(mistakes, fmt.Sprintf("it works with the entity %s: pass both to the same call of Add", h.other.name))
@@ -30,7 +30,7 @@ func Add(t *topology.Topology, entities ...AnyEntity) {
 			t.Mistake(d.name, mistake)
 		}
 		newOperator(d, all).addTo(t)
-		topology.DeclareEntity(t, d.planned())
+		topology.DeclareEntity(t, d.planned(), d.expected)
 	}
 }
 

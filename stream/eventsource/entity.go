@@ -53,6 +53,8 @@ type definition struct {
 	reactions []reaction
 	history   *topology.EncodedStore
 	mistakes  []string
+	// expected has the arguments of Entity.Expect, by the stored name of the type.
+	expected map[string][]topology.Expectation
 
 	stateShape uint32 // see shapeOf
 	strictness map[reflect.Type]*strictness

@@ -60,6 +60,8 @@ type Task struct {
 	Graces uint32 `cbor:"7,keyasint,omitzero"`
 	// Closed says how far the task has closed its windows. A rebuild must close exactly as many.
 	Closed ClosedWindows `cbor:"8,keyasint,omitzero"`
+	// Tallies holds the measurements for the declared expectations. No result depends on them.
+	Tallies Tallies `cbor:"9,keyasint,omitzero"`
 }
 
 // Work describes the task's unfinished work that its offsets don't show. When it changes, the commit rewrites all of

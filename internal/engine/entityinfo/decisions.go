@@ -35,6 +35,20 @@ const (
 	CallFailed = "call-failed"
 )
 
+// HasEnded reports whether the decision is the end of a command, a call or a timeout.
+func (d Decision) HasEnded() bool {
+	isOwn := d.Kind == CommandKind || d.Kind == ResultKind || d.Kind == TimeoutKind
+	return isOwn && d.Result != Repeated && d.Result != Parked
+}
+
+// EndedWell reports whether a command was accepted, a call has succeeded, or a timeout was cancelled before it fired.
+func (d Decision) EndedWell() bool {
+	if d.Kind == TimeoutKind {
+		return d.Result == Cancelled
+	}
+	return d.Result == Accepted
+}
+
 // Decisions counts the messages of an entity.
 type Decisions map[Decision]DecisionCount
 

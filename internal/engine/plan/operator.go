@@ -16,6 +16,8 @@ type Operator struct {
 	Inputs []string `json:"inputs"`
 	// Lookups is the number of trailing Inputs that the operator only looks up, without receiving their records.
 	Lookups int `json:"-"`
+	// Joins is set if it looks for a match for each record of a stream.
+	Joins bool `json:"-"`
 	// Topic is the topic that a source reads or a sink writes, or "".
 	Topic string `json:"topic,omitempty"`
 	// Store is the name of its store, or "".

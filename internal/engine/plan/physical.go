@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/engine/shape"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -14,6 +15,8 @@ type Physical struct {
 	SubTopologies []SubTopology
 	// Globals are the topics of global tables. Every process reads them completely.
 	Globals []string
+	// Decoded has the structs into which the program decodes the JSON values of inputs and global tables, by topic.
+	Decoded map[string]*shape.Object
 	// Declared holds the program's settings for creating external topics, by name. It may include topics that the
 	// topology neither reads nor writes.
 	Declared map[string]TopicSettings
@@ -75,6 +78,8 @@ type SubTopology struct {
 	Routings map[string]Routing
 	// Operators lists the operators from upstream to downstream.
 	Operators []Operator
+	// Expectations are those that the user has declared for its operators. If there are any, its processor must be a [Counter].
+	Expectations []Expectation
 	// Graces is a checksum of all grace periods in the plan. See [GracesOf].
 	Graces uint32
 	// New creates the processor of a task. It is safe for concurrent use.

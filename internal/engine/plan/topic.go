@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/shape"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink"
 )
@@ -91,8 +90,6 @@ type Source struct {
 	// Rank is the compiler's number for an input topic, which [Deployment.Rank] translates into a [Turn.Rank]. For a
 	// repartition topic, it is the lowest number that its records can have.
 	Rank int32
-	// Fields lists the JSON fields that the program reads from an input topic's values.
-	Fields []shape.Path
 	// Partitioner is the partitioner of the producers.
 	Partitioner Partitioner
 	// Keyed is set if a keyed operator reads the topic without a repartition, and so relies on the producers'

@@ -18,6 +18,11 @@ func NewGraph(p *plan.Physical, app string) Graph {
 		s := &p.SubTopologies[i]
 		for _, o := range s.Operators {
 			g.addOperator(o)
+			g.Operator(o.Name).Joins = o.Joins
+		}
+		for _, e := range s.Expectations {
+			o := g.Operator(e.Operator)
+			o.Expectations = append(o.Expectations, e.String())
 		}
 		for _, source := range s.Sources {
 			name := source.FullName(app)
@@ -139,6 +144,11 @@ func (o *Operator) Add(other Operator) {
 	o.HotKeys = o.HotKeys[:min(len(o.HotKeys), maxHotKeys)]
 
 	o.Feed = cmp.Or(o.Feed, other.Feed)
+	o.Joins = o.Joins || other.Joins
+	if len(other.Expectations) > 0 {
+		o.Expectations = union(o.Expectations, other.Expectations)
+	}
+	o.Unmatched += other.Unmatched
 	o.In += other.In
 	o.Out += other.Out
 	o.InRate += other.InRate

@@ -72,6 +72,11 @@ type Operator struct {
 	Out     uint64  `json:"out"`
 	InRate  float64 `json:"in_rate"`
 	OutRate float64 `json:"out_rate"`
+	// Joins is set for the join of a stream. Unmatched is the part of Out that a left or outer join has emitted without a match.
+	Joins     bool   `json:"joins,omitempty"`
+	Unmatched uint64 `json:"unmatched,omitempty"`
+	// Expectations are those that the topology declares for it, as text.
+	Expectations []string `json:"expectations,omitempty"`
 	// Busy is the estimated number of seconds that it works each second.
 	Busy float64 `json:"busy"`
 	// Dropped counts records by plan.DropReason, including the late ones.

@@ -71,6 +71,7 @@ func (t *Task) mergeCommitted(saved *checkpoint.Task) {
 		c.Commits = saved.Commits
 		c.Promises = saved.Promises
 		c.Closed = saved.Closed
+		c.Tallies = saved.Tallies
 	}
 	c.StreamTime = max(c.StreamTime, saved.StreamTime)
 	c.Rewound = max(c.Rewound, saved.Rewound)
@@ -106,6 +107,7 @@ func (t *Task) Prepare() (err error) {
 		}
 		t.holding = checkpoint.SetOf(stores)
 	}
+	t.flushTallies()
 	t.completeStep()
 	return nil
 }
@@ -147,6 +149,7 @@ func (t *Task) saveTask() checkpoint.Task {
 		Marks:      slices.Clone(t.time.marks),
 		Promises:   t.promises(),
 		Closed:     t.closedWindows(),
+		Tallies:    t.saveTallies(),
 	}
 	hasCaughtUp := t.records > 0 && t.time.streamTime >= t.committed.Rewound
 	if !hasCaughtUp {

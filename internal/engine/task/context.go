@@ -109,6 +109,7 @@ func (c taskContext) Progress() plan.Progress { return c.t.cfg.Progress() }
 
 // Dropped implements plan.Context.
 func (c taskContext) Dropped(operator string, reason plan.DropReason, err error) {
+	c.t.tallyDrop(operator, reason)
 	c.t.cfg.Dropped(operator, reason, err)
 }
 

@@ -36,6 +36,7 @@ type Task struct {
 	deploys   deploys
 	rebuild   rebuild
 	failures  failures
+	tallies   []tally
 	operatorStatus
 
 	// committed is the task-wide part of the last checkpoint, and committedAt the wall time of that commit.
@@ -144,6 +145,7 @@ func (t *Task) Start(isolating bool) (err error) {
 		}
 	}
 	t.startBackfills()
+	t.startTallies()
 	processor, err := t.cfg.Sub.New(taskContext{t})
 	if err != nil {
 		return t.wrap(err)

@@ -43,6 +43,7 @@ func (c Case) BuildAll(prefix string) []*topology.Topology {
 		}
 		s := &step{builder: b, Step: &c.Program[id], id: id, name: stepName(id), form: c.Program[id].How.Form, result: &b.built[id]}
 		s.build()
+		s.expect()
 	}
 	if b.second != nil {
 		return []*topology.Topology{b.top, b.second}

@@ -136,6 +136,8 @@ type operatorData struct {
 	Problems []problem       `json:"problems"`
 	Operator operatorRow     `json:"operator"`
 	Samples  []status.Sample `json:"samples"`
+	// Shares is the pass or match rate over time, in percent.
+	Shares []point `json:"share_history"`
 	// NoSamples is the reason why samples are missing.
 	NoSamples string `json:"no_samples,omitempty"`
 	// Outputs are the operators that have the samples of this one, if it has only side outputs.
@@ -152,6 +154,8 @@ func operatorPage(ctx context.Context, r *request) (any, error) {
 		return nil, a.lacks("operator", r.name("operator"))
 	}
 	d := operatorData{appHead: a.appHead, Problems: a.problemsAt(link("apps", a.App, "operators", o.Name), false), Operator: operatorRow{Operator: *o}, Samples: []status.Sample{}}
+	r.history.addApp(time.Now(), a.row())
+	d.Shares = r.history.sharesOf(a.App, o.Name)
 	sampled := o.Name
 	for _, e := range a.graph.Edges {
 		if e.To == o.Name && o.Role == prop.Sink {

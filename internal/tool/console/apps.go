@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/tool/apphealth"
 	"github.com/leatlog/leat/stream/report"
@@ -35,6 +36,8 @@ type appRow struct {
 	Problems     []problem       `json:"problems"`
 
 	parts []searchResult
+	// counts is the result of [shareCounts].
+	counts map[string]plan.Count
 }
 
 func (a *app) row() appRow {
@@ -45,6 +48,7 @@ func (a *app) row() appRow {
 	for _, p := range a.processes {
 		row.Tasks += len(p.Tasks)
 	}
+	row.counts = shareCounts(&a.graph)
 	for _, o := range a.operators() {
 		if a.FromPlan {
 			break // the figures are unknown, not zero

@@ -39,6 +39,8 @@ type appHistory struct {
 	Input     []point `json:"in_history"`
 	Backlog   []point `json:"lag_history"`
 	Watermark []point `json:"watermark_age_history"`
+	// shares is indexed by operator.
+	shares map[string]shareHistory
 }
 
 // base stores the present sample, and returns the earlier ones to compare it with.
@@ -97,11 +99,14 @@ func (h *history) addApp(now time.Time, row appRow) appHistory {
 	if row.WatermarkAge != nil {
 		a.Watermark = extend(a.Watermark, point{at, float64(*row.WatermarkAge)})
 	}
+	if len(row.counts) > 0 || row.Access == seeTasks { // the history outlasts a restart of the app
+		a.shares = extendShares(a.shares, at, row.counts)
+	}
 	if h.apps == nil {
 		h.apps = map[string]appHistory{}
 	}
 	h.apps[row.App] = a
-	return appHistory{append([]point{}, a.Input...), append([]point{}, a.Backlog...), append([]point{}, a.Watermark...)}
+	return appHistory{Input: append([]point{}, a.Input...), Backlog: append([]point{}, a.Backlog...), Watermark: append([]point{}, a.Watermark...)}
 }
 
 // hasApps reports whether a page has shown an app. Only then does the session keep asking the processes of apps.

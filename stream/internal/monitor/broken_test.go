@@ -49,8 +49,8 @@ var brokenApps = []struct {
 		r.call(func(context.Context, *text) error { return errDown })
 		r.write("in", 100, plain)
 	}},
-	{"a field was renamed", "stopped-operator paid", `have the field "/order/state", and no longer "/order/status"`, 80 * second, func(r *rig) {
-		r.From(in).Filter(func(v string) bool { return strings.Contains(v, `"status":"paid"`) }, topology.Named("paid")).To(out)
+	{"a field was renamed", "unmet-expectation paid", "expected RecordsEvery(30s), but the last record was", 80 * second, func(r *rig) {
+		r.From(in).Filter(func(v string) bool { return strings.Contains(v, `"status":"paid"`) }, topology.Named("paid")).Expect(everyHalfMinute).To(out)
 		r.feed("in", 10, 2*second, r.changed(always(`{"ids":[1],"order":{"status":"paid"}}`), always(`{"ids":[1],"order":{"state":"paid"}}`)))
 	}},
 	{"seconds are read as milliseconds", "implausible-time in", "looks like seconds", 10 * second, func(r *rig) {
@@ -170,55 +170,76 @@ var brokenApps = []struct {
 		r.From(in).LeftJoinTable(r.From(rows).ToTable("table"), firstOfLeft).To(out)
 		r.feed("in", 300, 5*second, func(i int) plan.Record { return inPartition(int32(i%2), record(fmt.Sprint("key-", i), "v")) })
 	}},
-	{"the table of a join is empty", "stopped-operator join", "no record has found a match", 40 * second, func(r *rig) {
-		r.join()
+	{"the producer has died", "unmet-expectation in", "the last record was", 50 * second, func(r *rig) {
+		r.From(in).Expect(everyHalfMinute).To(out)
+		r.write("in", 100, plain)
+	}},
+	{"the producer writes to another topic", "unmet-expectation rows", "no record since", 50 * second, func(r *rig) {
+		r.From(rows).Expect(everyHalfMinute).To(out)
+		r.write("in", 100, plain)
+	}},
+	{"a field is misspelled", "missing-field in", `"ammount" instead`, 20 * second, func(r *rig) {
+		r.orders().To(out)
+		r.write("in", 2000, always(`{"ammount":1}`))
+	}},
+	{"a nested field of a global table was renamed", "missing-field rows", `"Buyer.town" instead`, 20 * second, func(r *rig) {
+		r.From(in).JoinGlobal(r.Global(ordersIn("rows")), topology.Identity, func(_ string, o order) string { return o.Buyer.City }).To(out)
+		r.write("rows", 30, always(`{"buyer":{"id":"7","town":"Ulm"}}`))
+	}},
+	{"too many records are late", "unmet-expectation counts", "50 of the last 500 records were late (10%)", 30 * second, func(r *rig) {
+		r.From(in).GroupBy("all", func(string) string { return "all" }).Window(topology.Tumbling(minute)).Count("counts").Expect(topology.LateAtMost(0.01))
+		r.write("in", 500, oneInTenIsLate)
+	}},
+	{"the table of a join is empty", "unmet-expectation join", "0 of the last 500 records matched", 40 * second, func(r *rig) {
+		r.join(mostMatch)
 		r.write("in", 500, plain)
 	}},
-	{"the keys of a join have changed", "stopped-operator join", "before that, it had", 4 * minute, func(r *rig) {
-		r.join()
+	{"the keys of a join have changed", "unmet-expectation join", "expected MatchedAtLeast(0.9)", minute, func(r *rig) {
+		r.join(mostMatch)
 		r.write("rows", 100, plain)
-		r.feed("in", 10, 2*second, r.changedAfter(3*minute, plain, unknownKeys))
+		r.feed("in", 10, 2*second, r.changed(plain, unknownKeys))
 	}},
-	{"the keys of a left join have changed", "stopped-matches join", "matches for", 4 * minute, func(r *rig) {
-		r.From(in).LeftJoinTable(r.From(rows).ToTable("table"), firstOfLeft, topology.Named("join")).To(out)
+	{"the keys of a left join have changed", "unmet-expectation join", "records matched", minute, func(r *rig) {
+		r.From(in).LeftJoinTable(r.From(rows).ToTable("table"), firstOfLeft, topology.Named("join")).Expect(mostMatch).To(out)
 		r.write("rows", 100, plain)
-		r.feed("in", 10, 2*second, r.changedAfter(3*minute, plain, unknownKeys))
+		r.feed("in", 10, 2*second, r.changed(plain, unknownKeys))
 	}},
-	{"one of three producers has changed its keys", "fewer-matches join", "matches for the last", 6 * minute, func(r *rig) {
-		r.join()
+	{"one of three producers has changed its keys", "unmet-expectation join", "records matched", 90 * second, func(r *rig) {
+		r.join(mostMatch)
 		r.write("rows", 100, plain)
-		r.feed("in", 10, 2*second, r.changedAfter(4*minute, plain, mixed(3, unknownKeys, plain)))
+		r.feed("in", 10, 2*second, r.changed(plain, mixed(3, unknownKeys, plain)))
 	}},
-	{"a field that is added up was renamed", "missing-field in", `reads /amount, and gets the zero value; the values of topic in have the field "/total"`, 2 * minute, func(r *rig) {
+	{"a field that is added up was renamed", "missing-field in", `"amount", but none of 100 recent records has it; they have "total"`, 90 * second, func(r *rig) {
 		r.readOrders(`{"amount":1}`, 30*second, always(`{"total":1}`))
 	}},
-	{"an object has become null", "missing-field in", "reads /Buyer, and", 5 * minute, func(r *rig) {
-		r.readOrders(`{"amount":1,"buyer":{"id":"7"}}`, 200*second, always(`{"amount":1,"buyer":null}`))
+	{"an object has become null", "unmet-expectation has-buyer", "records passed", minute, func(r *rig) {
+		r.orders().Filter(func(id string) bool { return id != "" }, topology.Named("has-buyer")).Expect(mostPass)
+		r.feed("in", 10, 2*second, r.changed(always(`{"amount":1,"buyer":{"id":"7"}}`), always(`{"amount":1,"buyer":null}`)))
 	}},
-	{"a processor gets only one value", "stopped-operator detector", "before that, it had", 4 * minute, func(r *rig) {
+	{"a processor gets only one value", "unmet-expectation detector", "records passed", 90 * second, func(r *rig) {
 		r.emitChanges()
-		r.feed("in", 10, 2*second, r.changedAfter(3*minute, plain, always("0")))
+		r.feed("in", 10, 2*second, r.changed(plain, always("0")))
 	}},
-	{"one side of a left join of streams has stopped", "stopped-matches pairs", "both sides have records", 5 * minute, func(r *rig) {
-		r.From(in).LeftJoin("pairs", r.From(rows), topology.Within(5*second), firstOfLeft).To(out)
+	{"one side of a left join of streams has stopped", "unmet-expectation pairs", "records matched", 2 * minute, func(r *rig) {
+		r.From(in).LeftJoin("pairs", r.From(rows), topology.Within(5*second), firstOfLeft).Expect(mostMatch).To(out)
 		write := r.writer("rows", plain)
 		r.background.Go(func() {
-			for write(10); r.sleep(2*second) && !r.after(3*minute); {
+			for write(10); r.sleep(2*second) && !r.after(30*second); {
 				write(10)
 			}
 		})
 		steady(r)
 	}},
-	{"all records have got the same id", "stopped-operator once", "duplicates", 4 * minute, func(r *rig) {
-		r.From(in).Distinct("once", time.Hour).To(out)
-		r.feed("in", 10, 2*second, r.changedAfter(3*minute, func(i int) plan.Record { return record(fmt.Sprint(i), "v") }, func(int) plan.Record { return record("0", "v") }))
+	{"all records have got the same id", "unmet-expectation once", "records passed", minute, func(r *rig) {
+		r.From(in).Distinct("once", time.Hour).Expect(mostPass).To(out)
+		r.feed("in", 10, 2*second, r.changed(func(i int) plan.Record { return record(fmt.Sprint(i), "v") }, func(int) plan.Record { return record("0", "v") }))
 	}},
-	{"all jobs fail and are tried again for ever", "stopped-operator", "in a loop", 4 * minute, func(r *rig) {
-		r.retryBad()
-		r.feed("in", 10, 2*second, r.changedAfter(3*minute, plain, always("bad")))
+	{"all jobs fail and are tried again for ever", "unmet-expectation in.merge.split.1", "records passed", minute, func(r *rig) {
+		r.retryBad(mostPass)
+		r.feed("in", 10, 2*second, r.changed(plain, always("bad")))
 	}},
-	{"the keys of two streams never match", "stopped-operator pairs", "no record has found a match", 60 * second, func(r *rig) {
-		r.From(in).Join("pairs", r.From(rows), topology.Within(10*second), first).To(out)
+	{"the keys of two streams never match", "unmet-expectation pairs", "records matched (0%)", minute, func(r *rig) {
+		r.From(in).Join("pairs", r.From(rows), topology.Within(10*second), first).Expect(mostMatch).To(out)
 		r.feed("rows", 10, 2*second, unknownKeys)
 		steady(r)
 	}},
@@ -233,8 +254,8 @@ var brokenApps = []struct {
 			return inPartition(int32(i%2), plan.Record{Value: []byte("v"), Timestamp: time.Now().UnixMilli()})
 		})
 	}},
-	{"all values are null", "records-without-value", "", 90 * second, func(r *rig) {
-		r.From(in).GroupBy("by-value", topology.Identity).Count("counts")
+	{"all values are null", "unmet-expectation counts", "the last record was", 90 * second, func(r *rig) {
+		r.From(in).GroupBy("by-value", topology.Identity).Count("counts").Expect(everyHalfMinute)
 		r.feed("in", 10, 2*second, r.changed(plain, func(int) plan.Record { return plan.Record{Key: []byte("k"), Timestamp: time.Now().UnixMilli()} }))
 	}},
 	{"one record is from the future", "late-records counts", "offset 20 of partition 1 of topic in is from the future", 20 * second, func(r *rig) {

@@ -15,7 +15,7 @@ type (
 	expire struct{}
 )
 
-// After four minutes, the sender of the payments leaves out the amount.
+// After a minute, the sender of the payments leaves out the amount.
 func TestPaymentsOfASagaAreRejected(t *testing.T) {
 	slow.Test(t)
 	inVirtualTime(t, func(r *rig) {
@@ -28,18 +28,20 @@ func TestPaymentsOfASagaAreRejected(t *testing.T) {
 				d.Cancel[expire]()
 				return nil
 			}).
-			Timeout(func(struct{}, *eventsource.Decision, expire) error { return nil })
+			Timeout(func(struct{}, *eventsource.Decision, expire) error { return nil }).
+			Expect[place](mostPass).Expect[pay](mostPass).Expect[expire](mostPass)
 		eventsource.Add(r.Topology, orders)
 		r.must(r.client.CreateTopics(r.ctx, client.NewTopic{Name: "orders-replies", Partitions: 1, Replication: 1},
 			client.NewTopic{Name: "orders-commands", Partitions: 1, Replication: 1, Config: map[string]string{"message.timestamp.type": "LogAppendTime"}}))
 		r.From(in).FlatMapValues(func(id string) []eventsource.Command {
-			return []eventsource.Command{{ID: "place-" + id, Data: place{}}, {ID: "pay-" + id, Data: pay{map[bool]int{false: 100}[r.after(4*minute)]}}}
+			return []eventsource.Command{{ID: "place-" + id, Data: place{}}, {ID: "pay-" + id, Data: pay{map[bool]int{false: 100}[r.after(minute)]}}}
 		}).To(orders.Commands())
 		r.feed("in", 4, 2*second, plain)
 		r.start()
-		r.always("the app has no problem", 4*minute, func() bool { return len(r.problems()) == 0 })
+		r.always("the app has no problem", minute, func() bool { return len(r.problems()) == 0 })
 		r.within("both are reported", minute, func() bool {
-			return r.has("rejected-commands orders", "the amount is missing") && r.has("expiring-timeouts orders", "timeouts expire were cancelled")
+			const unmet = "unmet-expectation orders"
+			return r.has(unmet, "for pay, but") && r.has(unmet, "for expire, but") && !r.has(unmet, "for place")
 		})
 	})
 }

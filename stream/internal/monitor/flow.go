@@ -45,7 +45,8 @@ type operatorID struct {
 }
 
 type operatorFlow struct {
-	in, out meter
+	in, out   meter
+	unmatched uint64
 	// unwatched counts the input records since Watch last looked.
 	unwatched uint64
 	// spent is the time in seconds for timed records.
@@ -161,6 +162,7 @@ func (f *flow) forget(task plan.TaskID) {
 func (o *operatorFlow) add(now time.Time, figures plan.OperatorFigures) {
 	o.in.add(now, figures.In)
 	o.out.add(now, figures.Out)
+	o.unmatched += figures.Unmatched
 	o.unwatched += figures.In
 	if o.timed >= recentRecords {
 		o.scale(0.5)
@@ -198,6 +200,7 @@ func (f *flow) addTo(now time.Time, g *status.Graph) {
 	f.asked = now
 	for id, o := range f.operators {
 		part := status.Operator{In: o.in.total, Out: o.out.total, InRate: o.in.rate(now), OutRate: o.out.rate(now), Decisions: o.decisionRates(now)}
+		part.Unmatched = o.unmatched
 		rate := part.InRate
 		if part.In == 0 { // it reads a repartition topic
 			rate = part.OutRate

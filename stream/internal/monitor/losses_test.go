@@ -83,11 +83,7 @@ func TestSomeLateRecordsAreOnlyAWarning(t *testing.T) {
 	slow.Test(t)
 	inVirtualTime(t, func(r *rig) {
 		r.From(in).GroupBy("all", func(string) string { return "all" }).Window(topology.Tumbling(minute)).Count("counts", topology.OnWindowClose())
-		r.feed("in", 500, 2*second, func(i int) plan.Record {
-			next := plain(i)
-			next.Timestamp -= map[bool]int64{true: time.Hour.Milliseconds()}[i%10 == 9]
-			return next
-		})
+		r.feed("in", 500, 2*second, oneInTenIsLate)
 		r.start()
 		r.sleep(minute)
 		if !r.has("late-records", "") || len(r.problems()) > 1 {

@@ -76,6 +76,7 @@ type Monitor struct {
 	globals    map[string][]symptom.Partition
 	misplaced  map[string]plan.Partitioner // by topic
 	split      []status.Problem
+	findings   []status.Problem // see SetFindings
 	// symptoms and stalls are the last findings of Watch. They are replaced, never changed.
 	symptoms []status.Problem
 	stalls   []symptom.Stall

@@ -54,6 +54,21 @@ func (m *Monitor) SetGlobal(topic string, partitions []symptom.Partition) {
 	m.globals[topic] = partitions
 }
 
+// Processed returns the offset that the app has reached in each partition of an input or a global table, as of the last
+// measurement. An offset is negative if it is unknown.
+func (m *Monitor) Processed(topic string) (offsets []int64) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	partitions, isInput := m.offsets.Topics[topic]
+	if !isInput {
+		partitions = m.globals[topic]
+	}
+	for _, p := range partitions {
+		offsets = append(offsets, p.Done())
+	}
+	return offsets
+}
+
 // WaitedUpstream returns how long a record is known to have waited in front of the repartition topics of a sub-topology. Its tasks
 // cannot see that: to them, such a topic just has no new records.
 func (m *Monitor) WaitedUpstream(sub int) (longest time.Duration) {

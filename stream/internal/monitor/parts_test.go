@@ -55,16 +55,22 @@ func (r *rig) count(windows topology.Windows, options ...topology.SourceOption) 
 	r.From(in, options...).GroupByKey().Window(windows).Count("counts", topology.OnWindowClose())
 }
 
-func (r *rig) join() {
-	r.From(in).JoinTable(r.From(rows).ToTable("table"), first, topology.Named("join")).To(out)
+var (
+	everyHalfMinute = topology.RecordsEvery(30 * second)
+	mostMatch       = topology.MatchedAtLeast(0.9)
+	mostPass        = topology.PassedAtLeast(0.9)
+)
+
+func (r *rig) join(expected ...topology.Expectation) {
+	r.From(in).JoinTable(r.From(rows).ToTable("table"), first, topology.Named("join")).Expect(expected...).To(out)
 }
 
 // retryBad lets the app send the records with the value "bad" round a loop, which takes half a minute.
-func (r *rig) retryBad() {
+func (r *rig) retryBad(ofDone ...topology.Expectation) {
 	again := r.From(topic("failed"), topology.Feedback()).WallDelay("pause", func(*text) time.Time { return time.Now().Add(30 * second) })
 	branches := r.From(in).Merge(again).Branch(func(v string) bool { return v == "bad" })
 	branches[0].To(topic("failed"))
-	branches[1].To(out)
+	branches[1].Expect(ofDone...).To(out)
 }
 
 // changed makes the records of before for half a minute, and then those of after.
@@ -126,13 +132,22 @@ type order struct {
 	Buyer  struct{ ID, City string }
 }
 
+func ordersIn(name string) topology.Topic[string, order] {
+	return topology.NewTopic(name, serde.String, serde.For[order]())
+}
+
+// orders decodes the input, and returns the ID of each order's buyer.
+func (r *rig) orders() *topology.Stream[string, string] {
+	return r.From(ordersIn("in")).MapValues(func(o order) string { return o.Buyer.ID })
+}
+
 // readOrders lets the app decode its input, whose values change after some time.
 func (r *rig) readOrders(before string, after time.Duration, then maker) {
-	r.From(topology.NewTopic("in", serde.String, serde.For[order]())).MapValues(func(o order) string { return fmt.Sprint(o) }).To(out)
+	r.orders().To(out)
 	r.feed("in", 5, second, r.changedAfter(after, always(before), then))
 }
 
-// emitChanges lets a processor pass on a value if it differs from the last one of its key.
+// emitChanges lets a processor pass on a value if it differs from the last one of its key, which most are expected to do.
 func (r *rig) emitChanges() {
 	last := topology.NewKeyValueStore("last", serde.String, serde.String)
 	changes := topology.NewOutput("changes", serde.String, serde.String)
@@ -145,5 +160,5 @@ func (r *rig) emitChanges() {
 			return errors.Join(last.Put(c, t.Key, t.Value), changes.Forward(c, t.Key, t.Value))
 		},
 	}, topology.Named("detector"))
-	processed.Output(changes).To(out)
+	processed.Output(changes).Expect(mostPass).To(out)
 }

@@ -52,8 +52,8 @@ func (w *watch) look(now time.Time) {
 	w.incidents.blame(now, work.Tasks)
 	found := slices.Concat(w.problemsOf(stalls, work), w.losingOperators(now), implausibleTimes(work), w.misplacedKeys())
 	found = append(found, w.rules.stuckRules(now, &w.flow)...)
-	found = slices.DeleteFunc(found, w.expects)
 	w.mu.Lock()
+	found = slices.DeleteFunc(append(found, w.findings...), w.expects)
 	w.stalls = stalls
 	w.symptoms = found
 	w.mu.Unlock()
@@ -192,17 +192,41 @@ func (w *watch) logChanges(found, problems []status.Problem) {
 		if _, known := w.logged[key]; known {
 			continue
 		}
-		level := zerolog.WarnLevel
 		w.logged[key] = p.Title
-		if p.Severity == status.Critical {
-			level = zerolog.ErrorLevel
-		}
-		w.Log.WithLevel(level).Str("kind", p.Kind).Str("problem", p.Title).Str("detail", p.Detail).Str("do", p.Next).Msg("the app has a problem")
+		w.logProblem(p)
 	}
 	for key, title := range w.logged {
 		if !slices.ContainsFunc(problems, func(p status.Problem) bool { return p.Kind == key.kind && p.Subject == key.subject }) {
 			delete(w.logged, key)
 			w.Log.Info().Str("kind", key.kind).Str("problem", title).Msg("a problem has ended")
+		}
+	}
+}
+
+func (m *Monitor) logProblem(p status.Problem) {
+	level := zerolog.WarnLevel
+	if p.Severity == status.Critical {
+		level = zerolog.ErrorLevel
+	}
+	m.Log.WithLevel(level).Str("kind", p.Kind).Str("problem", p.Title).Str("detail", p.Detail).Str("do", p.Next).Msg("the app has a problem")
+}
+
+// SetFindings sets the app's unmet expectations and missing fields. The monitor keeps the slice.
+func (m *Monitor) SetFindings(problems []status.Problem) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.findings = problems
+}
+
+// LogProblems logs problems at once, unless they are expected or [Monitor.Watch] has already logged them.
+func (m *Monitor) LogProblems(problems []status.Problem) {
+	m.mu.RLock()
+	logged := m.symptoms
+	m.mu.RUnlock()
+	for _, p := range status.Explain(problems) {
+		isSame := func(other status.Problem) bool { return other.Kind == p.Kind && other.Subject == p.Subject }
+		if !m.expects(p) && !slices.ContainsFunc(logged, isSame) {
+			m.logProblem(p)
 		}
 	}
 }

@@ -232,9 +232,28 @@ var unusualApps = []struct {
 		r.readOrders(`{"amount":1}`, 30*second, mixed(2, always(`{"reason":"late"}`), always(`{"amount":1}`)))
 	}},
 	{"a join that is expected to match nothing", func(r *rig) {
-		r.cfg.ExpectedProblems = []string{"stopped-operator:join"}
-		r.join()
+		r.cfg.ExpectedProblems = []string{"unmet-expectation:join"}
+		r.join(mostMatch)
 		steady(r)
+	}},
+	{"a shop that sells out", func(r *rig) {
+		r.From(in).Expect(everyHalfMinute).Filter(func(v string) bool { return v != "sold out" }).To(out)
+		r.feed("in", 10, 2*second, r.changedAfter(3*minute, plain, always("sold out")))
+	}},
+	{"a quiet night", func(r *rig) {
+		r.join(mostMatch.Over(minute), topology.RecordsEvery(12*time.Hour))
+		r.write("rows", 95, firstRows)
+		r.write("in", 100, plain)
+	}},
+	{"two processes, and only one partition at a time has records", func(r *rig) {
+		r.From(in).Expect(everyHalfMinute).To(out)
+		r.feed("in", 1, 20*second, func(i int) plan.Record { return inPartition(int32(i/6%2), plain(i)) })
+		r.start()
+	}},
+	{"the expected records are at the end of a backlog", func(r *rig) {
+		r.From(in).Peek(r.taking(second)).Filter(func(v string) bool { return v == "new" }).Repartition("again").Expect(everyHalfMinute).To(out)
+		r.write("in", 100, plain)
+		r.feed("in", 1, 10*second, always("new"))
 	}},
 	{"only deletes for a table", func(r *rig) {
 		r.From(in).ToTable("table")

@@ -134,7 +134,7 @@ func (i *Instance) BeforeRecords(source int, f func(timestamp int64) (done bool,
 func (i *Instance) SinkOf(n *graph.Node) int { return i.sinks[n.ID] }
 
 // Unmatched returns the counter of the results that a join emits without a match, see [plan.OperatorFigures].
-func (i *Instance) Unmatched(n *graph.Node) *uint64 { return &i.nodes.byID[n.ID].figures.Unmatched }
+func (i *Instance) Unmatched(n *graph.Node) *uint64 { return &i.nodes.byID[n.ID].unmatched }
 
 // OutletOf returns the *Outlet[K, V] of a node that is already compiled.
 func (i *Instance) OutletOf(node int) any { return i.nodes.byID[node].outlet }

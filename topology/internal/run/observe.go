@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/engine/rollupinfo"
@@ -25,6 +24,10 @@ type probe struct {
 	decode func([]byte) (any, error)
 	// passed is the number of records that each reader has got. Only Operators uses it.
 	passed uint64
+	// unmatched counts the results that a join has emitted without a match, and toldUnmatched those that Operators has reported.
+	unmatched, toldUnmatched uint64
+	// decided counts an entity's commands, calls and timeouts, by type.
+	decided map[string]plan.Count
 }
 
 // observer measures operators that call each other.
@@ -167,10 +170,10 @@ func (o *observer) Operators(tell func(plan.OperatorFigures)) {
 			if r, ok := s.(interface{ Rollup() *rollupinfo.Figures }); ok {
 				n.figures.Rollup = r.Rollup()
 			}
-			if a, ok := s.(interface{ TakeDecisions() entityinfo.Decisions }); ok {
-				n.figures.Decisions = a.TakeDecisions()
-			}
 		}
+		n.collectDecisions()
+		n.figures.Unmatched = n.unmatched - n.toldUnmatched
+		n.toldUnmatched = n.unmatched
 		tell(n.figures)
 		n.figures = plan.OperatorFigures{}
 	}

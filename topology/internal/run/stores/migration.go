@@ -189,12 +189,16 @@ func decodedType(s run.Format) reflect.Type {
 // OmitsField reports whether a serde leaves out a field of its type because of a tag such as json:"-".
 func OmitsField(s run.Format) bool { return s != nil && shape.Omitted(decodedType(s), s.Name()) != "" }
 
-// FieldsOf returns the fields that a serde reads from JSON. s can be nil.
-func FieldsOf(s run.Format) []shape.Path {
+// ObjectOf returns the struct of the user's program into which a serde decodes JSON, or nil. s can be nil.
+func ObjectOf(s run.Format) *shape.Object {
 	if s == nil {
 		return nil
 	}
-	return shape.Paths(decodedType(s), s.Name())
+	t := decodedType(s)
+	if t.PkgPath() == "github.com/leatlog/leat/stream/eventsource" { // its serdes have envelopes, and check fields themselves
+		return nil
+	}
+	return shape.ObjectOf(t, s.Name())
 }
 
 // composite is a serde of an operator that is made of the user's serdes.

@@ -1,0 +1,56 @@
+package task
+
+import (
+	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/plan"
+)
+
+// tally counts the records for one expectation. The counts are committed with the offsets, so a record that is processed
+// again after a failure counts only once.
+type tally struct {
+	expectation plan.Expectation
+	// flushed includes the records up to the last flush, at which the processor had the count reported.
+	flushed  checkpoint.Tally
+	reported plan.Count
+	// dropped covers the drops since that flush.
+	dropped plan.Count
+}
+
+// startTallies continues the committed tallies with a new processor. If an expectation is new, the task commits even
+// without input. Otherwise every restart would begin a new wait for a topic that has never had a record.
+func (t *Task) startTallies() {
+	t.tallies = nil
+	for _, e := range t.cfg.Sub.Expectations {
+		saved, found := t.committed.Tallies.For(e)
+		if !found {
+			saved = checkpoint.NewTally(e, t.cfg.WallTime())
+			t.markDirty()
+		}
+		t.tallies = append(t.tallies, tally{expectation: e, flushed: saved})
+	}
+}
+
+func (t *Task) tallyDrop(operator string, reason plan.DropReason) {
+	for i := range t.tallies {
+		if c := &t.tallies[i]; c.expectation.Operator == operator {
+			c.dropped = c.dropped.Plus(c.expectation.CountOfDrop(reason))
+		}
+	}
+}
+
+func (t *Task) flushTallies() {
+	for i := range t.tallies {
+		c := &t.tallies[i]
+		total := t.processor.(plan.Counter).Count(c.expectation)
+		c.flushed = c.flushed.With(c.expectation, t.cfg.WallTime(), total.Minus(c.reported).Plus(c.dropped))
+		c.reported = total
+		c.dropped = plan.Count{}
+	}
+}
+
+func (t *Task) saveTallies() (saved checkpoint.Tallies) {
+	for _, c := range t.tallies {
+		saved = append(saved, c.flushed)
+	}
+	return saved
+}

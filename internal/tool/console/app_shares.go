@@ -1,0 +1,71 @@
+package console
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/status"
+)
+
+// chartedOperators and maxOperatorName limit the history that a session keeps for each app.
+const chartedOperators, maxOperatorName = 200, 1000
+
+// shareHistory is an operator's pass rate over time, or its match rate if it is a join. The points are percentages.
+type shareHistory struct {
+	points []point
+	// counted has the operator's totals at the last point.
+	counted plan.Count
+}
+
+// shareCounts returns how many of each operator's records have passed or matched since its processes started.
+func shareCounts(g *status.Graph) map[string]plan.Count {
+	counts := map[string]plan.Count{}
+	for _, o := range g.Operators {
+		switch {
+		case len(counts) == chartedOperators || len(o.Name) > maxOperatorName:
+		case o.Joins:
+			missed := o.Dropped[string(plan.DropUnmatched)] + o.Dropped[string(plan.DropNullKey)] + sentAside(g, o.Name)
+			counts[o.Name] = plan.Count{Good: int64(o.Out - o.Unmatched), All: int64(o.Out + missed)}
+		case o.Role == prop.Step:
+			counts[o.Name] = plan.Count{Good: int64(o.Out), All: int64(o.In)}
+		}
+	}
+	return counts
+}
+
+// sentAside returns the number of records in a join's stream of unmatched records, if it has one.
+func sentAside(g *status.Graph, operator string) (records uint64) {
+	i := slices.IndexFunc(g.Edges, func(e status.Edge) bool { return e.From == operator && e.Carries == e.To })
+	if i < 0 {
+		return 0
+	}
+	return orZero(g.Operator(g.Edges[i].To)).Out
+}
+
+// extendShares adds a point for each operator that has had records since its last one, and forgets the operators that are gone.
+func extendShares(before map[string]shareHistory, at int64, counts map[string]plan.Count) map[string]shareHistory {
+	after := make(map[string]shareHistory, len(counts))
+	for name, count := range counts {
+		h := before[name]
+		if added := count.Minus(h.counted); added.All > 0 && added.Good >= 0 { // the totals shrink when a process leaves
+			h.points = extend(h.points, point{at, 100 * float64(added.Good) / float64(added.All)})
+		}
+		h.counted = count
+		after[name] = h
+	}
+	return after
+}
+
+// sharesOf returns the points of an operator's [shareHistory].
+func (h *history) sharesOf(app, operator string) []point {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return append([]point{}, h.apps[app].shares[operator].points...)
+}
+
+// ShareChart returns the chart of the operator's pass or match rate.
+func (d operatorData) ShareChart() chart { return chartIn("%", d.Shares) }
+
+// LastShare returns the latest rate as a fraction. There must be one.
+func (d operatorData) LastShare() float64 { return d.Shares[len(d.Shares)-1].Value / 100 }

@@ -1,0 +1,194 @@
+package stream
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/expect"
+	"github.com/leatlog/leat/stream/internal/pause"
+)
+
+// This file supplies package expect with snapshots and records from the cluster.
+
+const (
+	// checkTimeout limits the requests of one check.
+	checkTimeout = 30 * time.Second
+	// A sample of a topic comes from at least fewestSampled of its active partitions, and from at most mostSampled.
+	fewestSampled, mostSampled = 4, 16
+	// sampleBytes is the amount of JSON after which a sample ends.
+	sampleBytes = 1 << 20
+)
+
+// watchRecords reports unmet expectations and missing fields until ctx ends. The findings are about the whole app, so only the
+// process with the first task looks for them.
+func (a *App) watchRecords(ctx context.Context, p *process) {
+	c := a.newRecordCheck(p)
+	if len(c.judge.Topics()) == 0 && len(c.samples) == 0 {
+		return
+	}
+	tick, interval := a.cfg.tuning.Patience/30, a.cfg.tuning.Patience/6
+	var judgedAt time.Time
+	for pause.For(ctx, tick) {
+		if !slices.Contains(a.monitor.Owned(), plan.TaskID{}) {
+			if !judgedAt.IsZero() {
+				c = a.newRecordCheck(p)
+				judgedAt = time.Time{}
+				a.monitor.SetFindings(nil)
+			}
+			continue
+		}
+		if time.Since(judgedAt) >= interval {
+			c.checkExpectations(ctx)
+			judgedAt = time.Now()
+		}
+		for topic, s := range c.samples {
+			if time.Since(s.readAt) >= 2*interval {
+				c.checkFields(ctx, topic, a.monitor.Processed(topic))
+			}
+		}
+		a.monitor.SetFindings(c.problems())
+	}
+}
+
+// logFindings checks the records once and logs the problems. A short run would end before watchRecords has found them.
+func (a *App) logFindings(ctx context.Context, p *process) {
+	c := a.newRecordCheck(p)
+	c.checkExpectations(ctx)
+	if topics := slices.Sorted(maps.Keys(c.samples)); len(topics) > 0 {
+		s, err := p.poller.Try(ctx, plantopic.Query{Ends: topics, Lag: topics, SkipOffline: true})
+		if err != nil {
+			c.logFailure(ctx, err)
+			return
+		}
+		for _, topic := range topics {
+			var ends []int64
+			for _, partition := range s.Topics[topic] {
+				ends = append(ends, partition.Stable)
+			}
+			c.checkFields(ctx, topic, ends)
+		}
+	}
+	a.monitor.LogProblems(c.problems())
+}
+
+// recordCheck holds the latest findings. If a request fails, the previous findings stay.
+type recordCheck struct {
+	app     *App
+	process *process
+	judge   *expect.Judge
+	unmet   map[string][]string
+	samples map[string]*topicSample
+}
+
+// topicSample has the recently processed records of a JSON input.
+type topicSample struct {
+	fields  *expect.Fields
+	missing []string
+	// ends has the offsets that the app had reached at the last read, by partition.
+	ends   map[int]int64
+	readAt time.Time
+}
+
+func (a *App) newRecordCheck(p *process) *recordCheck {
+	c := &recordCheck{app: a, process: p, judge: expect.NewJudge(a.plan, a.cfg.AppID), samples: map[string]*topicSample{}}
+	for topic, object := range a.plan.Decoded {
+		c.samples[topic] = &topicSample{fields: expect.NewFields(object), ends: map[int]int64{}}
+	}
+	return c
+}
+
+func (c *recordCheck) checkExpectations(ctx context.Context) {
+	topics := c.judge.Topics()
+	if len(topics) == 0 {
+		return
+	}
+	limited, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	s, err := c.process.poller.Try(limited, plantopic.Query{Ends: topics, SkipOffline: true})
+	if err != nil {
+		c.logFailure(ctx, err)
+		return
+	}
+	c.unmet = c.judge.Observe(s)
+}
+
+// checkFields reads the last records before some offsets, from the partitions that have advanced the most. An idle topic costs no request.
+func (c *recordCheck) checkFields(ctx context.Context, topic string, ends []int64) {
+	s := c.samples[topic]
+	advance := func(partition int) int64 { return ends[partition] - s.ends[partition] }
+	var active []int
+	for partition, end := range ends {
+		if end >= 0 && advance(partition) < 0 { // the topic was recreated
+			delete(s.ends, partition)
+		}
+		if advance(partition) > 0 {
+			active = append(active, partition)
+		}
+	}
+	if len(active) == 0 {
+		return
+	}
+	slices.SortStableFunc(active, func(a, b int) int { return cmp.Compare(advance(b), advance(a)) })
+
+	limited, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	s.readAt = time.Now()
+	perPartition := int64(expect.RecentValues/min(len(active), fewestSampled) + 1)
+	var records, bytes int
+	add := func(r *plan.Record) error {
+		if bytes < sampleBytes {
+			s.fields.Add(r.Value)
+		}
+		records++
+		bytes += len(r.Value)
+		return nil
+	}
+	for i, partition := range active {
+		if i < mostSampled && records < expect.RecentValues && bytes < sampleBytes {
+			at := client.Partition{Topic: topic, Partition: int32(partition)}
+			from := max(s.ends[partition], ends[partition]-perPartition)
+			if err := readRetained(limited, c.process.client, at, from, ends[partition], add); err != nil {
+				c.logFailure(ctx, err)
+				continue
+			}
+		}
+		s.ends[partition] = ends[partition]
+	}
+	s.missing = s.fields.Missing()
+}
+
+// readRetained reads the committed records in a range of offsets. It doesn't wait for records that retention has deleted.
+func readRetained(ctx context.Context, c *client.Client, p client.Partition, from, to int64, each func(*plan.Record) error) error {
+	starts, err := c.ListOffsets(ctx, []client.Partition{p}, client.EarliestOffset, false)
+	if err != nil {
+		return err
+	}
+	return c.ReadRange(ctx, p, max(from, starts[p]), to, true, each)
+}
+
+// logFailure logs at the debug level, because the tasks make the same requests and report their failures as problems.
+func (c *recordCheck) logFailure(ctx context.Context, err error) {
+	if ctx.Err() == nil {
+		c.app.monitor.Log.Debug().Err(err).Msg("checking expectations and fields failed")
+	}
+}
+
+func (c *recordCheck) problems() (problems []Problem) {
+	for operator, unmet := range c.unmet {
+		problems = append(problems, Problem{Kind: status.UnmetExpectation, Subject: operator, Detail: strings.Join(unmet, "; ")})
+	}
+	for topic, s := range c.samples {
+		if len(s.missing) > 0 {
+			problems = append(problems, Problem{Kind: status.MissingField, Subject: topic, Detail: strings.Join(s.missing, "; ")})
+		}
+	}
+	return problems
+}

@@ -1,0 +1,62 @@
+package expect
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/leatlog/leat/internal/engine/shape"
+)
+
+func TestFields(t *testing.T) {
+	type order struct {
+		Amount int    `json:"amount"`
+		Coupon string `json:"coupon,omitempty"`
+		Tip    int    `json:"tip,omitzero"`
+		Buyer  *struct{ UserID string }
+		Items  []struct{ SKU string }
+		Labels map[string]int
+		Paid   bool
+	}
+	times := func(n int, values ...string) []string { return slices.Repeat(values, n) }
+	for _, c := range []struct {
+		name           string
+		earlier, later []string
+		field, instead string
+	}{
+		{"a typo in a single row", nil, times(1, `{"ammount":1}`), "amount", "ammount"},
+		{"renamed before the start", nil, times(20, `{"cents":1,"host":"a"}`), "amount", "cents"},
+		{"renamed later", times(500, `{"amount":1,"at":1}`), times(100, `{"cents":1,"at":1}`), "amount", "cents"},
+		{"renamed with another type", nil, times(20, `{"amount_text":"1"}`), "amount", "amount_text"},
+		{"nested", nil, times(1, `{"buyer":{"user_id":"a"}}`), "Buyer.UserID", "Buyer.user_id"},
+		{"in a list", nil, times(20, `{"items":[{"article":"a"}]}`), "Items.SKU", "Items.article"},
+		{"types with the same fields", nil, times(20, `{"type":"a","cents":1}`, `{"type":"b","cents":1}`), "amount", "cents"},
+		{"a typo in one of several types", nil, times(20, `{"type":"a","amuont":1}`, `{"type":"b"}`), "amount", "amuont"},
+
+		{name: "repaired", earlier: times(500, `{"cents":1}`), later: times(1, `{"amount":1}`)},
+		{name: "too few records", later: times(19, `{"cents":1}`)},
+		{name: "a subset, with optional fields", later: times(50, `{"amount":1,"n":1,"host":"a","more":{}}`)},
+		{name: "other case", later: times(50, `{"AMOUNT":1,"n":1}`)},
+		{name: "null", later: times(50, `{"amount":null,"n":1}`, `null`, ``, `{`)},
+		{name: "a map", later: times(50, `{"labels":{"ammount":1}}`)},
+		{name: "only left out", later: times(50, `{"host":"a"}`)},
+		{name: "a rare field", earlier: times(1, `{"amount":1,"at":1}`), later: times(300, `{"at":1}`)},
+		{name: "a run of one type", later: times(50, `{"type":"view","ms":1}`)},
+		{name: "several types", later: times(50, `{"type":"view","ms":1}`, `{"type":"click","ms":1,"x":1}`)},
+		{name: "several shapes", later: times(50, `{"paid":true,"at":1}`, `{"items":[],"at":1}`)},
+	} {
+		f := NewFields(shape.ObjectOf(reflect.TypeFor[order](), "json(order)"))
+		var got string
+		for _, values := range [][]string{c.earlier, c.later} {
+			for _, value := range values {
+				f.Add([]byte(value))
+			}
+			got = strings.Join(f.Missing(), "; ")
+		}
+		namesBoth := strings.Contains(got, `field "`+c.field+`"`) && strings.Contains(got, `have "`+c.instead+`" instead`)
+		if !namesBoth && (got != "" || c.field != "") {
+			t.Errorf("%s: got %q", c.name, got)
+		}
+	}
+}

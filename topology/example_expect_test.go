@@ -1,0 +1,28 @@
+package topology_test
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// This app alerts if its producer dies, if the keys of its topics stop fitting, or if many clicks are late.
+func ExampleStream_Expect() {
+	clicks := topology.NewTopic("clicks", serde.String, serde.String)
+	users := topology.NewTopic("users", serde.String, serde.String)
+	countryOf := func(_, country string) string { return country }
+
+	t := topology.New()
+	t.From(clicks).
+		Expect(topology.RecordsEvery(5*time.Minute)).
+		JoinTable(t.From(users).ToTable("countries"), countryOf).
+		Expect(topology.MatchedAtLeast(0.9)).
+		GroupBy("by-country", topology.Identity).Window(topology.Tumbling(time.Minute)).Count("counts").
+		Expect(topology.LateAtMost(0.01).Over(time.Hour))
+
+	_, err := t.Build()
+	fmt.Println(err)
+	// Output: <nil>
+}

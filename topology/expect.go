@@ -1,0 +1,215 @@
+package topology
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/pass"
+)
+
+// Expectation describes the records of a healthy app. Create one with [RecordsEvery], [PassedAtLeast], [MatchedAtLeast] or
+// [LateAtMost], and pass it to [Stream.Expect]. While an expectation isn't met, the app reports the problem
+// "unmet-expectation", which fires an alert.
+//
+// An expectation applies to all partitions and processes together, and its measurements survive restarts. It never changes a
+// result, so you can add, change or remove one in any deploy. docs/reference/expectations.md has the exact rules.
+type Expectation struct {
+	measure plan.Measure
+	share   float64
+	every   time.Duration
+	over    *time.Duration // nil for the default
+}
+
+// RecordsEvery expects at least one record in every span of d, which is wall time and must be at least a second. On an
+// input, it detects a dead producer or a wrong topic name. Choose d longer than your longest normal pause, including nights.
+// If the app is behind, it first processes its backlog to see whether that has such a record.
+func RecordsEvery(d time.Duration) Expectation {
+	return Expectation{measure: plan.RecordsEvery, every: d}
+}
+
+// PassedAtLeast expects the operator that produces a stream to emit at least share results for each record that it receives.
+// share must be above 0 and at most 1. Use it directly after a filter, Distinct, a branch or a processor. Unlike [RecordsEvery],
+// it doesn't alert when there is no input.
+func PassedAtLeast(share float64) Expectation {
+	return Expectation{measure: plan.PassedAtLeast, share: share}
+}
+
+// MatchedAtLeast expects a join to find a match for at least a share of its records, such as 0.9 for 90%. share must be above 0
+// and at most 1. Use it after a join of a stream with a table, a global table or another stream. A join of two streams counts
+// each pair as a match, and each record of either stream that has found no partner as a miss.
+func MatchedAtLeast(share float64) Expectation {
+	return Expectation{measure: plan.MatchedAtLeast, share: share}
+}
+
+// LateAtMost expects at most a share of the records to be late, such as 0.01 for 1%. share must be at least 0 and below 1. Use it after an
+// aggregation in windows, a join of two streams or a versioned table. Records that [WindowedGroup.Late] returns count as late too.
+func LateAtMost(share float64) Expectation {
+	return Expectation{measure: plan.LateAtMost, share: share}
+}
+
+// Over sets the wall time over which a share is measured, which must be at least a second. The default is five minutes. For
+// the matches in a join of two streams, it is at least five times the window plus grace. If the period has fewer than 20
+// records, the measurement also includes earlier ones. [Topology.Build] refuses Over for [RecordsEvery].
+func (e Expectation) Over(period time.Duration) Expectation {
+	e.over = &period
+	return e
+}
+
+// Expect declares what a healthy app's records look like at this point, and returns the same stream:
+//
+//	orders := t.From(topic).Expect(topology.RecordsEvery(5 * time.Minute))
+//	orders.JoinTable(customers, Order.For).Expect(topology.MatchedAtLeast(0.9)).To(deliveries)
+//
+// [Topology.Build] returns an error if an [Expectation] doesn't fit the preceding operator.
+func (s *Stream[K, V]) Expect[_ onUse](expectations ...Expectation) *Stream[K, V] {
+	s.out.t.expect(expected{node: s.out.node}, expectations)
+	return s
+}
+
+// Expect declares expectations as [Stream.Expect] does, and returns the same table. If the table has a store,
+// [RecordsEvery] counts the records that reach the store. Otherwise it counts the table's updates.
+func (t *Table[K, V]) Expect[_ onUse](expectations ...Expectation) *Table[K, V] {
+	t.table.expect(expectations)
+	return t
+}
+
+// Expect declares expectations as [Table.Expect] does, and returns the same table. The usual one is [LateAtMost].
+func (t *WindowedTable[K, V]) Expect[_ onUse](expectations ...Expectation) *WindowedTable[K, V] {
+	t.table.expect(expectations)
+	return t
+}
+
+func (t table) expect(expectations []Expectation) {
+	t.out.t.expect(expected{node: t.out.node, onTable: true}, expectations)
+}
+
+// expected is an expectation at the place where the user has declared it. It isn't part of the graph, so no pass can depend on it.
+type expected struct {
+	Expectation
+	node    int
+	onTable bool
+	// message is [plan.Expectation.Message].
+	message string
+}
+
+//go:noinline
+func (t *Topology) expect(place expected, expectations []Expectation) {
+	declaredAt := t.graph.Nodes[place.node]
+	declaredAt.Optional = true // a filter may exist only for its expectation
+	for _, expectation := range expectations {
+		e := place
+		e.Expectation = expectation
+		e.node = t.measuredBy(e.measure, declaredAt).ID
+		if complaint := e.complaint(t.graph.Nodes[e.node]); complaint != "" {
+			t.complain(declaredAt.Name, complaint)
+			continue
+		}
+		t.expected = append(t.expected, e)
+	}
+}
+
+// measuredBy returns the operator to measure. Matches and late records belong to the nearest join or window upstream, even
+// if stateless steps lie in between. Some operators, such as Mean, add such a step themselves.
+func (t *Topology) measuredBy(measure plan.Measure, n *graph.Node) *graph.Node {
+	looksUpstream := measure == plan.MatchedAtLeast || measure == plan.LateAtMost
+	for looksUpstream && n.Role == prop.Step && n.State == prop.Stateless && len(n.Inputs) == 1 && !joinsRecords(n) {
+		n = t.graph.Nodes[n.Inputs[0]]
+	}
+	return n
+}
+
+// joinsRecords reports whether a node joins a stream with a table, a global table or another stream.
+func joinsRecords(n *graph.Node) bool {
+	return n.Enriches || n.Calls == prop.GlobalLookup || joinsStreams(n)
+}
+
+func joinsStreams(n *graph.Node) bool {
+	return n.Past == prop.InWindows && n.Emits == prop.Records && len(n.Inputs) == 2
+}
+
+// complaint returns why the expectation is invalid or doesn't fit its operator, or "".
+func (e expected) complaint(n *graph.Node) string {
+	if period := e.period(n); period < time.Second {
+		return fmt.Sprintf("%s has the period %v: it must be at least 1s", e.measure, period)
+	}
+	switch e.measure {
+	case plan.RecordsEvery:
+		if e.over != nil {
+			return "RecordsEvery has its own period: remove Over"
+		}
+		return ""
+	case plan.PassedAtLeast:
+		passesRecords := n.Role == prop.Step || n.Role == prop.SideOutput
+		if e.onTable || !passesRecords || joinsRecords(n) {
+			return "PassedAtLeast doesn't apply here: put it directly after a stream's filter, branch or processor, or use RecordsEvery or MatchedAtLeast"
+		}
+	case plan.MatchedAtLeast:
+		if !joinsRecords(n) {
+			return "MatchedAtLeast doesn't apply here: put it after the join of a stream, or use RecordsEvery or PassedAtLeast"
+		}
+	case plan.LateAtMost:
+		if n.Expires == nil || e.message != "" {
+			return "LateAtMost doesn't apply here: put it after an aggregation in windows, a join of two streams or a versioned table"
+		}
+	default:
+		return "an Expectation is empty: create it with RecordsEvery, PassedAtLeast, MatchedAtLeast or LateAtMost"
+	}
+	if good := e.planned(n).GoodShare(); good > 0 && good <= 1 {
+		return ""
+	}
+	return fmt.Sprintf("%s has the share %v: give it a number between 0 and 1, such as 0.25 for 25%%", e.measure, e.share)
+}
+
+func (e expected) period(n *graph.Node) time.Duration {
+	const usual = 5 * time.Minute
+	switch {
+	case e.measure == plan.RecordsEvery:
+		return e.every
+	case e.over != nil:
+		return *e.over
+	case e.measure == plan.MatchedAtLeast && joinsStreams(n): // a miss is only known a window later than a match
+		w := n.Windows
+		return max(usual, 5*time.Duration(max(w.BeforeMS, w.AfterMS)+w.GraceMS)*time.Millisecond)
+	}
+	return usual
+}
+
+func (e expected) planned(n *graph.Node) plan.Expectation {
+	storesInput := n.Role == prop.Repartition || (e.onTable && n.Store != nil)
+	return plan.Expectation{Operator: n.Name, Message: e.message, Measure: e.measure, Share: e.share, Period: e.period(n), AtInput: storesInput}
+}
+
+// expectationsOf returns the expectations of a sub-topology in a compiled graph. A rebuild has none.
+func (t *Topology) expectationsOf(g *graph.Graph, sub int) (planned []plan.Expectation) {
+	if g.WithoutEffects {
+		return nil
+	}
+	for _, e := range t.expected {
+		n := g.Nodes[e.node]
+		if n.MergedInto != graph.None {
+			n = g.Nodes[n.MergedInto]
+		}
+		if n.SubTopology == sub && !slices.Contains(planned, e.planned(n)) {
+			planned = append(planned, e.planned(n))
+		}
+	}
+	return planned
+}
+
+// mostShares limits the expected shares in a sub-topology, because each takes up to about 150 bytes in its tasks' checkpoints.
+const mostShares = 16
+
+func (t *Topology) checkExpectations(g *graph.Graph) (problems []pass.Problem) {
+	for sub := range g.SubTopologies {
+		shares := slices.DeleteFunc(t.expectationsOf(g, sub), func(e plan.Expectation) bool { return !e.IsShare() })
+		if len(shares) > mostShares {
+			problems = append(problems, pass.Problem{Operator: shares[mostShares].Operator,
+				Message: fmt.Sprintf("its sub-topology expects %d shares, but a task can measure only %d: remove some", len(shares), mostShares)})
+		}
+	}
+	return problems
+}

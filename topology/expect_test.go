@@ -1,0 +1,55 @@
+package topology_test
+
+import (
+	"math"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+func TestBuildRefusesExpectationsThatDoNotFit(t *testing.T) {
+	for want, e := range map[string]topology.Expectation{
+		"MatchedAtLeast doesn't apply": topology.MatchedAtLeast(0.9),
+		"LateAtMost doesn't apply":     topology.LateAtMost(0.1),
+		"the share 90":                 topology.PassedAtLeast(90),
+		"the share 0":                  topology.PassedAtLeast(0),
+		"the share NaN":                topology.PassedAtLeast(math.NaN()),
+		"the period 0s":                topology.PassedAtLeast(1).Over(0),
+		"the period 300ns":             topology.RecordsEvery(300 * time.Nanosecond),
+		"remove Over":                  topology.RecordsEvery(time.Hour).Over(time.Hour),
+		"is empty":                     {},
+	} {
+		top := topology.New()
+		top.From(topology.NewTopic("in", serde.String, serde.String)).Filter(func(string) bool { return true }).Expect(e)
+		if _, err := top.Build(); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "1 mistake") {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+func TestExpectationsAreInvisibleToDeploysAndRebuilds(t *testing.T) {
+	build := func(ofInput, ofWindows []topology.Expectation) *plan.Physical {
+		top := topology.New()
+		top.From(topology.NewTopic("in", serde.String, serde.String)).Expect(ofInput...).
+			GroupBy("by-value", topology.Identity).Window(topology.Tumbling(time.Minute)).Count("counts").Expect(ofWindows...)
+		built, err := top.Build()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return plan.Open(built)
+	}
+	without := build(nil, nil)
+	with := build([]topology.Expectation{topology.RecordsEvery(time.Hour)}, []topology.Expectation{topology.LateAtMost(0)})
+	if with.Describe() != without.Describe() || !reflect.DeepEqual(deploy.NewManifest(with, "app", nil), deploy.NewManifest(without, "app", nil)) {
+		t.Error("the expectations have changed the plan or its manifest")
+	}
+	if len(with.SubTopologies[0].Expectations) != 1 || len(with.ForRebuild([]string{"in"}).SubTopologies[0].Expectations) != 0 {
+		t.Error("the app must check the input's expectation, and its rebuild must not")
+	}
+}

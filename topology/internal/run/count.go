@@ -1,0 +1,70 @@
+package run
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
+)
+
+// Count implements plan.Counter. It reads the counters that all outlets keep anyway, so an expectation costs nothing per record.
+func (i *Instance) Count(e plan.Expectation) plan.Count {
+	all := i.nodes
+	n := all.ordered[slices.IndexFunc(all.ordered, func(n *node) bool { return n.Name == e.Operator })]
+	received := int64(all.receivedBy(n.ID))
+	sent := int64(all.sentBy(n.ID))
+	switch {
+	case e.Message != "":
+		n.collectDecisions()
+		return n.decided[e.Message]
+	case e.Measure == plan.LateAtMost, e.AtInput:
+		return plan.Count{Good: received, All: received}
+	case e.Measure == plan.MatchedAtLeast:
+		return plan.Count{Good: sent - int64(n.unmatched), All: sent + int64(all.sentAsideBy(n.ID))}
+	case n.Role == prop.SideOutput:
+		return plan.Count{Good: sent, All: int64(all.receivedBy(n.Inputs[0]))}
+	}
+	return plan.Count{Good: sent, All: received}
+}
+
+// sentAsideBy returns the number of records in a node's side outputs.
+func (all nodes) sentAsideBy(id int) (records uint64) {
+	for _, n := range all.ordered {
+		if n.Role == prop.SideOutput && n.Inputs[0] == id {
+			records += all.sentBy(n.ID)
+		}
+	}
+	return records
+}
+
+// collectDecisions takes an entity's new decisions, and adds them both to its figures and to its totals.
+func (n *node) collectDecisions() {
+	for _, s := range n.stateful {
+		if agent, ok := s.(interface{ TakeDecisions() entityinfo.Decisions }); ok {
+			for decision, count := range agent.TakeDecisions() {
+				n.addDecision(decision, count)
+			}
+		}
+	}
+}
+
+func (n *node) addDecision(d entityinfo.Decision, count entityinfo.DecisionCount) {
+	if n.decided == nil {
+		n.decided = map[string]plan.Count{}
+	}
+	if d.HasEnded() {
+		total := n.decided[d.Type]
+		total.All += int64(count.Messages)
+		if d.EndedWell() {
+			total.Good += int64(count.Messages)
+		}
+		n.decided[d.Type] = total
+	}
+
+	if n.figures.Decisions == nil {
+		n.figures.Decisions = entityinfo.Decisions{}
+	}
+	count.Messages += n.figures.Decisions[d].Messages
+	n.figures.Decisions[d] = count
+}
