@@ -179,6 +179,9 @@ func (a *App) run(ctx context.Context) (err error) {
 		}
 	}()
 	defer start(p.whenSettled(func(ctx context.Context) { a.keepIntent(ctx, p) }))()
+	if a.follower == nil { // a rebuild has no outputs to repeat
+		defer start(p.topics.MarkConsumed)()
+	}
 	defer p.sinks.Start()()
 	stopWorkers := p.startWorkers()
 	defer func() { err = errors.Join(err, stopWorkers()) }()

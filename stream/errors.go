@@ -56,8 +56,8 @@ var (
 	// fails, because keys are now in other partitions than their state. admin.Rescale moves the state there. It also fails if
 	// the topic of a sink has more partitions, and continues at its next start.
 	ErrPartitionsAdded = topics.ErrPartitionsAdded
-	// ErrOffsetsForgotten means that the cluster has deleted the committed offsets of an app, but not its state. Clusters do so if no
-	// process has run for some time (offsets.retention.minutes, by default a week). The app would read its inputs from the beginning
-	// and count all records again.
+	// ErrOffsetsForgotten means that the cluster has deleted the committed offsets of an app that has processed records. Clusters do
+	// so if no process has run for some time (offsets.retention.minutes, by default a week). The app refuses to start, because it
+	// would process all of its input again. Use admin.Reset to choose where it continues.
 	ErrOffsetsForgotten = topics.ErrOffsetsForgotten
 )

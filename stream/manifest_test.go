@@ -423,28 +423,6 @@ func TestManifestThatCannotBeRead(t *testing.T) {
 	}
 }
 
-// An app that leaves nothing durable makes no topic for its plan.
-func TestStatelessAppHasNoManifest(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t)
-	in, out := c.topic("in", 1), c.topic("out", 1)
-	top := topology.New()
-	text := func(name string) topology.Topic[string, string] {
-		return topology.NewTopic(name, serde.String, serde.String)
-	}
-	top.From(text(in)).To(text(out))
-	p, err := top.Build()
-	if err != nil {
-		t.Fatal(err)
-	}
-	app := c.start(p, nil)
-	app.reach(stream.Running)
-	app.stopped()
-	if topics, err := c.client.Topics(context.Background(), plan.ManifestTopicName(c.prefix+"app")); err != nil || len(topics) > 0 {
-		t.Errorf("topics %v, error %v", topics, err)
-	}
-}
-
 // syncBuffer is a bytes.Buffer for several goroutines.
 type syncBuffer struct {
 	mu sync.Mutex

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -147,6 +148,47 @@ func TestForgottenOffsetsEndTheApp(t *testing.T) {
 	// An offset of the task without state would hide the loss from other processes, and from the next start.
 	if committed, err := c.client.CommittedOffsets(t.Context(), c.prefix+"app", nil); err != nil || len(committed) > 0 {
 		t.Errorf("the app has committed %v, %v", committed, err)
+	}
+}
+
+func TestForgottenOffsetsEndAnAppWithoutState(t *testing.T) {
+	t.Parallel()
+	for _, guarantee := range []stream.Guarantee{stream.ExactlyOnce, stream.AtLeastOnce} {
+		c := newCluster(t)
+		in := c.topic("in", 1)
+		var processed atomic.Int64
+		p := planOf(t, func(from func(string) texts) { from(in).Peek(func(string) { processed.Add(1) }) })
+		configure := func(cfg *stream.Config) { cfg.Guarantee = guarantee }
+		expire := func() {
+			if err := c.client.DeleteGroups(t.Context(), c.prefix+"app"); err != nil && !errors.Is(err, client.ErrUnknownGroup) {
+				t.Fatal(err)
+			}
+		}
+
+		// An app that hasn't processed anything doesn't need its offsets.
+		app := c.start(p, configure)
+		app.reach(stream.Running)
+		app.stopped()
+		expire()
+		app = c.start(p, configure)
+		c.produce(in, row("k", "old", 1000))
+		c.awaitOffset(in, 1)
+		app.stopped()
+
+		expire()
+		processed.Store(0)
+		c.produce(in, row("k", "new", 2000))
+		err := c.start(p, configure).wait()
+		if !errors.Is(err, stream.ErrOffsetsForgotten) || !strings.Contains(err.Error(), "leat app reset "+c.prefix+"app --to TIME") {
+			t.Fatalf("err = %v", err)
+		}
+		must(admin.Reset(t.Context(), c.appConfig(), admin.ResetOptions{Time: time.UnixMilli(1500)}))(t)
+		app = c.start(p, configure)
+		c.awaitOffset(in, 2)
+		app.stopped()
+		if got := processed.Load(); got != 1 {
+			t.Errorf("the app has processed %d records since its offsets expired, want only the new one", got)
+		}
 	}
 }
 

@@ -72,7 +72,7 @@ type reset struct {
 	client   *client.Client
 	cfg      stream.Config
 	options  ResetOptions
-	manifest *deploy.Manifest // what the app ran last; nil when it leaves nothing durable
+	manifest *deploy.Manifest // what the app ran last; nil if it has not run since the last reset
 	offsets  plantopic.Offsets
 	obsolete []client.Partition // committed partitions of the topics to delete
 	report   ResetReport

@@ -19,7 +19,7 @@ type ResetReport struct {
 	// Unwritten are the deleted topics of sinks whose targets may not have all records yet.
 	Unwritten []string `json:"unwritten,omitempty"`
 	// Outputs get results a second time, such as "topic totals" and "sink orders". The cluster does not know the outputs of an
-	// app without state, so they are described as "all of its outputs".
+	// app that was just reset, so they are described as "all of its outputs".
 	Outputs []string `json:"outputs,omitempty"`
 	// Inexact has one sentence for each input that has lost records which stores or outputs depend on.
 	Inexact []string `json:"inexact,omitempty"`

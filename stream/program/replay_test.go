@@ -381,7 +381,7 @@ func TestReplayExitStatus(t *testing.T) {
 	}
 }
 
-// The app has no plan topic, and has never met the batches.
+// The app has never met the batches.
 func TestReplaySkipsOnlyWhatTheAppMay(t *testing.T) {
 	c := newRecorded(t, brokertest.Set("batch.validation.enable", "false"))
 	ctx := t.Context()

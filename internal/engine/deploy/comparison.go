@@ -88,7 +88,7 @@ func (c *Comparison) String() string {
 	var b strings.Builder
 	switch {
 	case c.Running == nil:
-		fmt.Fprintf(&b, "app %q has no plan in the cluster: it has not run yet, or it has no durable state\n", c.App)
+		fmt.Fprintf(&b, "app %q has no plan in the cluster: it has not run yet, or it was reset\n", c.App)
 	case len(c.Differences) == 0:
 		fmt.Fprintf(&b, "app %q: the program's plan is the one that ran last\n", c.App)
 	default:

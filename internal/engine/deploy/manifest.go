@@ -337,7 +337,7 @@ func (m *Manifest) Durable() bool {
 	return len(m.Stores) > 0 || len(m.Repartitions) > 0 || len(m.Renewed) > 0 || hasHistory || hasFeed
 }
 
-// IsRecorded is false for nil, and for the empty manifest that stands for an app without state.
+// IsRecorded is false for nil, and for the empty manifest that stands for an app whose plan topic is missing.
 func (m *Manifest) IsRecorded() bool { return m != nil && len(m.Operators) > 0 }
 
 // Forget removes the stores and repartitions whose topics do not exist any more, as after a prune.

@@ -171,19 +171,10 @@ func findAbandoned(ctx context.Context, c *client.Client, compared *deploy.Compa
 func findRedriven(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
 	app := compared.App
 	program := compared.Program
-	var sources []string
-	if compared.Running.IsRecorded() {
-		sources = compared.Running.Redrives
-	} else if found, err := c.Topics(ctx, plan.ManifestTopicName(app)); err != nil || len(found) == 0 { // a redrive creates it
-		return err
-	} else { // an app without state has no manifest
-		for _, t := range program.Topics {
-			if t.Role == "source" {
-				sources = append(sources, t.Topic)
-			}
-		}
+	if !compared.Running.IsRecorded() {
+		return nil
 	}
-	for _, source := range sources {
+	for _, source := range compared.Running.Redrives {
 		name := plan.RedriveTopic(app, source)
 		if slices.Contains(program.Redrives, source) {
 			continue

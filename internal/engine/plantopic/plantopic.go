@@ -55,7 +55,7 @@ func Write(ctx context.Context, c *client.Client, app, key string, value []byte,
 }
 
 // ReadManifest returns the manifest of the last run of an app. It returns nil if there is none: the
-// app has not run yet, or it leaves nothing durable. The error wraps [deploy.ErrManifest] if this
+// app has not run yet, or it was reset. The error wraps [deploy.ErrManifest] if this
 // release cannot read the manifest.
 func ReadManifest(ctx context.Context, c *client.Client, app string) (*deploy.Manifest, error) {
 	name := plan.ManifestTopicName(app)

@@ -145,7 +145,7 @@ func (s *session) appsThatRead(ctx context.Context, topics map[string]*client.To
 		manifest, err := plantopic.ReadManifest(ctx, s.Client, app)
 		failed = append(failed, err)
 		if manifest == nil {
-			manifest = &deploy.Manifest{} // an app without state
+			manifest = &deploy.Manifest{} // the app was reset
 		}
 		committed, err := s.CommittedSoFar(ctx, app, nil)
 		failed = append(failed, err)

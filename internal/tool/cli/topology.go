@@ -85,7 +85,7 @@ func (s *session) plan(ctx context.Context, app string, program *deploy.Manifest
 	}
 	if program == nil {
 		if running == nil {
-			return fmt.Errorf("app %q has no plan in the cluster: it never ran, keeps no state, or has another id; `leat app list` shows all apps", app)
+			return fmt.Errorf("app %q has no plan in the cluster: it never ran, was reset, or has another id; `leat app list` shows all apps", app)
 		}
 		return s.print(running, func(w io.Writer) { fmt.Fprint(w, running) })
 	}

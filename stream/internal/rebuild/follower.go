@@ -116,7 +116,7 @@ func (f *Follower) snapshot(ctx context.Context, app string, needed func() ([]st
 // checkServing returns [ErrOver] unless the serving program's structure is still the recorded one.
 func (f *Follower) checkServing(ctx context.Context) error {
 	app := f.cfg.Serving.App
-	if f.planRead == 0 { // an app without state has no plan topic
+	if f.planRead == 0 { // the plan topic may have been deleted
 		if found, err := f.cfg.Client.Topics(ctx, plan.ManifestTopicName(app)); err != nil || len(found) == 0 {
 			return err
 		}

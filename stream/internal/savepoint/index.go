@@ -36,7 +36,7 @@ type index struct {
 // app is what the cluster knows of an app, apart from the records of its topics.
 type app struct {
 	ID string `json:"id"`
-	// PlanID is the id of its plan topic, and Manifest nil if it has no state.
+	// PlanID is the id of its plan topic, and Manifest nil if it has not run since a reset.
 	PlanID   []byte           `json:"plan_id,omitempty"`
 	Manifest *deploy.Manifest `json:"manifest"`
 	Offsets  []offset         `json:"offsets"`

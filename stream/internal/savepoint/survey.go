@@ -157,7 +157,7 @@ func readNotes(ctx context.Context, c *client.Client, id string) (map[string]str
 	err := offline.EachRecord(ctx, c, client.Partition{Topic: plan.ManifestTopicName(id)}, 0, offline.ToEnd, func(r *plan.Record) error {
 		name, ok := strings.CutPrefix(string(r.Key), id+"/")
 		switch name, _, _ = strings.Cut(name, "/"); {
-		case !ok, name == "savepoint", name == "rescale", name == "stalls", name == "intent", name == "skip", name == "pruning":
+		case !ok, name == "savepoint", name == "rescale", name == "stalls", name == "intent", name == "skip", name == "pruning", name == "consumed":
 		case r.Value == nil:
 			delete(notes, string(r.Key))
 		default:
@@ -242,7 +242,7 @@ func (s *save) addApp(ctx context.Context, id string) error {
 		s.add(name, other, id, true)
 	}
 	if a.Manifest == nil && !s.WholeCluster {
-		s.warn("app %q has no state, so the cluster does not know its outputs, dead letters and global tables: name those that are to move with --topic", id)
+		s.warn("app %q has not run since its reset, so the cluster does not know its outputs, dead letters and global tables: name those that are to move with --topic", id)
 	}
 	return err
 }

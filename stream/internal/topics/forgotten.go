@@ -12,24 +12,22 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// ErrOffsetsForgotten means that the cluster has deleted the committed offsets of an app, but not its state.
-var ErrOffsetsForgotten = errors.New("the cluster has deleted the committed offsets of the app, but not its state: records would count twice")
+// ErrOffsetsForgotten means that the cluster has deleted the committed offsets of an app that has processed records.
+var ErrOffsetsForgotten = errors.New("the cluster has deleted the app's committed offsets, so records would be processed twice")
 
-// checkOffsets returns an error if the app has state but no committed offsets. A crash cannot cause that, because a transaction
-// contains both.
+// checkOffsets returns an error if the app has processed records but has no committed offsets.
 //
 // Every task without offsets looks at the state of the whole app. If each looked only at its own stores, a task without state could
 // start and commit. The app would then have offsets again, and the other tasks would take their inputs for new ones.
 func (m *Manager) checkOffsets(ctx context.Context) error {
-	changelogs := m.guardedChangelogs()
-	if len(changelogs) == 0 || m.inputChanged() {
+	if m.inputChanged() {
 		return nil
 	}
 	if none, err := m.hasNoOffsets(ctx, m.client.CommittedSoFar); err != nil || !none {
 		return err
 	}
-	written, err := plantopic.FirstWritten(ctx, m.client, m.app, changelogs, m.lastSettled().endsAtRecreation)
-	if err != nil || written == "" {
+	refusal, err := m.findEarlierRun(ctx)
+	if err != nil || refusal == "" {
 		return err
 	}
 	// A new app may have made its first commit in the meantime. Only if that is still not visible, we wait for open transactions:
@@ -39,7 +37,30 @@ func (m *Manager) checkOffsets(ctx context.Context) error {
 			return err
 		}
 	}
-	return fmt.Errorf("changelog %s has records: %w: start the app over with `leat app reset %s`", written, ErrOffsetsForgotten, m.app)
+	return fmt.Errorf("%w: %s", ErrOffsetsForgotten, refusal)
+}
+
+// findEarlierRun looks for proof that the app has committed offsets before. It returns that proof with a remedy, or "".
+func (m *Manager) findEarlierRun(ctx context.Context) (string, error) {
+	if changelogs := m.guardedChangelogs(); len(changelogs) > 0 {
+		written, err := plantopic.FirstWritten(ctx, m.client, m.app, changelogs, m.lastSettled().endsAtRecreation)
+		if err != nil {
+			return "", err
+		}
+		if written != "" {
+			return fmt.Sprintf("changelog %s has records: start the app over with `leat app reset %s`", written, m.app), nil
+		}
+	}
+	manifest := m.Manifest()
+	inputs, _, _ := m.plan.Topics(m.app)
+	// A reset keeps Permanent stores, so it is no remedy for their inputs. Entities recognize the commands that they have handled.
+	inputs = slices.DeleteFunc(inputs, func(topic string) bool { return m.Internal(topic) || len(manifest.StoresOfKeptInput(topic)) > 0 })
+	consumed, err := plantopic.FirstConsumed(ctx, m.client, m.app, inputs)
+	if err != nil || consumed == "" {
+		return "", err
+	}
+	return fmt.Sprintf("the app has read topic %s before: choose where it continues with `leat app reset %s --to TIME`, "+
+		"or leave out --to to process all input again", consumed, m.app), nil
 }
 
 // guardedChangelogs returns the changelogs whose records are always committed together with offsets. Those of permanent stores can be

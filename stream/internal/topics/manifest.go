@@ -164,8 +164,7 @@ func (m *Manager) settlePlan(ctx context.Context, topicExists, hasTasks bool) (v
 			return v, err
 		}
 		canWait := !hasTasks && !v.restructures
-		needsNoTopic := !topicExists && !v.manifest.Durable()
-		skipsWrite := bytes.Equal(v.encoded, v.recorded) || canWait || needsNoTopic
+		skipsWrite := bytes.Equal(v.encoded, v.recorded) || canWait
 		if !written && skipsWrite {
 			return v, nil
 		}
@@ -244,7 +243,7 @@ func (m *Manager) judge(ctx context.Context, found [][]byte, commits deploy.Comm
 	if err != nil {
 		return v, err
 	}
-	if v.restructures && admitted && mine.Durable() {
+	if v.restructures && admitted {
 		if commits, err = plantopic.ReadCommits(ctx, m.client, m.app, true); err != nil {
 			return v, err
 		}
@@ -336,7 +335,7 @@ func (m *Manager) checkNeverRebuilt(ctx context.Context, commits deploy.Commits)
 }
 
 // statelessPredecessor returns an empty manifest if the program adds the first state to an app that has already read
-// input, and otherwise nil. Such an app has recorded no plan.
+// input, and otherwise nil. It is for an app whose plan topic was deleted.
 func (m *Manager) statelessPredecessor(ctx context.Context, commits deploy.Commits) (*deploy.Manifest, error) {
 	read, _, _ := m.plan.Topics(m.app)
 	if !m.Manifest().Durable() || !slices.ContainsFunc(read, commits.HasRead) {

@@ -35,9 +35,6 @@ func (m *Manager) settleBeginnings(ctx context.Context) (plantopic.Beginnings, e
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	if err := m.createInternal(ctx, []client.NewTopic{m.planTopic()}); err != nil {
-		return nil, err
-	}
 	return plantopic.Settle(ctx, m.client, m.app, ids, func(topic string) ([]int64, error) { return m.firstBeginning(ctx, topic) }, m.cfg.Now)
 }
 

@@ -77,6 +77,9 @@ func (m *Manager) Announce(p client.Partition, commit checkpoint.Commit) {
 		m.announced.committed(p, commit)
 	}
 	m.signs.give(&m.signs.committed)
+	if commit.Offset > 0 && !m.Internal(p.Topic) {
+		m.consumed.add(p.Topic, commit.Checkpoint.TopicID)
+	}
 }
 
 // hasManyTasks reports whether incremental snapshots are worth their fetch sessions.

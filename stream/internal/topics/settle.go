@@ -176,10 +176,7 @@ func (m *Manager) settleTopics(ctx context.Context, ran bool, now *settled) (err
 	if err != nil {
 		return err
 	}
-	wanted := m.internalTopics()
-	if ran || len(wanted) > 0 {
-		wanted = append(wanted, m.planTopic())
-	}
+	wanted := append(m.internalTopics(), m.planTopic())
 	if err := m.createInternal(ctx, wanted); err != nil {
 		return err
 	}

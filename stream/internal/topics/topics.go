@@ -99,6 +99,7 @@ type Manager struct {
 	purge    purge
 	inputs   inputs
 	lineages lineages
+	consumed *consumed
 }
 
 var _ worker.Topics = (*Manager)(nil)
@@ -112,7 +113,7 @@ func New(cfg Config) *Manager {
 		repartition: make(map[string]bool), tombstones: make(map[string]int64),
 		watched: watched{missing: make(map[string]int), sums: make(map[string]uint64), differs: make(chan struct{}, 1)},
 		purge:   purge{due: make(map[client.Partition]int64), done: make(map[client.Partition]int64)},
-		lookups: make(chan struct{}, lookupsAtOnce), ready: make(chan struct{}), announced: newAnnouncements(),
+		lookups: make(chan struct{}, lookupsAtOnce), ready: make(chan struct{}), announced: newAnnouncements(), consumed: newConsumed(),
 	}
 	for _, s := range cfg.Plan.SubTopologies {
 		for _, source := range s.Sources {
