@@ -139,9 +139,10 @@ func (a *App) addWork(work *symptom.Process) {
 	}
 	work.Sinks = p.sinks.Health()
 	for _, r := range p.runners {
-		if id, busy := r.Busy(); busy {
-			for i := range work.Tasks {
-				work.Tasks[i].Busy = work.Tasks[i].Busy || work.Tasks[i].ID == id
+		id, trace := r.Busy()
+		for i := range work.Tasks {
+			if trace != nil && work.Tasks[i].ID == id {
+				work.Tasks[i].Trace = trace
 			}
 		}
 	}

@@ -65,6 +65,8 @@ type Problem struct {
 	Count int64 `json:"count,omitempty"`
 	// Detail is an example, such as the text of an error. It can quote a record.
 	Detail string `json:"detail,omitempty"`
+	// Stack is the stack trace of the goroutine that a function has blocked, or "". It is withheld wherever Detail is.
+	Stack string `json:"stack,omitempty"`
 	// MissingGraceMS is how much more grace would have kept all late records, in milliseconds.
 	MissingGraceMS int64 `json:"missing_grace_ms,omitempty"`
 

@@ -19,6 +19,21 @@ type Observable interface {
 	Watermarks(f func(OperatorWatermark))
 }
 
+// Locator is a [Processor] that can tell where it is stuck.
+type Locator interface {
+	// Locate interprets the stack trace of the goroutine that is running the processor. Any goroutine may call it.
+	Locate(stack string) Location
+}
+
+// Location is what a task is working on.
+type Location struct {
+	// Operator is "" if no operator is running, or if the trace is incomplete.
+	Operator string
+	// Topic and Offset identify the input record. Topic is "" if the work has no single input record, as with a timer or a flush.
+	Topic  string
+	Offset int64
+}
+
 // OperatorWatermark is an operator's watermark in one task. For a repartition, the reading task reports it.
 type OperatorWatermark struct {
 	Operator string

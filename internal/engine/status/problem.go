@@ -248,5 +248,6 @@ func Failing(problems []Problem) bool { return len(problems) > 0 && problems[0].
 func WithholdDetails(problems []Problem) {
 	for i := range problems {
 		problems[i].Detail = ""
+		problems[i].Stack = ""
 	}
 }

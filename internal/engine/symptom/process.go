@@ -50,8 +50,14 @@ type Task struct {
 	// Standing is the last one that its worker has given, or nil until the task runs. Standings counts them.
 	Standing  *Standing
 	Standings int64
-	// Busy is set if its worker is running its operators at this moment.
-	Busy bool
+	// Trace is nil unless the worker is running this task at the moment. Calling it briefly stops all goroutines.
+	Trace func() Trace
+}
+
+// Trace is what a worker is doing, with its goroutine's stack.
+type Trace struct {
+	plan.Location
+	Stack string
 }
 
 // Standing is what a running task says about itself. A worker gives one at least once a second, unless something blocks it.

@@ -18,6 +18,8 @@ type queue struct {
 	// backlog is set for a partition. excused says that it may grow, because the records wait for their turn.
 	backlog *Partition
 	excused bool
+	// trace is [Task.Trace] if this is the queue of the task itself.
+	trace func() Trace
 }
 
 // history is what is known about a queue since it was last empty.
@@ -26,6 +28,8 @@ type history struct {
 	still         time.Duration // the time without a move
 	trend         trend
 	behind        [len(scales)]bool
+	// hang is nil until a worker has been stuck in the task.
+	hang *hang
 }
 
 // observe takes the state of a queue after some more time, and reports whether it is stuck.

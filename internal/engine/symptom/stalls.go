@@ -18,7 +18,7 @@ type Place uint8
 const (
 	InProcess Place = iota // none: the process waits for its cluster or its group
 	InFailure              // none: a task waits for its next attempt
-	InTask                 // none: a task does not start, or its worker does not return
+	InTask                 // the operator that hangs, or none if a task does not start or waits for its worker
 	InInput                // the topic, of a task or a global table
 	InCalls                // the operator
 	InSink                 // the sink
@@ -33,6 +33,8 @@ type Stall struct {
 	Behind bool
 	// Why says for what it waits, with the last error if there is one.
 	Why string
+	// Stack is the stack trace of a worker that is stuck in this task, or "".
+	Stack string
 	// Task is the task that has the work. It is [NoTask] for a process, a sink and a global table.
 	Task      plan.TaskID
 	partition int32
@@ -128,6 +130,9 @@ func (s *Stalls) Observe(now time.Time, p *Process) (stalls []Stall) {
 		switch stuck := h.observe(&q, elapsed); {
 		case explained[q.Task], mutant.Is(mutant.StallNeedsAnError) && q.Place != InFailure:
 		case stuck:
+			if q.trace != nil {
+				h.explainHang(&q)
+			}
 			stalls = append(stalls, q.Stall)
 			explained[q.Task] = q.Place == InFailure || q.Place == InTask // the rest of the task waits for the same reason
 		case q.backlog != nil && h.fallsBehind():
@@ -150,12 +155,6 @@ func (s *Stalls) Observe(now time.Time, p *Process) (stalls []Stall) {
 		}
 	}
 	s.queues = queues
-	// A function that does not return blocks all tasks of its worker. The first stall is the one that is shown.
-	if i := slices.IndexFunc(stalls, func(stall Stall) bool {
-		return slices.ContainsFunc(p.Tasks, func(t Task) bool { return t.Busy && t.ID == stall.Task })
-	}); i > 0 {
-		stalls[0], stalls[i] = stalls[i], stalls[0]
-	}
 	return stalls
 }
 
@@ -292,10 +291,9 @@ func (s *Stalls) ofFailure(now time.Time, t *Task, offsets *Offsets) queue {
 // ofWorker is the queue of the task itself, which always has work: to start, and then to give its standing.
 func (s *Stalls) ofWorker(t *Task) queue {
 	q := queue{Stall: Stall{Place: InTask, Task: t.ID}, waits: true, moves: t.Standings, patience: s.limits.Patience + s.limits.Commit}
+	q.trace = t.Trace
 	why := "waits for its worker, which is busy with another task, or waits for the cluster or the disk to take a commit"
 	switch incomplete := slices.IndexFunc(t.Restores, func(r report.RestoreHealth) bool { return r.Restored < r.Total }); {
-	case t.Standing != nil && t.Busy:
-		why = "is busy with one record: a function does not return"
 	case t.Standing != nil:
 	case incomplete >= 0:
 		r := t.Restores[incomplete]

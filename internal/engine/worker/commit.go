@@ -116,6 +116,8 @@ func (w *Worker) prepareToStop() {
 // flush writes the caches of a task. If the operators behind its stores are slow, fewer results may wait for the next
 // flush, so that a commit takes less time than a transaction may.
 func (w *Worker) flush(t *Task) error {
+	w.current.Store(t)
+	defer w.current.Store(nil)
 	waiting := t.Operators.Pending()
 	begin := w.cfg.Now()
 	if err := t.Operators.Prepare(); err != nil {

@@ -104,6 +104,9 @@ func (t *Task) restore() (worked bool, err error) {
 	if err := t.Operators.Start(t.worker.state >= Searching); err != nil {
 		return true, err
 	}
+	if locator, ok := t.Operators.Observable().(plan.Locator); ok {
+		t.locator.Store(locator)
+	}
 	t.run()
 	t.worker.log.Debug().Stringer("task", t.ID).Msg("the task runs")
 	return true, nil

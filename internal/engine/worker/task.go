@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/assign"
@@ -41,6 +42,8 @@ type Task struct {
 	Stores    []*changelog.Store
 	// Busy is the duration of all time slices so far.
 	Busy time.Duration
+	// locator holds the plan.Locator of the latest operators.
+	locator atomic.Value
 
 	worker *Worker
 	layout *assign.Layout // at the time of the opening
@@ -381,4 +384,12 @@ func (t *Task) close(committed bool) {
 		w.log.Warn().Err(err).Stringer("task", t.ID).Msg("closing a task failed; the next start restores more of its stores")
 		w.cfg.Observer.Report(err)
 	}
+}
+
+// Locate finds the running operator and its record in the worker's stack trace. It is safe for concurrent use.
+func (t *Task) Locate(stack string) plan.Location {
+	if locator, ok := t.locator.Load().(plan.Locator); ok {
+		return locator.Locate(stack)
+	}
+	return plan.Location{}
 }

@@ -96,7 +96,7 @@ func (w *Worker) Yield() { w.yield.Store(true) }
 // Pause stops or continues the processing of records and timers. Restores and commits continue.
 func (w *Worker) Pause(paused bool) { w.paused.Store(paused) }
 
-// CurrentTask returns the task that runs now, or nil. Only its ID may be read.
+// CurrentTask returns the task that runs now, or nil. Other goroutines may only use its ID and [Task.Locate].
 func (w *Worker) CurrentTask() *Task { return w.current.Load() }
 
 // Connect replaces the producer if the worker has no valid one. Step does that too. Call it at the start of a process, to
@@ -384,8 +384,10 @@ func (w *Worker) eachRunning(f func(*Task)) {
 
 func (w *Worker) punctuate() error {
 	w.nextPunctuate = w.now.Add(punctuateInterval)
+	defer w.current.Store(nil)
 	for _, t := range w.tasks {
 		if w.runs(t) {
+			w.current.Store(t)
 			if err := t.Operators.Punctuate(); err != nil {
 				return t.blame(err)
 			}

@@ -72,8 +72,8 @@ var brokenApps = []struct {
 		r.call(func(context.Context, *text) error { <-r.ctx.Done(); return nil }, topology.CallTimeout(5*second))
 		steady(r)
 	}},
-	{"a function does not return", "stuck-tasks", "a function does not return", 40 * second, func(r *rig) {
-		r.From(in).Peek(r.taking(time.Hour)).To(out)
+	{"a function does not return", "stuck-tasks geocode", `"geocode" has been stuck on topic in, partition`, 40 * second, func(r *rig) {
+		r.From(in).Peek(r.taking(time.Hour), topology.Named("geocode")).To(out)
 		r.write("in", 1, plain)
 	}},
 	{"a function fails on one record", "failing-tasks", "the service is down", 15 * second, func(r *rig) {

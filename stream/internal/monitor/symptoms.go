@@ -100,10 +100,13 @@ func (w *watch) problemsOf(stalls []symptom.Stall, work *symptom.Process) (probl
 	unreadable := w.unreadable
 	w.mu.RUnlock()
 	lacksTopic := len(stalls) > 0 && len(w.Health().MissingTopics) > 0
+	hangs := slices.ContainsFunc(stalls, func(s symptom.Stall) bool { return s.Stack != "" })
 	paused := func(f *report.FailureHealth) bool { return f != nil && f.PausedBy != "" }
 	for _, s := range stalls {
-		p := status.Problem{Kind: problemOfStall[s.Place], Subject: s.Subject, Count: 1, Detail: s.Why}
+		p := status.Problem{Kind: problemOfStall[s.Place], Subject: s.Subject, Count: 1, Detail: s.Why, Stack: s.Stack}
 		switch {
+		case s.Place == symptom.InTask && s.Stack == "" && hangs: // a function that hangs blocks all tasks of its worker
+			continue
 		case slices.ContainsFunc(work.Tasks, func(t symptom.Task) bool { return t.ID == s.Task && paused(t.Failure) }):
 			continue
 		case s.Place == symptom.InSink && slices.ContainsFunc(work.Sinks, func(h report.SinkHealth) bool { return h.Sink == s.Subject && paused(h.Failure) }):

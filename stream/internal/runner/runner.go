@@ -61,6 +61,9 @@ type Runner struct {
 	stopped   bool
 	stopError error
 
+	// goroutine is how the stack trace of Run begins. It is set before the worker runs a task.
+	goroutine string
+
 	wake  chan struct{}
 	ended chan struct{} // closed when Run has returned
 
@@ -86,6 +89,7 @@ func New(ctx context.Context, cfg *Config, index int) (*Runner, error) {
 // Run steps the worker until Stop. It returns the error of the last commit.
 func (r *Runner) Run() error {
 	defer close(r.ended)
+	r.goroutine = ownTraceHeader()
 	now := r.cfg.Worker.Now
 	commitDue, sleep := time.AfterFunc(time.Hour, r.worker.Yield), time.NewTimer(time.Hour)
 	defer commitDue.Stop()
@@ -282,11 +286,3 @@ func (r *Runner) Kill() {
 
 // Close aborts the open transaction and closes the producer. Run must not be running.
 func (r *Runner) Close() { r.cluster.close(r.log) }
-
-// Busy returns the task whose operators the worker is running, or false.
-func (r *Runner) Busy() (plan.TaskID, bool) {
-	if t := r.worker.CurrentTask(); t != nil {
-		return t.ID, true
-	}
-	return plan.TaskID{}, false
-}

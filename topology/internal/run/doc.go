@@ -20,6 +20,7 @@
 //   - It applies error policies, writes dead letters and processes them again (failure.go and redrive.go).
 //   - It passes watermarks from one operator to the next, see [EventTime], and fires timers between records, see [TimerService].
 //   - It counts and samples records for the console (observe.go).
+//   - It finds the operator and the record on which a function hangs (locate.go).
 //
 // For that it asks an operator only what its node declares (package prop), and which of the interfaces in operator.go it
 // implements. The runtime has two more layers, and each imports only those before it:

@@ -25,8 +25,10 @@ type stage struct {
 	// takesDue is set if the stage waits for the results that its inputs hold, and addsDue if later stages wait for its own. Only then
 	// has the compiler made sure that these results come, see plan.Source.Leaders.
 	takesDue, addsDue bool
-	operators         []Stateful
-	timed             []Timed
+	// operators are the parts of one node.
+	node      int
+	operators []Stateful
+	timed     []Timed
 }
 
 // EventTime passes watermarks from the sources of a task through its operators, and stamps the results that they create.
@@ -121,6 +123,7 @@ func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]in
 			n.stages = []*stage{add(-1, from, n.stateful)}
 		}
 		for _, s := range e.stages[added:] {
+			s.node = id
 			s.takesDue = n.Timed && !n.TimedForOthers
 			s.addsDue = n.HoldsResults || n.Final()
 		}
@@ -158,7 +161,7 @@ func (e *EventTime) advance(fire func(watermark int64) error, step func(Stateful
 		}
 		for _, o := range s.operators {
 			e.at.Stamp = e.Unordered()
-			if err := step(o); err != nil {
+			if err := inOperator(s.node, func() error { return step(o) }); err != nil {
 				return err
 			}
 		}

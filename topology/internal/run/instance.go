@@ -44,6 +44,8 @@ type Instance struct {
 	sinks       map[int]int
 	deadLetters map[string]int
 	sources     []sourceFuncs
+	// topics has the name of each source's topic.
+	topics []string
 	// entries has the inlets by name, together with those of timers: "join", "join/1", "expire/due".
 	entries map[string]entry
 	// standIns encode the records that cannot be stored in a dead letter, by their *Record[K, V]. See [StandIn].
@@ -91,6 +93,7 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 		}
 	}
 	for index, id := range part.Sources {
+		i.topics = append(i.topics, ctx.TopicName(index))
 		topic := code[g.Nodes[id].Origin].Topic
 		i.sources = append(i.sources, topic.read(newSource(i, g.Nodes[id], topic, index), g.Nodes[id]))
 	}
@@ -119,7 +122,10 @@ func (i *Instance) Register(s Stateful) {
 }
 
 // AfterFlush adds a function that runs at the end of each flush, when all operators have emitted their results.
-func (i *Instance) AfterFlush(f func() error) { i.afterFlush = append(i.afterFlush, f) }
+func (i *Instance) AfterFlush(f func() error) {
+	node := i.compiling.ID
+	i.afterFlush = append(i.afterFlush, func() error { return inOperator(node, f) })
+}
 
 // BeforeRecords sets a function that runs before each record of a source node, with the timestamp of the record. If it reports that it is
 // not done, the task offers the record again, perhaps after a commit.

@@ -18,6 +18,8 @@ type node struct {
 	outlet anyOutlet
 	// forwards is set for a [Forward] node.
 	forwards bool
+	// onlyReader is nil unless the outlet has exactly one reader.
+	onlyReader *node
 	// stateful has its parts with a store or timers, in the order of records.
 	stateful []Stateful
 	// rows is nil unless its store has the rows of a table.

@@ -60,6 +60,26 @@ func (o *Outlet[K, V]) examine(r *Record[K, V]) error {
 
 // Next creates the outlet of a node.
 func Next[K, V any](i *Instance, n *graph.Node) *Outlet[K, V] {
+	o := newOutlet[K, V](i, n)
+	if n.State != prop.Stateless && n.Role != prop.Repartition { // another operator, a call or a backfill can make a store emit
+		markReader(o)
+	}
+	return o
+}
+
+// markReader is for an outlet that is also called from outside of its own operator, see locate.go.
+//
+//go:noinline
+func markReader[K, V any](o *Outlet[K, V]) {
+	if reader := o.node.onlyReader; reader != nil { // fanOut marks several readers
+		id := reader.ID
+		direct := o.direct
+		o.direct = func(r *Record[K, V]) error { return toOperator(id, direct, r) }
+		o.To = o.direct
+	}
+}
+
+func newOutlet[K, V any](i *Instance, n *graph.Node) *Outlet[K, V] {
 	ids, readers, inlets := i.nodes.readersOf(i.Graph, n.ID)
 	direct, examined := make([]Sink[K, V], len(ids)), make([]Sink[K, V], len(ids))
 	for j, id := range ids {
@@ -80,6 +100,9 @@ func Next[K, V any](i *Instance, n *graph.Node) *Outlet[K, V] {
 	o.To = o.direct
 	o.examining = o.examine
 	o.node.outlet = o
+	if len(ids) == 1 {
+		o.node.onlyReader = i.nodes.byID[ids[0]]
+	}
 	return o
 }
 
@@ -101,7 +124,7 @@ func fanOut[K, V any](i *Instance, n *graph.Node, readers []Sink[K, V], ids []in
 			if offRedrivePath || refusesProvisional || outsideBackfill {
 				continue
 			}
-			if err := reader(r); err != nil {
+			if err := toOperator(ids[j], reader, r); err != nil {
 				return err
 			}
 		}
@@ -123,7 +146,7 @@ func measured[K, V any](i *Instance, node int, operator Sink[K, V]) Sink[K, V] {
 		}
 		n.figures.Timed++
 		defer i.leave(n, i.enter())
-		return operator(r)
+		return toOperator(node, operator, r)
 	}
 }
 
@@ -133,7 +156,10 @@ func measured[K, V any](i *Instance, node int, operator Sink[K, V]) Sink[K, V] {
 func Forward[K, V any]() Compile {
 	return func(i *Instance, n *graph.Node) any {
 		i.nodes.byID[n.ID].forwards = true
-		return Next[K, V](i, n).direct
+		o := newOutlet[K, V](i, n)
+		readers := o.direct
+		markReader(o) // for [Side]
+		return readers
 	}
 }
 

@@ -150,7 +150,7 @@ func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (proc
 		r.nodes.byID[input.node].streak.entered++
 		r.record = nil
 		r.Stamp = r.Ctx.Advance(record, plan.NoTime)
-		return 1, send()
+		return 1, inOperator(input.node, send)
 	}, err
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"runtime"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -142,73 +143,48 @@ func sourceDecoder[K, V any](
 	}
 }
 
+// typedSource is a source with the record that it has decoded last.
+type typedSource[K, V any] struct {
+	source *source
+	record Record[K, V]
+	info   recordInfo
+	// allowed is the latest allowed event time when the current batch began.
+	allowed int64
+	// read decodes into record and info. send passes record to next, and merge passes it to an aggregation.
+	read  func(*plan.Record) error
+	next  *Outlet[K, V]
+	send  func() error
+	merge func(to any) error
+}
+
 //go:noinline
 func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) error, next *Outlet[K, V]) sourceFuncs {
 	i := s.I
-	r := new(Record[K, V])
-	info := new(recordInfo)
-	read := sourceDecoder(s, decode, r, info)
-	send := func() error { return next.Send(r) }
-	merge := func(to any) error {
-		next.sent += uint64(info.combined)
+	t := &typedSource[K, V]{source: s, next: next}
+	r := &t.record
+	t.read = sourceDecoder(s, decode, r, &t.info)
+	t.send = func() error { return next.Send(r) }
+	t.merge = func(to any) error {
+		next.sent += uint64(t.info.combined)
 		return to.(Sink[K, V])(r)
-	}
-	guarded := func(record *plan.Record) (err error) {
-		defer RecoverTo(&err)
-		return read(record)
 	}
 	peek := func(record *plan.Record) (int64, bool) {
 		s.decoded = nil
-		if err := guarded(record); err != nil || r.Time.UnixMilli() > s.latest() {
+		if err := decodeRecord(s.index, record.Offset, t.read, record); err != nil || r.Time.UnixMilli() > s.latest() {
 			if errors.Is(err, plan.ErrTemporary) {
 				s.postponed = err
 			}
 			return plan.NoTime, s.postponed == nil // Process finds the error again, and applies the policy
 		}
 		s.decoded = record
-		return info.eventTime, true
+		return t.info.eventTime, true
 	}
 	process := func(records []plan.Record) (int, error) {
 		i.source = s.index
-		allowed := s.latest()
+		t.allowed = s.latest()
 		for j := range records {
 			i.record = &records[j]
-			var err error
-			switch {
-			case s.postponed != nil:
-				err = s.postponed
-			case s.decoded == i.record:
-			case s.isolating:
-				err = guarded(i.record)
-			default:
-				err = read(i.record)
-			}
-			s.decoded = nil
-			switch {
-			case err != nil:
-				err = s.undecodable(err)
-			case r.Time.UnixMilli() > allowed && r.Time.UnixMilli() > s.latest(): // the clock may have advanced
-				err = s.tooFarAhead(r.Time.UnixMilli())
-			default:
-				if s.before != nil || i.Timers.next != Never {
-					if done, err := s.fireBefore(i.record, info.eventTime); !done {
-						i.record = nil
-						return j, err
-					}
-				}
-				i.Stamp = i.Ctx.Advance(i.record, info.eventTime)
-				i.steps = 0
-				if info.combined > 0 {
-					err = s.merge(info.combined, merge)
-				} else if info.provisional {
-					err = s.sendProvisional(send)
-				} else if i.Tracer != nil {
-					err = s.sendTraced(&r.Headers, &r.Value, send)
-				} else {
-					err = next.Send(r)
-				}
-			}
-			if err != nil {
+			if done, err := processRecord(s.index, records[j].Offset, t); !done {
 				return j, err
 			}
 			if j == len(records)-1 || i.Ctx.Interrupted() {
@@ -221,6 +197,64 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 		return 0, nil
 	}
 	return sourceFuncs{process, peek}
+}
+
+// decodeRecord calls read, and turns a panic into an error. Its first two arguments are for [Instance.Locate].
+//
+//go:noinline
+func decodeRecord(index int, offset int64, read func(*plan.Record) error, record *plan.Record) (err error) {
+	defer RecoverTo(&err)
+	err = read(record)
+	runtime.KeepAlive(index)
+	runtime.KeepAlive(offset)
+	return err
+}
+
+// processRecord passes the current record through the operators. done is false after an error, or if the task was interrupted
+// while earlier timers fired. The first two arguments are for [Instance.Locate].
+//
+//go:noinline
+func processRecord[K, V any](index int, offset int64, t *typedSource[K, V]) (done bool, err error) {
+	s := t.source
+	i := s.I
+	r := &t.record
+	switch {
+	case s.postponed != nil:
+		err = s.postponed
+	case s.decoded == i.record:
+	case s.isolating:
+		err = decodeRecord(index, offset, t.read, i.record)
+	default:
+		err = t.read(i.record)
+	}
+	s.decoded = nil
+	switch {
+	case err != nil:
+		err = s.undecodable(err)
+	case r.Time.UnixMilli() > t.allowed && r.Time.UnixMilli() > s.latest(): // the clock may have advanced
+		err = s.tooFarAhead(r.Time.UnixMilli())
+	default:
+		if s.before != nil || i.Timers.next != Never {
+			if done, err := s.fireBefore(i.record, t.info.eventTime); !done {
+				i.record = nil
+				return false, err
+			}
+		}
+		i.Stamp = i.Ctx.Advance(i.record, t.info.eventTime)
+		i.steps = 0
+		if t.info.combined > 0 {
+			err = s.merge(t.info.combined, t.merge)
+		} else if t.info.provisional {
+			err = s.sendProvisional(t.send)
+		} else if i.Tracer != nil {
+			err = s.sendTraced(&r.Headers, &r.Value, t.send)
+		} else {
+			err = t.next.Send(r)
+		}
+	}
+	runtime.KeepAlive(index)
+	runtime.KeepAlive(offset)
+	return err == nil, err
 }
 
 // errNoMerger is the error of a partial aggregate that an earlier or later version of the program has written.
@@ -236,5 +270,5 @@ func (s *source) merge(records int64, send func(to any) error) error {
 	}
 	i.Partial = Partial{i.Graph.Nodes[n.Aggregation].Name, records, i.record.Value}
 	defer func() { i.Partial = Partial{} }()
-	return send(i.nodes.byID[n.Aggregation].sink(0))
+	return inOperator(n.Aggregation, func() error { return send(i.nodes.byID[n.Aggregation].sink(0)) })
 }

@@ -83,11 +83,8 @@ func (s *TimerService) earliest() (first *rankedQueue, err error) {
 	return first, nil
 }
 
-// Fire fires the first timer of a queue.
-func (s *TimerService) Fire(q TimerQueue) error { return s.Aside(q.Fire) }
-
-// Aside runs work that does not belong to the current record.
-func (s *TimerService) Aside(work func() error) error {
+// Aside runs work of an operator that does not belong to the current record, such as firing a timer.
+func (s *TimerService) Aside(node int, work func() error) error {
 	at := s.at
 	stamp := at.Stamp
 	record := at.record
@@ -95,7 +92,7 @@ func (s *TimerService) Aside(work func() error) error {
 	// neither errors nor results belong to the current record
 	at.record = nil
 	at.Redrive = nil
-	err := work()
+	err := inOperator(node, work)
 	at.Stamp = stamp
 	at.record = record
 	at.Redrive = redrive
@@ -117,7 +114,7 @@ func (s *TimerService) fireBefore(r *plan.Record, eventTime int64) (done bool, e
 		if fired && s.ctx.Interrupted() {
 			return false, nil
 		}
-		if err := s.Fire(first.TimerQueue); err != nil {
+		if err := s.Aside(first.node, first.Fire); err != nil {
 			return false, err
 		}
 	}
@@ -180,7 +177,7 @@ func (s *TimerService) fireUntil(watermark int64) error {
 			return false, err
 		}
 		s.ctx.Passed(due - 1)
-		return true, s.Fire(first.TimerQueue)
+		return true, s.Aside(first.node, first.Fire)
 	})
 }
 
@@ -191,7 +188,7 @@ func (s *TimerService) FireIfPassed(q TimerQueue) (bool, error) {
 		return false, err
 	}
 	s.ctx.Passed(s.next - 1)
-	return true, s.Fire(q)
+	return true, s.Aside(first.node, q.Fire)
 }
 
 // noticeDue is fireUntil for a flush, which fires nothing. But the watermark may just have passed some timers.

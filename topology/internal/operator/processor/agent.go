@@ -9,6 +9,7 @@ import (
 // agentRunner connects a [plan.Agent] with its task.
 type agentRunner struct {
 	c     *Context
+	node  int
 	store string
 	start func() (plan.Agent, error)
 	agent plan.Agent
@@ -17,7 +18,7 @@ type agentRunner struct {
 
 // runAgent lets the task run the agent of a store for the processor n.
 func runAgent(c *Context, n *graph.Node, store string, start func() (plan.Agent, error)) *agentRunner {
-	a := &agentRunner{c: c, store: store, start: start}
+	a := &agentRunner{c: c, node: n.ID, store: store, start: start}
 	c.i.Register(a)
 	for _, source := range c.i.Graph.SourcesOf(n.ID) {
 		c.i.BeforeRecords(source, a.approach)
@@ -68,7 +69,7 @@ func (a *agentRunner) approach(timestamp int64) (done bool, err error) {
 // step runs a step of the agent like a timer by the clock.
 func (a *agentRunner) step(f func() (bool, error)) (worked bool, err error) {
 	c := a.c
-	err = c.i.Timers.Aside(func() (err error) {
+	err = c.i.Timers.Aside(a.node, func() (err error) {
 		c.i.Stamp = c.i.Time.Unordered()
 		c.key = nil
 		c.now = c.WallTime()

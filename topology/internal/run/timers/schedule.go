@@ -95,7 +95,7 @@ func (s *Schedule) Punctuate() error {
 		if due, err := s.Next(); err != nil || due > s.i.Ctx.WallTime() {
 			return false, err
 		}
-		return true, s.i.Timers.Fire(s)
+		return true, s.i.Timers.Aside(s.owner.ID, s.Fire)
 	})
 	if err != nil {
 		return err

@@ -1,0 +1,109 @@
+package run
+
+import (
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+)
+
+// When a user function hangs, another goroutine has to find out which operator and record the worker is stuck on. Publishing
+// both with atomic stores would cost more than a simple operator does. But the answer is already on the worker's stack, and
+// runtime.Stack takes a consistent snapshot of that, including the integer arguments of each call:
+//
+//	main.geocode(...)
+//	run.(*Outlet[...]).Send(...)              on to the only reader of node 1
+//	run.(*Outlet[...]).Send(...)              on to the only reader of the source, which is node 1
+//	run.processRecord[...](0x0, 0x2e1, ...)   source 0, offset 737
+//
+// So a chain of stateless operators needs no bookkeeping at all. Wherever the next operator doesn't follow from the previous
+// one, as at a fork, a timer or a flush, the call goes through a marker function whose first argument is the operator's node.
+//
+// A trace shows an argument reliably only if the function isn't inlined and still needs that argument. That is the purpose of
+// go:noinline and runtime.KeepAlive in the markers.
+
+// inOperator is the marker for work that an operator does outside of its sink.
+//
+//go:noinline
+func inOperator(node int, work func() error) error {
+	err := work()
+	runtime.KeepAlive(node)
+	return err
+}
+
+// toOperator is the marker for passing a record to an operator.
+//
+//go:noinline
+func toOperator[K, V any](node int, to Sink[K, V], r *Record[K, V]) error {
+	err := to(r)
+	runtime.KeepAlive(node)
+	return err
+}
+
+// Locate implements plan.Locator. It reads only fields that never change after [New].
+func (i *Instance) Locate(stack string) plan.Location {
+	var at plan.Location
+	var source, operator *node
+	for _, line := range slices.Backward(strings.Split(stack, "\n")) {
+		switch function, args := parseFrame(line); {
+		case function == "run.processRecord[...]" && len(args) >= 2, function == "run.decodeRecord" && len(args) >= 2:
+			source = nil
+			if args[0] < uint64(len(i.topics)) {
+				source = i.nodes.byID[i.part.Sources[args[0]]]
+				at = plan.Location{Topic: i.topics[args[0]], Offset: int64(args[1])}
+			}
+			operator = source
+		case function == "run.inOperator", function == "run.toOperator[...]":
+			operator = nil
+			if len(args) > 0 && args[0] < uint64(len(i.nodes.byID)) {
+				operator = i.nodes.byID[args[0]].pastForwards()
+			}
+		case function == "run.(*Outlet[...]).Send" && operator != nil:
+			operator = operator.onlyReader.pastForwards()
+		case function == "run.(*TimerService).Aside": // a timer fires before the record
+			at = plan.Location{}
+		case function == "task.taskContext.Emit": // the producer is waiting for the cluster
+			return plan.Location{}
+		case strings.HasSuffix(line, "frames elided..."):
+			operator = nil
+		}
+	}
+	switch {
+	case operator == nil:
+		return at
+	case operator != source && operator.Lags: // it gets a cached result, which the record has only evicted
+		at = plan.Location{}
+	}
+	at.Operator = operator.Name
+	if operator != source && operator.Combined { // it runs the aggregation's functions
+		at.Operator = i.Graph.Nodes[operator.Aggregation].Name
+	}
+	return at
+}
+
+// pastForwards returns the operator that gets the records sent to n, which can be nil. A [Forward] node has no frame of its own.
+func (n *node) pastForwards() *node {
+	for n != nil && n.forwards {
+		n = n.onlyReader
+	}
+	return n
+}
+
+// parseFrame splits a line such as "example.com/a/b.f(0x1, 0x2?)" into "b.f" and the leading arguments that are certain.
+func parseFrame(line string) (function string, args []uint64) {
+	open := strings.LastIndexByte(line, '(')
+	if open < 0 {
+		return "", nil
+	}
+	for text := range strings.SplitSeq(strings.TrimSuffix(line[open+1:], ")"), ", ") {
+		arg, err := strconv.ParseUint(text, 0, 64)
+		if err != nil {
+			break
+		}
+		args = append(args, arg)
+	}
+	function = line[:open]
+	return function[strings.LastIndexByte(function, '/')+1:], args
+}
