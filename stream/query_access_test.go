@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -63,7 +64,7 @@ func TestSecuredQueryPort(t *testing.T) {
 			}
 			for _, with := range test.denied {
 				ports := portClient(t, with)
-				for _, path := range []string{"/rows", "/health", "/status", "/samples", "/store"} {
+				for _, path := range []string{"/rows", "/health", "/status", "/samples", "/store", "/debug/pprof/heap"} {
 					if resp, err := ports.Do(t.Context(), "GET", p.Address, path, nil); err == nil {
 						_ = resp.Body.Close()
 						if resp.StatusCode != http.StatusUnauthorized {
@@ -78,6 +79,29 @@ func TestSecuredQueryPort(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestQueryPortServesProfiles(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	app := c.start(newQueried(t, c.topic("lines", 1)).plan, func(cfg *stream.Config) { cfg.Query.Token = queryToken })
+	app.reach(stream.Running)
+	ports := portClient(t, status.Credentials{Token: queryToken})
+	const gzipMagic = "\x1f\x8b"
+	for path, want := range map[string]string{
+		"": "/debug/pprof/", "heap": gzipMagic, "profile?seconds=1": gzipMagic, "goroutine?debug=1": "goroutine profile",
+		"profile?seconds=0": "invalid seconds", "heap?seconds=1": "this profile is a snapshot", "nonsense": "unknown profile",
+	} {
+		resp := must(ports.Do(t.Context(), "GET", app.QueryAddress(), "/debug/pprof/"+path, nil))(t)
+		body := must(io.ReadAll(resp.Body))(t)
+		_ = resp.Body.Close()
+		if !strings.HasPrefix(string(body), want) {
+			t.Errorf("%s: %s, %.100q", path, resp.Status, body)
+		}
+	}
+	if _, pattern := http.DefaultServeMux.Handler(httptest.NewRequest("GET", "/debug/pprof/", nil)); pattern != "" {
+		t.Errorf("importing Leat has registered %s on http.DefaultServeMux", pattern)
 	}
 }
 

@@ -154,6 +154,7 @@ func (q *Service) serve(listener net.Listener) {
 	mux.HandleFunc("GET "+status.SurveyPath, q.survey)
 	mux.HandleFunc("GET "+status.ResultsPath, q.results)
 	mux.HandleFunc("GET "+status.EntityPath, q.entity)
+	serveProfiles(mux)
 	q.http = http.Server{
 		Handler: q.guard(mux), ErrorLog: log.New(serverLog{q}, "", 0), MaxHeaderBytes: 16 << 10,
 		ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute,
