@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"runtime/debug"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -43,6 +44,7 @@ func rootCommand() *cobra.Command {
 		Run: func(c *cobra.Command, _ []string) { fmt.Fprintln(c.OutOrStdout(), "leat", root.Version) }})
 	root.InitDefaultHelpCmd() // so that checkArguments also covers cobra's commands
 	root.InitDefaultCompletionCmd()
+	groupCommands(root)
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		return fmt.Errorf("%w: `%s --help` shows the flags", err, c.CommandPath())
 	})
@@ -50,6 +52,30 @@ func rootCommand() *cobra.Command {
 	root.SetUsageTemplate(strings.Replace(root.UsageTemplate(), "{{if .Runnable}}", "{{if and .Runnable (not .Annotations.parent)}}", 1))
 	checkArguments(root)
 	return root
+}
+
+// commandGroups are the sections of `leat --help`, with the common tasks first.
+var commandGroups = []struct {
+	title    string
+	commands []string
+}{
+	{"Run Leat:", []string{"broker", "console", "rollup"}},
+	{"Work with topics and records:", []string{"consume", "group", "produce", "topic"}},
+	{"Operate stream apps:", []string{"app", "entity", "topology"}},
+	{"Operate and repair a cluster:", []string{"cluster", "config", "log", "partition", "txn"}},
+	{"Control access:", []string{"acl", "cert", "quota", "user"}},
+	{"Get help:", []string{"completion", "help", "version"}},
+}
+
+func groupCommands(root *cobra.Command) {
+	for _, group := range commandGroups {
+		root.AddGroup(&cobra.Group{ID: group.title, Title: group.title})
+		for _, c := range root.Commands() {
+			if slices.Contains(group.commands, c.Name()) {
+				c.GroupID = group.title
+			}
+		}
+	}
 }
 
 // checkArguments makes a command and its subcommands reject unexpected arguments.

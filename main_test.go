@@ -51,7 +51,11 @@ func TestUnknownCommandsAreErrors(t *testing.T) {
 			}
 			return
 		}
-		if out, err := leat(path...); err != nil || !strings.Contains(out, "Available Commands:") || strings.Contains(out, "[flags]") {
+		heading := "Available Commands:"
+		if len(path) == 0 {
+			heading = commandGroups[0].title
+		}
+		if out, err := leat(path...); err != nil || !strings.Contains(out, heading) || strings.Contains(out, "[flags]") {
 			t.Errorf("leat %v, without a subcommand, gives %v and %q, want the help", path, err, out)
 		}
 	})
@@ -95,6 +99,14 @@ func TestVersion(t *testing.T) {
 	} {
 		if got := version(&c.info); got != c.want {
 			t.Errorf("got %q, want %q", got, c.want)
+		}
+	}
+}
+
+func TestEveryCommandHasAGroup(t *testing.T) {
+	for _, c := range rootCommand().Commands() {
+		if c.GroupID == "" {
+			t.Errorf("add %q to commandGroups", c.Name())
 		}
 	}
 }

@@ -71,7 +71,7 @@ func ParseFlags() {
 func parse(name string, arguments []string, stderr io.Writer, console string) (*options, error) {
 	o := &options{given: map[string]bool{}}
 	f := flag.NewFlagSet(name, flag.ContinueOnError)
-	f.SetOutput(stderr)
+	f.SetOutput(io.Discard) // package flag would print the error too, and bury it under all options
 	o.register(f, console)
 	var taken []error
 	flag.VisitAll(func(own *flag.Flag) {
@@ -86,8 +86,11 @@ func parse(name string, arguments []string, stderr io.Writer, console string) (*
 	if len(taken) > 0 {
 		return nil, errors.Join(taken...)
 	}
-	if err := f.Parse(arguments); err != nil {
+	if err := f.Parse(arguments); errors.Is(err, flag.ErrHelp) {
+		printHelp(stderr, f)
 		return nil, err
+	} else if err != nil {
+		return nil, fmt.Errorf("%w: --help lists the options", err)
 	}
 	if f.NArg() > 0 {
 		return nil, fmt.Errorf("unexpected arguments: %q", f.Args())
