@@ -78,7 +78,7 @@ func (b *Broker) newQuotaMeter() *limit.Meter {
 		Throttled: func(kind metadata.QuotaKind, clients metadata.QuotaEntity, delay time.Duration) {
 			counters[kind].Inc()
 			if e := loggers[kind].Info(); e.Enabled() {
-				e.Stringer("quota", kind).Str("clients", fmt.Sprintf("%.200q", clients)).Dur("delay", delay).
+				e.Stringer("quota", kind).Str("clients", fmt.Sprintf("%.200q", clients)).Stringer("delay", delay.Round(time.Millisecond)).
 					Msg("clients exceed their quota and are slowed down: `leat quota set` changes it")
 			}
 		}}

@@ -55,7 +55,7 @@ func (b *Broker) Backup(w io.Writer) error {
 		b.logger.Warn().Err(err).Msg("backup failed")
 		return fmt.Errorf("backup: %w", err)
 	}
-	b.logger.Info().Dur("took", b.env.Now().Sub(now)).Msg("backup written")
+	b.logger.Info().Stringer("took", b.env.Now().Sub(now).Round(time.Millisecond)).Msg("backup written")
 	return nil
 }
 

@@ -34,6 +34,8 @@ type App struct {
 	follower *rebuild.Follower
 	// rebuildStanding is the result of the follower's last successful poll, or nil.
 	rebuildStanding atomic.Pointer[rebuild.Standing]
+	// loggedReady is set once all tasks have run for the first time.
+	loggedReady atomic.Bool
 	// rebalanced gets a value at the end of a rebalance.
 	rebalanced chan struct{}
 
@@ -92,7 +94,11 @@ func newApp(p *plan.Physical, cfg Config) (*App, error) {
 // onState logs the end of a start or a rebalance, and calls the listener of the user.
 func (a *App) onState(from, to State) {
 	if to == Running {
-		a.monitor.Log.Info().Int("tasks", len(a.monitor.Owned())).Str("queries", cmp.Or(a.QueryAddress(), query.Off)).Msg("all tasks are running")
+		message := "all tasks are running"
+		if a.follower == nil && !a.loggedReady.Swap(true) {
+			message = monitor.ReadyMessage
+		}
+		a.monitor.Log.Info().Int("tasks", len(a.monitor.Owned())).Str("queries", cmp.Or(a.QueryAddress(), query.Off)).Msg(message)
 	}
 	if from == Rebalancing {
 		select {
@@ -129,7 +135,7 @@ func (a *App) Run(ctx context.Context) error {
 		}
 		a.monitor.Report(err)
 		a.monitor.SetState(Failed)
-		a.monitor.Log.Error().Err(err).Msg("the app has failed")
+		a.monitor.Log.Error().Err(err).Msg(monitor.FailedMessage)
 		return err
 	}
 	a.monitor.SetState(Stopped)

@@ -103,7 +103,7 @@ func (g *globalTables) restore(ctx context.Context) error {
 		}
 	}
 	for name, table := range g.tables {
-		g.cfg.Monitor.Log.Info().Str("topic", name).Int64("bytes", table.Bytes()).Dur("took", time.Since(begin)).Msg("restored a global table")
+		g.cfg.Monitor.Log.Info().Str("topic", name).Int64("bytes", table.Bytes()).Stringer("took", time.Since(begin).Round(time.Millisecond)).Msg("restored a global table")
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func TestLogOfStartsAndResets(t *testing.T) {
 		}
 	}
 	first, second := t.TempDir(), t.TempDir()
-	expect(run(first, 1), "all tasks are running")
+	expect(run(first, 1), "the app is ready")
 	expect(run(second, 2), "the app has stopped")
 	c.deleteAllRecords(in)
 	cfg := stream.Config{AppID: app, Bootstrap: []string{c.addr}, AcceptLostRecords: true}

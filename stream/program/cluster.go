@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -96,7 +97,7 @@ func (p *Program) loggers(o *options, stderr io.Writer) (log, appLog zerolog.Log
 		log = stream.Slog(p.parts[i].logger)
 		return log, log
 	}
-	log = zerolog.New(zerolog.SyncWriter(stderr)).With().Timestamp().Logger().Level(zerolog.InfoLevel)
+	log = zerolog.New(zerolog.SyncWriter(stderr)).With().Timestamp().Logger().Level(zerolog.InfoLevel).Hook(zerolog.HookFunc(omitFailure))
 	if o.batch {
 		log = onlyProblems(log)
 	}
@@ -105,6 +106,13 @@ func (p *Program) loggers(o *options, stderr io.Writer) (log, appLog zerolog.Log
 	}
 	log = log.Output(zerolog.ConsoleWriter{Out: stderr, TimeFormat: time.TimeOnly, FieldsExclude: []string{"app"}, NoColor: os.Getenv("NO_COLOR") != ""})
 	return log, onlyProblems(log)
+}
+
+// omitFailure keeps the app's final error out of the standard error's log, because the program prints it there when it ends.
+func omitFailure(e *zerolog.Event, _ zerolog.Level, message string) {
+	if message == monitor.FailedMessage {
+		e.Discard()
+	}
 }
 
 func onlyProblems(log zerolog.Logger) zerolog.Logger {

@@ -25,7 +25,7 @@ func TestLoggerGetsTheWholeLog(t *testing.T) {
 	if err := p.Run(ctx); err != nil || stderr.Len() > 0 {
 		t.Errorf("%v; the standard error has %q", err, &stderr)
 	}
-	for _, want := range []string{`msg="started a broker`, `msg="serving the web console"`, `msg="all tasks are running" app=words tasks=4`} {
+	for _, want := range []string{`msg="started a broker`, `msg="serving the web console"`, `msg="the app is ready" app=words tasks=4`} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("the log lacks %s:\n%s", want, &log)
 		}

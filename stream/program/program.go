@@ -51,6 +51,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -258,6 +259,9 @@ func (r *Running) watchState(onState func(from, to stream.State)) {
 	r.pending = &pending{}
 	ready := sync.OnceFunc(func() {
 		r.pending.readySince.Store(time.Now().UnixNano())
+		if r.Config.Logger.GetLevel() > zerolog.InfoLevel { // on a terminal, the app itself logs only problems
+			r.log.Info().Str("queries", cmp.Or(r.App.QueryAddress(), "off")).Msg(monitor.ReadyMessage)
+		}
 		close(r.ready)
 	})
 	r.Config.OnState = func(from, to stream.State) {

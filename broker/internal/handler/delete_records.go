@@ -3,10 +3,13 @@ package handler
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/access/audit"
+	"github.com/leatlog/leat/broker/internal/access/authorize"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -32,12 +35,22 @@ func deleteRecords(h *Handler, _ context.Context, request *wire.Request, respond
 					Partition: p.Partition, LowWatermark: low, ErrorCode: errorCode(err)})
 			}
 			if starts != nil {
-				h.auditDeletion(request, t.Topic, "delete the records before partition:offset"+string(starts))
+				client := authorize.AuditClient(request)
+				h.Audit.Changed(client, audit.Change{
+					API: wire.Name(request.Key), Name: t.Topic, Detail: "delete the records before partition:offset" + string(starts),
+					Routine: isHousekeeping(client.ClientID, t.Topic),
+				})
 			}
 			response.Topics = append(response.Topics, topic)
 		}
 		respond(wire.Response{Body: response})
 	})
+}
+
+// isHousekeeping reports whether a stream app is trimming one of its own topics. A Leat app's client ID is the prefix of those
+// topics. Kafka Streams uses other client IDs, but trims only repartition topics.
+func isHousekeeping(clientID, topic string) bool {
+	return strings.HasPrefix(topic, clientID+"-") || strings.HasSuffix(topic, "-repartition")
 }
 
 // deleteBefore returns the new start offset of a partition, and reports whether it has moved.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/stream/report"
@@ -48,6 +50,8 @@ type failures struct {
 	resume time.Time
 	// outdated is set if the last failure was a [plan.ErrOutdated].
 	outdated bool
+	// logged is the last error that was logged as a warning. Attempts that fail in the same way don't repeat it.
+	logged string
 }
 
 // is reports whether the task is in a state. r can be nil.
@@ -155,7 +159,12 @@ func (w *Worker) taskFailed(f *failure, to taskState) bool {
 			r.furthest = max(r.furthest, t.position()+1)
 		}
 	}
-	w.log.Warn().Err(f.err).Stringer("task", t.ID).Int("attempt", count.attempts).Dur("pause_ms", pause).
+	level := zerolog.DebugLevel
+	if text := f.err.Error(); text != count.logged {
+		count.logged = text
+		level = zerolog.WarnLevel
+	}
+	w.log.WithLevel(level).Err(f.err).Stringer("task", t.ID).Int("attempt", count.attempts).Stringer("pause", pause.Round(time.Millisecond)).
 		Msg("a task has failed; it continues at its last commit after a pause")
 	w.cfg.Observer.Report(f.err)
 	w.cfg.Observer.Failed(t.ID, f.err, count.attempts, r.resumeAt())

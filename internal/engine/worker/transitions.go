@@ -219,7 +219,7 @@ func (w *Worker) mayRetry(row transition, f *failure) bool {
 	case row.task != healthy:
 		return w.taskFailed(f, row.task)
 	case row.action == rewind:
-		w.log.Info().Err(f.err).Msg("processing the records since the last commit again to find the one that failed")
+		w.log.Debug().Err(f.err).Msg("processing the records since the last commit again to find the one that failed")
 	case row.action == reopen:
 		if !w.restarts.another(f.err, w.cfg.Now(), w.cfg.TransactionTimeout) {
 			return false

@@ -57,14 +57,14 @@ func (o *outage) failed(err error, now time.Time) {
 		return
 	}
 	o.told = now
-	o.log.Warn().Err(err).Strs("bootstrap", o.bootstrap).Dur("for", now.Sub(o.since)).Msg("no broker answers, waiting")
+	o.log.Warn().Err(err).Strs("bootstrap", o.bootstrap).Stringer("for", now.Sub(o.since).Round(time.Millisecond)).Msg("no broker answers, waiting")
 }
 
 func (o *outage) answered(now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !o.told.IsZero() {
-		o.log.Info().Dur("after", now.Sub(o.since)).Msg("brokers answer again")
+		o.log.Info().Stringer("after", now.Sub(o.since).Round(time.Millisecond)).Msg("brokers answer again")
 	}
 	o.since = time.Time{}
 	o.told = time.Time{}

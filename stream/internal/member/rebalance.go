@@ -41,7 +41,7 @@ func (m *Member) awaitOthers(err error) {
 	m.cfg.Monitor.SetWaitsForOthers(true)
 	m.wasAway.Store(true)
 	err = fmt.Errorf("the group has processes with another topology, whose stores, outputs or migrations differ: this process waits until they have left: %w", err)
-	m.log.Warn().Err(err).Msg("waiting for processes with another topology")
+	m.log.Warn().Msg("waiting for processes with another topology; this one will take over when they have stopped")
 	m.cfg.Monitor.Report(err)
 }
 

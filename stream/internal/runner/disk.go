@@ -62,7 +62,7 @@ func (d *Disk) countWaiting(change int, full error) {
 	switch {
 	case d.waiting == 1 && change > 0:
 		m.Metrics.OutOfSpace.Set(1)
-		m.Log.Warn().Err(full).Dur("at_most", d.Timeout).Msg("the disk is full; tasks with state wait for free space")
+		m.Log.Warn().Err(full).Stringer("at_most", d.Timeout.Round(time.Millisecond)).Msg("the disk is full; tasks with state wait for free space")
 		m.SetOutOfSpace(true)
 		m.Report(full)
 	case d.waiting == 0:

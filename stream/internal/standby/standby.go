@@ -216,7 +216,7 @@ func (b *standby) run(ctx context.Context) {
 		b.mu.Unlock()
 		wait := min(longestStandbyRetry, standbyRetry<<min(b.attempt, 10))
 		b.attempt++
-		b.log.Warn().Err(err).Dur("again_in", wait).Msg("a standby has failed; its task continues in another process")
+		b.log.Warn().Err(err).Stringer("again_in", wait.Round(time.Millisecond)).Msg("a standby has failed; its task continues in another process")
 		b.set.cfg.Monitor.Report(fmt.Errorf("standby of task %s: %w", b.id, err))
 		if !pause.For(ctx, wait) {
 			return

@@ -46,13 +46,6 @@ func (m *Manager) Prepare(ctx context.Context) error {
 			pause.For(ctx, rebalancePoll) {
 			continue
 		}
-		for _, d := range v.differences {
-			log := m.log.Info()
-			if d.Class == deploy.Orphaned || d.Class == deploy.Incompatible {
-				log = m.log.Warn()
-			}
-			log.Str("class", string(d.Class)).Str("operator", d.Operator).Strs("topics", d.Topics).Str("do", d.Do).Msg("the plan has changed: " + d.What)
-		}
 		if err == nil {
 			err = m.checkEntities(ctx)
 		}
@@ -65,10 +58,21 @@ func (m *Manager) Prepare(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		m.logDifferences(v.differences) // after a refusal, the error lists them
 		m.atStart = v
 		m.plan = m.plan.WithRebuilds(v.manifest.Rebuilds())
 		m.deployment.Store(v.deployment)
 		return m.lookUpIDs(ctx)
+	}
+}
+
+func (m *Manager) logDifferences(differences []deploy.Difference) {
+	for _, d := range differences {
+		log := m.log.Info()
+		if d.Class == deploy.Orphaned {
+			log = m.log.Warn()
+		}
+		log.Str("class", string(d.Class)).Str("operator", d.Operator).Strs("topics", d.Topics).Str("do", d.Do).Msg("the plan has changed: " + d.What)
 	}
 }
 

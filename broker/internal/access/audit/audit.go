@@ -67,6 +67,8 @@ type Change struct {
 	Detail string // must not contain secrets
 	// Uncertain means that the controller did not answer. It may have made the change.
 	Uncertain bool
+	// Routine changes have the level debug, so they appear in an audit file, but not in the node's usual log.
+	Routine bool
 }
 
 // Changed records a change.
@@ -74,7 +76,11 @@ func (l *Log) Changed(c Client, change Change) {
 	if l == nil {
 		return
 	}
-	e := c.describe(l.logger.Info().Str("audit", "change")).Str("api", change.API).Str("name", printable(change.Name))
+	level := zerolog.InfoLevel
+	if change.Routine {
+		level = zerolog.DebugLevel
+	}
+	e := c.describe(l.logger.WithLevel(level).Str("audit", "change")).Str("api", change.API).Str("name", printable(change.Name))
 	if change.Detail != "" {
 		e.Str("detail", printable(change.Detail))
 	}

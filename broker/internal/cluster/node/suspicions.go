@@ -113,6 +113,6 @@ func (s *Suspicions) check(b metadata.Broker, check *suspicion) {
 	if check.heard.Load() {
 		return
 	}
-	n.cfg.Logger.Warn().Int32("broker", b.ID).Dur("after", n.cfg.Now().Sub(since)).Msg("cannot reach a broker. Other brokers take over its partitions")
+	n.cfg.Logger.Warn().Int32("broker", b.ID).Stringer("after", n.cfg.Now().Sub(since).Round(time.Millisecond)).Msg("cannot reach a broker. Other brokers take over its partitions")
 	n.Controller.BrokerGone(controller.BrokerGone{Broker: b.ID, BrokerEpoch: b.Epoch, Since: since})
 }

@@ -187,7 +187,7 @@ func (c *Cleaner) Clean(candidate CleanCandidate, now time.Time) error {
 	}
 	c.runs.Add(1)
 	l.logger().Info().Int64("bytes_before", before).Int64("bytes_after", l.Size()).Int("passes", passes).
-		Int64("records_removed", c.recordsRemoved.Load()-removed).Dur("took", l.env.Now().Sub(started)).Msg("log compacted")
+		Int64("records_removed", c.recordsRemoved.Load()-removed).Stringer("took", l.env.Now().Sub(started).Round(time.Millisecond)).Msg("log compacted")
 	return nil
 }
 

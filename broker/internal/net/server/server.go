@@ -232,7 +232,7 @@ func (s *Server) Serve(listener net.Listener, name string) error {
 		}
 		// No file descriptor is free, or a connection ended before Accept.
 		pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-		s.cfg.Logger.Warn().Err(err).Dur("pause", pause).
+		s.cfg.Logger.Warn().Err(err).Stringer("pause", pause.Round(time.Millisecond)).
 			Msg("cannot accept a connection: close clients or raise the limit of open files")
 		time.Sleep(pause)
 	}
