@@ -91,14 +91,15 @@ func (n *node) pastForwards() *node {
 	return n
 }
 
-// parseFrame splits a line such as "example.com/a/b.f(0x1, 0x2?)" into "b.f" and the leading arguments that are certain.
+// parseFrame splits a line such as "example.com/a/b.f(0x1, 0x2?)" into "b.f" and its leading integer arguments. It ignores the
+// question mark for a doubtful value, because in a generic function the runtime also adds it to arguments that are kept alive.
 func parseFrame(line string) (function string, args []uint64) {
 	open := strings.LastIndexByte(line, '(')
 	if open < 0 {
 		return "", nil
 	}
 	for text := range strings.SplitSeq(strings.TrimSuffix(line[open+1:], ")"), ", ") {
-		arg, err := strconv.ParseUint(text, 0, 64)
+		arg, err := strconv.ParseUint(strings.TrimSuffix(text, "?"), 0, 64)
 		if err != nil {
 			break
 		}
