@@ -3,6 +3,7 @@ package handler
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -47,10 +48,15 @@ func deleteRecords(h *Handler, _ context.Context, request *wire.Request, respond
 	})
 }
 
+// trimmedSuffixes end the names of the topics that a Leat app trims, apart from repartition topics.
+var trimmedSuffixes = []string{"-changelog", "-sink", "-source", "-redrive", "-samples", "-pass"}
+
 // isHousekeeping reports whether a stream app is trimming one of its own topics. A Leat app's client ID is the prefix of those
 // topics. Kafka Streams uses other client IDs, but trims only repartition topics.
 func isHousekeeping(clientID, topic string) bool {
-	return strings.HasPrefix(topic, clientID+"-") || strings.HasSuffix(topic, "-repartition")
+	endsIn := func(suffix string) bool { return strings.HasSuffix(topic, suffix) }
+	isOwn := strings.HasPrefix(topic, clientID+"-") && slices.ContainsFunc(trimmedSuffixes, endsIn)
+	return isOwn || endsIn("-repartition")
 }
 
 // deleteBefore returns the new start offset of a partition, and reports whether it has moved.

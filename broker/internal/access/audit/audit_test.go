@@ -58,3 +58,13 @@ func TestTextsOfClientsAreHarmless(t *testing.T) {
 		t.Errorf("%d bytes: %.40q", len(got), got)
 	}
 }
+
+func TestRoutineChangesAreOnlyInTheAuditFile(t *testing.T) {
+	var file, nodeLog bytes.Buffer
+	for _, logger := range []zerolog.Logger{zerolog.New(&file), zerolog.New(&nodeLog).Level(zerolog.InfoLevel)} {
+		New(logger).Changed(Client{}, Change{API: "DeleteRecords", Routine: true})
+	}
+	if file.Len() == 0 || nodeLog.Len() > 0 {
+		t.Errorf("the audit file has %q, and the node's log has %q", &file, &nodeLog)
+	}
+}
