@@ -1,9 +1,11 @@
 package status
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
 )
 
 // Watermark is the watermark at the input of an operator, in the task that is furthest behind.
@@ -62,6 +64,28 @@ func (w *Watermark) replaces(other *Watermark) bool {
 		return w.Partition < other.Partition
 	}
 	return w.Time.Before(other.Time) != w.Idle
+}
+
+// Watermark returns the event time that the app as a whole has reached, or the zero time if it has none.
+//
+// That is the earliest watermark that an operator is waiting for. An idle operator doesn't count: a table that last
+// changed ten minutes ago delays nothing. If no operator is waiting, the result is the time of the most recent input.
+func (g *Graph) Watermark() time.Time {
+	var awaited, latest time.Time
+	for _, o := range g.Operators {
+		// Other operators can be downstream of a window, which holds their watermark back by design.
+		isSourceOrStateful := o.Store != "" || o.Role == prop.Source
+		switch w := o.Watermark; {
+		case w == nil || w.Time.IsZero():
+		case w.Needed && !w.Idle && isSourceOrStateful:
+			if awaited.IsZero() || w.Time.Before(awaited) {
+				awaited = w.Time
+			}
+		case w.Time.After(latest):
+			latest = w.Time
+		}
+	}
+	return cmp.Or(awaited, latest)
 }
 
 // FindHolders sets HeldBy in the watermarks that are needed. The graph must have the figures of all tasks.

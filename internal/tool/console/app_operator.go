@@ -74,6 +74,8 @@ func (o operatorRow) WatermarkAge() string {
 		return "none yet"
 	case age < 0:
 		return "in " + duration(-age)
+	case o.Watermark.Idle:
+		return "idle, " + duration(age) + " ago"
 	default:
 		return duration(age) + " ago"
 	}

@@ -29,7 +29,7 @@ type appRow struct {
 	Out       *float64 `json:"out_rate"`
 	Dropped   *int64   `json:"dropped"`
 	Lag       *int64   `json:"lag"`
-	// WatermarkAge is how far the earliest watermark is behind the clock, in milliseconds.
+	// WatermarkAge is how far the app's watermark is behind the clock, in milliseconds.
 	WatermarkAge *int64          `json:"watermark_age_ms"`
 	CatchUp      *report.CatchUp `json:"catch_up"`
 	Rebuilds     []rebuildRow    `json:"rebuilds,omitempty"`
@@ -72,17 +72,10 @@ func (a *app) row() appRow {
 	return row
 }
 
-// watermarkAge returns the age in milliseconds of the earliest watermark that decides about results. An app without such a
-// watermark still has the event times of its sources. It is nil if there are none.
+// watermarkAge returns the age of the app's watermark in milliseconds, or nil if it has none.
 func (a *app) watermarkAge() (age *int64) {
-	operators := a.operators()
-	if waiting := waitingForTime(operators); len(waiting) > 0 {
-		operators = waiting
-	}
-	for _, o := range operators {
-		if w := o.Watermark; w != nil && !w.Time.IsZero() {
-			age = new(max(orZero(age), time.Since(w.Time).Milliseconds()))
-		}
+	if watermark := a.graph.Watermark(); !watermark.IsZero() {
+		age = new(max(0, time.Since(watermark).Milliseconds()))
 	}
 	return age
 }

@@ -130,6 +130,9 @@ func (m *Monitor) Measure(t *worker.Task) {
 	x.calls.WithLabelValues(name).Set(float64(ops.PendingCalls() + m.noteAgents(name, ops.Agents())))
 	for i, p := range t.Sources {
 		if at := ops.Watermark(i); at >= 0 {
+			if r.isIdle(t.Sub.Sources[i].Operator) { // the operators no longer wait for it
+				at = max(at, ops.StreamTime())
+			}
 			x.watermark.WithLabelValues(name, p.Topic).Set(float64(at) / 1000)
 		}
 	}

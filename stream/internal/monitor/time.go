@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -26,6 +27,11 @@ func (r *RunningTask) noteWatermarks(t *worker.Task) {
 	defer r.telling.Unlock()
 	r.watermarks = r.watermarks[:0]
 	t.Operators.Watermarks(func(w plan.OperatorWatermark) { r.watermarks = append(r.watermarks, w) })
+}
+
+// isIdle reports whether all partitions upstream of an operator are idle. Only the task's worker may call it.
+func (r *RunningTask) isIdle(operator string) bool {
+	return slices.ContainsFunc(r.watermarks, func(w plan.OperatorWatermark) bool { return w.Operator == operator && w.Idle })
 }
 
 // addWatermarks adds the watermarks of all tasks of this process to the graph of the plan.
