@@ -139,7 +139,9 @@ func (a *App) Run(ctx context.Context) error {
 		return err
 	}
 	a.monitor.SetState(Stopped)
-	a.monitor.Log.Info().Msg("the app has stopped")
+	if a.follower == nil { // a rebuild stops in the middle of a deploy, while its app continues
+		a.monitor.Log.Info().Msg("the app has stopped")
+	}
 	return nil
 }
 

@@ -222,6 +222,16 @@ func TestPlan(t *testing.T) {
 	if out, err := run(t, "", other, []string{dir, "--plan"}); !strings.Contains(out, "incompatible") || !errors.Is(err, program.ErrIncompatiblePlan) {
 		t.Errorf("another program: %q, %v", out, err)
 	}
+
+	var log bytes.Buffer
+	refused := program.New("words", other)
+	refused.Args = []string{dir}
+	refused.Stdin = strings.NewReader("")
+	refused.Stderr = &log
+	err := refused.Run(t.Context())
+	if _, ok := errors.AsType[*stream.PlanError](err); !ok || strings.Contains(log.String(), "incompatible") {
+		t.Errorf("only the error should explain the refusal: %v\n%s", err, &log)
+	}
 }
 
 // A service runs until it is interrupted. It serves its health, metrics and pages, and its parts can use the app.

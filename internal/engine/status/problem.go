@@ -97,8 +97,9 @@ var ProblemKinds = []ProblemKind{
 			"If the source has stopped because its position is gone, restore the missing input and restart the process, or start over with `--restart-source`."},
 	{StuckProcess, Critical, "A process is waiting for the brokers or for a rebalance", "",
 		"Check that the process can reach every broker, and look for another process that is stuck or keeps restarting."},
-	{StuckTasks, Critical, "Something blocks {count}", "task",
-		"If a function does not return, set timeouts for its calls and restart the process. Otherwise check the brokers and the disk."},
+	{StuckTasks, Critical, "The app is stuck in {count}", "task",
+		"If an operator is named, the stack shows where its function hangs. Fix the function or give its calls a timeout, because a restart will meet " +
+			"the same record again. Otherwise check the brokers and the disk."},
 	{StuckCalls, Critical, "Operator {subject} has a call that keeps failing or doesn't return in {count}", "task",
 		"Check the service that the operator calls. No records are lost, and the operator will retry by itself."},
 	{StuckInput, Critical, "Records wait in {count} of topic {subject} and are not processed", "partition",
@@ -231,6 +232,9 @@ func explain(p *Problem) {
 	k := ProblemKind{Severity: Warning, Title: fmt.Sprintf("A process reports a problem of the unknown kind %.50q", p.Kind), Next: "Read the log of the app."}
 	if i := rankOf(p.Kind); i < len(ProblemKinds) {
 		k = ProblemKinds[i]
+	}
+	if p.Kind == StuckTasks && p.Subject != "" {
+		k.Title = "Operator {subject} is stuck in {count}"
 	}
 	count := humanize.Comma(p.Count) + " " + k.Unit
 	if p.Count != 1 {

@@ -9,13 +9,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/generate"
-	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 )
@@ -120,7 +118,7 @@ func undoWithSavepoint(l *life) {
 func move(l *life) {
 	l.stopAll()
 	whole := l.oneIn(2) || l.feed.Compacted() != nil
-	dir := l.save(admin.SaveOptions{Retire: true, WholeTopics: whole, Topics: l.topicsToName()})
+	dir := l.save(admin.SaveOptions{Retire: true, WholeTopics: whole})
 	results := l.allStored()
 	if err := l.tryStartAll(l.program); !errors.As(err, new(*stream.HistoryError)) {
 		l.t.Fatalf("the start of the retired app has ended with %v", err)
@@ -147,24 +145,6 @@ func move(l *life) {
 	l.truncated = l.truncated || !whole
 	l.write()
 	l.startAll()
-}
-
-// topicsToName follows the advice of a save. An app without state records no plan, so the save asks for the names of its
-// outputs, dead letters and global tables.
-func (l *life) topicsToName() (topics []string) {
-	l.expire()
-	announced, err := admin.Save(l.t.Context(), l.config("dry-run", newLine(0)), l.newPath("savepoint"), admin.SaveOptions{DryRun: true})
-	l.must(err)
-	if !strings.Contains(strings.Join(announced.Warnings, "\n"), "name those that are to move with --topic") {
-		return nil
-	}
-	for id, s := range l.whole.Program {
-		isOutput := s.Op == model.To && !s.How.Sink
-		if isOutput || s.Fails || s.Op == model.Global {
-			topics = append(topics, l.topic(id))
-		}
-	}
-	return topics
 }
 
 // restoreBroker replaces the broker by a backup, while the app runs or is stopped. The input since the backup is lost, and the results are

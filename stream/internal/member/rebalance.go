@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/pause"
 	"github.com/leatlog/leat/stream/internal/runner"
 )
@@ -38,10 +39,12 @@ func (m *Member) protocol() string {
 
 // awaitOthers reports that the group does not admit this process yet.
 func (m *Member) awaitOthers(err error) {
+	if !m.cfg.Monitor.Health().WaitsForOthers {
+		m.log.Info().Msg(monitor.WaitingMessage)
+	}
 	m.cfg.Monitor.SetWaitsForOthers(true)
 	m.wasAway.Store(true)
 	err = fmt.Errorf("the group has processes with another topology, whose stores, outputs or migrations differ: this process waits until they have left: %w", err)
-	m.log.Warn().Msg("waiting for processes with another topology; this one will take over when they have stopped")
 	m.cfg.Monitor.Report(err)
 }
 

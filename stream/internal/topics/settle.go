@@ -72,7 +72,13 @@ func (m *Manager) logDifferences(differences []deploy.Difference) {
 		if d.Class == deploy.Orphaned {
 			log = m.log.Warn()
 		}
-		log.Str("class", string(d.Class)).Str("operator", d.Operator).Strs("topics", d.Topics).Str("do", d.Do).Msg("the plan has changed: " + d.What)
+		if len(d.Topics) > 0 {
+			log.Strs("topics", d.Topics)
+		}
+		if d.Do != "" {
+			log.Str("do", d.Do)
+		}
+		log.Str("class", string(d.Class)).Str("operator", d.Operator).Msg("the plan has changed: " + d.What)
 	}
 }
 
