@@ -211,7 +211,14 @@ func (m *Monitor) logProblem(p status.Problem) {
 	if p.Severity == status.Critical {
 		level = zerolog.ErrorLevel
 	}
-	m.Log.WithLevel(level).Str("kind", p.Kind).Str("problem", p.Title).Str("detail", p.Detail).Str("do", p.Next).Msg("the app has a problem")
+	line := m.Log.WithLevel(level).Str("kind", p.Kind).Str("problem", p.Title).Str("do", p.Next)
+	if p.Detail != "" && p.Kind != status.FailingTasks { // the worker has logged the task's error
+		line.Str("detail", p.Detail)
+	}
+	if p.Stack != "" {
+		line.Str("stack", p.Stack)
+	}
+	line.Msg("the app has a problem")
 }
 
 // SetFindings sets the app's unmet expectations and missing fields. The monitor keeps the slice.
