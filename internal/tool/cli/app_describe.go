@@ -94,6 +94,9 @@ func appList(c *connection) *cobra.Command {
 				for _, gap := range app.Unchecked {
 					s.warn("app %s: %s: %s", app.App, gap.Title, gap.Reason)
 				}
+				if app.groupErr != nil && len(app.Unchecked) == 0 {
+					s.warn("the lag of app %s is unknown: %v", app.App, app.groupErr)
+				}
 			}
 			return err
 		}),
