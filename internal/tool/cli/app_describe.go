@@ -339,6 +339,12 @@ func printApp(w io.Writer, app *appJSON) {
 			p.Next = "The cause has gone. The problem ends unless it comes back."
 		}
 		row(w, "  next step:", p.Next)
+		if p.Stack != "" {
+			row(w, "  stack:")
+		}
+		for line := range strings.Lines(strings.ReplaceAll(p.Stack, "\t", "  ")) {
+			row(w, "    "+strings.TrimSuffix(line, "\n"))
+		}
 	}
 	fmt.Fprintln(w)
 	row(w, "SOURCE", "PARTITIONS", "LAG", "FURTHEST BEHIND")

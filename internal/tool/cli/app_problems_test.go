@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/internal/tool/apphealth"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -123,4 +124,14 @@ func TestAppThatWaitsAtAGlobalTableIsVisible(t *testing.T) {
 	}
 	l.run("", "app", "skip", "shop", "rows", "0", "0-0")
 	await.True(t, "the app runs", func() bool { return strings.Contains(l.run("", "app", "list"), "running") })
+}
+
+func TestDescribePrintsTheStackOfAHungFunction(t *testing.T) {
+	app := &appJSON{}
+	app.Problems = []apphealth.Problem{{Problem: stream.Problem{Stack: "main.enrich()\n\tmain.go:7\n"}}}
+	var out strings.Builder
+	printApp(&out, app)
+	if !strings.Contains(out.String(), "  stack:\n    main.enrich()\n      main.go:7\n") {
+		t.Errorf("got\n%s", &out)
+	}
 }

@@ -19,6 +19,7 @@ func (a *app) problems() (problems []problem) {
 		}
 		shown := problem{Severity: p.Severity, App: a.App, Kind: p.Kind, Title: p.Title, Detail: fmt.Sprintf("%.500s", p.Detail), Ending: p.Ending, Action: p.Next}
 		shown.Subject = fmt.Sprintf("%.300s", p.Subject)
+		shown.Stack = fmt.Sprintf("%.8000s", p.Stack)
 		shown.Link, shown.LinkText = owner.pageOf(p.Problem)
 		problems = append(problems, shown)
 	}
@@ -38,6 +39,7 @@ func (a *app) listedProblems() []problem {
 	problems := bySeverity(a.problems(), a.unchecked())
 	for i := range problems {
 		problems[i].App = a.App
+		problems[i].Stack = "" // it would crowd out the other apps
 	}
 	return problems
 }

@@ -272,3 +272,10 @@ func TestAppWithoutAGroupIsListed(t *testing.T) {
 		return len(apps) == 1 && apps[0].State == "down"
 	})
 }
+
+func TestAppShowsTheStackOfAHungFunction(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.pretend("shop", "p", fakePort(t, `{"state": "running", "problems": [{"kind": "stuck-tasks", "count": 1, "stack": "main.enrich()"}]}`))
+	f.until("/apps/shop", "<pre>main.enrich()</pre>")
+}

@@ -31,6 +31,8 @@ type problem struct {
 	Title   string `json:"title"`
 	// Detail is an example, such as the text of an error, or "".
 	Detail string `json:"detail,omitempty"`
+	// Stack is the stack trace of a function that hangs, or "".
+	Stack string `json:"stack,omitempty"`
 	// Ending is set if the cause has gone a moment ago.
 	Ending bool `json:"ending,omitempty"`
 	// Action can contain commands between backquotes.
