@@ -68,7 +68,7 @@ func (c *cluster) manifests() []string {
 	c.t.Helper()
 	var found []string
 	_, err := c.client.ReadToEnd(c.t.Context(), client.Partition{Topic: plan.ManifestTopicName(c.prefix + "app")}, 0, func(r *plan.Record) error {
-		if strings.HasPrefix(string(r.Key), c.prefix+"app/intent") {
+		if strings.HasPrefix(string(r.Key), c.prefix+"app/intent") || strings.HasPrefix(string(r.Key), c.prefix+"app/consumed/") {
 			return nil
 		}
 		if string(r.Key) != c.prefix+"app" {

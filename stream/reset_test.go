@@ -171,13 +171,13 @@ func TestForgottenOffsetsEndAnAppWithoutState(t *testing.T) {
 		app.stopped()
 		expire()
 		app = c.start(p, configure)
-		c.produce(in, row("k", "old", 1000))
+		c.produce(in, row("k", "old", 1))
 		c.awaitOffset(in, 1)
 		app.stopped()
 
 		expire()
 		processed.Store(0)
-		c.produce(in, row("k", "new", 2000))
+		c.produce(in, row("k", "new", 2))
 		err := c.start(p, configure).wait()
 		if !errors.Is(err, stream.ErrOffsetsForgotten) || !strings.Contains(err.Error(), "leat app reset "+c.prefix+"app --to TIME") {
 			t.Fatalf("err = %v", err)
