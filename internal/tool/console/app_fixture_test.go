@@ -52,7 +52,7 @@ func (a *revenueApp) topology(window time.Duration) *topology.Topology {
 			return sale{}, fmt.Errorf("no exchange rate for %s", r.Value.Currency)
 		}
 		return r.Value, nil
-	}, topology.Named("convert"), topology.OnError(topology.DeadLetter("sales-failed")))
+	}, topology.Named("convert"), topology.OnError(topology.DeadLetter("sales-failed"))).Expect(topology.RecordsEvery(time.Hour))
 	countries := euros.GroupBy("by-country", func(s sale) string { return s.Country })
 	sums := countries.Window(topology.Tumbling(window)).Aggregate("totals", func(sum int64, s sale) int64 { return sum + s.Cents })
 	sums.To(topology.NewTopic(a.output, serde.Windowed(serde.String, window), serde.Int64))

@@ -53,6 +53,8 @@ func TestACLsGuardTheRecordsOfApps(t *testing.T) {
 			return strings.Contains(body, "Atlantis")
 		})
 	}
+	a.until("/apps/revenue/operators/convert", "RecordsEvery(1h0m0s)")
+	a.until("/apps/revenue/operators/convert", "Pass rate")
 	_, err := a.client.Admin().CreateACLs(t.Context(), kadm.NewACLs().Allow("User:*").Topics("payouts").
 		ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpWrite, kadm.OpDescribeConfigs))
 	must(t, err)
