@@ -130,7 +130,8 @@ func TestEachQueryOfTheDashboardHasAnAnswer(t *testing.T) {
 	t.Cleanup(func() { _ = prometheus.Wait() }) // the context has killed it
 
 	// A default would hide a wrong name.
-	expand := strings.NewReplacer("$app", "orders", "$__rate_interval", "1m", " or vector(0)", "")
+	expand := strings.NewReplacer("$app", "orders", "$__rate_interval", "1m",
+		" or vector(0)", "", ` or 0 * count(leat_stream_start_time_seconds{app="$app"})`, "")
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
 			awaitSeries(t, server, expand.Replace(target.Expr), target.LegendFormat)
