@@ -275,7 +275,6 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 		Worker: engine, Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m,
 		Codec: cfg.codec(), StopTimeout: cfg.tuning.StopTimeout, TransactionalID: p.member.TransactionalID, Fenced: p.member.Fenced,
 		Keys: keys.Watches(a.plan, m.FoundPartitioner, m.FoundSplitKeys), ProduceBytes: p.budget.Produce(cfg.Workers), Damages: damages,
-		Follower: a.follower,
 	}
 	for i := range cfg.Workers {
 		r, err := runner.New(ctx, shared, i)

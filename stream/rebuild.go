@@ -13,7 +13,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/cut"
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/pause"
@@ -229,20 +229,19 @@ func (r *rebuildRun) wake() {
 	}
 }
 
-// awaitComplete waits until the rebuild has processed exactly the input that the previous program has committed.
-// It returns the rebuild's latest turns.
-func (r *rebuildRun) awaitComplete(ctx context.Context) (plan.Turns, error) {
+// awaitComplete waits until the rebuild has processed all input that the previous program has committed.
+func (r *rebuildRun) awaitComplete(ctx context.Context) (deploy.Outcome, error) {
 	logged := time.Now()
 	for {
 		status, err := r.follower.Poll(ctx)
 		switch {
 		case err != nil:
-			return nil, fmt.Errorf("wait for the rebuild: %w", err)
+			return deploy.Outcome{}, fmt.Errorf("wait for the rebuild: %w", err)
 		case status.Complete && status.Gap != nil:
-			return nil, status.Gap
+			return deploy.Outcome{}, status.Gap
 		case status.Complete:
 			r.log.Info().Msg("the rebuild is complete; switching to the rebuilt stores")
-			return status.LatestTurns, nil
+			return status.Outcome, nil
 		}
 		if time.Since(logged) >= rebuildLogInterval {
 			logged = time.Now()
@@ -251,7 +250,7 @@ func (r *rebuildRun) awaitComplete(ctx context.Context) (plan.Turns, error) {
 		}
 		r.wake()
 		if !pause.For(ctx, cutoverPoll) {
-			return nil, ctx.Err()
+			return deploy.Outcome{}, ctx.Err()
 		}
 	}
 }

@@ -374,15 +374,60 @@ func TestLongerRetentionCorrectsPastWindows(t *testing.T) {
 	r.awaitRows(r.rows, map[string]string{key(0): "A", key(60): "B"})
 }
 
-func TestLaggingPartitionIsCountedAfterARebuild(t *testing.T) {
+// withLaggingPartition returns an app that has copied b at minute 5. Another partition has the unread records a at
+// minute 1, and c at minute 6.
+func withLaggingPartition(t *testing.T) *rebuilding {
 	r := newRebuilding(t)
 	const leading, lagging = "0", "1" // these keys are in different partitions
 	r.produce(r.in, row(leading, "b", minute(5)))
 	r.run(planOf(t, func(from func(string) texts) { from(r.in).To(textTopic(r.events)) }))
-	r.produce(r.in, row(lagging, "a", minute(1)))
+	r.produce(r.in, row(lagging, "a", minute(1)), row(lagging, "c", minute(6)))
+	return r
+}
 
+// trailing returns a program that copies the input to some topics, and concatenates all values in time order.
+func (r *rebuilding) trailing(copies ...string) *topology.Plan {
+	return planOf(r.t, func(from func(string) texts) {
+		in := from(r.in)
+		for _, topic := range copies {
+			in.To(textTopic(topic))
+		}
+		in.GroupBy("all", func(string) string { return "all" }).Reduce("trail", concatenate).To(textTopic(r.rows))
+	})
+}
+
+func TestRebuildOrdersALaggingPartition(t *testing.T) {
+	r := withLaggingPartition(t)
+	r.run(r.trailing(r.events))
+	r.awaitRows(r.rows, map[string]string{"all": "abc"})
+	r.expect(r.events, "0=b 1=a 1=c")
+}
+
+func TestInterruptedHeadStart(t *testing.T) {
+	for _, then := range []string{"restart", "deploy"} {
+		t.Run(then, func(t *testing.T) {
+			r := withLaggingPartition(t)
+			app := r.start(r.trailing(r.events), func(cfg *stream.Config) { cfg.Drain = true }) // it reads no input
+			r.awaitRows(r.rows, map[string]string{"all": "ab"})
+			app.stopped()
+			r.expect(r.events, "0=b")
+
+			copies := []string{r.events}
+			if then == "deploy" {
+				copies = append(copies, r.topic("more", 1))
+			}
+			r.run(r.trailing(copies...))
+			r.awaitRows(r.rows, map[string]string{"all": "abc"})
+			r.expect(r.events, "1=a 1=c")
+		})
+	}
+}
+
+// A head start would hide record a from Peek.
+func TestLaggingPartitionIsCountedWithoutAHeadStart(t *testing.T) {
+	r := withLaggingPartition(t)
 	next := planOf(t, func(from func(string) texts) {
-		from(r.in).GroupBy("all", everything).Reduce("trail", concatenate).To(textTopic(r.rows))
+		from(r.in).GroupBy("all", everything).Reduce("trail", concatenate).Stream().Peek(func(string) {}).To(textTopic(r.rows))
 	})
 	metrics := prometheus.NewRegistry()
 	r.start(next, func(cfg *stream.Config) { cfg.Metrics = metrics })

@@ -45,7 +45,7 @@ func (d *Driver) Deploy(top *topology.Topology) error {
 	if err := change.Refusal(); err != nil {
 		return err
 	}
-	var rebuilt plan.Turns
+	var rebuilt deploy.Outcome
 	if change.Rebuild != nil {
 		if rebuilt, err = d.rebuild(change); err != nil {
 			return fmt.Errorf("the rebuild has failed, and the stores are unchanged: %w", err)
@@ -57,12 +57,12 @@ func (d *Driver) Deploy(top *topology.Topology) error {
 	return nil
 }
 
-// rebuild runs a deploy's rebuild in a driver of its own, until it can be adopted. It returns the rebuild's latest turns.
-func (d *Driver) rebuild(change *memcluster.Deploy) (plan.Turns, error) {
+// rebuild runs a deploy's rebuild in a driver of its own, until it can be adopted.
+func (d *Driver) rebuild(change *memcluster.Deploy) (deploy.Outcome, error) {
 	d.t.Helper()
 	cluster, err := change.StartRebuild()
 	if err != nil {
-		return nil, err
+		return deploy.Outcome{}, err
 	}
 	second := &Driver{t: d.t, plan: cluster.Plan(), cluster: cluster, now: d.now, cacheBytes: d.cacheBytes, observer: newObserver()}
 	readBack(second.plan)
@@ -71,9 +71,9 @@ func (d *Driver) rebuild(change *memcluster.Deploy) (plan.Turns, error) {
 	second.close()
 	if err != nil {
 		cluster.Rebuild.Discard()
-		return nil, err
+		return deploy.Outcome{}, err
 	}
-	return cluster.Rebuild.Position(second.now).LatestTurns(), nil
+	return cluster.Rebuild.Position(second.now).Outcome(), nil
 }
 
 func (d *Driver) reachCut() error {

@@ -20,6 +20,10 @@ type Rebuild struct {
 	serving, own *deploy.Manifest
 	plan         *plan.Physical
 	inputs       []string
+	// adopted has the stores that the app will take over.
+	adopted []string
+	// merged is the result of mergedInputs, or nil if the deploy allows no head start.
+	merged [][]string
 	// idleMS has each input's idle time.
 	idleMS map[string]int64
 	// timed has the stores that depend on event time. feeds is by the name of such a store, or of a repartition topic.
@@ -45,8 +49,9 @@ func Plan(program *plan.Physical, app string, r *deploy.Rebuild, partitions map[
 	return p
 }
 
-// New describes a rebuild that runs a plan under an app ID. idle is the app's idle time.
-func New(serving *deploy.Manifest, p *plan.Physical, app string, idle time.Duration) *Rebuild {
+// New describes a rebuild that runs a plan from [Plan]. idle is the app's idle time.
+func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, idle time.Duration) *Rebuild {
+	app := plan.RebuildApp(serving.App, pending.ID)
 	r := &Rebuild{serving: serving, own: deploy.NewManifest(p, app, nil), plan: p, idleMS: map[string]int64{}, feeds: map[string]feed{}}
 	for _, sub := range p.SubTopologies {
 		for _, source := range sub.Sources {
@@ -65,6 +70,10 @@ func New(serving *deploy.Manifest, p *plan.Physical, app string, idle time.Durat
 			r.timed = append(r.timed, &r.own.Stores[i])
 			r.feeds[o.Store] = feed{topics, stores}
 		}
+	}
+	r.adopted = pending.Stores
+	if pending.AllowsHeadStart {
+		r.merged = r.mergedInputs()
 	}
 	return r
 }
@@ -112,6 +121,10 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot) *Position {
 		for _, commit := range partitions {
 			cut.Step.Cut += commit.Offset + commit.Checkpoint.Task.Commits
 		}
+	}
+	cut.HeadStarts = p.headStarts()
+	for _, h := range cut.HeadStarts { // these times only grow too
+		cut.Step.Cut += h.Time
 	}
 	for _, topic := range r.inputs {
 		cut.Inputs[topic] = p.commits[topic]
@@ -186,8 +199,20 @@ func (p *Position) Complete() bool {
 	return p.Cut.Step.Rests && !slices.ContainsFunc(topics, func(topic string) bool { return !p.hasConfirmed(topic, p.Cut.Step) })
 }
 
-// LatestTurns returns how far the rebuild's tasks have advanced in their ordered sources. It uses the app's topic names.
-func (p *Position) LatestTurns() plan.Turns {
+// Outcome returns what the app has to record when it adopts a complete rebuild.
+func (p *Position) Outcome() deploy.Outcome {
+	offsets := map[string][]int64{}
+	reached := map[string]int64{}
+	for topic := range p.Cut.HeadStarts {
+		reached[topic] = p.greatestTime([]string{topic})
+		for _, at := range p.rebuilt.Topics[topic] {
+			offsets[topic] = append(offsets[topic], at.Committed)
+		}
+	}
+	return deploy.Outcome{HeadStart: deploy.HeadStart{Stores: p.adopted, Offsets: offsets}, Reached: reached, LatestTurns: p.latestTurns()}
+}
+
+func (p *Position) latestTurns() plan.Turns {
 	turns := plan.Turns{}
 	for _, sub := range p.plan.SubTopologies {
 		var topics []string
@@ -296,7 +321,10 @@ func (p *Position) CheckSeamless() error {
 // for later records. A partition that has such records never counts as idle, because they may belong to open windows.
 func (p *Position) EndAtCut(s *progress.Snapshot) *progress.Snapshot {
 	return s.Edit(p.inputs, func(topic string, i int, at *progress.Partition) {
-		end := max(p.Cut.ReadUntil(topic, int32(i)), at.Committed)
+		end := at.End // only the task knows where a head start ends
+		if p.Cut.HeadStarts[topic] == nil {
+			end = max(p.Cut.ReadUntil(topic, int32(i)), at.Committed)
+		}
 		isAtCut := at.Committed >= end || at.Checkpoint.Input.Step.Cut >= p.Cut.Step.Cut
 		if isAtCut && at.Committed < at.End {
 			at.Unread = progress.Postponed

@@ -27,5 +27,17 @@
 // A task that has committed its rest writes nothing more, even after a restart, unless it receives a record or the
 // serving program commits again. So when all tasks rest and all topics are empty, the app can take over the changelogs.
 //
+// # The head start
+//
+// A program that doesn't need order reads its partitions at different speeds. Suppose that it stops after 12:05 in
+// partition 0, but before 12:01 in partition 1. A rebuilt store that ended at those offsets would receive 12:01 after 12:05.
+//
+// So the rebuild also reads partition 1 up to 12:05, which is the greatest time that it has reached anywhere. Those
+// extra records are its head start. The manifest records the offsets at which the rebuild has ended, and the app continues
+// at its own offsets. It marks the records in between with [plan.Stamp.InHeadStart], and the rebuilt stores skip them.
+//
+// Not every deploy allows that, see [deploy.Rebuild.AllowsHeadStart]. For example, an output stream would miss the results
+// of the skipped records. Such a rebuild stops at the serving program's offsets, and the app counts 12:01 as out of order.
+//
 // The package is pure. Each process computes the next step from the committed offsets, so none of them has to lead.
 package cut

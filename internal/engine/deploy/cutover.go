@@ -67,10 +67,11 @@ func (m *Manifest) partitionsOf(topic string) int32 {
 	return find(slices.Concat(m.Topics, m.Repartitions), topic).Partitions
 }
 
-// IsCuttingOver reports whether the app has adopted a rebuild, but hasn't run with it or corrected all outputs yet.
+// IsCuttingOver reports whether the app has adopted a rebuild, but hasn't caught up with it or corrected all outputs yet.
 func (m *Manifest) IsCuttingOver(commits Commits) bool {
 	isPending := func(c Correction) bool { return c.isPending(m, commits) }
-	return m.Cutover.isPending(commits) || slices.ContainsFunc(m.Corrections, isPending)
+	isBehind := len(m.HeadStart.aheadOf(commits)) > 0
+	return isBehind || m.Cutover.isPending(commits) || slices.ContainsFunc(m.Corrections, isPending)
 }
 
 // CorrectsWith reports whether a correction may still need a retired changelog.
@@ -122,14 +123,14 @@ func (m *Manifest) cutOver(old *Manifest, commits Commits) (needsGeneration bool
 	return true
 }
 
-// AdoptTurns records the latest turns of a complete rebuild. Call it after [Manifest.Succeed], with the same commits.
+// adoptTurns records the latest turns of a complete rebuild.
 //
-// Suppose that the previous program didn't need order. It has processed 12:05 in one partition, but not yet 12:01 in
-// another. The rebuilt store then includes 12:05, and will receive 12:01 out of order. The app's checkpoints don't always
+// Suppose that the rebuilt store includes 12:05, and then receives 12:01 from another partition, because the producer was
+// late or the rebuild had no head start. The record must be counted as out of order. The app's checkpoints don't always
 // show that: the repartition topic may be new, or the previous program may have filtered out the record from 12:05.
 //
 // To keep the manifest small, it leaves out the topics whose checkpoints have already reached the rebuild's turns.
-func (m *Manifest) AdoptTurns(rebuilt plan.Turns, commits Commits) {
+func (m *Manifest) adoptTurns(rebuilt plan.Turns, commits Commits) {
 	earlier := m.RebuiltTurns
 	m.RebuiltTurns = plan.Turns{}
 	for _, t := range slices.Concat(m.Topics, m.Repartitions) {

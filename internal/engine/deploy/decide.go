@@ -99,6 +99,8 @@ func (c *comparison) whyOutdated(o *ManifestOperator) string {
 	}
 	heldRecords := was.Retired != nil && was.Retired.Held
 	switch {
+	case c.interruptsHeadStart(o.Store):
+		return "the app hasn't caught up with the store's last rebuild"
 	case heldRecords && now.isReplaceable():
 		return "re-added"
 	case o.onlyHolds(): // it holds effects, which stay as they are

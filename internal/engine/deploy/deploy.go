@@ -224,6 +224,7 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	m.Renewed = old.Renewed.Union(commits.renewed())
 	m.Ranks = keepRanks(m.Ranks, old.Ranks)
 	m.RebuiltTurns = old.RebuiltTurns
+	m.continueHeadStart(old, commits)
 	m.Generation = old.Generation
 	m.Backfilled = old.backfilled(commits)
 	for _, partitions := range commits { // they can outlast the manifest, in a reset or a restore
@@ -271,17 +272,23 @@ func (m *Manifest) startOf(o *ManifestOperator, old *Manifest, commits Commits) 
 	if !slices.ContainsFunc(m.inputsFeeding(o), commits.HasRead) {
 		s.Time = plan.NoTime // it misses nothing, however far a repartition topic on its way has got with earlier inputs
 	}
-	for _, first := range m.addedBefore(o, old) { // a new join lacks the pairs whose first record it has missed
-		if first.Windows != nil && s.Time != plan.NoTime {
-			s.Time = first.Windows.PartialUntil(s.Time)
-		}
-	}
+	s.Time = m.missedUntil(o, old, s.Time)
 	for _, topic := range before {
 		for i := 0; i < len(commits[topic]) && find(m.Repartitions, topic) == nil; i++ {
 			s.Offsets[topic] = append(s.Offsets[topic], commits[topic][i].Offset)
 		}
 	}
 	return s
+}
+
+// missedUntil returns the [Start.Time] of an added operator whose inputs had already been processed up to a time.
+func (m *Manifest) missedUntil(o *ManifestOperator, old *Manifest, time int64) int64 {
+	for _, first := range m.addedBefore(o, old) { // a new join lacks the pairs whose first record it has missed
+		if first.Windows != nil && time != plan.NoTime {
+			time = first.Windows.PartialUntil(time)
+		}
+	}
+	return time
 }
 
 // retire adds the stores and repartition topics of an earlier manifest that m does not use, as retired.
@@ -338,6 +345,7 @@ func (m *Manifest) backfilledIn(s *ManifestStore, commits Commits) int64 {
 // Deployment returns the deployment for a manifest after [Manifest.Succeed].
 func (m *Manifest) Deployment() *plan.Deployment {
 	d := &plan.Deployment{Generation: m.Generation, Began: map[string]int64{}, Ranks: m.Ranks, Rebuilt: m.RebuiltTurns}
+	d.HeadStart = m.headStartForTasks()
 	for _, c := range m.Corrections { // first, because they read past the caches that a backfill can fill
 		if b, needed := c.backfill(m); needed {
 			d.Backfills = append(d.Backfills, b)

@@ -68,10 +68,11 @@ type Manifest struct {
 	Generation int64   `json:"generation,omitempty"`
 	Starts     []Start `json:"starts,omitempty"`
 	Backfilled int64   `json:"backfilled,omitempty"`
-	// Cutover and Corrections describe what is unfinished after a rebuild. See cutover.go.
+	// Cutover, Corrections and HeadStart describe what is unfinished after a rebuild.
 	Cutover     *Cutover     `json:"cutover,omitempty"`
 	Corrections []Correction `json:"corrections,omitempty"`
-	// RebuiltTurns lets tasks count the records that reach a rebuilt store too late, see [Manifest.AdoptTurns]. Compare ignores it.
+	HeadStart   HeadStart    `json:"head_start,omitzero"`
+	// RebuiltTurns lets tasks count the records that reach a rebuilt store too late, see [Manifest.adoptTurns]. Compare ignores it.
 	RebuiltTurns plan.Turns `json:"rebuilt_turns,omitempty"`
 	// Ranks order records with the same time, see ranks.go. Compare ignores them.
 	Ranks []plan.Rank `json:"ranks,omitempty"`

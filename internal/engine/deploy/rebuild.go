@@ -24,6 +24,8 @@ type Rebuild struct {
 	Operators []string `json:"operators"`
 	// Inputs are the topics to read again.
 	Inputs []string `json:"inputs"`
+	// AllowsHeadStart is set if the rebuild may read beyond the app's offsets, see [HeadStart].
+	AllowsHeadStart bool `json:"-"`
 }
 
 // History holds the facts from the cluster that decide whether a store can be rebuilt. The zero value describes an app
@@ -44,7 +46,8 @@ func NeedsHistory(running, program *Manifest) bool {
 	c := &comparison{old: running, new: program.withChangelogsOf(running)}
 	isOutdated := func(o *ManifestOperator) bool { return c.whyOutdated(o) != "" }
 	isRemoved := func(s ManifestStore) bool { return find(program.Stores, s.Name) == nil }
-	return running.Cutover != nil || len(program.addedHistoryOutputs(running)) > 0 ||
+	isCuttingOver := running.Cutover != nil || len(running.HeadStart.Offsets) > 0
+	return isCuttingOver || len(program.addedHistoryOutputs(running)) > 0 ||
 		slices.ContainsFunc(c.new.storeOperators(), isOutdated) || slices.ContainsFunc(running.Stores, isRemoved)
 }
 
@@ -92,6 +95,7 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 		}
 	}
 	slices.Sort(r.Inputs)
+	r.AllowsHeadStart = c.allowsHeadStart(r)
 	return r
 }
 
@@ -102,6 +106,11 @@ func (c *comparison) changelogID(action Action) string {
 	for _, s := range c.new.Stores {
 		if d := c.decisions[s.Name]; d != nil && d.Action == action {
 			step = fmt.Appendln(step, s.Name, s.Value, s.RetentionMS, s.TTL, s.Partitions)
+		}
+	}
+	for _, t := range c.new.Topics { // a rebuild that has taken a head start must not continue without one
+		if action == Replay && c.history != nil && t.Role == "source" && c.isReadOutOfOffsetOrder(t.Topic) {
+			step = fmt.Appendln(step, t.Topic)
 		}
 	}
 	return fmt.Sprintf("%08x", crc32.ChecksumIEEE(step))

@@ -202,16 +202,11 @@ type feed struct {
 	host      *Host
 	partition client.Partition
 	next      int64
-	// endsAtCut is set for a rebuild's input.
-	endsAtCut bool
 }
 
 func (f *feed) Next() (*worker.Chunk, error) {
 	cluster := f.host.cluster
 	rest := cluster.Log[f.partition.Topic][f.partition.Partition][f.next:]
-	if f.endsAtCut {
-		rest = rest[:max(0, cluster.follower.cut.ReadUntil(f.partition.Topic, f.partition.Partition)-f.next)]
-	}
 	n := len(rest)
 	if f.host.Fetch != nil {
 		limit := f.host.Fetch(f.partition)

@@ -147,13 +147,13 @@ func (d *Deploy) Refusal() error {
 	return nil
 }
 
-// Adopt records the new program's manifest, and returns the cluster for its workers. rebuilt has the latest turns
+// Adopt records the new program's manifest, and returns the cluster for its workers. rebuilt is the outcome
 // of the complete rebuild, if the deploy has one.
-func (d *Deploy) Adopt(rebuilt plan.Turns) *Cluster {
+func (d *Deploy) Adopt(rebuilt deploy.Outcome) *Cluster {
 	commits := d.serving.Offsets()
 	d.Program.Succeed(d.Running, commits)
 	if d.Rebuild != nil {
-		d.Program.AdoptTurns(rebuilt, commits)
+		d.Program.Adopt(rebuilt, d.Running, commits)
 	}
 	next := d.next
 	next.Manifest = d.Program

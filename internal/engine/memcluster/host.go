@@ -136,8 +136,8 @@ func (finished) Done() bool { return true }
 func (finished) Wait()      {}
 
 // FetchSource implements worker.Cluster, as do the methods after it.
-func (h *Host) FetchSource(s plan.Source, p client.Partition, _ [16]byte, from int64) worker.Feed {
-	return &feed{host: h, partition: p, next: from, endsAtCut: h.cluster.Rebuild != nil && !s.Internal}
+func (h *Host) FetchSource(_ plan.Source, p client.Partition, _ [16]byte, from int64) worker.Feed {
+	return &feed{host: h, partition: p, next: from}
 }
 
 func (h *Host) FetchChangelog(p client.Partition, _ [16]byte, from int64) worker.Feed {

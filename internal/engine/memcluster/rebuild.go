@@ -36,7 +36,7 @@ func (d *Deploy) StartRebuild() (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.Rebuild = &Rebuild{own: c, serving: d.serving, steering: cut.New(d.Running, p, app, c.limits.Idle)}
+	c.Rebuild = &Rebuild{own: c, serving: d.serving, steering: cut.New(d.Running, d.Rebuild, p, c.limits.Idle)}
 	return c, nil
 }
 

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"encoding/base64"
 	"fmt"
 	"hash/crc32"
 	"slices"
@@ -23,6 +24,34 @@ type Deployment struct {
 	// Rebuilt says how far the adopted rebuilds had advanced in their ordered sources. A record with an earlier turn is
 	// out of order for a rebuilt store, even if the app's own task has never seen a later record.
 	Rebuilt Turns
+	// HeadStart describes the records that the last rebuild has processed before the app.
+	HeadStart HeadStart
+}
+
+// HeadStart names the stores that are ahead of the app's offsets, and says by how much. Package cut explains why.
+type HeadStart struct {
+	Stores []string
+	Inputs []HeadStartInput
+}
+
+// HeadStartInput has a rebuild's final offsets in one input topic.
+type HeadStartInput struct {
+	Topic string
+	// TopicID is in base64, or is "" if the cluster has no IDs.
+	TopicID string
+	Offsets []int64
+}
+
+// Until returns the offset below which the stores include a partition's records, or 0 if they aren't ahead there. That
+// is also the case if the topic has been recreated.
+func (h HeadStart) Until(topic string, id [16]byte, partition int32) int64 {
+	for _, in := range h.Inputs {
+		isRecreated := in.TopicID != "" && in.TopicID != base64.RawURLEncoding.EncodeToString(id[:])
+		if in.Topic == topic && !isRecreated && int(partition) < len(in.Offsets) {
+			return in.Offsets[partition]
+		}
+	}
+	return 0
 }
 
 // Turns holds turns by full topic name and partition.

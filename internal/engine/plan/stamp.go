@@ -10,6 +10,8 @@ type Stamp struct {
 	Origin Origin
 	// Redriven is set for a reprocessed dead letter and its results, which must not be dropped for their age.
 	Redriven bool
+	// InHeadStart is set if the stores in [Deployment.HeadStart] already include the record.
+	InHeadStart bool
 }
 
 // Origin says where a record came from, which decides whether it can be late.

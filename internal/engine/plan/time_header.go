@@ -5,7 +5,7 @@ import "encoding/binary"
 // HeaderTime is the last header of every record in a repartition topic. It holds a stamp, or marks the record as a
 // watermark or a partial aggregate. A watermark record has neither key nor value. The value of the header is a kind and
 // three varints. A stamp continues with a varint for its rank, and with its path. For a redriven record, 8 is added to
-// the kind:
+// the kind, and for a record in a rebuild's head start, 16:
 //
 //	stamp     | its Origin, 0 to 2 | Time minus the timestamp of the record | partition | offset | rank | path |
 //	watermark | 3                  | Time                                   | 0         | 0      |
@@ -15,7 +15,8 @@ const HeaderTime = "leat.time"
 const (
 	kindWatermark = byte(Exempt) + 1 + iota
 	kindPartial
-	kindRedriven = 8
+	kindRedriven    = 8
+	kindInHeadStart = 16
 )
 
 // AppendStamp appends the [HeaderTime] value for a record with this timestamp. The path comes last, so the caller can
@@ -24,6 +25,9 @@ func AppendStamp(dst []byte, s *Stamp, timestamp int64) []byte {
 	kind := byte(s.Origin)
 	if s.Redriven {
 		kind |= kindRedriven
+	}
+	if s.InHeadStart {
+		kind |= kindInHeadStart
 	}
 	dst = appendTimeHeader(dst, kind, s.Time-timestamp, int64(s.Partition), s.Offset)
 	return append(binary.AppendVarint(dst, int64(s.Rank)), s.Path...)
@@ -36,7 +40,7 @@ func StampOf(r *Record) Stamp {
 	if ok && h.kind == kindPartial {
 		return Stamp{Turn: Turn{Time: r.Timestamp + h.time}, Origin: Exempt}
 	}
-	origin := Origin(h.kind &^ kindRedriven)
+	origin := Origin(h.kind &^ (kindRedriven | kindInHeadStart))
 	if !ok || origin > Exempt {
 		return Stamp{Turn: Turn{Time: r.Timestamp}}
 	}
@@ -48,7 +52,7 @@ func StampOf(r *Record) Stamp {
 		Offset:    h.offset,
 		Path:      string(h.rest[max(0, size):]),
 	}
-	return Stamp{Turn: turn, Origin: origin, Redriven: h.kind&kindRedriven != 0}
+	return Stamp{Turn: turn, Origin: origin, Redriven: h.kind&kindRedriven != 0, InHeadStart: h.kind&kindInHeadStart != 0}
 }
 
 // AppendPartial appends the [HeaderTime] value for a partial aggregate of several records. None of them was late, so

@@ -97,14 +97,14 @@ func (w *World) Deploy(p *plan.Physical) {
 		w.produce()
 	}
 	w.useRebuild(d)
-	var rebuilt plan.Turns
+	var rebuilt deploy.Outcome
 	if w.rebuild != nil {
 		w.completeRebuild()
 		if w.err == nil && w.returnsToServing() {
 			w.Deploy(p)
 			return
 		}
-		rebuilt = w.rebuild.Position(w.now).LatestTurns()
+		rebuilt = w.rebuild.Position(w.now).Outcome()
 		w.rebuild.Over = true // its processes keep running, as if they had missed the adoption
 	}
 	if w.err == nil {

@@ -36,7 +36,7 @@ type Config struct {
 	// Drain is set if the app drains. The task then processes its inputs only up to [plan.Progress.Horizon].
 	Drain bool
 	// Cut is nil unless the task belongs to a rebuild. It returns the latest cut, or nil before the first one is known.
-	// The owner must not add input records from [Cut.ReadUntil] on.
+	// The owner must not add input records from [Task.ReadLimit] on.
 	Cut func() *Cut
 	// Replay is set if the input is recorded, see [plan.AgentContext].
 	Replay bool

@@ -51,6 +51,9 @@ func (c taskContext) Reads(source int) bool { return c.t.Reads(source) }
 func (c taskContext) Advance(r *plan.Record, eventTime int64) plan.Stamp {
 	t := c.t
 	stamp := t.running.input.stamp(r, eventTime)
+	if r.Offset < t.running.rebuiltUntil {
+		stamp.InHeadStart = true
+	}
 	t.time.streamTime = max(t.time.streamTime, stamp.Time)
 	return stamp
 }

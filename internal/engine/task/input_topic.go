@@ -239,6 +239,8 @@ func (in *topicInput) follow(time int64) bool {
 	return true
 }
 
+func (in *topicInput) partitionTime() watermark.PartitionTime { return in.time }
+
 func (in *topicInput) greatestSeen() int64 { return max(in.seen, in.reached()) }
 
 // seeAhead looks at the last fetched record. Its event time counts only if it would pass the guards whatever the

@@ -131,7 +131,7 @@ func (m *merge) mayRun(c *candidate) bool {
 		return false
 	}
 	for _, s := range m.ordered {
-		if s.orderedInput().mayPrecede(c.turn, s == c.source) && !m.tryProof(s, c.turn.Time) {
+		if s.orderedInput().mayPrecede(c.turn, s == c.source) && m.mayStillReceive(s, c.turn.Time) {
 			m.awaited = s
 			m.host.hurry()
 			return false
@@ -139,6 +139,14 @@ func (m *merge) mayRun(c *candidate) bool {
 	}
 	m.awaited = nil
 	return true
+}
+
+// mayStillReceive reports whether a record up to a time can be on its way to an ordered source.
+func (m *merge) mayStillReceive(s *source, time int64) bool {
+	if s.ahead.hasNext {
+		return s.requestUntil(time)
+	}
+	return !m.tryProof(s, time)
 }
 
 // awaitsChunk reports whether the merge waits for an unordered source without a head, see fetchWaitMS.

@@ -19,13 +19,12 @@ type Cut struct {
 	Drained bool
 	// Ends has the end offsets of the topics that will receive no further records before the cut.
 	Ends map[string][]int64
+	// HeadStarts has the input topics in which tasks read beyond Inputs.
+	HeadStarts map[string]*HeadStart
 }
 
-// ReadUntil returns the offset from which an input partition has no record that belongs to the cut. c may be nil.
+// ReadUntil returns the offset from which the serving program has processed no record in an input partition.
 func (c *Cut) ReadUntil(topic string, partition int32) int64 {
-	if c == nil {
-		return 0
-	}
 	return c.of(topic, partition).readUntil()
 }
 
@@ -38,6 +37,11 @@ func (c *Cut) of(topic string, partition int32) (own partitionCut) {
 		own.end = ends[partition]
 		own.hasEnd = true
 	}
+	if h := c.HeadStarts[topic]; h != nil && int(partition) < len(h.Available) {
+		own.headStart = h
+		own.available = h.Available[partition]
+	}
+	own.number = c.Step.Cut
 	return own
 }
 
@@ -49,6 +53,11 @@ type partitionCut struct {
 	// end is the partition's entry in Cut.Ends.
 	end    int64
 	hasEnd bool
+	// headStart is nil unless the partition has one. available is the partition's entry in it.
+	headStart *HeadStart
+	available int64
+	// number is Cut.Step.Cut.
+	number int64
 }
 
 func (c partitionCut) readUntil() int64 { return max(c.offset, c.input.ReadUntil()) }
@@ -145,10 +154,14 @@ func (t *Task) restIfCommitted() {
 	}
 }
 
-// owesStep reports whether a source is ready to complete the cut's step.
+// owesStep reports whether a source is ready to complete the cut's step. Sources finish their head starts together,
+// because one source's records can extend the head start of another.
 func (t *Task) owesStep(s *source) bool {
 	cut := t.rebuild.cut
-	return cut != nil && cut.Drained && !s.step.Includes(cut.Step) && s.isAtCut()
+	if cut == nil || !cut.Drained || s.step.Includes(cut.Step) {
+		return false
+	}
+	return s.isAtCut() && !slices.ContainsFunc(t.merge.sources, (*source).isInHeadStart)
 }
 
 // noticeStep asks for a commit if that would complete a step.

@@ -22,6 +22,10 @@ type source struct {
 	// rebuiltTurn is the source's entry in [plan.Deployment.Rebuilt]. It only serves to count records. Raising the task's
 	// latest turn instead would also postpone the updates of the stores that weren't rebuilt.
 	rebuiltTurn plan.Turn
+	// rebuiltUntil is the offset below which records get [plan.Stamp.InHeadStart].
+	rebuiltUntil int64
+	// ahead is used only in a rebuild, see head_start.go.
+	ahead readAheadState
 	// proof is the proof of order that an ordered source is using, see proof.go.
 	proof plan.Progress
 	// fetchedAtIdleStep is the buffer's end at the last idle step, see [Task.stepPastIdle].
@@ -49,11 +53,12 @@ func (t *Task) newSource(index int) *source {
 		committed:   checkpoint.Initial(),
 		rebuiltTurn: noTurn,
 	}
-	if t.cfg.Deployment != nil {
-		s.rebuiltTurn = t.cfg.Deployment.Rebuilt.At(s.topic, int(s.number))
-	}
 	if index < len(t.cfg.TopicIDs) {
 		s.topicID = t.cfg.TopicIDs[index]
+	}
+	if d := t.cfg.Deployment; d != nil {
+		s.rebuiltTurn = d.Rebuilt.At(s.topic, int(s.number))
+		s.rebuiltUntil = d.HeadStart.Until(s.topic, s.topicID, s.number)
 	}
 	if spec.Timed {
 		s.times.AheadMS = spec.Guards.AheadMS
@@ -69,6 +74,7 @@ func (s *source) reopen() {
 	s.shift = s.committed.Input.Shift
 	s.postponed = 0
 	s.step = s.committed.Input.Step
+	s.ahead = readAheadState{}
 	s.proof = plan.Progress{}
 	s.fetchedAtIdleStep = 0
 	s.mustRefetch = false
@@ -86,6 +92,14 @@ func (s *source) readAhead() error {
 
 // orderedInput returns the input of a source that is ordered.
 func (s *source) orderedInput() orderedInput { return s.input.(orderedInput) }
+
+// wasRebuilt reports whether the rebuilt stores already include one of the source's records.
+func (s *source) wasRebuilt(r *plan.Record) bool {
+	if s.spec.Internal {
+		return plan.StampOf(r).InHeadStart
+	}
+	return r.Offset < s.rebuiltUntil
+}
 
 func (s *source) hasHead() bool { return len(s.input.head(1)) > 0 }
 

@@ -253,7 +253,7 @@ func (t *Task) runBatch(s *source, limit int) (int, error) {
 	t.records += uint64(n)
 	t.failures.noteProcessed(Record{Source: s.index, Offset: records[n-1].Offset})
 	if s.spec.Ordered {
-		t.checkOrder(s)
+		t.checkOrder(s, &records[0])
 	}
 	consumeErr := s.input.consume(n)
 	if err == nil {
@@ -263,12 +263,13 @@ func (t *Task) runBatch(s *source, limit int) (int, error) {
 }
 
 // checkOrder counts an ordered source's head, which has just been processed, if it has missed its turn.
-func (t *Task) checkOrder(s *source) {
+func (t *Task) checkOrder(s *source, head *plan.Record) {
 	turn, ok := s.orderedInput().turnInModel()
 	if !ok || turn.Time == plan.NoTime {
 		return
 	}
-	inOrder := t.time.reach(&turn) && turn.Compare(&s.rebuiltTurn) >= 0
+	missedRebuild := turn.Compare(&s.rebuiltTurn) < 0 && !s.wasRebuilt(head)
+	inOrder := t.time.reach(&turn) && !missedRebuild
 	if !inOrder && t.cfg.OutOfOrder != nil {
 		t.cfg.OutOfOrder(s.topic)
 	}

@@ -160,6 +160,9 @@ func (c *unsortedClock) observe(p *plan.InputProgress) bool {
 	if c.idle || !isAtEnd || !c.isIdleIn(p) {
 		return false
 	}
+	if c.cut.isSorted() {
+		return false // a rebuild would close windows that the serving program hasn't reached, and nobody would emit them
+	}
 	c.idle = true
 	c.floor = max(c.floor, c.time.Time)
 	c.host.markDirty()
@@ -173,6 +176,8 @@ func (c *unsortedClock) follow(time int64) bool {
 	c.floor = time
 	return true
 }
+
+func (c *unsortedClock) partitionTime() watermark.PartitionTime { return c.time.PartitionTime }
 
 func (c *unsortedClock) greatestSeen() int64 { return max(c.seen, c.time.Time, c.floor) }
 

@@ -229,6 +229,9 @@ func (t *Task) fetch(source int) {
 		return
 	}
 	t.feeds[source] = t.worker.cluster.FetchSource(t.Sub.Sources[source], p, topic, from)
+	if t.worker.cfg.Cut != nil && !t.Sub.Sources[source].Internal {
+		t.feeds[source] = &rebuildFeed{Feed: t.feeds[source], task: t.Operators, source: source, next: from}
+	}
 }
 
 // halt ends what run has started, before the operators are discarded.

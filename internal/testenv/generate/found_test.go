@@ -498,3 +498,57 @@ func TestProgramWithMillionsOfResultsIsReplaced(t *testing.T) {
 		t.Errorf("the case emits more than %d records", largestVolume)
 	}
 }
+
+func TestAddedAggregationOrdersALaggingPartition(t *testing.T) {
+	check(t, Case{
+		Partitions: 4, Tail: 30, Schedule: 396216,
+		Program: model.Program{
+			0: {Op: "From", Salt: 400},
+			1: {Op: "GroupBy", In: []int{0}, Salt: 63},
+			2: {
+				Op: "Aggregate", In: []int{1}, Salt: 730, Fold: "Chain",
+				Windows: model.Windows{Kind: "Hopping", Size: 5, Advance: 5, OnClose: true}, How: model.How{Added: true},
+			},
+			3: {Op: "To", In: []int{2}, Salt: 548},
+			4: {Op: "To", In: []int{0}, Salt: 742},
+		},
+		Input: []model.Event{
+			{Partition: 2, Key: "c", Value: "v11", Time: 1005},
+			{Key: "b", Value: "v14", Time: 1006},
+		},
+	})
+}
+
+func TestAddedAggregationWithALateOutputOrdersALaggingPartition(t *testing.T) {
+	check(t, Case{
+		Partitions: 2, Tail: 10800000, Schedule: 605244,
+		Program: model.Program{
+			0: {Op: "From", Salt: 107},
+			1: {Op: "GroupBy", In: []int{0}, Salt: 121, How: model.How{Added: true}},
+			2: {Op: "Aggregate", In: []int{1}, Salt: 69, Fold: "Reduce", Windows: model.Windows{Kind: "Days"}},
+			3: {Op: "Side", In: []int{2}, Salt: 45},
+			4: {Op: "To", In: []int{0}, Salt: 282},
+			5: {Op: "To", In: []int{2}, Salt: 74},
+			6: {Op: "To", In: []int{3}, Salt: 176},
+		},
+		Input: []model.Event{{Key: "a", Value: "v2", Time: 1200}},
+	})
+}
+
+func TestIdleRebuildClosesNoWindowAheadOfTheServingProgram(t *testing.T) {
+	hopping := func(size int64) model.Windows {
+		return model.Windows{Kind: "Hopping", Size: size, Advance: size, OnClose: true}
+	}
+	check(t, Case{
+		Partitions: 1, Tail: 30,
+		Program: model.Program{
+			0: {Op: "From", Salt: 61, Disorder: 30},
+			1: {Op: "GroupBy", In: []int{0}, Salt: 418},
+			2: {Op: "Aggregate", In: []int{1}, Salt: 475, Fold: "Chain", Windows: hopping(1)},
+			3: {Op: "To", In: []int{2}, Salt: 339},
+			4: {Op: "Aggregate", In: []int{1}, Salt: 475, Fold: "Chain", Windows: hopping(12), How: model.How{Added: true}},
+			5: {Op: "To", In: []int{4}},
+		},
+		Input: []model.Event{{Key: "b", Value: "v21", Time: 1308}},
+	})
+}

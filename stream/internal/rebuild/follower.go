@@ -1,8 +1,8 @@
 // Package rebuild ties a rebuild to the app that it runs for.
 //
-// A rebuild is an ordinary app with its own ID, consumer group and topics. The one difference is that it never reads
-// past the offsets that the serving app has committed. Those offsets are called the cut. When the serving app stops, the
-// rebuild therefore ends with exactly the records that the app has processed.
+// A rebuild is an ordinary app with its own ID, consumer group and topics. The one difference is that it follows the
+// offsets that the serving app has committed. Those offsets are called the cut. When the serving app stops, the rebuild
+// therefore ends with the records that the app has processed, and perhaps a head start that keeps them in order.
 //
 // Package cut makes the decisions, and docs/contributing/decisions/rebuilds.md describes the whole mechanism.
 package rebuild
@@ -58,7 +58,7 @@ type Offsets map[client.Partition]int64
 // New returns a follower that has no cut until the first [Follower.Poll].
 func New(cfg Config) *Follower {
 	f := &Follower{cfg: cfg, app: plan.RebuildApp(cfg.Serving.App, cfg.Rebuild.ID)}
-	f.rebuild = cut.New(cfg.Serving, cfg.Plan, f.app, cfg.IdleTimeout)
+	f.rebuild = cut.New(cfg.Serving, cfg.Rebuild, cfg.Plan, cfg.IdleTimeout)
 	return f
 }
 
@@ -86,12 +86,12 @@ func (f *Follower) ServingCommits(ctx context.Context) (deploy.Commits, error) {
 func (f *Follower) advance(ctx context.Context) (*cut.Position, *progress.Snapshot, error) {
 	f.reading.Lock()
 	defer f.reading.Unlock()
-	// The rebuild's offsets are read first. So they can only be past the cut if the serving app has gone back.
-	own, err := f.snapshot(ctx, f.app, f.rebuild.OwnTopics)
+	// The rebuild's offsets are read first. So without a head start, they are past the cut only if the serving app has gone back.
+	own, err := f.snapshot(ctx, f.app, f.rebuild.OwnTopics, nil)
 	if err != nil {
 		return nil, nil, err
 	}
-	served, err := f.snapshot(ctx, f.cfg.Serving.App, f.rebuild.ServingTopics)
+	served, err := f.snapshot(ctx, f.cfg.Serving.App, f.rebuild.ServingTopics, f.rebuild.HeadStartTopics())
 	if err != nil {
 		return nil, nil, err
 	}
@@ -104,9 +104,10 @@ func (f *Follower) advance(ctx context.Context) (*cut.Position, *progress.Snapsh
 	return position, own, nil
 }
 
-func (f *Follower) snapshot(ctx context.Context, app string, needed func() ([]string, []deploy.Place)) (*progress.Snapshot, error) {
+// snapshot reads an app's offsets. stable lists the topics whose last stable offsets are needed too.
+func (f *Follower) snapshot(ctx context.Context, app string, needed func() ([]string, []deploy.Place), stable []string) (*progress.Snapshot, error) {
 	topics, places := needed()
-	s, err := plantopic.ReadSnapshot(ctx, f.cfg.Client, app, plantopic.Query{Ends: topics}, time.Now)
+	s, err := plantopic.ReadSnapshot(ctx, f.cfg.Client, app, plantopic.Query{Ends: topics, Lag: stable}, time.Now)
 	if err != nil {
 		return nil, err
 	}
@@ -165,8 +166,8 @@ type Status struct {
 	Complete bool
 	// Gap is the result of [cut.Position.CheckSeamless].
 	Gap error
-	// LatestTurns is the result of [cut.Position.LatestTurns].
-	LatestTurns plan.Turns
+	// Outcome is the result of [cut.Position.Outcome].
+	Outcome deploy.Outcome
 }
 
 // Behind returns how many offsets the rebuild has yet to commit in order to reach some targets.
@@ -184,7 +185,7 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 		return Status{}, err
 	}
 	s := Status{Cut: Offsets{}, Targets: Offsets{}, Committed: Offsets{}, Complete: position.Complete(), Gap: position.CheckSeamless()}
-	s.LatestTurns = position.LatestTurns()
+	s.Outcome = position.Outcome()
 	s.Sorting = map[client.Partition]plan.Turn{}
 	topics, _ := f.rebuild.OwnTopics()
 	for _, topic := range topics {
@@ -204,6 +205,9 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 			}
 			s.Cut[p] = served[i].Offset
 			s.Targets[p] = served[i].Offset
+			if position.Cut.HeadStarts[topic] != nil {
+				continue
+			}
 			if last := at.Checkpoint.Provenance.Last; last.Fingerprint != 0 && last.Offset >= position.Cut.ReadUntil(topic, p.Partition) {
 				return s, &AheadError{App: f.app, Partition: p}
 			}

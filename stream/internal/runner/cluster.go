@@ -46,9 +46,6 @@ func (c *cluster) FetchSource(s plan.Source, p client.Partition, topic [16]byte,
 	if s.Keyed && f.partitions > 1 {
 		f.keys = c.cfg.Keys[p.Topic]
 	}
-	if c.cfg.Follower != nil && !s.Internal {
-		return c.cfg.Follower.Limit(f, p, from)
-	}
 	return f
 }
 

@@ -20,7 +20,6 @@ import (
 	"github.com/leatlog/leat/stream/internal/callslots"
 	"github.com/leatlog/leat/stream/internal/keys"
 	"github.com/leatlog/leat/stream/internal/monitor"
-	"github.com/leatlog/leat/stream/internal/rebuild"
 	"github.com/leatlog/leat/stream/internal/topics"
 )
 
@@ -44,8 +43,6 @@ type Config struct {
 	TransactionalID func(worker int) string
 	// Fenced is called when a worker has closed its tasks, because the group has refused its offsets.
 	Fenced func()
-	// Follower is nil unless the app is a rebuild.
-	Follower *rebuild.Follower
 
 	slots callslots.Pool
 }

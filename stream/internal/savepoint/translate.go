@@ -45,18 +45,14 @@ func (x *index) translate(a *app, c copies) (*app, error) {
 	m := *a.Manifest
 	out.Manifest = &m
 	m.Topics = slices.Clone(m.Topics)
-	m.EndsAtRecreation = maps.Clone(m.EndsAtRecreation)
 	for i := range m.Topics {
 		t := &m.Topics[i]
 		if id, copied := c.ids[t.Topic]; copied && t.ID == base64.RawURLEncoding.EncodeToString(x.topic(t.Topic).ID) {
 			t.ID = base64.RawURLEncoding.EncodeToString(id[:])
 		}
 	}
-	for name, ends := range m.EndsAtRecreation {
-		if _, copied := c.ids[name]; copied {
-			m.EndsAtRecreation[name] = c.all(name, ends)
-		}
-	}
+	m.EndsAtRecreation = c.byTopic(m.EndsAtRecreation)
+	m.HeadStart.Offsets = c.byTopic(m.HeadStart.Offsets)
 	m.Translate(a.commits(), out.commits())
 	return out, nil
 }
@@ -73,6 +69,17 @@ func (a *app) commits() deploy.Commits {
 func (c copies) all(topic string, offsets []int64) (translated []int64) {
 	for i, offset := range offsets {
 		translated = append(translated, c.to(client.Partition{Topic: topic, Partition: int32(i)}, offset))
+	}
+	return translated
+}
+
+// byTopic returns a copy of some topics' offsets, in which those of the copied topics are translated.
+func (c copies) byTopic(offsets map[string][]int64) map[string][]int64 {
+	translated := maps.Clone(offsets)
+	for topic := range offsets {
+		if _, copied := c.ids[topic]; copied {
+			translated[topic] = c.all(topic, offsets[topic])
+		}
 	}
 	return translated
 }

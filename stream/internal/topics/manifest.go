@@ -116,8 +116,9 @@ type verdict struct {
 	differences  []deploy.Difference
 	manifest     *deploy.Manifest
 	deployment   *plan.Deployment
-	// commits are the offsets at which the manifest takes over.
-	commits deploy.Commits
+	// previous is the manifest from which this one takes over, and commits are the offsets at that moment.
+	previous *deploy.Manifest
+	commits  deploy.Commits
 	// rebuild must be complete before the manifest is recorded. It is usually nil.
 	rebuild *deploy.Rebuild
 }
@@ -257,6 +258,7 @@ func (m *Manager) judge(ctx context.Context, found [][]byte, commits deploy.Comm
 	if err := m.noteRecreation(ctx, old, mine); err != nil {
 		return v, err
 	}
+	v.previous = old
 	v.commits = commits
 	err = v.deriveFromManifest()
 	return v, err

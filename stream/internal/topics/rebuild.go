@@ -82,7 +82,7 @@ func (m *Manager) hasChangelogsOf(v verdict) bool {
 }
 
 // awaitRebuild waits until the changelogs in a verdict are complete, so that the app can adopt them.
-// It then adds the rebuild's latest turns to the verdict.
+// It then adds the rebuild's outcome to the verdict.
 func (m *Manager) awaitRebuild(ctx context.Context, v *verdict) error {
 	isUnexpected := v.rebuild != nil && m.atStart.rebuild == nil
 	if isUnexpected || !m.hasChangelogsOf(*v) {
@@ -91,11 +91,11 @@ func (m *Manager) awaitRebuild(ctx context.Context, v *verdict) error {
 	if v.rebuild == nil {
 		return nil
 	}
-	turns, err := m.AwaitRebuild(ctx)
+	outcome, err := m.AwaitRebuild(ctx)
 	if err != nil {
 		return err
 	}
-	v.manifest.AdoptTurns(turns, v.commits)
+	v.manifest.Adopt(outcome, v.previous, v.commits)
 	return v.deriveFromManifest()
 }
 

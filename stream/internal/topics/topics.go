@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/engine/catalog"
+	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/worker"
@@ -51,9 +52,9 @@ type Manager struct {
 	// Checked gets the topics after each check, and those that were deleted and created again since the last one. Set it
 	// before Watch and Refresh. It must not block.
 	Checked func(found map[string]*client.Topic, recreated []*client.Topic)
-	// AwaitRebuild waits until the [Manager.PendingRebuild] is complete, and returns its latest turns. If there is
+	// AwaitRebuild waits until the [Manager.PendingRebuild] is complete, and returns its outcome. If there is
 	// such a rebuild, set this before Settle.
-	AwaitRebuild func(context.Context) (plan.Turns, error)
+	AwaitRebuild func(context.Context) (deploy.Outcome, error)
 	// Fed returns a new map for progress.Snapshot.Fed. Set it before MeasureProgress.
 	Fed func() map[string]int64
 

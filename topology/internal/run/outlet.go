@@ -87,10 +87,13 @@ func newOutlet[K, V any](i *Instance, n *graph.Node) *Outlet[K, V] {
 		if in, ok := inlets[j].(*Inlet[K, V]); ok && i.Ctx.Isolating() {
 			to = guarded(in, to)
 		}
-		if refuse := refusalOfProvisional(i, id); refuse != nil {
-			to = func(*Record[K, V]) error {
-				refuse()
-				return nil
+		if skips := i.skipRule(id); skips != nil {
+			reader := to
+			to = func(r *Record[K, V]) error {
+				if skips() {
+					return nil
+				}
+				return reader(r)
 			}
 		}
 		direct[j] = to
@@ -104,6 +107,20 @@ func newOutlet[K, V any](i *Instance, n *graph.Node) *Outlet[K, V] {
 		o.node.onlyReader = i.nodes.byID[ids[0]]
 	}
 	return o
+}
+
+// skipRule returns a function that reports whether a node must not receive the current record, or nil if it receives all.
+func (i *Instance) skipRule(id int) func() bool {
+	if refuse := refusalOfProvisional(i, id); refuse != nil {
+		return func() bool {
+			refuse()
+			return true
+		}
+	}
+	if i.hasHeadStart(i.Graph.Nodes[id]) {
+		return func() bool { return i.Stamp.InHeadStart }
+	}
+	return nil
 }
 
 // fanOut returns the sink that passes records on to all readers of a node.

@@ -251,6 +251,7 @@ func processRecord[K, V any](index int, offset int64, t *typedSource[K, V]) (don
 		} else {
 			err = t.next.Send(r)
 		}
+		i.Stamp.InHeadStart = false // whatever the stores emit later doesn't come from this record
 	}
 	runtime.KeepAlive(index)
 	runtime.KeepAlive(offset)

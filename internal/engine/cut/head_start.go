@@ -1,0 +1,78 @@
+package cut
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/internal/engine/task"
+)
+
+// mergedInputs returns the groups of input topics that need a head start. Each group feeds a sub-topology that orders
+// the records of several input partitions.
+//
+// There are no groups if any task merges an input topic with a repartition topic. Such a task could run the input's next
+// records on a proof of order that is older than the head start, and so overtake the upstream tasks.
+func (r *Rebuild) mergedInputs() (groups [][]string) {
+	isOrdered := func(s plan.Source) bool { return s.Ordered }
+	isInternal := func(topic string) bool { return !slices.Contains(r.inputs, topic) }
+	for _, sub := range r.plan.SubTopologies {
+		var inputs, repartitions int
+		for _, s := range sub.Sources {
+			if s.Ordered && s.Internal {
+				repartitions++
+			} else if s.Ordered {
+				inputs++
+			}
+		}
+		if inputs > 0 && repartitions > 0 {
+			return nil
+		}
+		if inputs > 1 || repartitions > 0 {
+			upstream := slices.Concat(r.plan.Upstream(r.own.App, sub.ID, isOrdered)...)
+			groups = append(groups, slices.DeleteFunc(upstream, isInternal))
+		}
+	}
+	return groups
+}
+
+// HeadStartTopics returns the inputs in which the rebuild can get ahead of the serving program. A snapshot of that
+// program should have their stable offsets, or the cutover will wait for the producers' open transactions.
+func (r *Rebuild) HeadStartTopics() []string { return slices.Concat(r.merged...) }
+
+// headStarts lets each merged input advance to the greatest partition time that the rebuild has reached in its group.
+func (p *Position) headStarts() map[string]*task.HeadStart {
+	starts := map[string]*task.HeadStart{}
+	for _, group := range p.merged {
+		time := p.greatestTime(group)
+		for _, topic := range group {
+			if starts[topic] == nil {
+				starts[topic] = &task.HeadStart{Available: readableEnds(p.served.Topics[topic])}
+			}
+			starts[topic].Time = max(starts[topic].Time, time)
+		}
+	}
+	return starts
+}
+
+func (p *Position) greatestTime(inputs []string) (time int64) {
+	for _, topic := range inputs {
+		for _, at := range p.rebuilt.Topics[topic] {
+			if clock := at.Checkpoint.Input.Clock; clock != nil {
+				time = max(time, clock.Time.Time)
+			}
+		}
+	}
+	return time
+}
+
+func readableEnds(partitions []progress.Partition) []int64 {
+	ends := make([]int64, len(partitions))
+	for i, at := range partitions {
+		ends[i] = at.Stable
+		if at.Stable == progress.Unknown {
+			ends[i] = at.End
+		}
+	}
+	return ends
+}

@@ -1,0 +1,223 @@
+package deploy
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
+)
+
+// HeadStart records that the last rebuild has read further than the app, as package cut explains. The app keeps those
+// records from the rebuilt stores, and passes them to all other operators.
+type HeadStart struct {
+	// Stores are the rebuilt stores. They stay listed after the app has passed the offsets, because some of the records
+	// may still be in repartition topics.
+	Stores []string `json:"stores,omitempty"`
+	// Offsets has the rebuild's final offsets, by input topic and partition.
+	Offsets map[string][]int64 `json:"offsets,omitempty"`
+}
+
+// Outcome is what the app has to know about a complete rebuild.
+type Outcome struct {
+	HeadStart HeadStart
+	// Reached has the greatest partition time in each of the head start's topics.
+	Reached map[string]int64
+	// LatestTurns says how far the rebuild's tasks have advanced in their ordered sources, by the app's topic names.
+	LatestTurns plan.Turns
+}
+
+// Adopt records the outcome of the deploy's rebuild. Call it after [Manifest.Succeed], with the same old and commits.
+func (m *Manifest) Adopt(rebuilt Outcome, old *Manifest, commits Commits) {
+	m.HeadStart = HeadStart{}
+	if ahead := rebuilt.HeadStart.aheadOf(commits); len(ahead) > 0 {
+		m.HeadStart = HeadStart{Stores: rebuilt.HeadStart.Stores, Offsets: ahead}
+		m.startAfterHeadStart(rebuilt.Reached, old)
+	}
+	m.adoptTurns(rebuilt.LatestTurns, commits)
+}
+
+// startAfterHeadStart postpones the [Start] of each new store and output that misses the results of the head start.
+func (m *Manifest) startAfterHeadStart(reached map[string]int64, old *Manifest) {
+	for i := range m.Operators {
+		o := &m.Operators[i]
+		start := find(m.Starts, m.place(o))
+		if start == nil || !m.isAdded(o, old) || !m.dependsOnRebuilt(o.Name) {
+			continue
+		}
+		for _, topic := range m.inputsFeeding(o) {
+			if m.HeadStart.Offsets[topic] != nil {
+				start.Time = max(start.Time, m.missedUntil(o, old, reached[topic]))
+			}
+		}
+	}
+}
+
+// aheadOf returns the offsets of the topics in which the app hasn't caught up yet.
+func (h HeadStart) aheadOf(commits Commits) map[string][]int64 {
+	ahead := map[string][]int64{}
+	for topic, offsets := range h.Offsets {
+		for partition, offset := range offsets {
+			var committed int64
+			if partition < len(commits[topic]) {
+				committed = commits[topic][partition].Offset
+			}
+			if committed < offset {
+				ahead[topic] = offsets
+			}
+		}
+	}
+	return ahead
+}
+
+// remainingHeadStart returns the offsets from an earlier manifest's head start that the app has yet to reach.
+func (m *Manifest) remainingHeadStart(old *Manifest, commits Commits) map[string][]int64 {
+	ahead := old.HeadStart.aheadOf(commits)
+	for topic := range ahead {
+		if m.isRecreated(topic, old) {
+			delete(ahead, topic)
+		}
+	}
+	return ahead
+}
+
+// continueHeadStart takes over an earlier manifest's head start. If the structure has changed, the deploy has replaced
+// any store that was still ahead, see [comparison.interruptsHeadStart].
+func (m *Manifest) continueHeadStart(old *Manifest, commits Commits) {
+	m.HeadStart = HeadStart{Stores: old.HeadStart.Stores}
+	if ahead := m.remainingHeadStart(old, commits); len(ahead) > 0 && m.Structure() == old.Structure() {
+		m.HeadStart.Offsets = ahead
+	}
+}
+
+// interruptsHeadStart reports whether the deploy changes the structure while a store is still ahead of the app. The
+// store is then rebuilt again, because the new structure may not allow a head start.
+func (c *comparison) interruptsHeadStart(store string) bool {
+	if c.history == nil || !slices.Contains(c.old.HeadStart.Stores, store) {
+		return false
+	}
+	return len(c.new.remainingHeadStart(c.old, c.history.Commits)) > 0 && c.new.Structure() != c.old.Structure()
+}
+
+// headStartForTasks returns the head start in the form that tasks need.
+func (m *Manifest) headStartForTasks() plan.HeadStart {
+	h := plan.HeadStart{Stores: m.HeadStart.Stores}
+	for _, t := range m.Topics {
+		if offsets := m.HeadStart.Offsets[t.Topic]; offsets != nil && t.Role == "source" {
+			h.Inputs = append(h.Inputs, plan.HeadStartInput{Topic: t.Topic, TopicID: t.ID, Offsets: offsets})
+		}
+	}
+	return h
+}
+
+// allowsHeadStart reports whether a rebuild may process records before the app does. That takes two things:
+//
+//   - The app can tell which records the rebuilt stores already include.
+//   - Nothing is lost although these stores emit no results for those records.
+func (c *comparison) allowsHeadStart(r *Rebuild) bool {
+	if len(r.Outputs) > 0 || slices.ContainsFunc(r.Inputs, c.isReadOutOfOffsetOrder) {
+		return false
+	}
+	for i := range c.new.Operators {
+		o := &c.new.Operators[i]
+		if c.new.isRebuilt(o.Store) && c.new.isFedByKeptStore(o) {
+			return false
+		}
+		if slices.Contains(r.Operators, o.Name) && !c.pinHolds(o, r) {
+			return false
+		}
+		if c.new.dependsOnRebuilt(o.Name) && c.needsEveryResult(o) {
+			return false
+		}
+	}
+	return true
+}
+
+// isReadOutOfOffsetOrder reports whether one offset per partition can't describe the records that the app has processed.
+func (c *comparison) isReadOutOfOffsetOrder(topic string) bool {
+	isSortedOrSplit := func(commit checkpoint.Commit) bool {
+		return commit.Checkpoint.Input.Unsorted != nil || commit.Checkpoint.Input.Split.From > 0
+	}
+	input := c.new.topic(ManifestTopic{Topic: topic, Role: "source"})
+	return input.DisorderMS > 0 || slices.ContainsFunc(c.history.Commits[topic], isSortedOrSplit)
+}
+
+// isFedByKeptStore reports whether an operator receives the results of a store that isn't rebuilt. Such a result can
+// combine records from the head start with later ones, so the app could neither skip it nor apply it.
+func (m *Manifest) isFedByKeptStore(o *ManifestOperator) bool {
+	return slices.ContainsFunc(m.walk([]string{o.Name}, m.feeders), func(from *ManifestOperator) bool {
+		return from.Store != "" && !m.isRebuilt(from.Store)
+	})
+}
+
+// pinHolds reports whether an operator in a rebuild can take further records while its event time stays pinned to the
+// serving program's. Only fixed windows can, and only if no other part of the rebuild waits for them to close.
+func (c *comparison) pinHolds(o *ManifestOperator, r *Rebuild) bool {
+	if c.old.Pins(c.new, o.Store) == nil {
+		return true
+	}
+	if slices.Contains([]string{plan.SlidingWindows, plan.SessionWindows, plan.JoinWindows}, o.Windows.Kind) {
+		return false
+	}
+	isInRebuild := func(reader *ManifestOperator) bool { return slices.Contains(r.Operators, reader.Name) }
+	return !o.Final() || !slices.ContainsFunc(c.new.receivers(o.Name), isInRebuild)
+}
+
+func (m *Manifest) dependsOnRebuilt(operator string) bool {
+	return slices.ContainsFunc(m.walk([]string{operator}, m.dependencies), func(o *ManifestOperator) bool { return m.isRebuilt(o.Store) })
+}
+
+// needsEveryResult reports whether a head start would harm an operator that depends on rebuilt stores. What the deploy
+// adds is usually unharmed, because it simply starts where the rebuild has ended.
+func (c *comparison) needsEveryResult(o *ManifestOperator) bool {
+	m := c.new
+	switch {
+	case m.isRebuilt(o.Store):
+		return false
+	case o.Role == prop.Sink:
+		return c.existedBefore(o) && c.missesResults(o)
+	case o.Calls != prop.NoCalls, m.exposesLookups(o):
+		return true
+	case o.Store != "":
+		return slices.ContainsFunc(m.behind(o.Name), c.existedBefore)
+	}
+	return false
+}
+
+// existedBefore reports whether the previous program had an operator's store or output.
+func (c *comparison) existedBefore(o *ManifestOperator) bool {
+	place := c.new.place(o)
+	return place != "" && c.old.hasPlace(place)
+}
+
+// exposesLookups reports whether an operator looks up a rebuilt table, and sends its results to anything but rebuilt
+// stores. The records in a head start would find rows from their future.
+func (m *Manifest) exposesLookups(o *ManifestOperator) bool {
+	if lookups := o.Inputs[len(o.senders()):]; !slices.ContainsFunc(lookups, m.dependsOnRebuilt) {
+		return false
+	}
+	isRebuilt := func(later *ManifestOperator) bool { return m.isRebuilt(later.Store) }
+	return slices.ContainsFunc(m.reached(o.Name, isRebuilt), func(later *ManifestOperator) bool {
+		return m.place(later) != "" && !isRebuilt(later)
+	})
+}
+
+// missesResults reports whether a head start would leave a gap in an existing output. There is none in a table, which
+// is corrected at the cutover, or in the final results of pinned windows, which stay open until then.
+func (c *comparison) missesResults(sink *ManifestOperator) bool {
+	m := c.new
+	if slices.ContainsFunc(m.pathTo(sink), func(o *ManifestOperator) bool { return o.Role == prop.LateOutput }) {
+		return true
+	}
+	return slices.ContainsFunc(m.storeOperators(), func(store *ManifestOperator) bool {
+		if !m.isRebuilt(store.Store) {
+			return false
+		}
+		outputs := m.outputsOf(store)
+		isPinned := c.old.Pins(m, store.Store) != nil
+		if slices.Contains(outputs.tables, sink) {
+			return store.Windows != nil && !isPinned
+		}
+		return slices.Contains(outputs.streams, sink) && !(store.Final() && isPinned)
+	})
+}

@@ -1,0 +1,113 @@
+package task
+
+import (
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/watermark"
+)
+
+// This file lets a rebuild read beyond the serving program's offsets. Package cut explains why.
+
+// HeadStart says how far a rebuild reads beyond the serving program in one input topic.
+type HeadStart struct {
+	// Time is the latest turn time to include.
+	Time int64
+	// Available has the offset up to which each partition can be read now. Tasks don't wait for later records.
+	Available []int64
+}
+
+// readAheadState is what a source knows about the records beyond those that it has received.
+type readAheadState struct {
+	// nextTime is the turn time of the first record that the owner holds back. It is valid if hasNext is set.
+	nextTime int64
+	hasNext  bool
+	// wanted is the latest time at which one of the task's records has waited for this source.
+	wanted int64
+}
+
+// ReadLimit is called in a rebuild, when an input topic's source needs its next chunk. It takes the fetched records, and
+// returns the offset from which the owner must hold them back for now.
+func (t *Task) ReadLimit(source int, fetched []plan.Record) int64 {
+	t.followCut()
+	s := t.sources[source]
+	s.ahead.hasNext = false
+	if s.cut.headStart == nil {
+		return s.cut.readUntil()
+	}
+	if s.buffer.end < s.requiredOffset() || s.hasConfirmedCut() {
+		return s.requiredOffset()
+	}
+	return min(s.endOfHeadStart(fetched), s.cut.available)
+}
+
+// requiredOffset returns the offset up to which a source with a head start must read, whatever the records' times are.
+func (s *source) requiredOffset() int64 {
+	return max(s.cut.readUntil(), s.committed.Input.ReadUntil())
+}
+
+// hasConfirmedCut reports whether the source has completed a step towards the current cut. Other tasks then rely on it
+// to read nothing more.
+func (s *source) hasConfirmedCut() bool { return s.step.Cut >= s.cut.number }
+
+// endOfHeadStart returns the offset of the first fetched record whose turn is after the head start, or noLimit.
+func (s *source) endOfHeadStart(fetched []plan.Record) int64 {
+	in := s.input.(externalInput)
+	time := in.partitionTime()
+	for i := range fetched {
+		if in.isLoadedFirst(&fetched[i]) {
+			continue
+		}
+		var ok bool
+		time, ok = s.timeAfterFirst(time, fetched[i:])
+		if !ok {
+			return fetched[i].Offset
+		}
+		if time.Time > max(s.cut.headStart.Time, s.ahead.wanted) {
+			s.ahead.nextTime = time.Time
+			s.ahead.hasNext = i == 0
+			return fetched[i].Offset
+		}
+	}
+	return noLimit
+}
+
+// timeAfterFirst returns the partition time after the first of some records, or false if that record can't be decoded
+// at the moment. As in a [topicInput], a jump counts unless the following record refutes it.
+func (s *source) timeAfterFirst(before watermark.PartitionTime, records []plan.Record) (watermark.PartitionTime, bool) {
+	eventTime, ok := s.host.eventTime(s.index, &records[0])
+	after, doubt := before.After(eventTime, records[0].Timestamp, s.spec.Guards)
+	if doubt != watermark.Unconfirmed {
+		return after, ok
+	}
+	if len(records) > 1 {
+		eventTime, ok = s.host.eventTime(s.index, &records[1])
+		if following, _ := after.After(eventTime, records[1].Timestamp, s.spec.Guards); following.Time < after.Jump {
+			return after, ok
+		}
+	}
+	return watermark.PartitionTime{Time: after.Jump, Jump: plan.NoTime}, ok
+}
+
+// requestUntil reports whether the record that the owner holds back may precede a time. If so, it extends the head
+// start to that time.
+func (s *source) requestUntil(time int64) bool {
+	if s.ahead.nextTime > time {
+		return false
+	}
+	if time > s.ahead.wanted {
+		s.ahead.wanted = time
+		s.buffer.effort.steps++ // so that the owner calls ReadLimit again before it sleeps
+	}
+	return true
+}
+
+// isInHeadStart reports whether a source has a head start, and has yet to process some of it.
+func (s *source) isInHeadStart() bool {
+	if s.cut.headStart == nil || s.hasConfirmedCut() {
+		return false
+	}
+	if s.input.position() < max(s.buffer.end, s.requiredOffset()) {
+		return true
+	}
+	nextIsLater := s.ahead.hasNext && s.ahead.nextTime > s.cut.headStart.Time
+	return !nextIsLater && s.buffer.end < s.cut.available
+}

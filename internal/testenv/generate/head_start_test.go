@@ -1,0 +1,60 @@
+package generate
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/leatlog/leat/internal/engine/schedule"
+	"github.com/leatlog/leat/internal/testenv/model"
+	"github.com/leatlog/leat/internal/testenv/slow"
+)
+
+// Few arbitrary programs give a rebuild a head start, so these cases aim at one.
+func TestHeadStartPrograms(t *testing.T) { checkSeeds(t, withHeadStart, slow.Size[uint64](20, 100)) }
+
+// withHeadStart returns a case that adds or rebuilds an order-dependent aggregation in the middle of a backlog.
+func withHeadStart(seed uint64) Case {
+	random := rand.New(rand.NewPCG(seed, 67))
+	c := Case{Partitions: 2 + random.Int32N(3), Tail: 100, Pace: schedule.Backlog, Schedule: 1 + seed}
+	add := func(s model.Step, in ...int) int {
+		s.In = in
+		s.Salt = random.IntN(1000)
+		c.Program = append(c.Program, s)
+		return len(c.Program) - 1
+	}
+
+	sources := []int{add(model.Step{Op: model.From}), add(model.Step{Op: model.From})}
+	for _, source := range sources {
+		add(model.Step{Op: model.To}, source)
+	}
+	stream := sources[0]
+	switch random.IntN(3) {
+	case 1:
+		stream = add(model.Step{Op: model.Merge}, sources...)
+	case 2:
+		stream = add(model.Step{Op: model.JoinTable}, stream, add(model.Step{Op: model.ToTable}, sources[1]))
+	}
+	group := add(model.Step{Op: []model.Op{model.GroupBy, model.GroupBy, model.GroupByKey}[random.IntN(3)]}, stream)
+	add(model.Step{Op: model.To}, stream)
+	if random.IntN(2) == 0 { // this store must still receive the records that the rebuilt one skips
+		add(model.Step{Op: model.To}, add(model.Step{Op: model.Aggregate, Fold: model.Sum}, group))
+	}
+
+	size := 5 + random.Int64N(40)
+	chain := model.Step{Op: model.Aggregate, Fold: model.Chain}
+	chain.Windows = model.Windows{Kind: model.Hopping, Size: size, Advance: size, OnClose: random.IntN(2) == 0}
+	if random.IntN(3) == 0 {
+		c.Raises = 1 + seed
+	} else {
+		chain.How.Added = true
+	}
+	add(model.Step{Op: model.To}, add(chain, group))
+
+	time := int64(1000)
+	for i := range int64(30) {
+		time += random.Int64N(4)
+		key := string(rune('a' + random.IntN(6)))
+		c.Input = append(c.Input, model.Event{Source: sources[random.IntN(2)], Key: key, Value: "v" + model.Text(i), Time: time})
+	}
+	return c
+}
