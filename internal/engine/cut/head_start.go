@@ -41,13 +41,13 @@ func (r *Rebuild) mergedInputs() (groups [][]string) {
 func (r *Rebuild) HeadStartTopics() []string { return slices.Concat(r.merged...) }
 
 // headStarts lets each merged input advance to the greatest partition time that the rebuild has reached in its group.
-func (p *Position) headStarts() map[string]*task.HeadStart {
-	starts := map[string]*task.HeadStart{}
+func (p *Position) headStarts() map[string]*task.HeadStartLimit {
+	starts := map[string]*task.HeadStartLimit{}
 	for _, group := range p.merged {
 		time := p.greatestTime(group)
 		for _, topic := range group {
 			if starts[topic] == nil {
-				starts[topic] = &task.HeadStart{Available: readableEnds(p.served.Topics[topic])}
+				starts[topic] = &task.HeadStartLimit{Available: readableEnds(p.served.Topics[topic])}
 			}
 			starts[topic].Time = max(starts[topic].Time, time)
 		}

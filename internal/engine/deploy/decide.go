@@ -46,6 +46,9 @@ func (c *comparison) decide() {
 	var outdated []*ManifestOperator
 	for _, o := range c.new.storeOperators() {
 		why := c.whyOutdated(o)
+		if why == "" && c.interruptsHeadStart(o.Store) {
+			why = "the app hasn't caught up with the store's last rebuild"
+		}
 		c.decisions[o.Store] = &Decision{Action: Keep, Store: o.Store, Why: why}
 		if why != "" {
 			outdated = append(outdated, o)
@@ -99,8 +102,6 @@ func (c *comparison) whyOutdated(o *ManifestOperator) string {
 	}
 	heldRecords := was.Retired != nil && was.Retired.Held
 	switch {
-	case c.interruptsHeadStart(o.Store):
-		return "the app hasn't caught up with the store's last rebuild"
 	case heldRecords && now.isReplaceable():
 		return "re-added"
 	case o.onlyHolds(): // it holds effects, which stay as they are

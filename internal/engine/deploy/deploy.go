@@ -300,6 +300,9 @@ func (m *Manifest) retire(old *Manifest, commits Commits) {
 		if o := find(old.Operators, s.Operator); o != nil && find(old.Stores, s.Name) != nil {
 			before := old.topicsBefore(o)
 			s.Retired = &Retirement{before, commits.sum(before), commits.hold(s.Name)}
+			if m.isAhead(s.Name, old, commits) {
+				s.Retired.Sum++ // the store doesn't match these offsets, so it must never count as up to date
+			}
 		}
 		m.RetiredStores = append(m.RetiredStores, s)
 	}

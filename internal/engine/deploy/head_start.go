@@ -8,8 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// HeadStart records that the last rebuild has read further than the app, as package cut explains. The app keeps those
-// records from the rebuilt stores, and passes them to all other operators.
+// HeadStart records that the last rebuild has read further than the app, as package cut explains. The app withholds
+// those records from the rebuilt stores, and passes them to all other operators.
 type HeadStart struct {
 	// Stores are the rebuilt stores. They stay listed after the app has passed the offsets, because some of the records
 	// may still be in repartition topics.
@@ -81,22 +81,27 @@ func (m *Manifest) remainingHeadStart(old *Manifest, commits Commits) map[string
 	return ahead
 }
 
-// continueHeadStart takes over an earlier manifest's head start. If the structure has changed, the deploy has replaced
-// any store that was still ahead, see [comparison.interruptsHeadStart].
+// continueHeadStart takes over an earlier manifest's head start, unless the deploy has replaced or removed its stores.
 func (m *Manifest) continueHeadStart(old *Manifest, commits Commits) {
-	m.HeadStart = HeadStart{Stores: old.HeadStart.Stores}
-	if ahead := m.remainingHeadStart(old, commits); len(ahead) > 0 && m.Structure() == old.Structure() {
-		m.HeadStart.Offsets = ahead
+	isKept := func(store string) bool { return find(m.Stores, store) != nil && !m.isReplaced(store) }
+	if slices.ContainsFunc(old.HeadStart.Stores, isKept) {
+		m.HeadStart = HeadStart{Stores: old.HeadStart.Stores, Offsets: m.remainingHeadStart(old, commits)}
 	}
 }
 
-// interruptsHeadStart reports whether the deploy changes the structure while a store is still ahead of the app. The
-// store is then rebuilt again, because the new structure may not allow a head start.
+// isAhead reports whether a store of an earlier manifest includes records that the app hasn't read yet.
+func (m *Manifest) isAhead(store string, old *Manifest, commits Commits) bool {
+	return slices.Contains(old.HeadStart.Stores, store) && len(m.remainingHeadStart(old, commits)) > 0
+}
+
+// interruptsHeadStart reports whether the deploy changes any store or output while this store is still ahead of the app.
+// The store is then rebuilt again, because an app has only one head start, and the new program may not allow it.
 func (c *comparison) interruptsHeadStart(store string) bool {
-	if c.history == nil || !slices.Contains(c.old.HeadStart.Stores, store) {
+	if c.history == nil || !c.new.isAhead(store, c.old, c.history.Commits) {
 		return false
 	}
-	return len(c.new.remainingHeadStart(c.old, c.history.Commits)) > 0 && c.new.Structure() != c.old.Structure()
+	isOutdated := func(o *ManifestOperator) bool { return c.whyOutdated(o) != "" }
+	return slices.ContainsFunc(c.new.storeOperators(), isOutdated) || !slices.Equal(c.old.wiring(c.new), c.new.wiring(c.old))
 }
 
 // headStartForTasks returns the head start in the form that tasks need.
@@ -172,10 +177,12 @@ func (m *Manifest) dependsOnRebuilt(operator string) bool {
 func (c *comparison) needsEveryResult(o *ManifestOperator) bool {
 	m := c.new
 	switch {
-	case m.isRebuilt(o.Store):
-		return false
 	case o.Role == prop.Sink:
 		return c.existedBefore(o) && c.missesResults(o)
+	case o.HasDeadLetters: // a rebuild writes none
+		return true
+	case m.isRebuilt(o.Store):
+		return false
 	case o.Calls != prop.NoCalls, m.exposesLookups(o):
 		return true
 	case o.Store != "":

@@ -136,13 +136,14 @@ type ManifestOperator struct {
 	Windows         *plan.Windows `json:"windows,omitempty"`
 	Detail          string        `json:"detail,omitempty"`
 	// The remaining fields are those of [plan.Operator].
-	VersionPast plan.Past         `json:"version_past,omitempty"`
-	WithHistory bool              `json:"with_history,omitempty"`
-	AppendOnly  bool              `json:"append_only,omitempty"`
-	Version     int               `json:"version,omitempty"`
-	Rules       []rollupinfo.Rule `json:"rules,omitempty"`
-	Lookups     int               `json:"lookups,omitempty"`
-	CopyOf      string            `json:"copy_of,omitempty"`
+	VersionPast    plan.Past         `json:"version_past,omitempty"`
+	WithHistory    bool              `json:"with_history,omitempty"`
+	AppendOnly     bool              `json:"append_only,omitempty"`
+	Version        int               `json:"version,omitempty"`
+	Rules          []rollupinfo.Rule `json:"rules,omitempty"`
+	Lookups        int               `json:"lookups,omitempty"`
+	CopyOf         string            `json:"copy_of,omitempty"`
+	HasDeadLetters bool              `json:"-"`
 }
 
 // ManifestStore is a store. Its name is unique in the app.
@@ -276,7 +277,7 @@ func (m *Manifest) addOperators(s *plan.SubTopology) {
 		m.Operators = append(m.Operators, ManifestOperator{
 			Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Inputs: o.Inputs, Topic: o.Topic, Store: o.Store, Formerly: o.Formerly,
 			Windows: o.Windows, Detail: o.Detail, Rules: o.Rules, Lookups: o.Lookups, CopyOf: o.CopyOf, Version: o.Version,
-			VersionPast: o.VersionPast, WithHistory: o.WithHistory, AppendOnly: o.AppendOnly,
+			VersionPast: o.VersionPast, WithHistory: o.WithHistory, AppendOnly: o.AppendOnly, HasDeadLetters: o.HasDeadLetters,
 		})
 	}
 }

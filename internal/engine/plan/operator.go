@@ -29,6 +29,8 @@ type Operator struct {
 	Fold string `json:"-"`
 	// CopyOf names the original table's store if this operator is a copy of that table in a later stage.
 	CopyOf string `json:"-"`
+	// HasDeadLetters is set if records on which it fails go to a dead-letter topic.
+	HasDeadLetters bool `json:"-"`
 	// StoreSuffix is what Leat appends to the user's name to form the store name, or "".
 	StoreSuffix string `json:"-"`
 	// Detail is a description of its settings, such as the windows, or "".

@@ -7,8 +7,8 @@ import (
 
 // This file lets a rebuild read beyond the serving program's offsets. Package cut explains why.
 
-// HeadStart says how far a rebuild reads beyond the serving program in one input topic.
-type HeadStart struct {
+// HeadStartLimit says how far a rebuild reads beyond the serving program in one input topic.
+type HeadStartLimit struct {
 	// Time is the latest turn time to include.
 	Time int64
 	// Available has the offset up to which each partition can be read now. Tasks don't wait for later records.
@@ -59,11 +59,11 @@ func (s *source) endOfHeadStart(fetched []plan.Record) int64 {
 		var ok bool
 		time, ok = s.timeAfterFirst(time, fetched[i:])
 		if !ok {
-			return fetched[i].Offset
+			return fetched[i].Offset + 1 // processing the record will report the error, and the task will try again
 		}
 		if time.Time > max(s.cut.headStart.Time, s.ahead.wanted) {
 			s.ahead.nextTime = time.Time
-			s.ahead.hasNext = i == 0
+			s.ahead.hasNext = i == 0 // otherwise the source receives earlier records first
 			return fetched[i].Offset
 		}
 	}
@@ -100,8 +100,8 @@ func (s *source) requestUntil(time int64) bool {
 	return true
 }
 
-// isInHeadStart reports whether a source has a head start, and has yet to process some of it.
-func (s *source) isInHeadStart() bool {
+// hasHeadStartLeft reports whether a source has a head start, and has yet to process some of it.
+func (s *source) hasHeadStartLeft() bool {
 	if s.cut.headStart == nil || s.hasConfirmedCut() {
 		return false
 	}

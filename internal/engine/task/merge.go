@@ -131,7 +131,7 @@ func (m *merge) mayRun(c *candidate) bool {
 		return false
 	}
 	for _, s := range m.ordered {
-		if s.orderedInput().mayPrecede(c.turn, s == c.source) && m.mayStillReceive(s, c.turn.Time) {
+		if s.orderedInput().mayPrecede(c.turn, s == c.source) && m.awaitEarlier(s, c.turn.Time) {
 			m.awaited = s
 			m.host.hurry()
 			return false
@@ -141,8 +141,8 @@ func (m *merge) mayRun(c *candidate) bool {
 	return true
 }
 
-// mayStillReceive reports whether a record up to a time can be on its way to an ordered source.
-func (m *merge) mayStillReceive(s *source, time int64) bool {
+// awaitEarlier reports whether a record up to a time can still reach an ordered source, and asks for it if necessary.
+func (m *merge) awaitEarlier(s *source, time int64) bool {
 	if s.ahead.hasNext {
 		return s.requestUntil(time)
 	}

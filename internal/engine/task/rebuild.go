@@ -17,10 +17,11 @@ type Cut struct {
 	// just follow the cut.
 	Step    checkpoint.Step
 	Drained bool
-	// Ends has the end offsets of the topics that will receive no further records before the cut.
+	// Ends has the end offsets of the topics that will receive no further records before the cut. They leave out
+	// any head start, whose end only the task knows.
 	Ends map[string][]int64
 	// HeadStarts has the input topics in which tasks read beyond Inputs.
-	HeadStarts map[string]*HeadStart
+	HeadStarts map[string]*HeadStartLimit
 }
 
 // ReadUntil returns the offset from which the serving program has processed no record in an input partition.
@@ -54,7 +55,7 @@ type partitionCut struct {
 	end    int64
 	hasEnd bool
 	// headStart is nil unless the partition has one. available is the partition's entry in it.
-	headStart *HeadStart
+	headStart *HeadStartLimit
 	available int64
 	// number is Cut.Step.Cut.
 	number int64
@@ -123,6 +124,7 @@ func (t *Task) followCut() {
 		r.cut = cut
 		partition := t.cfg.ID.Partition
 		for _, s := range t.merge.sources {
+			s.ahead.wanted = 0 // the waiting record may have had a wrong clock, and will ask again otherwise
 			s.cut = cut.of(s.topic, partition)
 		}
 		for _, spec := range t.cfg.Sub.Stores {
@@ -161,7 +163,7 @@ func (t *Task) owesStep(s *source) bool {
 	if cut == nil || !cut.Drained || s.step.Includes(cut.Step) {
 		return false
 	}
-	return s.isAtCut() && !slices.ContainsFunc(t.merge.sources, (*source).isInHeadStart)
+	return s.isAtCut() && !slices.ContainsFunc(t.merge.sources, (*source).hasHeadStartLeft)
 }
 
 // noticeStep asks for a commit if that would complete a step.

@@ -205,15 +205,21 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 			}
 			s.Cut[p] = served[i].Offset
 			s.Targets[p] = served[i].Offset
-			if position.Cut.HeadStarts[topic] != nil {
-				continue
-			}
-			if last := at.Checkpoint.Provenance.Last; last.Fingerprint != 0 && last.Offset >= position.Cut.ReadUntil(topic, p.Partition) {
+			if isPastCut(position.Cut, p, at.Checkpoint) {
 				return s, &AheadError{App: f.app, Partition: p}
 			}
 		}
 	}
 	return s, nil
+}
+
+// isPastCut reports whether a rebuild's checkpoint shows that it has followed a later cut than the current one.
+func isPastCut(current *task.Cut, p client.Partition, saved checkpoint.Checkpoint) bool {
+	if current.HeadStarts[p.Topic] != nil { // its offsets may be ahead
+		return saved.Input.Step.Cut > current.Step.Cut
+	}
+	last := saved.Provenance.Last
+	return last.Fingerprint != 0 && last.Offset >= current.ReadUntil(p.Topic, p.Partition)
 }
 
 // AheadError means that the serving app's offsets were moved back after the rebuild had followed them.

@@ -82,6 +82,26 @@ func findKept(plans ...*deploy.Manifest) kept {
 	return reach(slices.Concat(facts, commands, slices.DeleteFunc(calls, func(store string) bool { return !readers[store] }))...)
 }
 
+// mergeHeadStarts takes the kept stores and inputs from the present head start, and all others from the saved one.
+func (k kept) mergeHeadStarts(saved, present deploy.HeadStart) deploy.HeadStart {
+	merged := deploy.HeadStart{Offsets: map[string][]int64{}}
+	take := func(from deploy.HeadStart, isKept bool) {
+		for _, store := range from.Stores {
+			if k[storeKey(store)] == isKept {
+				merged.Stores = append(merged.Stores, store)
+			}
+		}
+		for topic, offsets := range from.Offsets {
+			if k[topic] == isKept {
+				merged.Offsets[topic] = offsets
+			}
+		}
+	}
+	take(saved, false)
+	take(present, true)
+	return merged
+}
+
 // merge returns the manifest of an app whose kept parts are those of the present plan, and whose other parts are those of the saved one.
 func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
 	m := *saved
@@ -92,6 +112,7 @@ func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
 	m.RetiredRepartitions = slices.Clone(m.RetiredRepartitions)
 	if len(k) > 0 {
 		m.Generation = max(m.Generation, present.Generation)
+		m.HeadStart = k.mergeHeadStarts(saved.HeadStart, present.HeadStart)
 	}
 	for _, start := range present.Starts { // the place of a store is its storeKey
 		if k[start.Place] && !slices.ContainsFunc(m.Starts, func(s deploy.Start) bool { return s.Place == start.Place }) {

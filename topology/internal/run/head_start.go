@@ -19,7 +19,7 @@ func (i *Instance) hasHeadStart(n *graph.Node) bool {
 	case n.Store != nil:
 		return slices.Contains(deployment.HeadStart.Stores, n.Store.Name)
 	}
-	return slices.ContainsFunc(n.Inputs, func(id int) bool {
+	return slices.ContainsFunc(n.Inputs, func(id int) bool { // a processor has its stores among its inputs
 		input := i.Graph.Nodes[id]
 		return input.Role == prop.Store && i.hasHeadStart(input)
 	})
