@@ -64,7 +64,7 @@ func TestStackTraceNamesOperatorAndRecord(t *testing.T) {
 		d.restart()
 		task := d.tasks[0]
 		if mode == "observed" {
-			observe(task.processor, task.part.Operators)
+			task.processor.(plan.Observable).Observe(plan.Observation{Elapsed: func() time.Duration { return 0 }})
 		}
 		clear(found)
 		input := slices.IndexFunc(task.part.Sources, func(s plan.Source) bool { return s.Name == "in" })
