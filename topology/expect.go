@@ -200,7 +200,7 @@ func (t *Topology) expectationsOf(g *graph.Graph, sub int) (planned []plan.Expec
 	return planned
 }
 
-// mostShares limits the expected shares in a sub-topology, because each takes up to about 150 bytes in its tasks' checkpoints.
+// mostShares limits the expected shares in a sub-topology, because each takes up to about 180 bytes in its tasks' checkpoints.
 const mostShares = 16
 
 func (t *Topology) checkExpectations(g *graph.Graph) (problems []pass.Problem) {

@@ -35,9 +35,9 @@ func (c Checkpoint) Encode() (string, error) {
 		return "", err
 	}
 	if len(metadata) > MaxSize {
-		return "", fmt.Errorf("%w: it needs %d bytes for %d stores, %d outputs and a turn path of %d bytes, "+
+		return "", fmt.Errorf("%w: it needs %d bytes for %d stores, %d outputs, %d expectations and a turn path of %d bytes, "+
 			"but Kafka allows %d: move some of the task's operators to another app",
-			ErrTooLarge, len(metadata), len(c.Changelogs), len(c.Task.Promises), len(c.Task.LatestTurn.Path), MaxSize)
+			ErrTooLarge, len(metadata), len(c.Changelogs), len(c.Task.Promises), len(c.Task.Tallies), len(c.Task.LatestTurn.Path), MaxSize)
 	}
 	return metadata, nil
 }

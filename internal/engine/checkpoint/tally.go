@@ -26,6 +26,9 @@ type Tally struct {
 // so the slots of different tasks can be added up.
 const slotsPerPeriod = 5
 
+// mostSlots limits a tally's size in the checkpoint, however rare the records are.
+const mostSlots = 20
+
 // Slot is the [plan.Count] for a span of wall time.
 type Slot struct {
 	_ struct{} `cbor:",toarray"`
@@ -85,13 +88,30 @@ func (t Tally) Merge(e plan.Expectation, other Tally) Tally {
 			sum.Slots[last].All += slot.All
 			continue
 		}
-		hasEnough := float64(sum.Count().All) >= e.WantedRecords() || len(sum.Slots) >= plan.FewestRecords
+		hasEnough := float64(sum.Count().All) >= e.WantedRecords()
 		if slot.Age > slotsPerPeriod && hasEnough {
 			break
 		}
 		sum.Slots = append(sum.Slots, slot)
 	}
+	for len(sum.Slots) > mostSlots {
+		sum.Slots = joinEarlierSlots(sum.Slots)
+	}
 	return sum
+}
+
+// joinEarlierSlots joins the two neighbors with the fewest records, among the slots that are certainly before the period.
+func joinEarlierSlots(slots []Slot) []Slot {
+	recordsInPair := func(i int) int64 { return slots[i].All + slots[i+1].All }
+	smallest := slotsPerPeriod + 1
+	for i := smallest + 1; i+1 < len(slots); i++ {
+		if recordsInPair(i) < recordsInPair(smallest) {
+			smallest = i
+		}
+	}
+	slots[smallest+1].Good += slots[smallest].Good
+	slots[smallest+1].All += slots[smallest].All
+	return slices.Delete(slots, smallest, smallest+1)
 }
 
 // slotsAt returns a copy of the slots with their ages at a wall time. If the clock has gone back, the ages stay as they are.

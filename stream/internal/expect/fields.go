@@ -185,7 +185,8 @@ func mayHaveSeveralShapes(objects []object) bool {
 	fieldsDiffer := slices.ContainsFunc(objects, func(o object) bool {
 		return o.hasFieldBeyond(first) || first.hasFieldBeyond(o) || !maps.Equal(o.unknown, first.unknown)
 	})
-	return !typesDiffer || fieldsDiffer
+	isHarmless := typesDiffer && !fieldsDiffer
+	return !isHarmless
 }
 
 // hasFieldBeyond reports whether o has a required field that the other object lacks.
@@ -218,7 +219,8 @@ func isMisspelling(a, b string) bool {
 		i++
 	}
 	if len(short) < len(long) {
-		return long[i] >= 'a' && short[i:] == long[i+1:]
+		addsLetter := long[i] >= 'a' // and not a digit, as in "address2"
+		return addsLetter && short[i:] == long[i+1:]
 	}
 	return i+1 < len(long) && short[i] == long[i+1] && short[i+1] == long[i] && short[i+2:] == long[i+2:]
 }
