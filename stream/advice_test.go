@@ -90,6 +90,30 @@ func (a *advised) seconds(w topology.Windows, name string) *topology.Plan {
 	})
 }
 
+// correctEventTime replaces a wrong EventTime function, and expects the rebuilt window to have the earlier records.
+func (a *advised) correctEventTime(wrong func(second int64) time.Time) {
+	const start = 1_700_000_000
+	program := func(version int, toTime func(int64) time.Time) *topology.Plan {
+		top := topology.New()
+		in := top.From(textTopic(a.in), topology.EventTime(func(v string) time.Time { return toTime(start + int64(len(v))) }))
+		in.GroupByKey().Window(topology.Tumbling(10*time.Second)).Count("n", topology.OnWindowClose(), topology.Version(version)).
+			DropWindow().To(topology.NewTopic(a.out, serde.String, serde.Int64))
+		return build(a.t, top)
+	}
+	send := func(seconds ...int) {
+		for _, second := range seconds {
+			a.produce(a.in, valueFrom(start+int64(second), "k", strings.Repeat("x", second)))
+		}
+	}
+	app := a.start(program(1, wrong), nil)
+	send(1, 2, 3)
+	await.True(a.t, "the app reports the times", func() bool { return strings.Contains(fmt.Sprint(app.Health().Problems), "implausible-time") })
+	app.stopped()
+	a.start(program(2, func(second int64) time.Time { return time.Unix(second, 0) }), nil)
+	send(4, 15)
+	a.counts.reach(a.results, 4, "k")
+}
+
 type (
 	purse     struct{ Coins int }
 	addCoin   struct{}
@@ -137,6 +161,10 @@ var remedies = map[string]func(a *advised){
 		app.stopped()
 		a.start(program(0), idle)
 		a.counts.reach(a.results, 3, "all")
+	},
+	"a version for times in 1970": func(a *advised) { a.correctEventTime(time.UnixMilli) },
+	"a version for times in the future": func(a *advised) {
+		a.correctEventTime(func(second int64) time.Time { return time.Unix(second, 0).AddDate(100, 0, 0) })
 	},
 	"a version for a lost index": func(a *advised) {
 		program := func(version int) *topology.Plan {

@@ -195,6 +195,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, stopWorkers()) }()
 	defer start(p.whenSettled(p.sources.Run))() // also during a drain, in which a join may need the rest of a snapshot
 	defer start(p.tidy)()
+	defer start(func(ctx context.Context) { a.publishStuckDeploy(ctx, p) })()
 	defer start(func(ctx context.Context) { a.countDeadLetters(ctx, p) })()
 	defer start(p.whenSettled(func(ctx context.Context) { a.watchRecords(ctx, p) }))()
 	defer start(p.whenSettled(func(ctx context.Context) {
@@ -238,6 +239,8 @@ func start(run func(context.Context)) (stop func()) {
 // Pause stops the processing of records and the timers of operators in this process until [App.Resume]. It can be called
 // before Run. The process commits what it has processed, keeps its tasks and continues to restore stores. The [State]
 // does not change. Queries return committed state.
+//
+// If records wait for half an hour, the App will report stuck-input, unless Config.ExpectedProblems has "paused-tasks".
 func (a *App) Pause() {
 	a.paused.Store(true)
 	a.applyPause()

@@ -204,6 +204,7 @@ type QueryPort struct {
 	Listen string
 	// Advertise is the address, HOST:PORT, at which other processes reach Listen. It is
 	// required if Listen is all interfaces. Default: the address of Listen.
+	// Port 0 stands for the port that Listen has opened.
 	Advertise string
 	// Token is a random secret of at least 16 bytes that callers must know. All processes need the
 	// same one. They sign their requests with it and never send it. Default: none.

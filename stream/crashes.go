@@ -16,7 +16,7 @@ import (
 )
 
 // Deploys and autoscalers stop processes all the time, and that must not look like a crash. So a process leaves two traces while it runs, and
-// removes them when it is stopped: a file in its state directory for its next start, and a [plantopic.Intent] for the console.
+// removes them when it is stopped: a file in its state directory for its next start, and a [plantopic.Intent] in the cluster.
 
 const (
 	runningFile = "running"
@@ -40,10 +40,7 @@ func (a *App) markRunning() (end func(crashed bool)) {
 	if text, err := os.ReadFile(path); err == nil {
 		_, _ = fmt.Sscan(string(text), &crashes, &seconds) // a crash can leave the file empty
 		lived := time.Duration(seconds) * time.Second
-		crashes++
-		if lived >= longLife {
-			crashes = 1
-		}
+		crashes = crashesInRow(crashes, lived)
 		a.monitor.StartedAfterCrash(crashes, lived)
 	}
 	succeeds := func(err error) bool {
@@ -71,8 +68,10 @@ func (a *App) markRunning() (end func(crashed bool)) {
 
 // keepIntent notes that the app runs, at once and after each rebalance, until ctx ends.
 func (a *App) keepIntent(ctx context.Context, p *process) {
-	if a.cfg.StateDir == "" && a.mayHaveCrashed(ctx, p) {
-		a.monitor.StartedAfterCrash(1, 0)
+	if !a.monitor.KnowsOfCrash() {
+		if err := a.countCrashesInCluster(ctx, p); err != nil && ctx.Err() == nil {
+			a.monitor.Log.Info().Err(err).Msg("checking whether the previous process has crashed failed")
+		}
 	}
 	a.writeIntent(ctx, p, plantopic.Running)
 	for {
@@ -87,13 +86,37 @@ func (a *App) keepIntent(ctx context.Context, p *process) {
 	}
 }
 
-// mayHaveCrashed is for a process without a state directory. It reports whether it is the only one, and the app is not known to have been stopped.
-func (a *App) mayHaveCrashed(ctx context.Context, p *process) bool {
-	if group, err := p.client.DescribeGroup(ctx, a.cfg.AppID); err != nil || len(group.Members) > 1 {
-		return false
+// countCrashesInCluster notices the crashes that markRunning can't, because there is no state directory or it was lost.
+// If this process is alone in its group and the app is still meant to run, the previous process has crashed.
+func (a *App) countCrashesInCluster(ctx context.Context, p *process) error {
+	group, err := p.client.DescribeGroup(ctx, a.cfg.AppID)
+	if err != nil || len(group.Members) > 1 {
+		return err
 	}
-	intent, _, err := plantopic.ReadIntent(ctx, p.client, a.cfg.AppID)
-	return err == nil && intent != plantopic.Stopped
+	life, err := plantopic.ReadLife(ctx, p.client, a.cfg.AppID)
+	if err != nil {
+		return err
+	}
+	now := a.cfg.tuning.Now()
+	crashes := 0
+	if life.Intent == plantopic.Running {
+		// Nobody has recorded when the previous process died, so its life includes the wait for this restart.
+		lived := min(now.Sub(life.CrashesTime), longLife).Round(time.Second)
+		crashes = crashesInRow(life.Crashes, lived)
+		a.monitor.StartedAfterCrash(crashes, lived)
+	}
+	if crashes == 0 && life.Crashes == 0 {
+		return nil
+	}
+	return plantopic.WriteCrashes(ctx, p.client, a.cfg.AppID, crashes, now)
+}
+
+// crashesInRow adds a process's crash to the earlier ones. A crash after a long life starts a new count.
+func crashesInRow(earlier int, lived time.Duration) int {
+	if lived >= longLife {
+		return 1
+	}
+	return earlier + 1
 }
 
 // writeIntent does not give up when ctx ends, so that a write of Running cannot overtake that of Stopped.

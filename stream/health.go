@@ -1,11 +1,16 @@
 package stream
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"slices"
 
+	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/engine/symptom"
 	"github.com/leatlog/leat/stream/internal/monitor"
+	"github.com/leatlog/leat/stream/internal/pause"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -77,7 +82,11 @@ func (a *App) Health() Health {
 	h := Health(a.monitor.Health())
 	if rebuild := a.runningRebuild(); rebuild != nil {
 		inner := rebuild.Health()
-		h.Problems = append(inner.Problems, h.Problems...)
+		for _, p := range inner.Problems {
+			p.Rebuild = inner.App
+			h.Problems = append(h.Problems, p)
+		}
+		status.SortBySeverity(h.Problems)
 		h.Rebuild = inner.Rebuild
 	}
 	return h
@@ -107,6 +116,24 @@ func (a *App) Ready() error {
 	return nil
 }
 
+// publishStuckDeploy tells the tools if this process has waited too long for another version to stop. They can't ask
+// the process, because it isn't in the group. The note expires by itself when it is no longer repeated.
+func (a *App) publishStuckDeploy(ctx context.Context, p *process) {
+	for pause.For(ctx, plantopic.StallInterval) {
+		h := a.monitor.Health()
+		i := slices.IndexFunc(h.Problems, func(p Problem) bool { return p.Kind == status.StuckProcess && !p.Ending })
+		if !h.WaitsForOthers || i < 0 {
+			continue
+		}
+		stalls := []plantopic.Stall{{AwaitsOthers: true, Detail: h.Problems[i].Detail}}
+		if err := plantopic.WriteStalls(ctx, p.client, a.cfg.AppID, stalls, a.cfg.tuning.Now()); err != nil && ctx.Err() == nil {
+			a.monitor.Seldom("stuck deploy", func(int) {
+				a.monitor.Log.Warn().Err(err).Msg("writing to the plan topic failed, so `leat app describe` won't show that the deploy is stuck")
+			})
+		}
+	}
+}
+
 // addHealth adds what the monitor does not know.
 func (a *App) addHealth(h *monitor.Health) {
 	h.Paused = a.Paused()
@@ -126,7 +153,8 @@ func (a *App) addHealth(h *monitor.Health) {
 
 // addWork adds the work that the monitor does not know.
 func (a *App) addWork(work *symptom.Process) {
-	work.Resting = work.Resting || a.Paused()
+	work.Paused = a.Paused()
+	work.Resting = work.Resting || work.Paused
 	p := a.process.Load()
 	if p == nil {
 		return

@@ -94,10 +94,9 @@ func (a *App) rebuildConfig(id string) Config {
 	if cfg.StateDir != "" {
 		cfg.StateDir = filepath.Join(cfg.StateDir, rebuildDirectory, id)
 	}
-	cfg.Query.Advertise = ""
-	if cfg.Query.Listen != query.Off {
-		cfg.Query.Listen = ""
-	}
+	port := cfg.queryPort().ForRebuild()
+	cfg.Query.Listen = port.Listen
+	cfg.Query.Advertise = port.Advertise
 	if cfg.LivenessListen != member.LivenessOff {
 		cfg.LivenessListen = ""
 	}

@@ -233,6 +233,28 @@ func TestRecreatedInputHasNoForgottenOffsets(t *testing.T) {
 	}
 }
 
+func TestRecreatedInputDoesNotExcuseTheOffsetsOfAnother(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	kept := c.topic("kept", 1)
+	recreated := c.topic("recreated", 1)
+	p := planOf(t, func(from func(string) texts) {
+		from(kept).Peek(func(string) {})
+		from(recreated).Peek(func(string) {})
+	})
+	app := c.start(p, nil)
+	c.produce(kept, values("a")...)
+	c.awaitOffset(kept, 1)
+	app.stopped()
+	if err := c.client.DeleteGroups(t.Context(), c.prefix+"app"); err != nil {
+		t.Fatal(err)
+	}
+	c.recreate(recreated)
+	if err := c.start(p, nil).wait(); !errors.Is(err, stream.ErrOffsetsForgotten) {
+		t.Errorf("err = %v", err)
+	}
+}
+
 // The state of a deleted changelog is not used, neither by the process that had it nor by one
 // that had a copy: what counts is what the new changelog holds.
 func TestStateOfADeletedChangelogIsNotUsed(t *testing.T) {

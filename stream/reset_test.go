@@ -179,7 +179,8 @@ func TestForgottenOffsetsEndAnAppWithoutState(t *testing.T) {
 		processed.Store(0)
 		c.produce(in, row("k", "new", 2))
 		err := c.start(p, configure).wait()
-		if !errors.Is(err, stream.ErrOffsetsForgotten) || !strings.Contains(err.Error(), "leat app reset "+c.prefix+"app --to TIME") {
+		if !errors.Is(err, stream.ErrOffsetsForgotten) || !strings.Contains(err.Error(), "leat app reset "+c.prefix+"app --to TIME") ||
+			!strings.Contains(err.Error(), "its last regular stop was at") {
 			t.Fatalf("err = %v", err)
 		}
 		must(admin.Reset(t.Context(), c.appConfig(), admin.ResetOptions{Time: time.UnixMilli(1500)}))(t)

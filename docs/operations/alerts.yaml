@@ -23,6 +23,8 @@ groups:
           summary: "App {{ $labels.app }} needs attention: {{ $labels.kind }} {{ $labels.subject }}"
           description: "Run `leat app describe {{ $labels.app }}` or open the console for the details and the next step."
           runbook_url: "https://github.com/leatlog/leat/blob/main/docs/operations/problems.md#{{ $labels.kind }}"
+      # This alert resolves after a day, even if the app is still down. For an app that must always run, add a rule with
+      # absent(leat_stream_start_time_seconds{app="NAME"}).
       - alert: LeatAppDown # leaves out rebuilds, which are meant to end
         expr: >-
           max by (app) (last_over_time(leat_stream_start_time_seconds{app!~".+-rebuild-[0-9a-f]{8}"}[1d]))

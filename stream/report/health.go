@@ -61,6 +61,8 @@ type Problem struct {
 	Kind string `json:"kind"`
 	// Subject is the operator, sink or topic that has the problem, or "".
 	Subject string `json:"subject,omitempty"`
+	// Rebuild is the app ID of the rebuild that has the problem, or "" if the app itself has it.
+	Rebuild string `json:"rebuild,omitempty"`
 	// Count is the number of records or tasks that the title names, or 0.
 	Count int64 `json:"count,omitempty"`
 	// Detail is an example, such as the text of an error. It can quote a record.

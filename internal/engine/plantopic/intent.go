@@ -2,6 +2,8 @@ package plantopic
 
 import (
 	"context"
+	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -15,7 +17,7 @@ type Intent string
 
 // The intents.
 const (
-	// NoIntent is that of an app without a plan topic.
+	// NoIntent means that no process has completed a start yet.
 	NoIntent Intent = ""
 	Running  Intent = "running"
 	Stopped  Intent = "stopped"
@@ -28,24 +30,53 @@ func WriteIntent(ctx context.Context, c *client.Client, app string, intent Inten
 	return Write(ctx, c, app, intentKey(app), []byte(intent), now)
 }
 
-// ReadIntent returns the intent of an app, and the time at which it was written.
-func ReadIntent(ctx context.Context, c *client.Client, app string) (intent Intent, at time.Time, err error) {
+func crashesKey(app string) string { return intentKey(app) + "/crashes" }
+
+// WriteCrashes records how many crashes in a row have preceded the process that is starting now.
+func WriteCrashes(ctx context.Context, c *client.Client, app string, inRow int, now time.Time) error {
+	return Write(ctx, c, app, crashesKey(app), []byte(strconv.Itoa(inRow)), now)
+}
+
+// Life is what the plan topic says about an app's starts and stops.
+type Life struct {
+	Intent     Intent
+	IntentTime time.Time
+	// LastStop is when a process last wrote [Stopped]. It is zero if none has, or if compaction has removed that record.
+	LastStop time.Time
+	// Crashes and CrashesTime come from the last call of [WriteCrashes].
+	Crashes     int
+	CrashesTime time.Time
+}
+
+// ReadLife returns an app's Life, which is the zero value if the app has no plan topic.
+func ReadLife(ctx context.Context, c *client.Client, app string) (life Life, err error) {
 	if !plan.ValidName(app) {
-		return NoIntent, at, nil
+		return life, nil
 	}
 	name := plan.ManifestTopicName(app)
 	topics, err := c.Topics(ctx, name)
 	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // not a plan topic, and perhaps large
-		return NoIntent, at, err
+		return life, err
 	}
 	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {
-		if string(r.Key) == intentKey(app) {
-			intent = Intent(r.Value)
-			at = time.UnixMilli(r.Timestamp)
+		switch string(r.Key) {
+		case intentKey(app):
+			life.Intent = Intent(r.Value)
+			life.IntentTime = time.UnixMilli(r.Timestamp)
+			if life.Intent == Stopped {
+				life.LastStop = life.IntentTime
+			}
+		case crashesKey(app):
+			crashes, err := strconv.Atoi(string(r.Value))
+			if err != nil && r.Value != nil { // a tombstone stands for 0
+				return fmt.Errorf("read the crash count in topic %s: %w", name, err)
+			}
+			life.Crashes = crashes
+			life.CrashesTime = time.UnixMilli(r.Timestamp)
 		}
 		return nil
 	})
-	return intent, at, err
+	return life, err
 }
 
 // AnnounceStop records that a member of the app's group is stopping, and returns the members that have announced their

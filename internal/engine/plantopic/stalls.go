@@ -15,11 +15,14 @@ const (
 	stallLife     = 4 * StallInterval
 )
 
-// Stall is a batch at which a process waits while it starts. The process loads its global tables before it joins its group, so tools
-// cannot find it and ask for its problems. It writes them to the plan topic instead.
+// Stall is what keeps a process from joining its group. Tools can't find such a process and ask for its problems, so it
+// writes them to the plan topic instead.
 type Stall struct {
-	Topic  string `json:"topic"`
-	Detail string `json:"detail"`
+	// AwaitsOthers is set if the process has waited too long for another version to stop. Otherwise Topic is the topic
+	// of a global table with an unreadable batch.
+	AwaitsOthers bool   `json:"awaits_others,omitempty"`
+	Topic        string `json:"topic"`
+	Detail       string `json:"detail"`
 }
 
 func stallsKey(app string) string { return app + "/stalls" }

@@ -96,10 +96,11 @@ var ProblemKinds = []ProblemKind{
 		"Fix the cause of the error, and the source will retry by itself. Windows and joins wait until then. " +
 			"If the source has stopped because its position is gone, restore the missing input and restart the process, or start over with `--restart-source`."},
 	{StuckProcess, Critical, "A process is waiting for the brokers or for a rebalance", "",
-		"Check that the process can reach every broker, and look for another process that is stuck or keeps restarting."},
+		"Check that the process can reach every broker, and look for another process that is stuck or keeps restarting. " +
+			"If the process is waiting for another version, finish the deploy or roll it back."},
 	{StuckTasks, Critical, "The app is stuck in {count}", "task",
 		"If an operator is named, the stack shows where its function hangs. Fix the function or give its calls a timeout, because a restart will meet " +
-			"the same record again. Otherwise check the brokers and the disk."},
+			"the same record again. If the stack ends in a store, or no operator is named, check the disk and the brokers."},
 	{StuckCalls, Critical, "Operator {subject} has a call that keeps failing or doesn't return in {count}", "task",
 		"Check the service that the operator calls. No records are lost, and the operator will retry by itself."},
 	{StuckInput, Critical, "Records wait in {count} of topic {subject} and are not processed", "partition",
@@ -117,7 +118,8 @@ var ProblemKinds = []ProblemKind{
 		"Free some space in the state directory, and the tasks will continue by themselves. " +
 			"If a rollup's topics are full instead, check that its targets accept the results, or raise `samples.max_bytes`."},
 	{Stopped, Warning, "The app is not running and is {count} behind", "record",
-		"Start the app. If a deploy should have started it, read the new process's log."},
+		"Start the app. If a deploy should have started it, read the new process's log. If a reset, rescale or restore was interrupted, run it again first. " +
+			"To resume a rebuild, deploy its program again. To abandon it, pass the rebuild's ID to `leat app reset`."},
 	{FailedReload, Warning, "A reload has failed, so the previous version is still running", "",
 		"The log has the reason. Correct the file and reload it before you restart the process, because the restart may fail too."},
 	{SourceWarning, Warning, "Source {subject} needs attention", "",
@@ -133,7 +135,8 @@ var ProblemKinds = []ProblemKind{
 			"or set `message.timestamp.type=LogAppendTime`. If the results are already gone, reprocess their input."},
 	{MisplacedKeys, Warning, "Topic {subject} has keys in unexpected partitions", "",
 		"A producer uses a different partitioner, so joins miss matches or a key's state is split between tasks. " +
-			"Add `PartitionedBy` to the topic's `From`, with `topology.OtherHash` if its producers disagree. The deploy will rebuild the affected stores."},
+			"Add `PartitionedBy` to the topic's `From`, with `topology.OtherHash` if its producers disagree. " +
+			"The deploy will rebuild the affected stores. Check it with `--plan` first, because an affected table may need a new output topic."},
 	{ImplausibleTime, Warning, "Source {subject} has implausible event times", "",
 		"Correct the producer or the `EventTime` function. If you change the function, raise the `Version` of the downstream windows and joins to rebuild them."},
 	{StuckTime, Warning, "Event time has stopped advancing for {subject} in {count}", "partition",
@@ -143,6 +146,7 @@ var ProblemKinds = []ProblemKind{
 		"Check the topic's retention and the brokers' logs. If you still have the records, produce them again."},
 	{MissedDeletions, Warning, "The app may have missed deletions in topic {subject}", "",
 		"Keys that were deleted while the app was stopped may still be in its tables and outputs. Rebuild those tables by raising their `Version`. " +
+			"If the deploy is refused because a downstream store needs the compacted records, follow the advice in the refusal. " +
 			"Then raise the topic's `delete.retention.ms` above your longest outage."},
 	{ParkedMessages, Warning, "Entity {subject} has {count}", "parked message",
 		"The affected keys won't accept commands until you deploy a fix. `leat entity parked` lists the messages, and `leat entity discard` drops one."},
@@ -182,7 +186,7 @@ var ProblemKinds = []ProblemKind{
 		"Let the join wait longer, or handle its stream of unmatched records."},
 	{EarlyLookups, Hint, "Join {subject} has processed {count} before the first row of its table", "record",
 		"The table's rows are newer than these records. If the rows also apply to older records, read them with `LoadFirst` into an unversioned table. " +
-			"To correct past results, raise the join's `Version` if it feeds a store, or write to a new topic with `WithHistory`."},
+			"Then run `leat app reset`, which will process all input again. `LoadFirst` has no effect on a topic that the app has already read, not even in a rebuild."},
 	{DelayedRollup, Hint, "Rollup {subject} is holding back results for a sender that is more than five minutes behind", "",
 		"This is normal while a sender catches up. Otherwise, correct the sender's clock or lower `max_delay`."},
 	{HotKeyProblem, Hint, "Operator {subject} has a hot key", "",
@@ -213,6 +217,12 @@ func Explain(problems []Problem) []Problem {
 	return sums
 }
 
+// SortBySeverity moves the most severe problems to the front, and otherwise keeps their order.
+func SortBySeverity(problems []Problem) {
+	order := []string{Critical, Warning, Hint}
+	slices.SortStableFunc(problems, func(p, q Problem) int { return slices.Index(order, p.Severity) - slices.Index(order, q.Severity) })
+}
+
 // AddCheck lets the program around a *stream.App report its own problems as the app's. The app calls check whenever it is asked
 // for its health, so check must be quick and safe for concurrent use. Package stream sets this variable.
 var AddCheck func(app any, check func() []Problem)
@@ -235,6 +245,9 @@ func explain(p *Problem) {
 	}
 	if p.Kind == StuckTasks && p.Subject != "" {
 		k.Title = "Operator {subject} is stuck in {count}"
+	}
+	if p.Kind == Stopped && p.Subject != "" {
+		k.Title = "The app's {subject} is incomplete"
 	}
 	count := humanize.Comma(p.Count) + " " + k.Unit
 	if p.Count != 1 {

@@ -5,20 +5,34 @@ import (
 	"time"
 )
 
-// hang is the trace of a stuck worker, and its task's progress when the trace was taken.
+// hang is the latest trace of a stuck worker.
 type hang struct {
 	Trace
-	moves int64
+	// moves is the task's progress, and tracedAt is how long the task had been stuck when the trace was taken.
+	moves    int64
+	tracedAt time.Duration
+	// isSlow is set if two traces have found the worker in different places, so that no single call is to blame.
+	isSlow bool
 }
 
-// explainHang adds the operator, the record and the stack to a task's stall. It takes only one trace for each stall.
-func (h *history) explainHang(q *queue) {
-	if h.hang == nil || h.hang.moves != q.moves {
-		h.hang = &hang{q.trace(), q.moves}
+// retrace updates h.hang. A trace briefly stops all goroutines, so it takes at most one in each interval.
+func (h *history) retrace(q *queue, interval time.Duration) {
+	previous := h.hang
+	isSameStall := previous != nil && previous.moves == q.moves
+	if isSameStall && h.still-previous.tracedAt < interval {
+		return
 	}
+	h.hang = &hang{Trace: q.task.Trace(), moves: q.moves, tracedAt: h.still}
+	if isSameStall && previous.Stack != "" {
+		h.hang.isSlow = previous.Location != h.hang.Location
+	}
+}
+
+// explainHang adds the operator, the record and the stack to a task's stall.
+func (h *history) explainHang(q *queue, interval time.Duration) {
+	h.retrace(q, interval)
 	at := h.hang.Location
 	q.Stack = h.hang.Stack
-	q.Subject = at.Operator
 	if at.Operator == "" && at.Topic == "" {
 		return
 	}
@@ -28,7 +42,25 @@ func (h *history) explainHang(q *queue) {
 	}
 	work := "a timer or a buffered result"
 	if at.Topic != "" {
-		work = fmt.Sprintf("topic %s, partition %d, offset %d,", at.Topic, q.Task.Partition, at.Offset)
+		work = fmt.Sprintf("topic %s, partition %d, offset %d,", at.Topic, q.task.partitionRead(at.Topic), at.Offset)
 	}
-	q.Why = fmt.Sprintf("%s has been stuck on %s for %v in task %s: a function does not return", operator, work, h.still.Round(time.Second), q.Task)
+	duration := h.still.Round(time.Second)
+	if h.hang.isSlow {
+		q.Why = fmt.Sprintf("task %s is advancing, but has kept its worker busy for %v; %s was working on %s when the stack was taken", q.Task, duration, operator, work)
+		return
+	}
+	q.Subject = at.Operator
+	q.Why = fmt.Sprintf("%s has been stuck on %s for %v in task %s", operator, work, duration, q.Task)
+}
+
+// partitionRead returns the partition from which the task is reading a topic.
+func (t *Task) partitionRead(topic string) int32 {
+	if t.Standing != nil {
+		for _, in := range t.Standing.Inputs {
+			if in.Topic == topic {
+				return in.Partition
+			}
+		}
+	}
+	return t.ID.Partition
 }

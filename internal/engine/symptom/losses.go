@@ -18,8 +18,9 @@ type Losses struct {
 	// got and lost count the records of the present period, which began at since.
 	got, lost uint64
 	since     time.Time
-	// early is the number of lost records that the period before has not got. A loss is counted at once, and input a moment later.
-	early uint64
+	// carried is how far the previous period's losses exceeded its input. A loss is counted at once, but its input a moment
+	// later, so the two can fall into different periods.
+	carried uint64
 	// periods is the number of consecutive periods in which nearly all were lost. inRow counts those records, the last of which came at lastAt.
 	periods int
 	inRow   uint64
@@ -38,7 +39,8 @@ func (l *Losses) Observe(now time.Time, patience time.Duration, got, lost uint64
 		l.lastAt = now
 	}
 	if now.Sub(l.since) >= patience/shortPeriod {
-		all, oneIn := l.early+l.lost, uint64(keptAtMost)
+		all := l.carried + l.lost
+		oneIn := uint64(keptAtMost)
 		if l.periods >= shortPeriod {
 			oneIn = recovered
 		}
@@ -48,7 +50,8 @@ func (l *Losses) Observe(now time.Time, patience time.Duration, got, lost uint64
 			l.periods = 0
 			l.inRow = 0
 		}
-		l.early = min(l.got, max(all, l.got)-l.got)
+		excess := max(all, l.got) - l.got
+		l.carried = min(excess, l.got)
 		l.got = 0
 		l.lost = 0
 	}

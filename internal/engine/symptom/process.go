@@ -13,8 +13,12 @@ type Process struct {
 	Joining bool
 	// Resting is set while its tasks are known not to run, as after a pause.
 	Resting bool
-	Tasks   []Task
-	Sinks   []report.SinkHealth
+	// Paused is set if the program has paused the tasks.
+	Paused bool
+	// AwaitsOthers is set while processes of another version keep this one out of the group.
+	AwaitsOthers bool
+	Tasks        []Task
+	Sinks        []report.SinkHealth
 	// Globals has the partitions of each global table, by its topic.
 	Globals map[string][]Partition
 	// Offsets is the last measurement of all topics that the app reads, in any process.
@@ -77,6 +81,8 @@ type Standing struct {
 // Input is a source partition of a task.
 type Input struct {
 	Topic string
+	// Partition is the partition being read. After a rescale, a task first reads the partition that it was split from.
+	Partition int32
 	// Operator is the name of the source.
 	Operator string
 	// Read is the offset up to which the task has taken records. Sorts is set if some of them wait for their turn, and Holds if further

@@ -18,8 +18,8 @@ type queue struct {
 	// backlog is set for a partition. excused says that it may grow, because the records wait for their turn.
 	backlog *Partition
 	excused bool
-	// trace is [Task.Trace] if this is the queue of the task itself.
-	trace func() Trace
+	// task is set if this is the queue of the task itself.
+	task *Task
 }
 
 // history is what is known about a queue since it was last empty.

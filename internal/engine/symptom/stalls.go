@@ -23,6 +23,8 @@ const (
 	InCalls                // the operator
 	InSink                 // the sink
 	InTime                 // the source, whose watermark stands still
+	InPause                // the topic, whose records wait for the program to resume
+	InDeploy               // none: the process waits for another version to stop
 )
 
 // Stall is work that does not advance, or not fast enough.
@@ -120,18 +122,20 @@ func (s *Stalls) Observe(now time.Time, p *Process) (stalls []Stall) {
 		}
 		id := Stall{Place: q.Place, Subject: q.Subject, Task: q.Task, partition: q.partition}
 		h := s.queues[id]
+		waited := elapsed
 		if h == nil {
-			h = &history{moves: q.moves, still: -elapsed}
+			h = &history{moves: q.moves}
+			waited = 0 // the work may have only just arrived
 		}
 		queues[id] = h
 		if samples && q.backlog != nil {
 			h.trend.add(sample{q.backlog.End, q.backlog.Lag, [...]bool{q.excused || s.catchesUp[0], q.excused || s.catchesUp[1]}})
 		}
-		switch stuck := h.observe(&q, elapsed); {
+		switch stuck := h.observe(&q, waited); {
 		case explained[q.Task], mutant.Is(mutant.StallNeedsAnError) && q.Place != InFailure:
 		case stuck:
-			if q.trace != nil {
-				h.explainHang(&q)
+			if q.task != nil && q.task.Trace != nil {
+				h.explainHang(&q, s.limits.Patience)
 			}
 			stalls = append(stalls, q.Stall)
 			explained[q.Task] = q.Place == InFailure || q.Place == InTask // the rest of the task waits for the same reason
@@ -233,6 +237,7 @@ func (s *Stalls) queuesOf(now time.Time, p *Process) []queue {
 	for _, sink := range p.Sinks {
 		queues = append(queues, s.ofSink(sink))
 	}
+	queues = append(queues, s.ofDeliberateWaits(p)...)
 	if p.Resting {
 		return queues
 	}
@@ -257,6 +262,28 @@ func (s *Stalls) queuesOf(now time.Time, p *Process) []queue {
 		}
 	}
 	s.arrivals = arrivals
+	return queues
+}
+
+// ofDeliberateWaits returns the queues of a pause and of a deploy. Both are normal for a while, but after half an hour
+// (with the default patience) they have probably been forgotten.
+func (s *Stalls) ofDeliberateWaits(p *Process) (queues []queue) {
+	add := func(stall Stall) {
+		queues = append(queues, queue{Stall: stall, waits: true, patience: 60 * s.limits.Patience})
+	}
+	if p.AwaitsOthers {
+		add(Stall{Place: InDeploy, Task: NoTask, Why: "a deploy is stuck: the process can't take over until the other version's processes have stopped"})
+	}
+	if !p.Paused {
+		return queues
+	}
+	for _, t := range p.Tasks {
+		for _, topic := range t.Topics {
+			if offsets, _ := p.Offsets.of(topic, t.ID.Partition); offsets.Lag > 0 {
+				add(Stall{Place: InPause, Subject: topic, Task: t.ID, Why: "the program has called App.Pause: call App.Resume, or restart the process"})
+			}
+		}
+	}
 	return queues
 }
 
@@ -291,7 +318,7 @@ func (s *Stalls) ofFailure(now time.Time, t *Task, offsets *Offsets) queue {
 // ofWorker is the queue of the task itself, which always has work: to start, and then to give its standing.
 func (s *Stalls) ofWorker(t *Task) queue {
 	q := queue{Stall: Stall{Place: InTask, Task: t.ID}, waits: true, moves: t.Standings, patience: s.limits.Patience + s.limits.Commit}
-	q.trace = t.Trace
+	q.task = t
 	why := "waits for its worker, which is busy with another task, or waits for the cluster or the disk to take a commit"
 	switch incomplete := slices.IndexFunc(t.Restores, func(r report.RestoreHealth) bool { return r.Restored < r.Total }); {
 	case t.Standing != nil:

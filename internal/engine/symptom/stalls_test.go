@@ -1,6 +1,7 @@
 package symptom
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -69,6 +70,50 @@ func TestPatienceGrowsWithTheTransactionsOfAProducer(t *testing.T) {
 	for i, c := range []struct{ open, stall int }{{240, 151}, {240, 0}, {3600, 509}, {3600, 631}} {
 		if got := wait(c.open); got != c.stall {
 			t.Errorf("transaction %d is a stall after %d seconds", i, got)
+		}
+	}
+}
+
+// observer returns a function that watches a process for some more time, and returns its last stalls.
+func observer(p *Process) func(time.Duration) []Stall {
+	s := NewStalls(&plan.Physical{}, Limits{Patience: DefaultPatience})
+	return func(d time.Duration) (stalls []Stall) {
+		for range d / time.Second {
+			p.Offsets.At = p.Offsets.At.Add(time.Second)
+			stalls = s.Observe(p.Offsets.At, p)
+		}
+		return stalls
+	}
+}
+
+func TestForgottenPauseOrDeployIsAStall(t *testing.T) {
+	offsets := Offsets{Topics: map[string][]Partition{"busy": {{End: 5, Lag: 5}}, "idle": {{End: 5}}}}
+	for place, p := range map[Place]*Process{
+		InPause:  {Paused: true, Resting: true, Tasks: []Task{{Topics: []string{"busy", "idle"}}}, Offsets: offsets},
+		InDeploy: {AwaitsOthers: true},
+	} {
+		after := observer(p)
+		if got := after(29 * time.Minute); len(got) != 0 {
+			t.Errorf("after 29 minutes: %+v", got)
+		}
+		if got := after(2 * time.Minute); len(got) != 1 || got[0].Place != place {
+			t.Errorf("after 31 minutes: %+v", got)
+		}
+	}
+}
+
+func TestHangIsTracedAgain(t *testing.T) {
+	var trace Trace
+	inheriting := &Standing{Inputs: []Input{{Topic: "a", Partition: 1}}}
+	after := observer(&Process{Tasks: []Task{{ID: plan.TaskID{Partition: 3}, Standing: inheriting, Trace: func() Trace { return trace }}}})
+	after(DefaultPatience + time.Second) // the first trace is empty
+	for _, step := range []struct {
+		offset int64
+		want   string
+	}{{7, "stuck on topic a, partition 1, offset 7"}, {8, "is advancing"}, {8, "stuck on topic a, partition 1, offset 8"}} {
+		trace = Trace{plan.Location{Operator: "enrich", Topic: "a", Offset: step.offset}, "stack"}
+		if got := after(DefaultPatience); len(got) != 1 || !strings.Contains(got[0].Why, step.want) {
+			t.Errorf("got %+v, want %q", got, step.want)
 		}
 	}
 }

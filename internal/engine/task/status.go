@@ -85,6 +85,7 @@ func (t *Task) Standing() *symptom.Standing {
 func (s *source) standing() symptom.Input {
 	standing := symptom.Input{
 		Topic:     s.topic,
+		Partition: s.fetchedPartition(),
 		Operator:  s.spec.Operator,
 		Inherited: s.committed.Input.Split.Next,
 		Read:      s.buffer.offset(),

@@ -18,7 +18,8 @@ type Verdict string
 const (
 	// Failing means that the app has a critical problem. A crashed app is failing.
 	Failing Verdict = "failing"
-	// Stopped means that the app is known to have been stopped on purpose.
+	// Stopped means that the app is known to have been stopped on purpose. It can still have a warning about the
+	// work that is waiting for it.
 	Stopped Verdict = "stopped"
 	// Warning means that the app has a problem whose severity is [status.Warning].
 	Warning Verdict = "warning"
@@ -35,15 +36,8 @@ type Assessment struct {
 	State   string  `json:"state"`
 	Verdict Verdict `json:"health"`
 	// Problems is ordered by severity. It is nil instead of empty if problems may have been overlooked.
-	Problems  []Problem `json:"problems"`
-	Unchecked []Gap     `json:"unchecked,omitempty"`
-}
-
-// Problem is a problem of an app or of one of its rebuilds.
-type Problem struct {
-	status.Problem
-	// Rebuild is the app ID of the rebuild that has the problem, or "".
-	Rebuild string `json:"rebuild,omitempty"`
+	Problems  []status.Problem `json:"problems"`
+	Unchecked []Gap            `json:"unchecked,omitempty"`
 }
 
 // Gap is something that couldn't be checked.
@@ -66,18 +60,15 @@ const (
 func Assess(f *Facts, now time.Time) Assessment {
 	own := status.Explain(f.problems(now))
 	a := Assessment{State: f.state(status.Failing(own)), Unchecked: f.gaps()}
-	for _, p := range own {
-		a.Problems = append(a.Problems, Problem{Problem: p})
-	}
+	a.Problems = append(a.Problems, own...)
 	for _, rebuild := range f.RunningRebuilds() {
 		a.addRebuild(rebuild.App, Assess(rebuild, now))
 	}
-	order := []string{status.Critical, status.Warning, status.Hint}
-	slices.SortStableFunc(a.Problems, func(p, q Problem) int { return slices.Index(order, p.Severity) - slices.Index(order, q.Severity) })
+	status.SortBySeverity(a.Problems)
 
 	isComplete := len(a.Unchecked) == 0
 	if isComplete && a.Problems == nil {
-		a.Problems = []Problem{}
+		a.Problems = []status.Problem{}
 	}
 	switch {
 	case a.count(status.Critical) > 0:
@@ -136,6 +127,9 @@ func (f *Facts) lockedState() string {
 	return ""
 }
 
+// incompleteOperations names the operation that has to finish before an app can leave a locked state.
+var incompleteOperations = map[string]string{"half-restored": "restore", "resetting": "reset", "rescaling": "rescale"}
+
 // isAbsent reports whether the app could run, but is known to have no process.
 func (f *Facts) isAbsent() bool {
 	return !f.mayBeRunning() && len(f.RunningRebuilds()) == 0 && f.lockedState() == ""
@@ -145,15 +139,34 @@ func (f *Facts) hasCrashed() bool { return f.isAbsent() && f.Intent == plantopic
 
 func (f *Facts) problems(now time.Time) (problems []status.Problem) {
 	for _, answer := range f.answers() {
-		problems = append(problems, answer.Problems[:min(len(answer.Problems), maxProblems)]...)
+		for _, p := range answer.Problems[:min(len(answer.Problems), maxProblems)] {
+			// A process repeats the problems of the rebuild that it hosts.
+			isAssessedSeparately := slices.ContainsFunc(f.Rebuilds, func(r *Facts) bool { return r.App == p.Rebuild && len(r.answers()) > 0 })
+			if !isAssessedSeparately {
+				problems = append(problems, p)
+			}
+		}
 	}
 	for _, stall := range f.Stalls[:min(len(f.Stalls), maxProblems)] {
-		problems = append(problems, status.Problem{Kind: status.UnreadableBatch, Subject: stall.Topic, Count: 1, Detail: stall.Detail})
+		kind := status.UnreadableBatch
+		if stall.AwaitsOthers {
+			kind = status.StuckProcess
+		}
+		problems = append(problems, status.Problem{Kind: kind, Subject: stall.Topic, Count: 1, Detail: stall.Detail})
 	}
+	for _, rebuild := range f.Rebuilds {
+		if rebuild.hasCrashed() {
+			problems = append(problems, status.Problem{Kind: status.Stopped, Subject: "rebuild", Detail: "the last process of " + rebuild.App + " has failed or was killed"})
+		}
+	}
+	isOverdue := now.Sub(f.IntentTime) >= DeployTime
+	operation, isIncomplete := incompleteOperations[f.lockedState()]
 	switch {
 	case f.hasCrashed():
 		problems = append(problems, status.Problem{Kind: status.Down})
-	case f.isAbsent() && f.Backlog > 0 && now.Sub(f.IntentTime) >= DeployTime:
+	case isOverdue && isIncomplete: // the backlog says nothing here, because the operation may have deleted the offsets
+		problems = append(problems, status.Problem{Kind: status.Stopped, Subject: operation})
+	case isOverdue && f.isAbsent() && f.Backlog > 0:
 		problems = append(problems, status.Problem{Kind: status.Stopped, Count: f.Backlog})
 	}
 	return problems

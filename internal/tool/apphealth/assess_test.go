@@ -19,8 +19,11 @@ func TestAssess(t *testing.T) {
 	with := func(kind string) Process {
 		return Process{Status: &status.Status{State: "running", Problems: []status.Problem{{Kind: kind}}}}
 	}
+	host := with(status.FailingTasks)
+	host.Status.Problems[0].Rebuild = "r"
 	app := func(processes ...Process) *Facts { return &Facts{Processes: processes} }
 	rebuilding := func(f, rebuild *Facts) *Facts {
+		rebuild.App = "r"
 		f.Rebuilds = []*Facts{rebuild}
 		return f
 	}
@@ -45,7 +48,11 @@ func TestAssess(t *testing.T) {
 		"only a rebuild runs":          {rebuilding(&Facts{Backlog: 5}, app(fine)), "rebuilding healthy 0 0"},
 		"a failing rebuild":            {rebuilding(app(fine), app(with(status.FailingTasks))), "rebuilding failing 1 0"},
 		"a silent rebuild":             {rebuilding(app(fine), app(silent)), "rebuilding unknown 0 1"},
-		"an abandoned rebuild":         {rebuilding(app(fine), &Facts{Intent: plantopic.Running}), "running healthy 0 0"},
+		"a stopped rebuild":            {rebuilding(app(fine), &Facts{Intent: plantopic.Stopped}), "running healthy 0 0"},
+		"a crashed rebuild":            {rebuilding(app(fine), &Facts{Intent: plantopic.Running}), "running warning 1 0"},
+		"a failing rebuild's host":     {rebuilding(app(host), app(with(status.FailingTasks))), "rebuilding failing 1 0"},
+		"a reset in progress":          {&Facts{Manifest: &deploy.Manifest{Resetting: true}, IntentTime: now}, "resetting stopped 0 0"},
+		"an abandoned reset":           {&Facts{Manifest: &deploy.Manifest{Resetting: true}}, "resetting stopped 1 0"},
 	} {
 		a := Assess(c.facts, now)
 		if got := fmt.Sprintf("%s %s %d %d", a.State, a.Verdict, a.ProblemCount(), len(a.Unchecked)); got != c.want {

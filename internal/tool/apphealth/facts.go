@@ -22,8 +22,8 @@ type Facts struct {
 
 	// These fields come from the app's plan topic. They are incomplete if PlanErr is set. As long as a process answers,
 	// only Stalls is needed, and the others may be empty.
-	Stalls     []plantopic.Stall
-	Manifest   *deploy.Manifest // nil if there is none that this release can read
+	Stalls     []plantopic.Stall // of the processes that haven't been able to join the group
+	Manifest   *deploy.Manifest  // nil if there is none that this release can read
 	Mark       plantopic.MarkState
 	Intent     plantopic.Intent
 	IntentTime time.Time
@@ -55,7 +55,7 @@ func (f *Facts) mayBeRunning() bool {
 	return len(f.Processes) > 0 || len(f.Stalls) > 0 || f.GroupErr != nil
 }
 
-// RunningRebuilds returns the rebuilds that aren't known to have stopped. Only these affect the app's health.
+// RunningRebuilds returns the rebuilds that aren't known to have stopped.
 func (f *Facts) RunningRebuilds() []*Facts {
 	return slices.DeleteFunc(slices.Clone(f.Rebuilds), func(r *Facts) bool { return !r.mayBeRunning() })
 }

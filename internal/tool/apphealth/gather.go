@@ -5,9 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -17,11 +16,8 @@ import (
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-const (
-	// maxProcesses limits the work for an app, because any client can join a group.
-	maxProcesses = 100
-	askedAtOnce  = 8
-)
+// maxProcesses limits the work for an app, because any client can join a group.
+const maxProcesses = 100
 
 // Gatherer collects the [Facts] about apps.
 type Gatherer struct {
@@ -108,20 +104,16 @@ func (g *Gatherer) backlog(ctx context.Context, app string) (sum int64, err erro
 func (g *Gatherer) askProcesses(ctx context.Context, f *Facts) {
 	ctx, cancel := context.WithTimeout(ctx, g.Timeout)
 	defer cancel()
-	var asking errgroup.Group
-	asking.SetLimit(askedAtOnce)
+	var asking sync.WaitGroup // all at once, so that silent processes can't use up the time of the others
 	for i := range f.Processes {
 		p := &f.Processes[i]
 		if i >= maxProcesses {
 			p.Err = fmt.Errorf("only an app's first %d processes are asked", maxProcesses)
 			continue
 		}
-		asking.Go(func() error {
-			p.Status, p.Err = g.Ask(ctx, *p)
-			return nil
-		})
+		asking.Go(func() { p.Status, p.Err = g.Ask(ctx, *p) })
 	}
-	_ = asking.Wait() // each process has its own error
+	asking.Wait()
 }
 
 // readPlanTopic reads the stalls, and the other facts if everything is set.
@@ -145,6 +137,8 @@ func (g *Gatherer) readPlanTopic(ctx context.Context, f *Facts, everything bool)
 		return err
 	}
 	f.Mark = history.Mark.State
-	f.Intent, f.IntentTime, err = plantopic.ReadIntent(ctx, g.Client, f.App)
+	life, err := plantopic.ReadLife(ctx, g.Client, f.App)
+	f.Intent = life.Intent
+	f.IntentTime = life.IntentTime
 	return err
 }

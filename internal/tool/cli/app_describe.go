@@ -14,6 +14,7 @@ import (
 
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/engine/deploy"
@@ -42,8 +43,8 @@ type appJSON struct {
 	// Checkpoints has all checkpoints with --checkpoints, and otherwise only the first unreadable one.
 	Checkpoints []checkpointJSON `json:"checkpoints,omitempty"`
 
-	// groupErr says why the processes and the lag are unknown, or is nil.
-	groupErr error
+	// groupErr says why the processes are unknown, and lagErr why the lag is. If groupErr is set, so is lagErr.
+	groupErr, lagErr error
 }
 
 // processJSON is a process of an app. Health is nil if the process does not answer queries.
@@ -78,29 +79,50 @@ func appList(c *connection) *cobra.Command {
 			if err := s.checkListing(ctx, err, "apps", metadata.OffsetsTopic); err != nil {
 				return err
 			}
-			apps := []*appJSON{}
-			for _, name := range names {
-				if owner, isRebuild := plan.RebuildOwner(name); isRebuild && slices.Contains(names, owner) {
-					continue
-				}
-				app, err := s.describeApp(ctx, name, names)
-				if err != nil {
-					return err
-				}
-				apps = append(apps, app)
+			apps, err := s.describeApps(ctx, names)
+			if err != nil {
+				return err
 			}
 			err = s.print(apps, func(w io.Writer) { printApps(w, apps) })
 			for _, app := range apps {
 				for _, gap := range app.Unchecked {
 					s.warn("app %s: %s: %s", app.App, gap.Title, gap.Reason)
 				}
-				if app.groupErr != nil && len(app.Unchecked) == 0 {
-					s.warn("the lag of app %s is unknown: %v", app.App, app.groupErr)
+				if app.lagErr != nil && app.groupErr == nil {
+					s.warn("the lag of app %s is unknown: %v", app.App, app.lagErr)
 				}
 			}
 			return err
 		}),
 	}
+}
+
+// describedAtOnce limits the apps whose processes `leat app list` waits for at the same time.
+const describedAtOnce = 16
+
+// describeApps describes the named apps, with each rebuild as a part of its app.
+func (s *session) describeApps(ctx context.Context, names []string) ([]*appJSON, error) {
+	listed := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		owner, isRebuild := plan.RebuildOwner(name)
+		return isRebuild && slices.Contains(names, owner)
+	})
+	apps := make([]*appJSON, len(listed))
+	var describing errgroup.Group
+	describing.SetLimit(describedAtOnce)
+	for i, name := range listed {
+		describing.Go(func() (err error) {
+			apps[i], err = s.describeApp(ctx, name, names)
+			return err
+		})
+	}
+	return apps, describing.Wait()
+}
+
+func (a *appJSON) lagText() string {
+	if a.lagErr != nil {
+		return "unknown"
+	}
+	return fmt.Sprint(a.Lag)
 }
 
 func printApps(w io.Writer, apps []*appJSON) {
@@ -114,7 +136,7 @@ func printApps(w io.Writer, apps []*appJSON) {
 		for _, p := range app.Processes {
 			tasks += len(p.Tasks)
 		}
-		row(w, app.App, app.stateWithProgress(), app.Verdict, len(app.Processes), tasks, app.Lag, app.problemCell())
+		row(w, app.App, app.stateWithProgress(), app.Verdict, len(app.Processes), tasks, app.lagText(), app.problemCell())
 	}
 }
 
@@ -199,9 +221,14 @@ LEAT_QUERY_TRUSTSTORE. Otherwise the app's health is unknown.`,
 			if app.groupErr != nil {
 				return app.groupErr
 			}
-			app.Checkpoints, err = s.readCheckpoints(ctx, args[0], checkpoints)
-			if err != nil {
-				return err
+			if app.lagErr != nil {
+				s.warn("the lag of app %s is unknown: %v", app.App, app.lagErr)
+			}
+			if app.lagErr == nil || checkpoints { // the checkpoints come with the offsets, which the lag needs too
+				app.Checkpoints, err = s.readCheckpoints(ctx, args[0], checkpoints)
+				if err != nil {
+					return err
+				}
 			}
 			return s.print(app, func(w io.Writer) { printApp(w, app) })
 		}),
@@ -223,8 +250,9 @@ func (s *session) describeApp(ctx context.Context, name string, apps []string) (
 	for _, rebuild := range facts.Rebuilds {
 		app.addRebuild(rebuild)
 	}
+	app.lagErr = app.groupErr
 	if app.groupErr == nil {
-		app.groupErr = app.addSources(ctx, s)
+		app.lagErr = app.addSources(ctx, s)
 	}
 	if facts.PlanErr == nil {
 		app.UnusedTopics, err = s.unusedTopics(ctx, name)
@@ -312,7 +340,7 @@ func describeProcess(p apphealth.Process, health *stream.Health) processJSON {
 }
 
 func printApp(w io.Writer, app *appJSON) {
-	fmt.Fprintf(w, "app %s, %s, lag %d\n", printable.String(app.App), app.State, app.Lag)
+	fmt.Fprintf(w, "app %s, %s, lag %s\n", printable.String(app.App), app.State, app.lagText())
 	fmt.Fprintf(w, "health: %s\n", app.Verdict)
 	if app.State == "resetting" {
 		fmt.Fprintf(w, "a reset is incomplete: run `leat app reset %s` again\n", app.App)

@@ -11,6 +11,7 @@ import (
 	"os/signal"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"text/tabwriter"
 	"time"
@@ -85,6 +86,8 @@ type session struct {
 	*connection
 	cmd *cobra.Command
 	out io.Writer
+	// warning makes warn safe for concurrent use.
+	warning sync.Mutex
 }
 
 // connected returns a cobra.Command.RunE that connects and calls do.
@@ -126,7 +129,7 @@ func (c *connection) run(cmd *cobra.Command, do func(ctx context.Context, s *ses
 	err = connect(cl, ping)
 	cancel()
 	if err == nil {
-		s := &session{cl, c, cmd, cmd.OutOrStdout()}
+		s := &session{Client: cl, connection: c, cmd: cmd, out: cmd.OutOrStdout()}
 		s.warnOfAbsentBrokers()
 		err = explain(do(ctx, s))
 		if inspects(cmd) && client.IsOutage(err) {

@@ -27,6 +27,8 @@ func inspects(cmd *cobra.Command) bool {
 // warn writes a warning to the standard error.
 func (s *session) warn(format string, args ...any) {
 	text := plainError{fmt.Errorf(format, args...)}.Error()
+	s.warning.Lock()
+	defer s.warning.Unlock()
 	fmt.Fprintln(s.cmd.ErrOrStderr(), "warning:", printable.String(text))
 }
 

@@ -183,7 +183,9 @@ func (a *app) findPlan() *status.Graph {
 		}
 	}
 	for _, stall := range a.facts.Stalls {
-		topics.Topics = append(topics.Topics, stall.Topic)
+		if !stall.AwaitsOthers {
+			topics.Topics = append(topics.Topics, stall.Topic)
+		}
 	}
 	return topics
 }

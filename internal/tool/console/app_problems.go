@@ -20,7 +20,7 @@ func (a *app) problems() (problems []problem) {
 		shown := problem{Severity: p.Severity, App: a.App, Kind: p.Kind, Title: p.Title, Detail: fmt.Sprintf("%.500s", p.Detail), Ending: p.Ending, Action: p.Next}
 		shown.Subject = fmt.Sprintf("%.300s", p.Subject)
 		shown.Stack = fmt.Sprintf("%.8000s", p.Stack)
-		shown.Link, shown.LinkText = owner.pageOf(p.Problem)
+		shown.Link, shown.LinkText = owner.pageOf(p)
 		problems = append(problems, shown)
 	}
 	return problems

@@ -174,3 +174,22 @@ func TestHintLeavesAnAppHealthy(t *testing.T) {
 		scraped.expect(nil)
 	})
 }
+
+func TestToolsShowAForgottenPauseAndAStuckDeploy(t *testing.T) {
+	inVirtualTime(t, func(r *rig) {
+		source := r.From(in)
+		source.To(out)
+		r.start().Pause()
+		r.sleep(10 * second)
+		r.write("in", 1, plain)
+		source.To(rows)
+		r.start()
+		r.sleep(32 * minute)
+		want := view{"failing", apphealth.Failing, []shownProblem{
+			{status.Critical, status.StuckProcess, ""}, {status.Critical, status.StuckInput, "in"}, {status.Hint, status.PausedTasks, ""},
+		}}
+		if !r.toolsShow(queryToken, want) {
+			r.Errorf("the processes report %q", r.problems())
+		}
+	})
+}

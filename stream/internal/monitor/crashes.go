@@ -25,11 +25,18 @@ func (m *Monitor) StartedAfterCrash(inRow int, lived time.Duration) {
 	m.crashes = crashes{inRow, lived, time.Now()}
 }
 
+// KnowsOfCrash reports whether [Monitor.StartedAfterCrash] has been called.
+func (m *Monitor) KnowsOfCrash() bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.crashes.inRow > 0
+}
+
 func (c crashes) problems(now time.Time) []status.Problem {
 	proof := 2*c.lived + symptom.DefaultPatience
 	if c.inRow < 2 || now.Sub(c.started) >= proof {
 		return nil
 	}
-	detail := fmt.Sprintf("the last crash came about %v after a start; this problem ends when the process has run for %v", c.lived, proof)
+	detail := fmt.Sprintf("the last crash came no later than about %v after a start; this problem ends when the process has run for %v", c.lived, proof)
 	return []status.Problem{{Kind: status.AppRestarts, Count: int64(c.inRow), Detail: detail}}
 }

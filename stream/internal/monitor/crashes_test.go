@@ -40,8 +40,8 @@ func TestAppIsMeantToRunUntilItsLastProcessIsStopped(t *testing.T) {
 	inVirtualTime(t, func(r *rig) {
 		r.From(in).ToTable("table")
 		is := func(want plantopic.Intent) bool {
-			got, _, err := plantopic.ReadIntent(r.ctx, r.client, "app")
-			return err == nil && got == want
+			life, err := plantopic.ReadLife(r.ctx, r.client, "app")
+			return err == nil && life.Intent == want
 		}
 		r.must(r.runFor(10 * second))
 		if !is(plantopic.Stopped) {
@@ -76,4 +76,32 @@ func TestProcessThatKeepsCrashingIsNeverHealthy(t *testing.T) {
 		r.always("the crashes are a problem", minute, func() bool { return r.has("app-restarts", "about 20s after a start") })
 		r.within("the process has proved itself", 20*second, func() bool { return len(r.problems()) == 0 })
 	})
+}
+
+func TestCrashLoopIsSeenWithoutALastingStateDirectory(t *testing.T) {
+	for _, newDir := range []func() string{t.TempDir, func() string { return "" }} {
+		inVirtualTime(t, func(r *rig) {
+			r.cfg.RestartTask = func(stream.TaskFailure) bool { return false }
+			var fixed atomic.Bool
+			r.From(in).PeekRecord(func(*text) error {
+				if fixed.Load() || !r.sleep(5*second) {
+					return nil
+				}
+				return errors.New("wrong")
+			})
+			r.write("in", 1, plain)
+			for range 2 {
+				r.cfg.StateDir = newDir()
+				if r.runFor(minute) == nil {
+					r.Fatal("the process has not failed")
+				}
+			}
+			fixed.Store(true)
+			r.cfg.StateDir = newDir()
+			r.start()
+			r.within("the crashes are a problem", 20*second, func() bool { return r.has("app-restarts", "") })
+			r.checkAgreement()
+			r.within("the process has proved itself", 2*minute, func() bool { return len(r.problems()) == 0 })
+		})
+	}
 }

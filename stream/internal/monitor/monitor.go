@@ -67,9 +67,10 @@ type Monitor struct {
 	lastError  *report.HealthError
 	noted      map[string]*noted           // see Seldom
 	letters    map[string]status.Problem   // by topic
-	streaks    map[string][]status.Problem // by task or partition of a sink
-	unreadable []status.Problem            // replaced, never changed
-	checks     []func() []status.Problem   // see AddCheck
+	reported   map[string][]status.Problem // long streaks and entities' problems, by the task or sink partition that reported them
+	workerOf   map[plan.TaskID]int
+	unreadable []status.Problem          // replaced, never changed
+	checks     []func() []status.Problem // see AddCheck
 	catchUp    catchUp
 	crashes    crashes
 	offsets    offsets
@@ -88,7 +89,8 @@ func New(cfg Config) (*Monitor, error) {
 		Log: cfg.Log, letters: make(map[string]status.Problem), cfg: cfg, fatal: make(chan error, 1), noted: make(map[string]*noted),
 		running: make(map[plan.TaskID]*RunningTask), restores: make(map[plan.TaskID]map[string]report.RestoreHealth),
 		failures: make(map[plan.TaskID]*report.FailureHealth), incidents: incidents{of: make(map[incidentKey]*incident), drops: make(map[dropKey]uint64)},
-		streaks: make(map[string][]status.Problem), globals: make(map[string][]symptom.Partition), misplaced: make(map[string]plan.Partitioner),
+		workerOf: map[plan.TaskID]int{},
+		reported: make(map[string][]status.Problem), globals: make(map[string][]symptom.Partition), misplaced: make(map[string]plan.Partitioner),
 		steady: steady{lasts: lasts(symptom.DefaultPatience), last: make(map[incidentKey]lastSeen)},
 		flow:   flow{operators: make(map[operatorID]*operatorFlow), sampled: make(map[string]*sampling)},
 	}

@@ -63,6 +63,10 @@ type incidents struct {
 
 type incidentKey struct{ kind, subject string }
 
+func (k incidentKey) matches(p status.Problem) bool {
+	return p.Kind == k.kind && p.Subject == k.subject
+}
+
 type dropKey struct {
 	operator string
 	reason   plan.DropReason
@@ -242,10 +246,10 @@ func (m *Monitor) SetUnreadable(partitions map[client.Partition]error) {
 func (m *Monitor) SetStreaks(owner string, streaks ...plan.Streak) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.streaks, owner)
+	delete(m.reported, owner)
 	for _, s := range streaks {
 		if s.Length >= plan.LongStreak {
-			m.streaks[owner] = append(m.streaks[owner], status.Problem{Kind: status.LosingOperator, Subject: s.Operator, Count: int64(s.Length), Detail: s.Example})
+			m.reported[owner] = append(m.reported[owner], status.Problem{Kind: status.LosingOperator, Subject: s.Operator, Count: int64(s.Length), Detail: s.Example})
 		}
 	}
 }
@@ -265,9 +269,9 @@ func (m *Monitor) noteAgents(task string, agents []plan.AgentFigures) (waiting i
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.streaks, "agents of "+task)
+	delete(m.reported, "agents of "+task)
 	if problems != nil {
-		m.streaks["agents of "+task] = problems
+		m.reported["agents of "+task] = problems
 	}
 	return waiting
 }
@@ -279,7 +283,7 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	})
 	m.mu.RLock()
 	letters := slices.Collect(maps.Values(m.letters))
-	streaks := slices.Concat(slices.Collect(maps.Values(m.streaks))...)
+	reported := slices.Concat(slices.Collect(maps.Values(m.reported))...)
 	unreadable := m.unreadable
 	symptoms := m.symptoms
 	crashes := m.crashes
@@ -289,19 +293,19 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 		recent = append(recent, check()...)
 	}
 	symptoms = slices.DeleteFunc(slices.Clone(symptoms), func(p status.Problem) bool { // a streak has already counted these records
-		return slices.ContainsFunc(streaks, func(s status.Problem) bool { return s.Kind == p.Kind && s.Subject == p.Subject })
+		return slices.ContainsFunc(reported, incidentKey{p.Kind, p.Subject}.matches)
 	})
 	recent = append(recent, crashes.problems(now)...)
-	present := status.Explain(slices.Concat(symptoms, h.standstills(), unreadable, streaks, letters, recent, m.flow.hotKeys(now), m.flow.rollupProblems()))
-	problems := status.Explain(m.steady.hold(now, slices.DeleteFunc(present, m.expects)))
+	present := status.Explain(slices.Concat(symptoms, h.standstills(), unreadable, reported, letters, recent, m.flow.hotKeys(now), m.flow.rollupProblems()))
+	problems := status.Explain(m.steady.hold(now, slices.DeleteFunc(present, m.isSilenced)))
 	for i := range problems {
 		problems[i].Detail = fmt.Sprintf("%.1000s", problems[i].Detail) // an error can quote a large record
 	}
 	return problems
 }
 
-// expects reports whether the program has said that a problem is none.
-func (m *Monitor) expects(p status.Problem) bool {
+// isSilenced reports whether Config.ExpectedProblems lists a problem.
+func (m *Monitor) isSilenced(p status.Problem) bool {
 	return slices.Contains(m.cfg.ExpectedProblems, p.Kind) || slices.Contains(m.cfg.ExpectedProblems, p.Kind+":"+p.Subject)
 }
 

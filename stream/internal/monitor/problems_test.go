@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/engine/symptom"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -229,5 +230,26 @@ func TestRuleIsStuckOnlyIfItClosesNoWindows(t *testing.T) {
 		if (len(got) == 1) != (minute > 26) {
 			t.Errorf("at minute %d: %+v", minute, got)
 		}
+	}
+}
+
+func TestHangHidesOnlyTheTasksOfItsWorker(t *testing.T) {
+	m := &Monitor{workerOf: map[plan.TaskID]int{}}
+	m.SetWorker(0, []plan.TaskID{{Partition: 0}, {Partition: 1}})
+	m.SetWorker(1, []plan.TaskID{{Partition: 2}})
+	hang := []symptom.Stall{{Task: plan.TaskID{Partition: 0}, Stack: "stack"}}
+	if !m.sharesWorkerWithHang(plan.TaskID{Partition: 1}, hang) || m.sharesWorkerWithHang(plan.TaskID{Partition: 2}, hang) {
+		t.Error("the hang should explain the stall in partition 1, but not the one in partition 2")
+	}
+}
+
+func TestEveryAlertingProblemIsLoggedOnce(t *testing.T) {
+	var log strings.Builder
+	w := &watch{Monitor: &Monitor{Log: zerolog.New(&log)}, logged: map[incidentKey]string{}}
+	for range 2 {
+		w.logChanges(nil, status.Explain([]status.Problem{{Kind: status.AppRestarts}, {Kind: status.HotKeyProblem}}))
+	}
+	if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, status.AppRestarts) {
+		t.Errorf("the log is %s", got)
 	}
 }

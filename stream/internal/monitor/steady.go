@@ -13,8 +13,8 @@ import (
 // in a while, the next stall begins at once, but is found only after that time.
 func lasts(patience time.Duration) time.Duration { return patience * 3 / 2 }
 
-// measured has the kinds of problems that can come and go by themselves. The others end when a person has acted, who wants to see that
-// at once, or are about single records and last for an hour.
+// measured has the kinds of problems that can come and go by themselves. Only these are held. Most other problems end
+// when a person fixes them, and that person should see the effect at once. Problems about single records last an hour anyway.
 var measured = []string{
 	status.FailingTasks, status.StuckProcess, status.StuckTasks, status.StuckCalls, status.StuckInput, status.StuckSink, status.StuckTime,
 	status.FallingBehind, status.ImplausibleTime, status.FailingCalls, status.OutOfSpace,

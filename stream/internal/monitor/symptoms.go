@@ -19,6 +19,7 @@ import (
 var problemOfStall = map[symptom.Place]string{
 	symptom.InProcess: status.StuckProcess, symptom.InFailure: status.FailingTasks, symptom.InTask: status.StuckTasks,
 	symptom.InInput: status.StuckInput, symptom.InCalls: status.StuckCalls, symptom.InSink: status.StuckSink, symptom.InTime: status.StuckTime,
+	symptom.InPause: status.StuckInput, symptom.InDeploy: status.StuckProcess,
 }
 
 // watch is the state of [Monitor.Watch].
@@ -28,7 +29,7 @@ type watch struct {
 	finder   *symptom.Stalls
 	// losses is indexed by operator.
 	losses map[string]*symptom.Losses
-	// logged has the symptoms whose beginning is in the log.
+	// logged has the problems whose beginning is in the log.
 	logged map[incidentKey]string
 	rules  ruleProgress
 }
@@ -53,7 +54,7 @@ func (w *watch) look(now time.Time) {
 	found := slices.Concat(w.problemsOf(stalls, work), w.losingOperators(now), implausibleTimes(work), w.misplacedKeys())
 	found = append(found, w.rules.stuckRules(now, &w.flow)...)
 	w.mu.Lock()
-	found = slices.DeleteFunc(append(found, w.findings...), w.expects)
+	found = slices.DeleteFunc(append(found, w.findings...), w.isSilenced)
 	w.stalls = stalls
 	w.symptoms = found
 	w.mu.Unlock()
@@ -65,7 +66,7 @@ func (w *watch) work(now time.Time) *symptom.Process {
 	w.mu.RLock()
 	work := &symptom.Process{
 		Joining: w.state == report.Rebalancing && !w.waits, Resting: w.state == report.OutOfSpace || w.state == report.Stopping,
-		Globals: maps.Clone(w.globals), Offsets: w.offsets.Offsets,
+		AwaitsOthers: w.waits, Globals: maps.Clone(w.globals), Offsets: w.offsets.Offsets,
 	}
 	for _, id := range w.owned {
 		t := symptom.Task{ID: id, Failure: w.failures[id]}
@@ -100,12 +101,15 @@ func (w *watch) problemsOf(stalls []symptom.Stall, work *symptom.Process) (probl
 	unreadable := w.unreadable
 	w.mu.RUnlock()
 	lacksTopic := len(stalls) > 0 && len(w.Health().MissingTopics) > 0
-	hangs := slices.ContainsFunc(stalls, func(s symptom.Stall) bool { return s.Stack != "" })
 	paused := func(f *report.FailureHealth) bool { return f != nil && f.PausedBy != "" }
 	for _, s := range stalls {
 		p := status.Problem{Kind: problemOfStall[s.Place], Subject: s.Subject, Count: 1, Detail: s.Why, Stack: s.Stack}
 		switch {
-		case s.Place == symptom.InTask && s.Stack == "" && hangs: // a function that hangs blocks all tasks of its worker
+		case s.Place == symptom.InTask && s.Stack == "" && w.sharesWorkerWithHang(s.Task, stalls):
+			continue
+		case s.Place == symptom.InPause && w.isSilenced(status.Problem{Kind: status.PausedTasks}):
+			continue
+		case s.Place == symptom.InDeploy && w.isSilenced(status.Problem{Kind: status.OtherVersion}):
 			continue
 		case slices.ContainsFunc(work.Tasks, func(t symptom.Task) bool { return t.ID == s.Task && paused(t.Failure) }):
 			continue
@@ -123,16 +127,42 @@ func (w *watch) problemsOf(stalls []symptom.Stall, work *symptom.Process) (probl
 	return problems
 }
 
+// SetWorker records which worker runs some tasks from now on.
+func (m *Monitor) SetWorker(worker int, tasks []plan.TaskID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, id := range tasks {
+		m.workerOf[id] = worker
+	}
+}
+
+// sharesWorkerWithHang reports whether a task is only waiting because its worker hangs in another task.
+func (m *Monitor) sharesWorkerWithHang(id plan.TaskID, stalls []symptom.Stall) bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return slices.ContainsFunc(stalls, func(s symptom.Stall) bool { return s.Stack != "" && m.workerOf[s.Task] == m.workerOf[id] })
+}
+
+// isLoss reports whether a dropped record is missing from the results although the program didn't intend that.
+func (m *Monitor) isLoss(drop dropKey) bool {
+	if m.isSilenced(status.Problem{Kind: problemOfDrop[drop.reason], Subject: drop.operator}) {
+		return false
+	}
+	switch drop.reason {
+	case plan.DropError, plan.DropDeadLetter, plan.DropNullKey:
+		return true
+	case plan.DropLate, plan.DropClosed:
+		return !m.readsLate(drop.operator)
+	}
+	return false
+}
+
 // losingOperators returns the operators that drop nearly all of the records that they get, unless that is their purpose.
 func (w *watch) losingOperators(now time.Time) (problems []status.Problem) {
 	got := w.flow.takeInputs()
 	lost := map[string]uint64{}
 	for drop, n := range w.incidents.takeDrops() {
-		switch reason := drop.reason; {
-		case w.expects(status.Problem{Kind: problemOfDrop[reason], Subject: drop.operator}):
-			continue
-		case reason == plan.DropError, reason == plan.DropDeadLetter, reason == plan.DropNullKey:
-		case reason != plan.DropLate && reason != plan.DropClosed, w.readsLate(drop.operator):
+		if !w.isLoss(drop) {
 			continue
 		}
 		lost[drop.operator] += n
@@ -188,18 +218,21 @@ func (w *watch) misplacedKeys() (problems []status.Problem) {
 	return problems
 }
 
-// logChanges logs the symptoms that are new, and those that are no longer among the problems.
-func (w *watch) logChanges(found, problems []status.Problem) {
-	for _, p := range status.Explain(found) {
+// logChanges logs the problems that have begun or ended, except for hints. symptoms are those that the watch has found itself.
+func (w *watch) logChanges(symptoms, problems []status.Problem) {
+	for _, p := range problems {
 		key := incidentKey{p.Kind, p.Subject}
-		if _, known := w.logged[key]; known {
+		if _, known := w.logged[key]; known || p.Severity == status.Hint {
 			continue
+		}
+		if !slices.ContainsFunc(symptoms, key.matches) {
+			p.Detail = "" // errors are logged where they happen
 		}
 		w.logged[key] = p.Title
 		w.logProblem(p)
 	}
 	for key, title := range w.logged {
-		if !slices.ContainsFunc(problems, func(p status.Problem) bool { return p.Kind == key.kind && p.Subject == key.subject }) {
+		if !slices.ContainsFunc(problems, key.matches) {
 			delete(w.logged, key)
 			w.Log.Info().Str("kind", key.kind).Str("problem", title).Msg("a problem has ended")
 		}
@@ -234,8 +267,7 @@ func (m *Monitor) LogProblems(problems []status.Problem) {
 	logged := m.symptoms
 	m.mu.RUnlock()
 	for _, p := range status.Explain(problems) {
-		isSame := func(other status.Problem) bool { return other.Kind == p.Kind && other.Subject == p.Subject }
-		if !m.expects(p) && !slices.ContainsFunc(logged, isSame) {
+		if !m.isSilenced(p) && !slices.ContainsFunc(logged, incidentKey{p.Kind, p.Subject}.matches) {
 			m.logProblem(p)
 		}
 	}

@@ -2,10 +2,13 @@ package query
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"net"
 	"net/http"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/status"
@@ -25,6 +28,30 @@ func (p Port) credentials() status.Credentials {
 
 // secured reports whether callers of the query port need credentials.
 func (p Port) secured() bool { return p.Token != "" || p.KeyStore != "" }
+
+// ForRebuild returns the settings for a rebuild that runs in the same process: the same hosts, but any free port.
+func (p Port) ForRebuild() Port {
+	p.Listen = withPort(p.Listen, "0")
+	p.Advertise = withPort(p.Advertise, "0")
+	return p
+}
+
+// withPort replaces the port in HOST:PORT. It leaves "" and [Off] unchanged.
+func withPort(address, port string) string {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return address
+	}
+	return net.JoinHostPort(host, port)
+}
+
+// advertised returns the address at which others reach a listener. Port 0 in Advertise stands for the listener's port.
+func (p Port) advertised(listening net.Addr) string {
+	if tcp, ok := listening.(*net.TCPAddr); ok && strings.HasSuffix(p.Advertise, ":0") {
+		return withPort(p.Advertise, strconv.Itoa(tcp.Port))
+	}
+	return cmp.Or(p.Advertise, listening.String())
+}
 
 // Published returns the address of a query port of this app in the form of the group's metadata.
 func (p Port) Published(address string) string {

@@ -4,7 +4,6 @@
 package query
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -144,7 +143,7 @@ func Start(cfg Config) (q *Service, err error) {
 }
 
 func (q *Service) serve(listener net.Listener) {
-	q.address = cmp.Or(q.cfg.Port.Advertise, listener.Addr().String())
+	q.address = q.cfg.Port.advertised(listener.Addr())
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+rowsPath, q.rows)
 	mux.HandleFunc("GET "+status.HealthPath, q.health)

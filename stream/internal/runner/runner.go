@@ -49,8 +49,9 @@ type Config struct {
 
 // Runner runs one worker. It is safe for concurrent use.
 type Runner struct {
-	cfg *Config
-	log zerolog.Logger
+	cfg   *Config
+	index int
+	log   zerolog.Logger
 
 	// Only the goroutine of Run uses these, apart from the methods of the worker that allow more.
 	worker    *worker.Worker
@@ -74,7 +75,7 @@ type Runner struct {
 // New returns a runner whose worker has a producer. That aborts the transaction of the last run of this process.
 func New(ctx context.Context, cfg *Config, index int) (*Runner, error) {
 	r := &Runner{
-		cfg: cfg, log: cfg.Monitor.Log.With().Int("worker", index).Logger(),
+		cfg: cfg, index: index, log: cfg.Monitor.Log.With().Int("worker", index).Logger(),
 		wake: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
 	r.cluster = newCluster(cfg, index)
@@ -178,6 +179,7 @@ func (r *Runner) interrupt() {
 
 // Open adds tasks to the worker.
 func (r *Runner) Open(ids []plan.TaskID) {
+	r.cfg.Monitor.SetWorker(r.index, ids)
 	r.do(func() {
 		if len(ids) > 0 && r.cluster.lookUpTopics(r.context(), r.cluster.producer.Load()) != nil {
 			r.worker.Reopen() // the next producer tries again, and the worker handles its error

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plantopic"
@@ -20,35 +21,35 @@ var ErrOffsetsForgotten = errors.New("the cluster has deleted the app's committe
 // Every task without offsets looks at the state of the whole app. If each looked only at its own stores, a task without state could
 // start and commit. The app would then have offsets again, and the other tasks would take their inputs for new ones.
 func (m *Manager) checkOffsets(ctx context.Context) error {
-	if m.inputChanged() {
-		return nil
-	}
 	if none, err := m.hasNoOffsets(ctx, m.client.CommittedSoFar); err != nil || !none {
 		return err
 	}
-	refusal, err := m.findEarlierRun(ctx)
-	if err != nil || refusal == "" {
-		return err
+	refusal := m.checkNeverCommitted(ctx)
+	if !errors.Is(refusal, ErrOffsetsForgotten) {
+		return refusal
 	}
-	// A new app may have made its first commit in the meantime. Only if that is still not visible, we wait for open transactions:
-	// an app that is running almost always has one.
+	// A new app may have made its first commit in the meantime, so look again. CommittedSoFar answers at once.
+	// CommittedOffsets comes last because it waits for open transactions, and a running app almost always has one.
 	for _, lookUp := range []offsetLookup{m.client.CommittedSoFar, m.client.CommittedOffsets} {
 		if none, err := m.hasNoOffsets(ctx, lookUp); err != nil || !none {
 			return err
 		}
 	}
-	return fmt.Errorf("%w: %s", ErrOffsetsForgotten, refusal)
+	return refusal
 }
 
-// findEarlierRun looks for proof that the app has committed offsets before. It returns that proof with a remedy, or "".
-func (m *Manager) findEarlierRun(ctx context.Context) (string, error) {
-	if changelogs := m.guardedChangelogs(); len(changelogs) > 0 {
+// checkNeverCommitted returns [ErrOffsetsForgotten] with a remedy if it finds proof that the app has committed offsets.
+func (m *Manager) checkNeverCommitted(ctx context.Context) error {
+	changelogs := m.guardedChangelogs()
+	startOver := fmt.Sprintf("start the app over with `leat app reset %s`", m.app)
+	// State proves nothing if an input was recreated, because all of it may have come from the deleted topic.
+	if len(changelogs) > 0 && !m.inputChanged() {
 		written, err := plantopic.FirstWritten(ctx, m.client, m.app, changelogs, m.lastSettled().endsAtRecreation)
 		if err != nil {
-			return "", err
+			return err
 		}
 		if written != "" {
-			return fmt.Sprintf("changelog %s has records: start the app over with `leat app reset %s`", written, m.app), nil
+			return fmt.Errorf("%w: changelog %s has records: %s", ErrOffsetsForgotten, written, startOver)
 		}
 	}
 	manifest := m.Manifest()
@@ -57,10 +58,20 @@ func (m *Manager) findEarlierRun(ctx context.Context) (string, error) {
 	inputs = slices.DeleteFunc(inputs, func(topic string) bool { return m.Internal(topic) || len(manifest.StoresOfKeptInput(topic)) > 0 })
 	consumed, err := plantopic.FirstConsumed(ctx, m.client, m.app, inputs)
 	if err != nil || consumed == "" {
-		return "", err
+		return err
 	}
-	return fmt.Sprintf("the app has read topic %s before: choose where it continues with `leat app reset %s --to TIME`, "+
-		"or leave out --to to process all input again", consumed, m.app), nil
+	if len(changelogs) > 0 {
+		return fmt.Errorf("%w: the app has read topic %s before: %s", ErrOffsetsForgotten, consumed, startOver)
+	}
+	remedy := fmt.Sprintf("choose where it continues with `leat app reset %s --to TIME`, or leave out --to to process all input again", m.app)
+	life, err := plantopic.ReadLife(ctx, m.client, m.app)
+	if err != nil {
+		return err
+	}
+	if !life.LastStop.IsZero() {
+		remedy += fmt.Sprintf("; its last regular stop was at %s, but choose an earlier time if it was lagging then", life.LastStop.UTC().Format(time.RFC3339))
+	}
+	return fmt.Errorf("%w: the app has read topic %s before: %s", ErrOffsetsForgotten, consumed, remedy)
 }
 
 // guardedChangelogs returns the changelogs whose records are always committed together with offsets. Those of permanent stores can be

@@ -71,7 +71,8 @@ func (m *Manager) Progress(sub int) plan.Progress {
 	return plan.Progress{}
 }
 
-// Announce takes a commit of one of this process's tasks, and brings the next snapshot forward.
+// Announce takes a commit of one of this process's tasks. It brings the next snapshot forward, and queues the input
+// for [Manager.MarkConsumed].
 func (m *Manager) Announce(p client.Partition, commit checkpoint.Commit) {
 	if hasManyTasks(m.Layout()) {
 		m.announced.committed(p, commit)

@@ -23,6 +23,8 @@ import (
 //
 // A trace shows an argument reliably only if the function isn't inlined and still needs that argument. That is the purpose of
 // go:noinline and runtime.KeepAlive in the markers.
+//
+// A trace has only names, so Locate matches functions by name. If you rename one of them, update Locate too.
 
 // inOperator is the marker for work that an operator does outside of its sink.
 //
@@ -70,14 +72,17 @@ func (i *Instance) Locate(stack string) plan.Location {
 			operator = nil
 		}
 	}
-	switch {
-	case operator == nil:
+	if operator == nil {
 		return at
-	case operator != source && operator.Lags: // it gets a cached result, which the record has only evicted
-		at = plan.Location{}
 	}
 	at.Operator = operator.Name
-	if operator != source && operator.Combined { // it runs the aggregation's functions
+	if operator == source { // the record is still being read, so nothing has been cached or combined yet
+		return at
+	}
+	if operator.Lags { // the operator is processing a cached result, which the current record has merely evicted
+		at = plan.Location{Operator: operator.Name}
+	}
+	if operator.Combined { // a repartition that pre-aggregates runs the downstream aggregation's functions
 		at.Operator = i.Graph.Nodes[operator.Aggregation].Name
 	}
 	return at
