@@ -3,6 +3,7 @@ package stream
 import (
 	"cmp"
 	"context"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -25,6 +26,9 @@ const (
 	fewestSampled, mostSampled = 4, 16
 	// sampleBytes is the amount of JSON after which a sample ends.
 	sampleBytes = 1 << 20
+	// A look back reads a topic's last lookBackRecords, or fewer if they would exceed lookBackBytes. It also reads each
+	// partition's oldestRecords, because a rename on a busy topic is soon further back than that.
+	lookBackRecords, lookBackBytes, oldestRecords = 50_000, 16 << 20, 100
 )
 
 // watchRecords reports unmet expectations and missing fields until ctx ends. The findings are about the whole app, so only the
@@ -163,7 +167,53 @@ func (c *recordCheck) checkFields(ctx context.Context, topic string, ends []int6
 		}
 		s.ends[partition] = ends[partition]
 	}
-	s.missing = s.fields.Missing()
+	missing, err := s.fields.Missing(c.lookBack(limited, topic, ends, bytes/max(1, records)))
+	if err != nil {
+		c.logFailure(ctx, err)
+		delete(s.ends, active[0]) // try again even if the topic stays idle
+		return
+	}
+	s.missing = missing
+}
+
+// lookBack returns a reader for the records before some offsets, in the longest partitions. valueBytes is a value's usual size.
+func (c *recordCheck) lookBack(ctx context.Context, topic string, ends []int64, valueBytes int) expect.LookBack {
+	return func(each func(partition int, value []byte)) error {
+		var partitions []client.Partition
+		for partition, end := range ends {
+			if end > 0 {
+				partitions = append(partitions, client.Partition{Topic: topic, Partition: int32(partition)})
+			}
+		}
+		slices.SortStableFunc(partitions, func(a, b client.Partition) int { return cmp.Compare(ends[b.Partition], ends[a.Partition]) })
+		partitions = partitions[:min(len(partitions), mostSampled)]
+		starts, err := c.process.client.ListOffsets(ctx, partitions, client.EarliestOffset, false)
+		if err != nil {
+			return err
+		}
+		read := func(p client.Partition, from, to int64) error {
+			bytesLeft := 2 * lookBackBytes / len(partitions) // earlier values may be much larger than usual
+			return c.process.client.ReadRange(ctx, p, from, to, true, func(r *plan.Record) error {
+				each(int(p.Partition), r.Value)
+				bytesLeft -= len(r.Value)
+				if bytesLeft < 0 {
+					return io.EOF
+				}
+				return nil
+			})
+		}
+		perPartition := int64(min(lookBackRecords, lookBackBytes/max(1, valueBytes))/len(partitions) + 1)
+		for _, p := range partitions {
+			from := max(starts[p], ends[p.Partition]-perPartition)
+			if err := read(p, starts[p], min(from, starts[p]+oldestRecords)); err != nil {
+				return err
+			}
+			if err := read(p, from, ends[p.Partition]); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
 }
 
 // readRetained reads the committed records in a range of offsets. It doesn't wait for records that retention has deleted.

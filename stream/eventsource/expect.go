@@ -14,7 +14,8 @@ import (
 //	orders.Expect[Pay](topology.PassedAtLeast(0.8))
 //
 // A command passes if it is accepted, a call if it succeeds, and a timeout if it is cancelled before it fires. Retries of a
-// command don't count. [topology.PassedAtLeast] limits the share that passes, and [topology.RecordsEvery] limits the time without one that passes.
+// command don't count. [topology.PassedAtLeast] limits the share that passes. [topology.RecordsEvery] limits the time
+// without any message of the type, whether it passes or not.
 //
 // Call Expect before [Add]. Build returns an error for other expectations, and if the entity has no function for M.
 func (e *Entity[S]) Expect[M any](expectations ...topology.Expectation) *Entity[S] {

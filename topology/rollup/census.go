@@ -224,11 +224,16 @@ func (m *merger) doubt(r *mergedRule) string {
 			"use windows of at least two intervals, or the output total", (time.Duration(all.Step) * time.Millisecond).Round(time.Second), intervalText(r.Every[0]))
 	case !all.Settled:
 	case all.Series == 0:
-		return fmt.Sprintf("no series matches %s: check the name of the metric and the labels", r.Match)
+		return r.unmatchedDoubt()
 	case r.By != nil && len(missing) > 0, len(missing) > 0 && all.Labels == 0:
 		return fmt.Sprintf("none of its series has the label %s: check the spelling", strings.Join(missing, " or "))
 	}
 	return ""
+}
+
+// unmatchedDoubt returns the doubt about a rule without series.
+func (r *mergedRule) unmatchedDoubt() string {
+	return "no series matches " + r.Match + ": check the name of the metric and the labels"
 }
 
 // Rollup returns the figures for the console, and continues a survey that it has asked for.
@@ -258,7 +263,7 @@ func (c *collector) Rollup() *rollupinfo.Figures {
 func (m *merger) Rollup() *rollupinfo.Figures {
 	f := &rollupinfo.Figures{Results: m.recent.find}
 	for _, r := range m.rules {
-		f.Rules = append(f.Rules, rollupinfo.RuleFigures{Name: r.Name, Text: r.text(), Out: r.shown, Doubt: r.doubt,
+		f.Rules = append(f.Rules, rollupinfo.RuleFigures{Name: r.Name, Text: r.text(), Out: r.shown, Doubt: r.doubt, Unmatched: r.doubt == r.unmatchedDoubt(),
 			Written: r.written, Closed: r.lastEnd(m.head.Watermark), Every: r.every[0]})
 	}
 	return f

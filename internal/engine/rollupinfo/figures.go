@@ -46,8 +46,10 @@ type RuleFigures struct {
 	HeldBy string `json:"held_by,omitempty"`
 	HeldAt int64  `json:"held_at_ms,omitempty"`
 	// Doubt says why the rule may not do what its author wants, or is "".
-	Doubt  string         `json:"doubt,omitempty"`
-	Labels []LabelFigures `json:"labels,omitempty"`
+	Doubt string `json:"doubt,omitempty"`
+	// Unmatched is set if the doubt is only that no series matches, which is normal for some rules.
+	Unmatched bool           `json:"unmatched,omitempty"`
+	Labels    []LabelFigures `json:"labels,omitempty"`
 }
 
 // LabelFigures estimate the number of values that a label has in the input of a rule.
@@ -95,7 +97,10 @@ func (r *RuleFigures) add(other *RuleFigures) {
 	r.Since = max(r.Since, other.Since)
 	r.Closed = max(r.Closed, other.Closed)
 	r.Every = max(r.Every, other.Every)
-	r.Doubt = cmp.Or(r.Doubt, other.Doubt)
+	if r.Doubt == "" {
+		r.Doubt = other.Doubt
+		r.Unmatched = other.Unmatched
+	}
 	takesPrecedence := r.HeldAt == 0 || other.HeldAt < r.HeldAt
 	if other.HeldAt != 0 && takesPrecedence {
 		r.HeldBy = other.HeldBy

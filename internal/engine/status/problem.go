@@ -69,6 +69,7 @@ const (
 	CollidingSamples     = "colliding-samples"
 	DoubtfulRule         = "doubtful-rule"
 	RefusedSamples       = "refused-samples"
+	UnmatchedRule        = "unmatched-rule"
 	DelayedRollup        = "delayed-rollup"
 	HotKeyProblem        = "hot-key"
 )
@@ -127,9 +128,12 @@ var ProblemKinds = []ProblemKind{
 	{FallingBehind, Warning, "The lag keeps growing in {count} of {subject}", "partition",
 		"Find the slowest operator in the console and make it faster, or add workers or processes. If a sink is lagging, check its target system."},
 	{UnmetExpectation, Warning, "Operator {subject} does not meet a declared expectation", "",
-		"Check that its producers are running, write to the right topic, and haven't changed their keys or values. If the measured value is normal, change the `Expect` call."},
+		"Check that its producers are running, write to the right topic, and haven't changed their keys or values. " +
+			"If an entity rejects too many commands, its page in the console shows the reasons. If the measured value is normal, change the `Expect` call."},
 	{MissingField, Warning, "The records of topic {subject} lack a field that the program reads", "",
-		"The app computes with a zero in its place. Correct the field's `json` tag or the producer. If the field is optional, add `omitempty` to its tag."},
+		"The app computes with a zero in its place. If the field is optional, add `omitempty` to its `json` tag. Otherwise correct the tag or the producer. " +
+			"That won't repair past results. To recompute them, give the struct a field with `omitempty` for each name, use whichever is set, " +
+			"and raise the `topology.Version` of the operator that uses it."},
 	{ExpiredResults, Warning, "Topic {subject} is about to delete {count} that the app has just written", "result",
 		"Retention counts from a result's event time. Raise the topic's `retention.ms` with `leat topic alter`, " +
 			"or set `message.timestamp.type=LogAppendTime`. If the results are already gone, reprocess their input."},
@@ -187,6 +191,9 @@ var ProblemKinds = []ProblemKind{
 	{EarlyLookups, Hint, "Join {subject} has processed {count} before the first row of its table", "record",
 		"The table's rows are newer than these records. If the rows also apply to older records, read them with `LoadFirst` into an unversioned table. " +
 			"Then run `leat app reset`, which will process all input again. `LoadFirst` has no effect on a topic that the app has already read, not even in a rebuild."},
+	{UnmatchedRule, Hint, "Rollup rule {subject} matches no series", "",
+		"This is normal for a rule about rare events, such as errors. Otherwise, correct the rule or the sender. " +
+			"To get an alert, expect the rule's results with `RecordsEvery`, or with `absent_over_time` in Prometheus."},
 	{DelayedRollup, Hint, "Rollup {subject} is holding back results for a sender that is more than five minutes behind", "",
 		"This is normal while a sender catches up. Otherwise, correct the sender's clock or lower `max_delay`."},
 	{HotKeyProblem, Hint, "Operator {subject} has a hot key", "",

@@ -25,13 +25,22 @@ const mostElements, mostMembers = 4, 200
 // If a producer renames "amount" to "cents", the decoder leaves the amount zero, and nothing fails. A missing field alone
 // proves little, because many producers leave out empty ones. An unknown field proves nothing either, because many structs read
 // only a part of a record. So a field is reported only if no recent value has it, and an unknown field has taken its place.
+// The topic's earlier values must confirm that: see [history].
 type Fields struct {
 	root *shape.Object
 	// recent has the objects in each recent value, the oldest value first.
 	recent [][]object
 	// added counts the values since the last call of Missing.
 	added int
+	// histories has the suspects that were already looked up.
+	histories map[suspect]*history
 }
+
+// mostHistories limits the memory if a producer keeps inventing names.
+const mostHistories = 10_000
+
+// LookBack reads a bounded number of a topic's values, from as far back as it can. It passes each partition's values in their order.
+type LookBack func(each func(partition int, value []byte)) error
 
 // object is a JSON object that was decoded into a struct.
 type object struct {
@@ -39,33 +48,53 @@ type object struct {
 	// known says for each of the struct's fields whether the object has it. unknown has the object's other members.
 	known   []bool
 	unknown map[string]shape.Kind
+	tag
+}
+
+// tag says which type of event an object belongs to.
+type tag struct {
 	// eventType has the values of the members that usually name a type of event, or is "".
 	eventType string
+	// typeIsRead is set if the program has a field for such a member.
+	typeIsRead bool
+}
+
+func (o object) hasUnknown(name string) bool {
+	_, found := o.unknown[name]
+	return found
 }
 
 var eventTypeNames = []string{"type", "kind", "event", "eventtype", "eventname", "op", "action"}
 
+func namesEventType(name string) bool { return slices.Contains(eventTypeNames, normalized(name)) }
+
 // NewFields returns the check for a topic whose values are decoded into a struct.
-func NewFields(root *shape.Object) *Fields { return &Fields{root: root} }
+func NewFields(root *shape.Object) *Fields {
+	return &Fields{root: root, histories: map[suspect]*history{}}
+}
 
 // Add takes the topic's next value. It ignores tombstones, and leaves invalid JSON to the source's error policy.
 func (f *Fields) Add(value []byte) {
-	var decoded any
-	if json.Unmarshal(value, &decoded) != nil {
-		return
-	}
-	if objects := objectsIn(decoded, f.root, ""); len(objects) > 0 {
+	if objects := f.decode(value); len(objects) > 0 {
 		f.added++
 		f.recent = append(f.recent, objects)
 		f.recent = slices.Delete(f.recent, 0, max(0, len(f.recent)-RecentValues))
 	}
 }
 
-// objectsIn returns the objects within a value. They inherit eventType from the objects around them.
-func objectsIn(value any, of *shape.Object, eventType string) (objects []object) {
+func (f *Fields) decode(value []byte) []object {
+	var decoded any
+	if json.Unmarshal(value, &decoded) != nil {
+		return nil
+	}
+	return objectsIn(decoded, f.root, tag{})
+}
+
+// objectsIn returns the objects within a value. They inherit the tag from the objects around them.
+func objectsIn(value any, of *shape.Object, t tag) (objects []object) {
 	if elements, isArray := value.([]any); isArray {
 		for _, element := range elements[:min(len(elements), mostElements)] {
-			objects = append(objects, objectsIn(element, of, eventType)...)
+			objects = append(objects, objectsIn(element, of, t)...)
 		}
 	}
 	members, isObject := value.(map[string]any)
@@ -74,11 +103,12 @@ func objectsIn(value any, of *shape.Object, eventType string) (objects []object)
 	}
 	names := slices.Sorted(maps.Keys(members))
 	for _, name := range names {
-		if text, isText := members[name].(string); isText && slices.Contains(eventTypeNames, normalized(name)) {
-			eventType += fmt.Sprintf("%.100q", text)
+		if text, isText := members[name].(string); isText && namesEventType(name) {
+			t.eventType += fmt.Sprintf("%.100q", text)
+			t.typeIsRead = t.typeIsRead || of.IndexOf(name) >= 0
 		}
 	}
-	o := object{of: of, known: make([]bool, len(of.Members)), unknown: map[string]shape.Kind{}, eventType: eventType}
+	o := object{of: of, known: make([]bool, len(of.Members)), unknown: map[string]shape.Kind{}, tag: t}
 	for _, name := range names {
 		i := of.IndexOf(name)
 		if i < 0 {
@@ -87,7 +117,7 @@ func objectsIn(value any, of *shape.Object, eventType string) (objects []object)
 		}
 		o.known[i] = true
 		if inner := of.Members[i].Object; inner != nil {
-			objects = append(objects, objectsIn(members[name], inner, eventType)...)
+			objects = append(objects, objectsIn(members[name], inner, t)...)
 		}
 	}
 	return append(objects, o)
@@ -119,39 +149,100 @@ func byStruct(values [][]object) map[*shape.Object][]object {
 
 // Missing describes each field that is misspelled or renamed. The values that were added since the last call come from several
 // partitions in no particular order, so all of them must lack the field.
-func (f *Fields) Missing() (found []string) {
+//
+// Missing calls lookBack only if it has a new suspect, and returns that call's error.
+func (f *Fields) Missing(lookBack LookBack) (found []string, err error) {
 	latest := f.recent[max(0, len(f.recent)-max(f.added, absentFrom)):]
 	f.added = 0
-	remembered := byStruct(f.recent)
-	for of, objects := range byStruct(latest) {
+	recent := byStruct(latest)
+	f.noteReturns(recent)
+	suspects := suspectsIn(recent)
+	if err := f.lookUp(suspects, recent, lookBack); err != nil {
+		return nil, err
+	}
+	instead := map[string][]string{}
+	for _, s := range suspects {
+		if f.histories[s].confirms(s, recent[s.of]) {
+			field := s.of.Prefix + s.of.Members[s.field].Name
+			instead[field] = append(instead[field], fmt.Sprintf("%.100q", s.of.Prefix+s.replacement))
+		}
+	}
+	for _, field := range slices.Sorted(maps.Keys(instead)) {
+		found = append(found, fmt.Sprintf("the program reads the field %q, but none of %d recent records has it; they have %s instead, which the program doesn't read",
+			field, len(latest), strings.Join(instead[field], " and ")))
+	}
+	return found, nil
+}
+
+// noteReturns updates the histories of fields that occur again. If the replacement has gone, the producer was repaired, and a
+// relapse will be a new suspect. Otherwise the field may just be too rare for the look back to have found it.
+func (f *Fields) noteReturns(recent map[*shape.Object][]object) {
+	for s, h := range f.histories {
+		var hasField, hasReplacement bool
+		for _, o := range recent[s.of] {
+			hasField = hasField || o.known[s.field]
+			hasReplacement = hasReplacement || o.hasUnknown(s.replacement)
+			h.noteField(s, o)
+		}
+		if hasField && !hasReplacement {
+			delete(f.histories, s)
+		}
+	}
+}
+
+// lookUp finds the histories of all new suspects, in one pass.
+func (f *Fields) lookUp(suspects []suspect, recent map[*shape.Object][]object, lookBack LookBack) error {
+	if len(f.histories) > len(suspects)+mostHistories {
+		clear(f.histories)
+	}
+	added := map[suspect]*history{}
+	for _, s := range suspects {
+		if f.histories[s] == nil {
+			added[s] = &history{eventTypes: eventTypesWith(s.replacement, recent[s.of]), stretches: map[int]stretch{}}
+		}
+	}
+	if len(added) == 0 {
+		return nil
+	}
+	err := lookBack(func(partition int, value []byte) {
+		for _, o := range f.decode(value) {
+			for s, h := range added {
+				if s.of == o.of {
+					h.add(s, partition, o)
+				}
+			}
+		}
+	})
+	if err != nil {
+		return err
+	}
+	maps.Copy(f.histories, added)
+	return nil
+}
+
+func suspectsIn(recent map[*shape.Object][]object) (suspects []suspect) {
+	for of, objects := range recent {
 		for i, field := range of.Members {
 			if field.Optional || slices.ContainsFunc(objects, func(o object) bool { return o.known[i] }) {
 				continue
 			}
-			var quoted []string
 			for _, name := range replacements(field, objects) {
-				hasBoth := func(o object) bool { return o.known[i] && o.unknown[name] != shape.NullKind }
-				if !slices.ContainsFunc(remembered[of], hasBoth) { // otherwise the field is only rare
-					quoted = append(quoted, fmt.Sprintf("%.100q", of.Prefix+name))
-				}
-			}
-			if len(quoted) > 0 {
-				found = append(found, fmt.Sprintf("the program reads the field %q, but none of %d recent records has it; they have %s instead, which the program doesn't read",
-					of.Prefix+field.Name, len(latest), strings.Join(quoted, " and ")))
+				suspects = append(suspects, suspect{of: of, field: i, replacement: name})
 			}
 		}
 	}
-	slices.Sort(found)
-	return found
+	return suspects
 }
 
 // replacements returns the unknown members that may have taken a missing field's place.
 //
-// A name that is nearly the same is enough evidence. Any other member must be in most of the objects, and must have the field's
-// JSON type or begin with the field's name. And the objects must all be of one type, because the field could belong to a rare type of event.
+// A name that is nearly the same is enough evidence. Any other member must be in most objects of its event types, and must
+// have the field's JSON type or begin with the field's name.
 func replacements(field shape.Member, objects []object) (names []string) {
 	fitting := map[string]int{}
+	perType := map[string]int{}
 	for _, o := range objects {
+		perType[o.eventType]++
 		for name, kind := range o.unknown {
 			if isMisspelling(field.Name, name) {
 				return []string{name}
@@ -161,17 +252,30 @@ func replacements(field shape.Member, objects []object) (names []string) {
 			}
 		}
 	}
-	if len(objects) < plan.FewestRecords || mayHaveSeveralShapes(objects) {
-		return nil
-	}
 	for name, n := range fitting {
+		peers := 0
+		for eventType := range eventTypesWith(name, objects) {
+			peers += perType[eventType]
+		}
 		meansOther := slices.ContainsFunc(objects[0].of.Members, func(m shape.Member) bool { return isMisspelling(m.Name, name) })
-		if 2*n > len(objects) && !meansOther {
+		isOnlyTag := namesEventType(name) && !namesEventType(field.Name)
+		if peers >= plan.FewestRecords && 2*n > peers && !meansOther && !isOnlyTag {
 			names = append(names, name)
 		}
 	}
 	slices.Sort(names)
 	return names
+}
+
+// eventTypesWith returns the event types of the objects that have an unknown member.
+func eventTypesWith(name string, objects []object) map[string]bool {
+	types := map[string]bool{}
+	for _, o := range objects {
+		if o.hasUnknown(name) {
+			types[o.eventType] = true
+		}
+	}
+	return types
 }
 
 // mayHaveSeveralShapes reports whether the objects could be events of different types, each with fields of its own.
@@ -180,13 +284,13 @@ func mayHaveSeveralShapes(objects []object) bool {
 	if first.eventType == "" {
 		return slices.ContainsFunc(objects, func(o object) bool { return o.hasFieldBeyond(first) && first.hasFieldBeyond(o) })
 	}
-	// The objects name their type. That is harmless only if we have seen that different types have the same fields.
 	typesDiffer := slices.ContainsFunc(objects, func(o object) bool { return o.eventType != first.eventType })
-	fieldsDiffer := slices.ContainsFunc(objects, func(o object) bool {
+	if !typesDiffer { // a program that reads the type probably expects others too
+		return first.typeIsRead
+	}
+	return slices.ContainsFunc(objects, func(o object) bool {
 		return o.hasFieldBeyond(first) || first.hasFieldBeyond(o) || !maps.Equal(o.unknown, first.unknown)
 	})
-	isHarmless := typesDiffer && !fieldsDiffer
-	return !isHarmless
 }
 
 // hasFieldBeyond reports whether o has a required field that the other object lacks.

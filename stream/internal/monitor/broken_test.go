@@ -212,6 +212,17 @@ var brokenApps = []struct {
 	{"a field that is added up was renamed", "missing-field in", `"amount", but none of 100 recent records has it; they have "total"`, 90 * second, func(r *rig) {
 		r.readOrders(`{"amount":1}`, 30*second, always(`{"total":1}`))
 	}},
+	{"one of two producers has died", "unmet-expectation from-eu", "the last record was", 80 * second, func(r *rig) {
+		records := r.From(in).Expect(everyHalfMinute)
+		records.Filter(func(v string) bool { return v == "eu" }, topology.Named("from-eu")).Expect(everyHalfMinute)
+		records.To(out)
+		r.feed("in", 10, 2*second, r.changed(mixed(2, always("eu"), always("us")), always("us")))
+	}},
+	{"the keys of a join with a long window have changed", "unmet-expectation pairs", "expected RecordsEvery", 80 * second, func(r *rig) {
+		r.From(in).Join("pairs", r.From(rows), topology.Within(time.Hour), first).Expect(everyHalfMinute).To(out)
+		r.write("rows", 100, plain)
+		r.feed("in", 10, 2*second, r.changed(plain, unknownKeys))
+	}},
 	{"an object has become null", "unmet-expectation has-buyer", "records passed", minute, func(r *rig) {
 		r.orders().Filter(func(id string) bool { return id != "" }, topology.Named("has-buyer")).Expect(mostPass)
 		r.feed("in", 10, 2*second, r.changed(always(`{"amount":1,"buyer":{"id":"7"}}`), always(`{"amount":1,"buyer":null}`)))

@@ -29,7 +29,7 @@ func TestPaymentsOfASagaAreRejected(t *testing.T) {
 				return nil
 			}).
 			Timeout(func(struct{}, *eventsource.Decision, expire) error { return nil }).
-			Expect[place](mostPass).Expect[pay](mostPass).Expect[expire](mostPass)
+			Expect[place](mostPass).Expect[pay](mostPass, everyHalfMinute).Expect[expire](mostPass)
 		eventsource.Add(r.Topology, orders)
 		r.must(r.client.CreateTopics(r.ctx, client.NewTopic{Name: "orders-replies", Partitions: 1, Replication: 1},
 			client.NewTopic{Name: "orders-commands", Partitions: 1, Replication: 1, Config: map[string]string{"message.timestamp.type": "LogAppendTime"}}))
@@ -43,5 +43,6 @@ func TestPaymentsOfASagaAreRejected(t *testing.T) {
 			const unmet = "unmet-expectation orders"
 			return r.has(unmet, "for pay, but") && r.has(unmet, "for expire, but") && !r.has(unmet, "for place")
 		})
+		r.always("rejected payments count as records", minute, func() bool { return !r.has("unmet-expectation", "RecordsEvery") })
 	})
 }

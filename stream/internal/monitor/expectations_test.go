@@ -1,6 +1,7 @@
 package monitor_test
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -10,8 +11,12 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/metrics"
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/rollup"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 func TestFindingsSurviveARestartAndEndWithTheirCause(t *testing.T) {
@@ -93,6 +98,73 @@ func TestDeadProducerIsFoundWhileRecordsWait(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAdviceForARenamedFieldRepairsPastResults(t *testing.T) {
+	type oneName struct {
+		Type   string `json:"type"`
+		Amount int64  `json:"amount"`
+	}
+	type bothNames struct {
+		Type   string `json:"type"`
+		Amount int64  `json:"amount,omitempty"`
+		Cents  int64  `json:"cents,omitempty"`
+	}
+	inVirtualTime(t, func(r *rig) {
+		log := &lineCounter{text: "missing-field"}
+		r.cfg.Logger = zerolog.New(log)
+		r.write("in", 100, always(`{"type":"order","amount":1}`))
+		r.write("in", 1000, always(`{"type":"order","cents":1}`))
+		r.From(topology.NewTopic("in", serde.String, serde.JSON[oneName]())).GroupBy("by-type", func(o oneName) string { return o.Type }).
+			Sum("sum", func(o oneName) int64 { return o.Amount })
+		r.must(r.runFor(30 * second))
+		if log.lines.Load() == 0 {
+			r.Error("the rename wasn't reported")
+		}
+
+		r.Topology = topology.New()
+		r.cfg.Metrics = nil
+		var sum atomic.Int64
+		r.From(topology.NewTopic("in", serde.String, serde.JSON[bothNames]())).GroupBy("by-type", func(o bothNames) string { return o.Type }).
+			Sum("sum", func(o bothNames) int64 { return cmp.Or(o.Cents, o.Amount) }, topology.Version(2)).
+			Stream().MapValues(func(n int64) string { sum.Store(n); return "" }).To(out)
+		r.start()
+		r.write("in", 1, always(`{"type":"order","cents":1}`))
+		r.within("the sum includes all records", minute, func() bool { return sum.Load() == 1101 })
+		r.always("the field isn't reported", 30*second, func() bool { return !r.has("missing-field", "") })
+	})
+}
+
+func TestRuleWithoutSeriesAlertsOnlyIfItsResultsAreExpected(t *testing.T) {
+	slow.Test(t)
+	inVirtualTime(t, func(r *rig) {
+		var config rollup.Config
+		for _, name := range []string{"cpu", "requests", "errors"} {
+			config.Rules = append(config.Rules, rollup.Rule{Name: name, Match: name + "_total", Every: []time.Duration{30 * second}, Outputs: []rollup.Output{rollup.Rate, rollup.Total}})
+		}
+		samples := rollup.NewTopic("in")
+		results := rollup.Aggregate(r.From(samples), "rules", config)
+		for _, rule := range []string{"cpu", "requests"} {
+			results.Filter(func(s rollup.Sample) bool { return strings.HasPrefix(s.Labels.Name(), rule+":") }, topology.Named(rule)).Expect(topology.RecordsEvery(2 * minute))
+		}
+		receiver, err := metrics.NewReceiver(r.start().Writer(samples), metrics.Config{Rollup: config})
+		r.must(err)
+		sendUntil := func(end time.Duration, names ...string) {
+			for !r.after(end) && r.sleep(10*second) {
+				for _, name := range names {
+					r.must(receiver.Write(r.ctx, rollup.Sample{Labels: rollup.NewLabels(name, nil), Time: time.Now(), Value: time.Since(r.began).Seconds()}))
+				}
+			}
+		}
+		sendUntil(3*minute, "cpu_total", "requests_total")
+		if !r.has("unmatched-rule errors", "") || len(r.ownView().alerting()) > 0 {
+			r.Errorf("got %q, want only a hint", r.problems())
+		}
+		sendUntil(11*minute+30*second, "cpu_total", "renamed_total")
+		if !r.has("unmet-expectation requests", "the last record was") || r.has("unmet-expectation cpu", "") {
+			r.Errorf("got %q, want an alert for the renamed metric", r.problems())
+		}
+	})
 }
 
 // lineCounter counts the log lines that contain a text.

@@ -36,7 +36,9 @@ func (f *flow) rollupProblems() (problems []status.Problem) {
 				delayed.Add(figures)
 			}
 			for _, rule := range figures.Rules {
-				if rule.Doubt != "" {
+				if rule.Unmatched {
+					problems = append(problems, status.Problem{Kind: status.UnmatchedRule, Subject: rule.Name, Detail: rule.Doubt})
+				} else if rule.Doubt != "" {
 					problems = append(problems, status.Problem{Kind: status.DoubtfulRule, Subject: rule.Name, Detail: rule.Doubt})
 				}
 			}

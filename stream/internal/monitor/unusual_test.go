@@ -225,6 +225,10 @@ var unusualApps = []struct {
 	{"a field that the type does not read is renamed", func(r *rig) {
 		r.readOrders(`{"amount":1,"host":"a"}`, 30*second, always(`{"amount":1,"node":"a"}`))
 	}},
+	{"a rare field beside one that the type does not read", func(r *rig) {
+		r.orders().To(out)
+		r.write("in", 3000, mixed(1500, always(`{"amount":1,"cents":1,"at":1}`), always(`{"amount":1,"at":1}`)))
+	}},
 	{"an optional field ends", func(r *rig) {
 		r.readOrders(`{"amount":1,"coupon":"SALE"}`, 170*second, always(`{"amount":1}`))
 	}},

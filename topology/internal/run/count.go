@@ -17,7 +17,11 @@ func (i *Instance) Count(e plan.Expectation) plan.Count {
 	switch {
 	case e.Message != "":
 		n.collectDecisions()
-		return n.decided[e.Message]
+		count := n.decided[e.Message]
+		if !e.IsShare() { // a rejected command also shows that its sender is alive
+			count.Good = count.All
+		}
+		return count
 	case e.Measure == plan.LateAtMost, e.AtInput:
 		return plan.Count{Good: received, All: received}
 	case e.Measure == plan.MatchedAtLeast:

@@ -1,0 +1,100 @@
+package expect
+
+import (
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/shape"
+)
+
+// suspect is a field that the recent values lack, together with an unknown member that may have replaced it.
+type suspect struct {
+	of          *shape.Object
+	field       int // an index into of.Members
+	replacement string
+}
+
+// history is what a topic's earlier values say about a suspect.
+//
+// Suppose that the last 500 orders lack "coupon" and have "status". If earlier orders had a coupon now and then, the field is
+// just rare. But if they always had one until "status" appeared, it was renamed.
+type history struct {
+	// eventTypes are those of the recent objects with the replacement. hasOtherTypes is set if the topic has further ones.
+	eventTypes    map[string]bool
+	hasOtherTypes bool
+	// hadField is set if any object had the field, and hadBoth if one also had the replacement.
+	hadField, hadBoth bool
+	// stretches has each partition's current stretch.
+	stretches map[int]stretch
+	// replaced is set if the replacement has ended a long stretch in which the field was usual.
+	replaced bool
+	// beginnings adds up the first stretches of all partitions. returned is set if the field has also occurred after them.
+	beginnings stretch
+	returned   bool
+}
+
+// stretch counts a partition's consecutive objects without the replacement, among those of the suspect's event types.
+type stretch struct {
+	objects, withField int
+	followsReplacement bool
+}
+
+// usuallyHasField tolerates one object in five without the field, because some producers leave out zeros.
+func (s stretch) usuallyHasField() bool { return s.withField > 0 && 5*s.withField >= 4*s.objects }
+
+func (h *history) noteField(s suspect, o object) {
+	if o.known[s.field] {
+		h.hadField = true
+		h.hadBoth = h.hadBoth || o.hasUnknown(s.replacement)
+	}
+}
+
+// add takes a partition's next object.
+func (h *history) add(s suspect, partition int, o object) {
+	hasField := o.known[s.field]
+	hasReplacement := o.hasUnknown(s.replacement)
+	h.noteField(s, o)
+	if !h.eventTypes[o.eventType] {
+		h.hasOtherTypes = true
+		return
+	}
+	current := h.stretches[partition]
+	if hasReplacement {
+		if current.objects >= plan.FewestRecords && current.usuallyHasField() {
+			h.replaced = true
+		}
+		h.stretches[partition] = stretch{followsReplacement: true}
+		return
+	}
+	h.stretches[partition] = current.with(hasField)
+	if !current.followsReplacement {
+		h.beginnings = h.beginnings.with(hasField)
+	} else if hasField {
+		h.returned = true
+	}
+}
+
+func (s stretch) with(hasField bool) stretch {
+	s.objects++
+	if hasField {
+		s.withField++
+	}
+	return s
+}
+
+// showsRename reports whether the field was usual until the replacement appeared. A few earlier objects are enough if the change was clean.
+func (h *history) showsRename() bool {
+	isClean := !h.returned && !h.hadBoth
+	isConclusive := isClean || h.beginnings.objects >= plan.FewestRecords
+	return h.replaced || (isConclusive && h.beginnings.usuallyHasField())
+}
+
+// confirms reports whether a suspect should be reported, given the recent objects.
+func (h *history) confirms(s suspect, recent []object) bool {
+	switch {
+	case h.showsRename():
+		return true
+	case isMisspelling(s.of.Members[s.field].Name, s.replacement):
+		return !h.hadBoth
+	}
+	// A field that has never occurred could still belong to a rare type of event.
+	return !h.hadField && !h.hasOtherTypes && !mayHaveSeveralShapes(recent)
+}
