@@ -28,7 +28,9 @@ const (
 	sampleBytes = 1 << 20
 	// A look back reads a topic's last lookBackRecords, or fewer if they would exceed lookBackBytes. It also reads each
 	// partition's oldestRecords, because a rename on a busy topic is soon further back than that.
-	lookBackRecords, lookBackBytes, oldestRecords = 50_000, 16 << 20, 100
+	lookBackRecords = 50_000
+	lookBackBytes   = 16 << 20
+	oldestRecords   = 100
 )
 
 // watchRecords reports unmet expectations and missing fields until ctx ends. The findings are about the whole app, so only the

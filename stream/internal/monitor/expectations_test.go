@@ -145,7 +145,7 @@ func TestRuleWithoutSeriesAlertsOnlyIfItsResultsAreExpected(t *testing.T) {
 		samples := rollup.NewTopic("in")
 		results := rollup.Aggregate(r.From(samples), "rules", config)
 		for _, rule := range []string{"cpu", "requests"} {
-			results.Filter(func(s rollup.Sample) bool { return strings.HasPrefix(s.Labels.Name(), rule+":") }, topology.Named(rule)).Expect(topology.RecordsEvery(2 * minute))
+			results.Filter(func(s rollup.Sample) bool { return strings.HasPrefix(s.Labels.Name(), rule+":") }, topology.Named(rule)).Expect(topology.RecordsEvery(2 * time.Minute))
 		}
 		receiver, err := metrics.NewReceiver(r.start().Writer(samples), metrics.Config{Rollup: config})
 		r.must(err)
