@@ -8,6 +8,7 @@ groups:
       - alert: LeatAppFailing
         expr: max by (app, kind, subject) (leat_stream_problem{severity="critical"})
         for: 2m
+        keep_firing_for: 5m # a restarted process needs time to find the problem again
         labels:
           severity: critical
         annotations:
@@ -17,6 +18,7 @@ groups:
       - alert: LeatAppWarning
         expr: max by (app, kind, subject) (leat_stream_problem{severity="warning"})
         for: 2m
+        keep_firing_for: 5m # a restarted process needs time to find the problem again
         labels:
           severity: warning
         annotations:
