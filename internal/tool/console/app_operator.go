@@ -140,6 +140,8 @@ type operatorData struct {
 	Samples  []status.Sample `json:"samples"`
 	// Shares is the pass or match rate over time, in percent.
 	Shares []point `json:"share_history"`
+	// HasShare is set if the operator has such a rate, even if it hasn't been measured yet.
+	HasShare bool `json:"-"`
 	// NoSamples is the reason why samples are missing.
 	NoSamples string `json:"no_samples,omitempty"`
 	// Outputs are the operators that have the samples of this one, if it has only side outputs.
@@ -157,7 +159,7 @@ func operatorPage(ctx context.Context, r *request) (any, error) {
 	}
 	d := operatorData{appHead: a.appHead, Problems: a.problemsAt(link("apps", a.App, "operators", o.Name), false), Operator: operatorRow{Operator: *o}, Samples: []status.Sample{}}
 	r.history.addApp(time.Now(), a.row())
-	d.Shares = r.history.sharesOf(a.App, o.Name)
+	d.Shares, d.HasShare = r.history.sharesOf(a.App, o.Name)
 	sampled := o.Name
 	for _, e := range a.graph.Edges {
 		if e.To == o.Name && o.Role == prop.Sink {

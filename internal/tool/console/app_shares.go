@@ -44,11 +44,13 @@ func sentAside(g *status.Graph, operator string) (records uint64) {
 }
 
 // extendShares adds a point for each operator that has had records since its last one, and forgets the operators that are gone.
+// An operator's first totals add no point, because they cover its whole lifetime.
 func extendShares(before map[string]shareHistory, at int64, counts map[string]plan.Count) map[string]shareHistory {
 	after := make(map[string]shareHistory, len(counts))
 	for name, count := range counts {
-		h := before[name]
-		if added := count.Minus(h.counted); added.All > 0 && added.Good >= 0 { // the totals shrink when a process leaves
+		h, hasBase := before[name]
+		added := count.Minus(h.counted)
+		if hasBase && added.All > 0 && added.Good >= 0 { // the totals shrink when a process leaves
 			h.points = extend(h.points, point{at, 100 * float64(added.Good) / float64(added.All)})
 		}
 		h.counted = count
@@ -57,11 +59,12 @@ func extendShares(before map[string]shareHistory, at int64, counts map[string]pl
 	return after
 }
 
-// sharesOf returns the points of an operator's [shareHistory].
-func (h *history) sharesOf(app, operator string) []point {
+// sharesOf returns the points of an operator's [shareHistory], and whether it has one.
+func (h *history) sharesOf(app, operator string) (points []point, charted bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return append([]point{}, h.apps[app].shares[operator].points...)
+	shares, charted := h.apps[app].shares[operator]
+	return append([]point{}, shares.points...), charted
 }
 
 // ShareChart returns the chart of the operator's pass or match rate.
