@@ -142,14 +142,14 @@ func printReset(w io.Writer, report *admin.ResetReport, dryRun, withNotes bool) 
 	fmt.Fprintln(w, result)
 }
 
-// refuseState returns an error if one of the groups belongs to a stream app that has state. Without
-// offsets the app would count all records again.
-func (s *session) refuseState(ctx context.Context, groups []string) error {
+// refuseApps returns an error if one of the groups belongs to a stream app. Without its offsets, the app
+// would refuse to start.
+func (s *session) refuseApps(ctx context.Context, groups []string) error {
 	var refused []error
 	for _, group := range groups {
 		// Other errors are of groups that are not apps, or appear again when the group is deleted.
 		if manifest, err := plantopic.ReadManifest(ctx, s.Client, group); manifest != nil || errors.Is(err, deploy.ErrManifest) {
-			refused = append(refused, fmt.Errorf("group %q belongs to a stream app that has state: to remove the app, "+
+			refused = append(refused, fmt.Errorf("group %q belongs to a stream app, which needs its offsets: to remove the app, "+
 				"keep a copy with `leat app save`, and then run `leat app reset %s --accept-lost-records`", group, group))
 		}
 	}

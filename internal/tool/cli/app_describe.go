@@ -84,10 +84,10 @@ func appList(c *connection) *cobra.Command {
 				return err
 			}
 			err = s.print(apps, func(w io.Writer) { printApps(w, apps) })
+			for _, warning := range gapWarnings(apps) {
+				s.warn("%s", warning)
+			}
 			for _, app := range apps {
-				for _, gap := range app.Unchecked {
-					s.warn("app %s: %s: %s", app.App, gap.Title, gap.Reason)
-				}
 				if app.lagErr != nil && app.groupErr == nil {
 					s.warn("the lag of app %s is unknown: %v", app.App, app.lagErr)
 				}
@@ -431,4 +431,27 @@ func printProcess(w io.Writer, p *processJSON) {
 	if e := p.Health.LastError; e != nil {
 		row(w, "  last error:", fmt.Sprintf("%s: %s", e.Time.Format(time.RFC3339), e.Message))
 	}
+}
+
+// gapWarnings says what couldn't be checked. Apps with the same gap share one warning, which gives the first app's reason.
+func gapWarnings(apps []*appJSON) (warnings []string) {
+	var gaps []apphealth.Gap
+	affected := map[string][]string{}
+	for _, app := range apps {
+		for _, gap := range app.Unchecked {
+			if affected[gap.Title] == nil {
+				gaps = append(gaps, gap)
+			}
+			affected[gap.Title] = append(affected[gap.Title], app.App)
+		}
+	}
+	for _, gap := range gaps {
+		names := affected[gap.Title]
+		warning := fmt.Sprintf("app %s: %s: %s", names[0], gap.Title, gap.Reason)
+		if len(names) > 1 {
+			warning += fmt.Sprintf(" (also unchecked: %s; `leat app describe` shows each app's reason)", strings.Join(names[1:], ", "))
+		}
+		warnings = append(warnings, warning)
+	}
+	return warnings
 }

@@ -97,7 +97,7 @@ func groupDelete(c *connection) *cobra.Command {
 		Short: "Delete groups without members, and their offsets",
 		Args:  cobra.MinimumNArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, groups []string) error {
-			if err := s.refuseState(ctx, groups); err != nil {
+			if err := s.refuseApps(ctx, groups); err != nil {
 				return err
 			}
 			if err := s.DeleteGroups(ctx, groups...); err != nil {
