@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
+
+	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
@@ -28,6 +31,8 @@ const (
 	fewestSourceFailures = 6
 	// summaryInterval is the least time between two log lines about the late records of an operator.
 	summaryInterval = time.Minute
+	// longestGrace is the most additional grace that is worth suggesting.
+	longestGrace = 365 * 24 * time.Hour
 )
 
 // problemOfDrop has the reasons for which a dropped record is a problem. Dead letters are one for as long as they wait, and
@@ -119,9 +124,19 @@ func (t *tally) add(now time.Time, records int64, cause error) {
 		}
 	}
 	if replace { // not later, because the error of a user function can refer to the memory of its record
-		t.example = cause.Error()
+		t.example = describeCause(cause)
 		t.exampleAt = now
 	}
+}
+
+// describeCause returns the text of an example. It doesn't suggest more grace if a timestamp is evidently wrong.
+func describeCause(cause error) string {
+	late, ok := errors.AsType[*plan.LateError](cause)
+	if !ok || late.Missing <= longestGrace {
+		return cause.Error()
+	}
+	facts, _, _ := strings.Cut(late.Error(), ": ")
+	return facts + ": these times are more than a year apart, so check the timestamps and their unit"
 }
 
 // note adds records to a problem. cause can be nil.
@@ -184,9 +199,17 @@ func (m *Monitor) logSummaries(now time.Time, all bool) {
 		if t.records == 0 || (!all && now.Sub(i.logged) < summaryInterval) {
 			continue
 		}
-		line := m.Log.Warn().Str(summary.subject, key.subject).Int64("records", t.records)
+		level := zerolog.WarnLevel
+		isRepeat := !all && !i.logged.IsZero()
+		if isRepeat && isHint(key.kind) {
+			level = zerolog.InfoLevel
+		}
+		line := m.Log.WithLevel(level).Str(summary.subject, key.subject).Int64("records", t.records)
 		if t.missing > 0 {
-			line.Ints32("partitions", t.partitions).Stringer("missing_grace", t.missing)
+			line.Ints32("partitions", t.partitions)
+		}
+		if t.missing > 0 && t.missing <= longestGrace {
+			line.Stringer("missing_grace", t.missing)
 		}
 		if in := &m.incidents; key.kind == status.LateRecords && t.missing == 0 && now.Sub(in.grownAt) < lossLasts {
 			line.Str("cause", fmt.Sprintf("partitions were added to topic %s at %s, and they cannot hold back windows that had closed by then",
@@ -199,6 +222,10 @@ func (m *Monitor) logSummaries(now time.Time, all bool) {
 		i.unlogged = tally{}
 		i.logged = now
 	}
+}
+
+func isHint(kind string) bool {
+	return status.Explain([]status.Problem{{Kind: kind}})[0].Severity == status.Hint
 }
 
 // PartitionsAdded notes that an input has got more partitions, which explains records for closed windows.

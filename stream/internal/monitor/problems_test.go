@@ -49,17 +49,19 @@ func TestLateRecordsAreSummedUp(t *testing.T) {
 		log.Reset()
 	}
 	m.Dropped("minutes", plan.DropLate, late(0, time.Hour))
-	expect(0, `"operator":"minutes"`, `"records":1`)
+	expect(0, `"level":"warn"`, `"operator":"minutes"`, `"records":1`)
 	m.Dropped("minutes", plan.DropLate, late(3, 5*time.Second))
 	m.Dropped("minutes", plan.DropLate, late(2, 2*time.Second))
 	expect(59)
-	expect(60, `"records":2`, `"partitions":[2,3]`, `"missing_grace":"5s"`, "source partition 3")
+	expect(60, `"level":"info"`, `"records":2`, `"partitions":[2,3]`, `"missing_grace":"5s"`, "source partition 3")
 	expect(200)
 	m.OutOfOrder("prices")
 	expect(201, `"topic":"prices"`, `"records":1`)
 	m.OutOfOrder("prices")
 	expect(260)
 	expect(261, `"records":1`)
+	m.Dropped("minutes", plan.DropLate, late(0, 50*longestGrace))
+	expect(262, `"partitions":[0],"example"`, "Z: these times are more than a year apart")
 }
 
 func TestHealthAndMetricsHaveTheSameProblems(t *testing.T) {

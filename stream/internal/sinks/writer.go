@@ -129,9 +129,12 @@ func (w *writer) backOff(ctx context.Context, err error, first, longest time.Dur
 	w.failure.Store(failure)
 	w.cfg.Monitor.Metrics.SinkErrors.WithLabelValues(w.Operator).Inc()
 	w.cfg.Monitor.Report(w.explain(err))
-	w.cfg.Monitor.Seldom("sink "+w.Operator, func(times int) {
-		w.log.Warn().Err(err).Int("times", times).Msg("a sink has failed and tries again; its records wait")
-	})
+	// The monitor logs the beginning and the end of a lasting failure, unless the sink is paused.
+	if attempts == 1 || failure.PausedBy != "" {
+		w.cfg.Monitor.Seldom("sink "+w.Operator, func(times int) {
+			w.log.Warn().Err(err).Int("times", times).Msg("a sink has failed and tries again; its records wait")
+		})
+	}
 	pause.For(ctx, wait)
 }
 
