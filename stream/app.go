@@ -116,6 +116,9 @@ func (a *App) onState(from, to State) {
 //
 // Unless it is paused, the app's last process first finishes the records in flight, as Config.Drain does. It gives up
 // after 3 seconds without progress, or 15 seconds in total.
+//
+// If one of your functions holds up the stop for 40 seconds, Run leaves the group and returns an error that names the operator and
+// the record. Exit the process then, because the App's stores and ports stay open for as long as the function runs.
 func (a *App) Run(ctx context.Context) error {
 	if !a.ran.CompareAndSwap(false, true) {
 		return ErrRunAgain
@@ -151,13 +154,19 @@ func (a *App) run(ctx context.Context) (err error) {
 		a.monitor.Watch(ctx, symptom.Limits{Patience: a.cfg.tuning.Patience, Commit: a.cfg.CommitInterval, Session: a.cfg.SessionTimeout, Idle: a.cfg.IdleTimeout})
 	})()
 	p := &process{}
-	defer func() { err = errors.Join(err, p.close()) }()
+	defer func() { err = a.closeAfter(p, err) }()
 	if err := a.connect(ctx, p); err != nil {
 		return err
 	}
 	a.process.Store(p)
 	defer a.process.Store(nil)
 	a.applyPause()
+
+	// Several parts wait for the workers when they stop, so the watch for hung workers must outlast them all.
+	watching, stopWatching := context.WithCancel(context.Background())
+	var watchers sync.WaitGroup
+	defer watchers.Wait()
+	defer stopWatching()
 
 	// The parts stop in the reverse order of their starts. So the process stays in the group while the workers make their
 	// last commit and the sinks write its results.
@@ -218,6 +227,9 @@ func (a *App) run(ctx context.Context) (err error) {
 	case err = <-a.monitor.Fatal():
 	}
 	a.monitor.SetState(Stopping)
+	for _, r := range p.runners {
+		watchers.Go(func() { r.AbandonIfHung(watching) })
+	}
 	if err == nil && a.follower == nil { // a rebuild simply resumes
 		err = a.drainAtStop(p)
 	}

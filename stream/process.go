@@ -86,6 +86,10 @@ type process struct {
 	queries      *query.Service
 	// rebuild is nil unless the process has started with stores to rebuild.
 	rebuild *rebuildRun
+	// rebuildHang is the rebuild's error if it has abandoned a worker.
+	rebuildHang error
+	// working counts the workers' goroutines, including abandoned ones.
+	working sync.WaitGroup
 	// closers close what connect has opened, the last one first.
 	closers []func() error
 }
@@ -102,6 +106,24 @@ func (p *process) close() error {
 		failed = append(failed, end())
 	}
 	return errors.Join(failed...)
+}
+
+// closeAfter closes the process after a run that ended with err, and returns all errors. An abandoned worker may still use
+// its stores, so in that case the process is only closed if the worker ever returns.
+func (a *App) closeAfter(p *process, err error) error {
+	if p.rebuildHang != nil && !errors.Is(err, p.rebuildHang) { // the app was already stopping
+		err = errors.Join(err, p.rebuildHang)
+	}
+	if !errors.Is(err, runner.ErrHung) {
+		return errors.Join(err, p.close())
+	}
+	go func() {
+		p.working.Wait()
+		if err := p.close(); err != nil {
+			a.monitor.Log.Warn().Err(err).Msg("the stuck function has returned, but the app couldn't be closed")
+		}
+	}()
+	return err
 }
 
 // connect connects to the cluster, compares the plan and creates the parts. It changes nothing there, see [topics.Manager.Settle].
@@ -368,16 +390,17 @@ func (p *process) restWorkers() {
 
 // startWorkers runs the workers. stop makes them commit, waits until they have ended and returns the errors of these commits.
 func (p *process) startWorkers() (stop func() error) {
-	failed := make([]error, len(p.runners))
-	var running sync.WaitGroup
-	for i, r := range p.runners {
-		running.Go(func() { failed[i] = r.Run() })
+	for _, r := range p.runners {
+		p.working.Go(r.Run)
 	}
 	return func() error {
 		for _, r := range p.runners {
 			r.Stop()
 		}
-		running.Wait()
+		var failed []error
+		for _, r := range p.runners {
+			failed = append(failed, r.Wait())
+		}
 		return errors.Join(failed...)
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/pause"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/rebuild"
+	"github.com/leatlog/leat/stream/internal/runner"
 )
 
 const (
@@ -109,7 +110,13 @@ func (a *App) runRebuild(ctx context.Context, p *process) {
 		untilAdopted, stop := context.WithCancel(ctx)
 		defer stop()
 		defer start(p.whenSettled(func(context.Context) { stop() }))()
-		if err := p.rebuild.run(untilAdopted); err != nil && untilAdopted.Err() == nil {
+		err := p.rebuild.run(untilAdopted)
+		if errors.Is(err, runner.ErrHung) {
+			p.rebuildHang = err
+			a.monitor.Fail(err)
+			return
+		}
+		if err != nil && untilAdopted.Err() == nil {
 			a.monitor.Fail(fmt.Errorf("the rebuild has failed, and the app's stores are unchanged: %w", err))
 			return
 		}
@@ -176,10 +183,20 @@ func (p *process) awaitCatchUp(ctx context.Context) bool {
 }
 
 // run runs the rebuild until the serving program has been replaced, or until ctx ends.
-func (r *rebuildRun) run(ctx context.Context) error {
+func (r *rebuildRun) run(ctx context.Context) (result error) {
 	r.log.Info().Msg("rebuilding stores from the input; processes of the previous version can keep running")
 	ended := make(chan error, 1)
-	defer start(func(ctx context.Context) { ended <- r.app.Run(ctx) })()
+	var appErr error
+	stop := start(func(ctx context.Context) {
+		appErr = r.app.Run(ctx)
+		ended <- appErr
+	})
+	defer func() {
+		stop()
+		if errors.Is(appErr, runner.ErrHung) { // its stores are still open, so they can't be handed over
+			result = appErr
+		}
+	}()
 
 	catchUp := rebuild.CatchUp{Stages: len(r.app.plan.SubTopologies)}
 	var failure error

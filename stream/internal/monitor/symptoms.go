@@ -49,23 +49,48 @@ func (m *Monitor) Watch(ctx context.Context, limits symptom.Limits) {
 
 func (w *watch) look(now time.Time) {
 	work := w.work(now)
+	stopping := w.State() == report.Stopping
+	if stopping {
+		work = workDuringStop(now, work)
+	}
 	stalls := w.finder.Observe(now, work)
 	w.incidents.blame(now, work.Tasks)
 	found := slices.Concat(w.problemsOf(stalls, work), w.losingOperators(now), implausibleTimes(work), w.misplacedKeys())
 	found = append(found, w.rules.stuckRules(now, &w.flow)...)
 	w.mu.Lock()
 	found = slices.DeleteFunc(append(found, w.findings...), w.isSilenced)
+	if stopping { // a stop cures nothing
+		found = withEarlier(found, w.symptoms)
+	}
 	w.stalls = stalls
 	w.symptoms = found
 	w.mu.Unlock()
 	w.logChanges(found, w.Health().Problems) // which also lets steady see each problem, however rarely others ask
 }
 
+// workDuringStop returns the work that a stopping process must still finish: its sinks, and the tasks that its workers are running.
+// The process no longer measures offsets, so their age says nothing about the cluster.
+func workDuringStop(now time.Time, all *symptom.Process) *symptom.Process {
+	busy := slices.DeleteFunc(all.Tasks, func(t symptom.Task) bool { return t.Trace == nil })
+	return &symptom.Process{Tasks: busy, Sinks: all.Sinks, Offsets: symptom.Offsets{At: now}}
+}
+
+// withEarlier adds the earlier problems that weren't found again.
+func withEarlier(found, earlier []status.Problem) []status.Problem {
+	all := slices.Clone(found)
+	for _, p := range earlier {
+		if !slices.ContainsFunc(found, incidentKey{p.Kind, p.Subject}.matches) {
+			all = append(all, p)
+		}
+	}
+	return all
+}
+
 // work returns the state of the process, and updates the metric that a stuck worker could not.
 func (w *watch) work(now time.Time) *symptom.Process {
 	w.mu.RLock()
 	work := &symptom.Process{
-		Joining: w.state == report.Rebalancing && !w.waits, Resting: w.state == report.OutOfSpace || w.state == report.Stopping,
+		Joining: w.state == report.Rebalancing && !w.waits, Resting: w.state == report.OutOfSpace,
 		AwaitsOthers: w.waits, Globals: maps.Clone(w.globals), Offsets: w.offsets.Offsets,
 	}
 	for _, id := range w.owned {

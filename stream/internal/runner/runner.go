@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -64,6 +65,9 @@ type Runner struct {
 
 	wake  chan struct{}
 	ended chan struct{} // closed when Run has returned
+	// abandoned is closed when the process has given up waiting for the worker. hang then says where the worker is stuck.
+	abandoned chan struct{}
+	hang      error
 
 	// mu is never held during a call of another package.
 	mu     sync.Mutex
@@ -76,7 +80,7 @@ type Runner struct {
 func New(ctx context.Context, cfg *Config, index int) (*Runner, error) {
 	r := &Runner{
 		cfg: cfg, index: index, log: cfg.Monitor.Log.With().Int("worker", index).Logger(),
-		wake: make(chan struct{}, 1), ended: make(chan struct{}),
+		wake: make(chan struct{}, 1), ended: make(chan struct{}), abandoned: make(chan struct{}),
 	}
 	r.cluster = newCluster(cfg, index)
 	r.worker = worker.New(cfg.Worker, host{r}, r.cluster, r.log)
@@ -84,8 +88,8 @@ func New(ctx context.Context, cfg *Config, index int) (*Runner, error) {
 	return r, r.worker.Connect(ctx)
 }
 
-// Run steps the worker until Stop. It returns the error of the last commit.
-func (r *Runner) Run() error {
+// Run steps the worker until Stop.
+func (r *Runner) Run() {
 	defer close(r.ended)
 	r.goroutine = ownTraceHeader()
 	now := r.cfg.Worker.Now
@@ -110,7 +114,16 @@ func (r *Runner) Run() error {
 		case <-sleep.C:
 		}
 	}
-	return r.stopError
+}
+
+// Wait waits for the end of Run, and returns the last commit's error. It returns [ErrHung] if the worker is abandoned first.
+func (r *Runner) Wait() error {
+	select {
+	case <-r.ended:
+		return r.stopError
+	case <-r.abandoned:
+		return r.hang
+	}
 }
 
 func (r *Runner) runPosted() {
@@ -141,7 +154,8 @@ func (r *Runner) WakeUp() {
 	}
 }
 
-// do is post for something that should not wait for the end of a time slice. wait returns when f has run or the worker has stopped.
+// do is post for something that should not wait for the end of a time slice. wait returns when f has run, or the worker has
+// stopped or been abandoned.
 func (r *Runner) do(f func()) (wait func()) {
 	done := make(chan struct{})
 	r.post(func() {
@@ -153,6 +167,7 @@ func (r *Runner) do(f func()) (wait func()) {
 		select {
 		case <-done:
 		case <-r.ended:
+		case <-r.abandoned:
 		}
 	}
 }
@@ -230,15 +245,21 @@ func (r *Runner) Reopen() (wait func()) { return r.do(r.worker.Reopen) }
 
 // EmitOpen runs [worker.Worker.EmitOpen] and waits for it.
 func (r *Runner) EmitOpen(sub int, results *task.Provisional) error {
-	err := context.Canceled // if the worker stops first
-	r.do(func() { err = r.worker.EmitOpen(r.context(), sub, results) })()
-	return err
+	result := make(chan error, 1)
+	r.do(func() { result <- r.worker.EmitOpen(r.context(), sub, results) })()
+	select {
+	case err := <-result:
+		return err
+	default: // the worker has stopped first
+		return context.Canceled
+	}
 }
 
 // AtRest returns [worker.Worker.AtRest], or false if the worker has stopped.
-func (r *Runner) AtRest() (rests bool) {
-	r.do(func() { rests = r.worker.AtRest() })()
-	return rests
+func (r *Runner) AtRest() bool {
+	var rests atomic.Bool // an abandoned worker may still set it later
+	r.do(func() { rests.Store(r.worker.AtRest()) })()
+	return rests.Load()
 }
 
 // Pause stops or continues the processing of records.
