@@ -200,7 +200,7 @@ func (c *comparison) waysOut(d *Decision, o *ManifestOperator) string {
 	}
 	switch {
 	case !c.areReplaceable(c.new.beginTogether(o)), o.Holds == prop.HoldsSamples:
-		fromNow = "otherwise undo the change, or add the new operator under another name"
+		fromNow = "undo the change, or add the new operator under another name"
 	case c.new.canBeFilled(o):
 		fromNow = fmt.Sprintf("to empty it and its outputs, and refill them from the current rows, add topology.Version(%d).FromNow() to %q", c.nextVersion(o), o.Name)
 	default:
