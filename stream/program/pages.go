@@ -13,8 +13,7 @@ import (
 // Until it calls [Running.PagesAdded] or returns, the program is not ready, and answers requests for pages that it does not have yet
 // with status 503. So a load balancer sends it no requests, and no client takes a 404 for "this order does not exist".
 //
-// When the program is told to stop, it answers new requests with status 503, except for /health, /livez and /metrics.
-// The app and the parts continue until the open requests have their answers, for
+// When the program is told to stop, it closes its port. The app and the parts continue until the open requests have their answers, for
 // at most 30 seconds. The request contexts of WebSockets and server-sent events end at once, so that their handlers can
 // close them cleanly.
 func Serve(f func(ctx context.Context, r *Running) error) Part { return Part{run: f, adds: addsPages} }

@@ -155,12 +155,12 @@ func TestAPartOfGoMayAddPages(t *testing.T) {
 func TestAProgramThatStopsAnswersItsOpenRequests(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("group.initial.rebalance.delay.ms", "0"))
-	arrived := make(chan struct{})
-	refusing := make(chan struct{})
+	arrived := make(chan string)
+	portClosed := make(chan struct{})
 	p := startProbed(t, countWords(), b.Addr(), program.Serve(func(ctx context.Context, r *program.Running) error {
 		r.Mux.HandleFunc("GET /order", func(w http.ResponseWriter, request *http.Request) {
-			close(arrived)
-			<-refusing
+			arrived <- request.Host
+			<-portClosed
 			if err := errors.Join(r.App.Ready(), request.Context().Err(), ctx.Err()); err != nil {
 				http.Error(w, err.Error(), http.StatusInternalServerError)
 			}
@@ -173,45 +173,20 @@ func TestAProgramThatStopsAnswersItsOpenRequests(t *testing.T) {
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 	stopping.Go(func() {
-		<-arrived
+		address := <-arrived
 		stopping.Go(p.stop)
-		defer close(refusing)
+		defer close(portClosed)
 		for t.Context().Err() == nil {
-			if status, _ := p.get("/other"); status == http.StatusServiceUnavailable {
+			c, err := net.Dial("tcp", address)
+			if err != nil {
 				return
 			}
+			c.Close()
 			time.Sleep(10 * time.Millisecond)
 		}
 	})
 	if status, body := p.get("/order"); status != http.StatusOK {
 		t.Errorf("the answer is %d %s", status, body)
-	}
-}
-
-func TestAProgramThatStopsCanBeMonitoredUntilItEnds(t *testing.T) {
-	t.Parallel()
-	b := brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("group.initial.rebalance.delay.ms", "0"))
-	started := make(chan struct{})
-	told := make(chan struct{})
-	checked := make(chan struct{})
-	var stopping sync.WaitGroup
-	defer stopping.Wait()
-	defer close(checked)
-	p := startProbed(t, countWords(), b.Addr(), program.Go(func(ctx context.Context, _ *program.Running) error {
-		close(started)
-		<-ctx.Done()
-		close(told)
-		<-checked
-		return nil
-	}))
-	await.True(t, "the program is ready", func() bool { return p.is("/readyz") })
-	<-started
-	stopping.Go(p.stop)
-	<-told
-	for path, want := range map[string]int{"/health": 200, "/livez": 200, "/metrics": 200, "/readyz": 503} {
-		if status, body := p.get(path); status != want {
-			t.Errorf("%s answers %d %s", path, status, body)
-		}
 	}
 }
 

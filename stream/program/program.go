@@ -370,7 +370,6 @@ func (p *Program) runParts(ctx context.Context, o *options, first version, r *Ru
 	defer stopConsole()
 	w.addPages(r, c)
 	if r.Config.Drain { // without the parts, which would only add input
-		defer w.close()
 		draining, drained := context.WithCancel(ctx)
 		var serving errgroup.Group
 		serving.Go(func() error { return w.run(draining, r) })
@@ -395,9 +394,7 @@ func (p *Program) runParts(ctx context.Context, o *options, first version, r *Ru
 		}
 	}
 	running.Go(runApp)
-	err = running.Wait()
-	w.close()
-	if !errors.Is(err, errProcessed) {
+	if err := running.Wait(); !errors.Is(err, errProcessed) {
 		return err
 	}
 	for _, part := range p.parts {

@@ -8,7 +8,6 @@ import (
 	stdlog "log"
 	"net"
 	"net/http"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -24,8 +23,7 @@ import (
 // web is the HTTP server of a program.
 //
 // It answers probes from the start of the program on. A rescale, a reset or a cluster that does not answer can delay the app for
-// long, and Kubernetes would end a process that is silent meanwhile. A stop can take long too, so the port stays open for
-// monitoring until the app has ended.
+// long, and Kubernetes would end a process that is silent meanwhile.
 type web struct {
 	url    string
 	server *http.Server // nil if the program has no port
@@ -33,9 +31,9 @@ type web struct {
 	// running has a *Running when the app and the pages of the program exist. endRequests ends the contexts of all requests.
 	running     atomic.Value
 	endRequests context.CancelFunc
-	// stopping ends when the program begins to refuse requests, and ends the streams.
-	stopping       context.Context
-	refuseRequests context.CancelFunc
+	// stopping ends when the program closes its port, and ends the streams.
+	stopping   context.Context
+	endStreams context.CancelFunc
 	// streams counts the running stream handlers, and open counts all other running handlers.
 	streams, open atomic.Int32
 	// lastRequest is when the latest request arrived, in nanoseconds since the Unix epoch.
@@ -47,7 +45,7 @@ const (
 	requestGrace = 30 * time.Second
 	// streamGrace limits the wait for the handlers of streams, which may ignore their context.
 	streamGrace = time.Second
-	// arrivalGrace is how long a busy program accepts requests after it is told to stop, for those that are already
+	// arrivalGrace is how long a busy program keeps its port open after it is told to stop, for requests that are already
 	// on their way.
 	arrivalGrace = 250 * time.Millisecond
 	// requestPoll is how often a stopping program counts its open requests.
@@ -73,7 +71,7 @@ func (o *options) serve(ctx context.Context, log zerolog.Logger, tracer Tracer) 
 	}
 	handler = httpguard.ProtectService(handler, l.Addr())
 	ctx, w.endRequests = context.WithCancel(context.WithoutCancel(ctx))
-	w.stopping, w.refuseRequests = context.WithCancel(ctx)
+	w.stopping, w.endStreams = context.WithCancel(ctx)
 	w.server = &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, BaseContext: func(net.Listener) context.Context { return ctx },
 		ErrorLog: stdlog.New(serverLog{log}, "", 0)}
 	go func() {
@@ -109,10 +107,6 @@ func (w *web) ServeHTTP(out http.ResponseWriter, request *http.Request) {
 }
 
 func (w *web) route(out http.ResponseWriter, request *http.Request) {
-	if w.stopping.Err() != nil && !slices.Contains(monitoringPaths, request.URL.Path) {
-		refuseRequest(out, request)
-		return
-	}
 	if r, exists := w.running.Load().(*Running); exists {
 		r.servePage(out, request)
 	} else if request.URL.Path == "/livez" {
@@ -120,18 +114,6 @@ func (w *web) route(out http.ResponseWriter, request *http.Request) {
 	} else {
 		answerProbe(out, errors.New("the program is starting"))
 	}
-}
-
-// monitoringPaths are the pages that a stopping program still serves.
-var monitoringPaths = []string{"/health", "/livez", "/metrics"}
-
-// refuseRequest tells the client of a stopping program to try another process.
-func refuseRequest(out http.ResponseWriter, request *http.Request) {
-	if request.Header.Get("Accept") == eventStream {
-		panic(http.ErrAbortHandler) // a browser reconnects after a broken connection, but gives up after an error status
-	}
-	out.Header().Set("Retry-After", "1")
-	answerProbe(out, errors.New("the program is stopping: send the request again"))
 }
 
 func answerProbe(w http.ResponseWriter, err error) {
@@ -158,23 +140,27 @@ func (w *web) addPages(r *Running, c *cluster) {
 	r.Mux.Handle("GET /metrics", promhttp.HandlerFor(c.metrics, promhttp.HandlerOpts{}))
 }
 
-// run serves the pages of a program until ctx ends, which also ends open requests. Monitoring continues until close.
+// run serves the pages of a program until ctx ends, which also ends open requests.
 func (w *web) run(ctx context.Context, r *Running) error {
 	if w.server == nil {
 		return nil
 	}
 	w.running.Store(r)
-	defer w.endRequests()
+	defer w.close()
 	select {
 	case <-ctx.Done():
 		return nil
 	case err := <-w.failed:
+		if errors.Is(err, http.ErrServerClosed) { // outlast has closed the port
+			<-ctx.Done()
+			return nil
+		}
 		return err
 	}
 }
 
-// outlast returns a context for the app and its parts, which open requests need. When ctx ends, new requests are refused, and the
-// returned context ends as soon as the open requests have their answers. Call release when the program has ended.
+// outlast returns a context for the app and its parts, which open requests need. When ctx ends, the port closes, and the returned context
+// ends as soon as these requests have their answers. Call release when the program has ended.
 func (w *web) outlast(ctx context.Context, log zerolog.Logger) (_ context.Context, release func()) {
 	if w.server == nil || ctx.Err() != nil {
 		return ctx, func() {}
@@ -193,17 +179,20 @@ func (w *web) outlast(ctx context.Context, log zerolog.Logger) (_ context.Contex
 	return longer, func() { end(); <-done }
 }
 
-// finishRequests refuses new requests, ends the streams and waits for the other requests.
+// finishRequests closes the port, ends the streams and waits for the other requests.
 func (w *web) finishRequests(ctx context.Context, log zerolog.Logger) {
 	if time.Since(time.Unix(0, w.lastRequest.Load())) < time.Second {
 		pause.For(ctx, arrivalGrace)
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestGrace)
 	defer cancel()
-	w.server.SetKeepAlivesEnabled(false) // so that clients reconnect elsewhere
-	w.refuseRequests()
-	began := time.Now()
-	streamsAreEnding := func() bool { return w.streams.Load() > 0 && time.Since(began) < streamGrace }
+	w.server.RegisterOnShutdown(w.endStreams) // after the port has closed, so that clients reconnect elsewhere
+	// Shutdown alone would also wait for the spare connections that browsers open, so count the requests instead.
+	brief, stopWaiting := context.WithTimeout(ctx, requestPoll)
+	defer stopWaiting()
+	_ = w.server.Shutdown(brief)
+	closed := time.Now()
+	streamsAreEnding := func() bool { return w.streams.Load() > 0 && time.Since(closed) < streamGrace }
 	for w.open.Load() > 0 || streamsAreEnding() {
 		if !pause.For(ctx, requestPoll) {
 			log.Warn().Int32("requests", w.open.Load()).Msg("the program stops, and cancels requests that have no answer yet")
