@@ -58,7 +58,8 @@ func TestRunbookIsUpToDate(t *testing.T) {
 	}
 }
 
-// Two processes report a problem for 20 minutes. That is one alert, which begins after a delay and ends with the problem.
+// Two processes report a problem for 20 minutes. That is one alert, which begins after a delay and outlasts the problem
+// by five minutes, so that a restart doesn't resolve it.
 func TestAlertRulesWithPromtool(t *testing.T) {
 	slow.Test(t)
 	promtool, err := exec.LookPath("promtool")
@@ -81,7 +82,8 @@ func TestAlertRulesWithPromtool(t *testing.T) {
       - expr: ALERTS
         eval_time: 20m
         exp_samples: [{labels: 'ALERTS{alertname="%[2]s",alertstate="firing",app="shop",kind="k",subject="totals",severity="%[1]s"}', value: 1}]
-      - {expr: ALERTS, eval_time: 22m}
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 24m, exp_samples: [{labels: '{}', value: 1}]}
+      - {expr: ALERTS, eval_time: 27m}
 `, severity, alert)
 	}
 	// Each app has a story of 40 minutes. The healthy ones must not fire at any time.
