@@ -22,7 +22,7 @@ import (
 // one, as at a fork, a timer or a flush, the call goes through a marker function whose first argument is the operator's node.
 //
 // A trace shows an argument reliably only if the function isn't inlined and still needs that argument. That is the purpose of
-// go:noinline and runtime.KeepAlive in the markers.
+// the noinline directives and of runtime.KeepAlive in the markers.
 //
 // A trace has only names, so Locate matches functions by name. If you rename one of them, update Locate too.
 
