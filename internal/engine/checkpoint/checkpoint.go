@@ -73,7 +73,7 @@ type Work struct {
 	// Holding lists the stores that contain records, timers or windows whose results are still to come. A deploy must
 	// not drop these stores.
 	Holding NameSet `cbor:"2,keyasint,omitzero"`
-	// WantedHorizon is set only while the app drains. The task has a record that can't run until the app has
+	// WantedHorizon is set only in a drain or a rebuild. The task has a record that can't run until the app has
 	// processed its inputs up to this event time. See progress.Snapshot.Draining.
 	WantedHorizon int64    `cbor:"3,keyasint,omitzero" unit:"time"`
 	Deployed      Deployed `cbor:"4,keyasint,omitzero"`

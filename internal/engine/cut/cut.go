@@ -322,7 +322,9 @@ func (p *Position) CheckSeamless() error {
 func (p *Position) EndAtCut(s *progress.Snapshot) *progress.Snapshot {
 	return s.Edit(p.inputs, func(topic string, i int, at *progress.Partition) {
 		end := at.End // only the task knows where a head start ends
-		if p.Cut.HeadStarts[topic] == nil {
+		if headStart := p.Cut.HeadStarts[topic]; headStart != nil {
+			at.Horizon = headStart.Time + 1
+		} else {
 			end = max(p.Cut.ReadUntil(topic, int32(i)), at.Committed)
 		}
 		isAtCut := at.Committed >= end || at.Checkpoint.Input.Step.Cut >= p.Cut.Step.Cut

@@ -10,9 +10,6 @@ import (
 
 // mergedInputs returns the groups of input topics that need a head start. Each group feeds a sub-topology that orders
 // the records of several input partitions.
-//
-// There are no groups if any task merges an input topic with a repartition topic. Such a task could run the input's next
-// records on a proof of order that is older than the head start, and so overtake the upstream tasks.
 func (r *Rebuild) mergedInputs() (groups [][]string) {
 	isOrdered := func(s plan.Source) bool { return s.Ordered }
 	isInternal := func(topic string) bool { return !slices.Contains(r.inputs, topic) }
@@ -24,9 +21,6 @@ func (r *Rebuild) mergedInputs() (groups [][]string) {
 			} else if s.Ordered {
 				inputs++
 			}
-		}
-		if inputs > 0 && repartitions > 0 {
-			return nil
 		}
 		if inputs > 1 || repartitions > 0 {
 			upstream := slices.Concat(r.plan.Upstream(r.own.App, sub.ID, isOrdered)...)
@@ -55,9 +49,11 @@ func (p *Position) headStarts() map[string]*task.HeadStartLimit {
 	return starts
 }
 
+// greatestTime returns the greatest time that the readers of some inputs have reached, or are waiting to reach.
 func (p *Position) greatestTime(inputs []string) (time int64) {
 	for _, topic := range inputs {
 		for _, at := range p.rebuilt.Topics[topic] {
+			time = max(time, at.Checkpoint.Work.WantedHorizon-1)
 			if clock := at.Checkpoint.Input.Clock; clock != nil {
 				time = max(time, clock.Time.Time)
 			}

@@ -52,6 +52,8 @@ type Partition struct {
 	End, Stable int64
 	// Unread says what lies between Committed and End.
 	Unread Content
+	// Horizon is the event time from which a rebuild with a head start postpones records. It is 0 in all other apps.
+	Horizon int64
 }
 
 // Content says what a range of offsets has.

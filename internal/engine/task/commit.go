@@ -48,6 +48,8 @@ func (t *Task) Begin(source int, offset int64, committed bool, saved checkpoint.
 	}
 	if t.drain.active {
 		s.postponed = saved.Input.Postponed
+	}
+	if t.drain.active || t.cfg.Cut != nil {
 		t.drain.wanted = max(t.drain.wanted, saved.Work.WantedHorizon)
 	}
 	if s.postponed == checkpoint.UntilNextProgram { // this may be that program
@@ -262,7 +264,7 @@ func (t *Task) Rewind(outputs []Output, isolating bool) error {
 	t.dirty = t.drain.active // a drain must announce again what it postpones
 	for _, s := range t.merge.sources {
 		s.reopen()
-		if !s.hasCommit {
+		if !s.hasCommit || s.committed.Work.WantedHorizon < t.drain.wanted {
 			t.markDirty()
 		}
 	}

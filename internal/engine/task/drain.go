@@ -17,7 +17,7 @@ type drain struct {
 	active bool
 	// horizon is the time of the first turn that is not processed. It only grows.
 	horizon int64
-	// wanted is the greatest horizon that this task has asked for.
+	// wanted is the greatest horizon that this task has asked for. A rebuild uses it to extend its head start.
 	wanted int64
 }
 
@@ -60,12 +60,17 @@ func (p *partition) awaitHorizon(time, upstreamWatermark int64) bool {
 	if isWithin || !p.spec.Ordered {
 		return false
 	}
-	if wanted := max(closedHorizon+1, time+1, upstreamWatermark); wanted > p.drain.wanted {
-		p.drain.wanted = wanted
-		p.host.markDirty()
-	}
+	p.requestHorizon(max(closedHorizon+1, time+1, upstreamWatermark))
 	p.host.hurry()
 	return true
+}
+
+// requestHorizon asks all tasks, through the next commit, to process their input before a time.
+func (p *partition) requestHorizon(time int64) {
+	if time > p.drain.wanted {
+		p.drain.wanted = time
+		p.host.markDirty()
+	}
 }
 
 // announcePostponed tells other tasks, through the next commit, that the partition has no unprocessed record before a

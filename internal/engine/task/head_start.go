@@ -100,6 +100,42 @@ func (s *source) requestUntil(time int64) bool {
 	return true
 }
 
+// requestLaterCut reports whether a source that has finished its head start may have postponed a record from before the
+// given time. If so, it asks for a longer head start, because the source must read nothing more until the cut moves.
+func (s *source) requestLaterCut(time int64) bool {
+	if time <= s.cut.headStart.Time {
+		return false
+	}
+	s.requestHorizon(time + 1)
+	return true
+}
+
+// awaitHeadStart reports whether a record with the given time must wait until upstream tasks have extended their head
+// start. If they don't know about that time yet, the task announces it in its next commit.
+//
+// This matters in a task that merges an input topic with a repartition topic. Suppose that the head start ends at 12:01,
+// and that the input's next price is from 12:05. A proof can show that no order is on its way, but only because the
+// upstream tasks are holding back the orders from 12:02. So the price needs a proof that was made for 12:05 or later.
+func (m *merge) awaitHeadStart(awaited *source, time int64) (mustWait bool) {
+	if !awaited.spec.Internal || len(awaited.proof.Inputs) == 0 {
+		return false
+	}
+	horizon := awaited.proof.Inputs[awaited.index].Horizon
+	if horizon == 0 {
+		return false
+	}
+	for _, s := range m.ordered {
+		if s.cut.headStart == nil || time <= min(horizon-1, s.cut.headStart.Time) {
+			continue
+		}
+		in := s.input.(externalInput)
+		in.seeAhead() // so that one commit covers a whole chunk
+		s.requestHorizon(max(time, in.greatestSeen()) + 1)
+		mustWait = true
+	}
+	return mustWait
+}
+
 // hasHeadStartLeft reports whether a source has a head start, and has yet to process some of it.
 func (s *source) hasHeadStartLeft() bool {
 	if s.cut.headStart == nil || s.hasConfirmedCut() {

@@ -143,10 +143,13 @@ func (m *merge) mayRun(c *candidate) bool {
 
 // awaitEarlier reports whether a record up to a time can still reach an ordered source, and asks for it if necessary.
 func (m *merge) awaitEarlier(s *source, time int64) bool {
+	if s.cut.headStart != nil && s.hasConfirmedCut() {
+		return s.requestLaterCut(time)
+	}
 	if s.ahead.hasNext {
 		return s.requestUntil(time)
 	}
-	return !m.tryProof(s, time)
+	return m.awaitHeadStart(s, time) || !m.tryProof(s, time)
 }
 
 // awaitsChunk reports whether the merge waits for an unordered source without a head, see fetchWaitMS.

@@ -552,3 +552,27 @@ func TestIdleRebuildClosesNoWindowAheadOfTheServingProgram(t *testing.T) {
 		Input: []model.Event{{Key: "b", Value: "v21", Time: 1308}},
 	})
 }
+
+func TestHeadStartInATaskThatMergesAnInputWithARepartition(t *testing.T) {
+	check(t, Case{
+		Partitions: 2, Tail: 1, Schedule: 766934,
+		Program: model.Program{
+			0: {Op: "From", Salt: 789},
+			1: {Op: "From", Salt: 81},
+			2: {Op: "GroupBy", In: []int{1}, Salt: 390, How: model.How{Added: true}},
+			3: {Op: "Aggregate", In: []int{2}, Salt: 743, Fold: "Chain", Windows: model.Windows{Kind: "Sliding", Size: 4, OnClose: true}},
+			4: {Op: "DropWindow", In: []int{3}, Salt: 553},
+			5: {Op: "JoinStreams", In: []int{4, 0}, Salt: 106, Before: 3, After: 3},
+			6: {Op: "To", In: []int{3}, Salt: 398},
+			7: {Op: "To", In: []int{1}, Salt: 319},
+			8: {Op: "To", In: []int{5}, Salt: 496},
+		},
+		Input: []model.Event{
+			{Source: 1, Key: "b", Value: "v30", Time: 77},
+			{Source: 1, Key: "a", Value: "v31", Time: 78},
+			{Source: 1, Key: "a", Value: "v32", Time: 79},
+			{Source: 1, Key: "b", Value: "v33", Time: 80},
+			{Source: 1, Partition: 1, Value: "v34", Time: 80},
+		},
+	})
+}

@@ -28,10 +28,15 @@ func withHeadStart(seed uint64) Case {
 		add(model.Step{Op: model.To}, source)
 	}
 	stream := sources[0]
-	switch random.IntN(3) {
+	switch random.IntN(5) {
 	case 1:
 		stream = add(model.Step{Op: model.Merge}, sources...)
 	case 2:
+		stream = add(model.Step{Op: model.JoinTable}, stream, add(model.Step{Op: model.ToTable}, sources[1]))
+	case 3: // one task merges an input topic with a repartition topic
+		stream = add(model.Step{Op: model.Merge}, add(model.Step{Op: model.Repartition}, stream), sources[1])
+	case 4:
+		stream = add(model.Step{Op: model.Repartition}, stream)
 		stream = add(model.Step{Op: model.JoinTable}, stream, add(model.Step{Op: model.ToTable}, sources[1]))
 	}
 	group := add(model.Step{Op: []model.Op{model.GroupBy, model.GroupBy, model.GroupByKey}[random.IntN(3)]}, stream)
