@@ -58,11 +58,7 @@ func TestUsersCanNameExportedTypes(t *testing.T) {
 		a.exported(pkg)
 	}
 	for _, message := range slices.Sorted(maps.Keys(a.hidden)) {
-		// The argument of topology.Extend has the types of the runtime, so only the packages below topology may create it.
-		// The same goes for the agent of a store and an entity, which only package eventsource has.
-		if !strings.HasSuffix(message, "topology.extension") && !strings.Contains(message, "topology.agent") && !strings.HasSuffix(message, "topology.entity") {
-			t.Error(message)
-		}
+		t.Error(message)
 	}
 }
 

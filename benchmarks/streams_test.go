@@ -143,7 +143,7 @@ func comparisons() []comparison {
 		})},
 		{words: "group-table", step: 2, grain: 1, disorder: 0, nulls: true, build: func(top *topology.Topology) {
 			table := top.From(in).ToTable("table")
-			groups := table.GroupBy("groups", func(_, v string) (string, string) { return v[:1], v })
+			groups := table.GroupRows("groups", func(_, v string) (string, string) { return v[:1], v })
 			count := func(sign int) func(string, string) string {
 				return func(sum, v string) string {
 					n, _ := strconv.Atoi(sum)

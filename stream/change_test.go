@@ -45,7 +45,7 @@ func TestAddOperatorsToARunningApp(t *testing.T) {
 			table := s.ToTable("customers")
 			table.To(textTopic(copies))
 			if second {
-				table.GroupBy("by-city", func(name, city string) (string, string) { return city, name }).Count("cities").MapValues(text).To(textTopic(cities))
+				table.GroupRows("by-city", func(name, city string) (string, string) { return city, name }).Count("cities").MapValues(text).To(textTopic(cities))
 				moves = s.GroupByKey().Window(topology.Tumbling(time.Minute)).Count("moves")
 				moves.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
 					return fmt.Sprint(k.Key, k.Start/1000), text(n)
@@ -155,13 +155,13 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 	regroup := func(table int) program {
 		return func(from func(string) texts) {
 			tables := []*topology.Table[string, string]{from("a").ToTable("a"), from("b").ToTable("b")}
-			tables[table].GroupBy("by-value", func(k, v string) (string, string) { return v, k }).Count("n")
+			tables[table].GroupRows("by-value", func(k, v string) (string, string) { return v, k }).Count("n")
 		}
 	}
 	filtered := func(group, count string) program {
 		return func(from func(string) texts) {
 			from("b").ToTable("b")
-			from("a").ToTable("a").Filter(func(v string) bool { return v != "" }).GroupBy(group, func(k, v string) (string, string) { return v, k }).Count(count)
+			from("a").ToTable("a").Filter(func(v string) bool { return v != "" }).GroupRows(group, func(k, v string) (string, string) { return v, k }).Count(count)
 		}
 	}
 	foreign := func(left bool) program {

@@ -63,7 +63,7 @@ func (c *cluster) runUntil(p *topology.Plan, topic string, want map[string]strin
 }
 
 func byValue(t textTable, name string) *topology.GroupedTable[string, string] {
-	return t.GroupBy(name, func(k, v string) (string, string) { return v, k })
+	return t.GroupRows(name, func(k, v string) (string, string) { return v, k })
 }
 
 func countTo(g *topology.GroupedTable[string, string], name, topic string) {

@@ -164,7 +164,7 @@ func TestForeignKeyJoinOutlivesItsProcess(t *testing.T) {
 	of := func(customer string) string { return customer }
 	joined := table.JoinForeign("named", names, of, func(order, name string) string { return order + " is " + name })
 	joined.To(text(out))
-	grouped := table.GroupBy("by-customer", func(order, customer string) (string, string) { return customer, order })
+	grouped := table.GroupRows("by-customer", func(order, customer string) (string, string) { return customer, order })
 	grouped.Count("count").To(topology.NewTopic(counts, serde.String, serde.Int64))
 	p, err := top.Build()
 	if err != nil {

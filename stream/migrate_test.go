@@ -112,7 +112,7 @@ func TestRedriveAfterAMigration(t *testing.T) {
 		return nil
 	}}
 	letters := c.reader(dead)
-	options := []topology.SinkOption{topology.OnError(topology.DeadLetter(dead))}
+	options := []topology.SerdeOption{topology.OnError(topology.DeadLetter(dead))}
 	rejectOne := func(value string) *running {
 		app := c.start(planOf(t, func(from func(string) texts) { from(in).ToSink("db", target, options...) }), nil)
 		c.produce(in, plan.Record{Timestamp: 1, Key: []byte("k"), Value: []byte(value)})

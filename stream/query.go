@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/engine/statekey"
@@ -213,11 +214,10 @@ type storeView[K, V any] struct {
 
 // newStoreView returns the common part of a view. method is the name of the method of App that the user has called.
 func newStoreView[K, V any](app *App, of topology.Queryable[K, V], method string) storeView[K, V] {
-	described, err := of.Rows()
+	rows, err := bridge.ReaderOf[K, V](of)
 	if err != nil {
 		return storeView[K, V]{err: err}
 	}
-	rows := statekey.ReaderOf(described)
 	sub, err := app.findStore(rows.Store(), rows.Kind(), rows.Encoded(), method)
 	if err != nil {
 		return storeView[K, V]{err: err}

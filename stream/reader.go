@@ -7,6 +7,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -93,7 +94,7 @@ func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, 
 		})
 		failed := err != nil && err != errEnough
 		if failed && (ctx.Err() == nil || o.untilEnd) {
-			yield(nil, wrap(howToCreate(err, topic.CreateCommand(config.Bootstrap...))))
+			yield(nil, wrap(howToCreate(err, bridge.CreateCommand(topic, config.Bootstrap...))))
 		}
 	}
 }

@@ -620,7 +620,7 @@ func TestAggregateOfAKeptTableIsNotRebuiltFromAPart(t *testing.T) {
 	r := newRebuilding(t)
 	program := func(version topology.VersionOption) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
-			from(r.in).ToTable("kept").GroupBy("all", func(_, v string) (string, string) { return "all", v }).
+			from(r.in).ToTable("kept").GroupRows("all", func(_, v string) (string, string) { return "all", v }).
 				Count("rows", version).MapValues(func(n int64) string { return fmt.Sprint(n) }).To(textTopic(r.rows))
 		})
 	}

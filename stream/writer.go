@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/outage"
@@ -62,7 +63,8 @@ func (a *App) Writer[K, V any](topic topology.Topic[K, V]) *Writer[K, V] {
 	if err := checkTopic(topic); err != nil {
 		return &Writer[K, V]{topic: topic, to: failedWriter(err)}
 	}
-	return &Writer[K, V]{topic: topic.Using(a.cfg.SchemaRegistry), to: a.writers.get(&a.cfg, topic.Name, topic.CreateCommand)}
+	create := func(bootstrap ...string) string { return bridge.CreateCommand(topic, bootstrap...) }
+	return &Writer[K, V]{topic: topic.Using(a.cfg.SchemaRegistry), to: a.writers.get(&a.cfg, topic.Name, create)}
 }
 
 func (s *sharedWriters) get(config *Config, topic string, create func(bootstrap ...string) string) *topicWriter {
@@ -102,7 +104,7 @@ func NewWriter[K, V any](config Config, topic topology.Topic[K, V]) (*Writer[K, 
 	if err := cmp.Or(checkTopic(topic), config.completeOthers()); err != nil {
 		return nil, err
 	}
-	to, err := newTopicWriter(&config, topic.Name, topic.CreateCommand(config.Bootstrap...))
+	to, err := newTopicWriter(&config, topic.Name, bridge.CreateCommand(topic, config.Bootstrap...))
 	if err != nil {
 		return nil, err
 	}

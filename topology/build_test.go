@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -78,10 +79,14 @@ func TestManifest(t *testing.T) {
 
 // Every operator with a store or an internal topic can be renamed and keeps its state.
 func TestFormerly(t *testing.T) {
-	build := func(name func(string) string, former func(string) topology.FormerlyOption) *deploy.Manifest {
+	type formerly = interface {
+		topology.RepartitionOption
+		topology.StoreOption
+	}
+	build := func(name func(string) string, former func(string) formerly) *deploy.Manifest {
 		top := topology.New()
 		a, b := top.From(in), top.From(topology.NewTopic("in-2", serde.String, serde.String))
-		n := func(s string) (string, topology.FormerlyOption) { return name(s), former(s) }
+		n := func(s string) (string, formerly) { return name(s), former(s) }
 		by, was := n("by")
 		placed, placedWas := n("placed")
 		keyed, keyedWas := n("keyed")
@@ -99,7 +104,7 @@ func TestFormerly(t *testing.T) {
 		l.JoinForeign(foreign, r, func(v string) string { return v }, func(a, b string) string { return a + b }, foreignWas)
 		groups, groupsWas := n("groups")
 		counted, countedWas := n("counted")
-		l.GroupBy(groups,
+		l.GroupRows(groups,
 			func(k, v string) (string, string) { return v, k }, groupsWas).Count(counted, countedWas)
 		joined, joinedWas := n("joined")
 		a.Join(joined, b, topology.Within(time.Minute), func(a, b string) string { return a + b }, joinedWas)
@@ -115,8 +120,8 @@ func TestFormerly(t *testing.T) {
 		return deploy.NewManifest(content(t, top), "app", nil)
 	}
 	plain := func(s string) string { return s }
-	old := build(plain, func(s string) topology.FormerlyOption { return topology.Formerly("before-" + s) })
-	now := build(func(s string) string { return "after-" + s }, func(s string) topology.FormerlyOption { return topology.Formerly("before-" + s) })
+	old := build(plain, func(s string) formerly { return topology.Formerly("before-" + s) })
+	now := build(func(s string) string { return "after-" + s }, func(s string) formerly { return topology.Formerly("before-" + s) })
 	if differences := deploy.Compare(old, now); deploy.ClassOf(differences) != deploy.New || len(differences) == 0 {
 		t.Errorf("%d differences", len(differences))
 		for _, d := range differences {
@@ -149,7 +154,7 @@ func TestDescribe(t *testing.T) {
 	}
 	golden(t, "describe.json", string(text)+"\n")
 	var trace strings.Builder
-	if _, err := webTopology().Build(topology.Trace(&trace)); err != nil {
+	if _, err := topology.BuildWithTrace(webTopology(), &trace); err != nil {
 		t.Fatal(err)
 	}
 	golden(t, "trace.txt", trace.String())
@@ -248,7 +253,7 @@ func TestMistakes(t *testing.T) {
 	_, err = top.Build()
 	golden(t, "mistakes-keys.txt", err.Error()+"\n")
 
-	var mistakes *topology.Error
+	var mistakes *bridge.BuildError
 	if !errors.As(err, &mistakes) || len(mistakes.Mistakes) != 3 {
 		t.Errorf("%T with %v", err, mistakes)
 	}

@@ -47,7 +47,7 @@ func addCounts(a, b map[string]int) map[string]int {
 func countWords(windows *topology.Windows, combined bool) *topology.Topology {
 	top := topology.New()
 	group := top.From(words).GroupBy("initials", initial)
-	var merger topology.MergerOption = topology.Merger(addCounts)
+	merger := topology.Merger(addCounts)
 	if windows == nil {
 		opts := []topology.AggregateOption{merger}
 		if !combined {

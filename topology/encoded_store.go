@@ -1,6 +1,9 @@
 package topology
 
 import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/engine/statekey"
@@ -10,40 +13,34 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// EncodedStore is a store of a [Processor] that has bytes and no cache: each write becomes a record of the changelog. It is for
-// libraries that lay out rows themselves, such as package eventsource. Programs use a [KeyValueStore].
-//
-// An error of its methods stops the task, also if the processor ignores it.
-type EncodedStore struct {
+// encodedStore is a processor store that holds raw bytes and has no cache. Package stream/internal/encoded exposes it to the
+// rest of Leat.
+type encodedStore struct {
 	spec    state.Spec
 	run     processor.EncodedStore
 	routing graph.Routing
 	waits   bool
 }
 
-// NewEncodedStore returns a store of any kind. Its keys must have the layout of that kind.
-func NewEncodedStore(spec state.Spec) *EncodedStore {
-	return &EncodedStore{spec: spec, run: processor.EncodedStore{Name: spec.Name}, routing: graph.Routing{Refusal: plan.NoOwner}}
+func newEncodedStore(spec state.Spec) bridge.EncodedStore {
+	return &encodedStore{spec: spec, run: processor.EncodedStore{Name: spec.Name}, routing: graph.Routing{Refusal: plan.NoOwner}}
 }
 
-// Only the packages of Leat can name these types.
-type (
-	agent        = plan.Agent
-	agentContext = plan.AgentContext
-)
-
-// WithAgent gives the processor of the store a part that acts without records, and returns the store. It is for package eventsource. Programs
-// cannot create its argument, and use [Timers] or [Stream.MapValuesAsync]. waits reports whether work waits in the store in normal operation.
-func (s *EncodedStore) WithAgent(waits bool, start func(*ProcessorContext, agentContext) (agent, error)) *EncodedStore {
+func (s *encodedStore) SetAgent(waits bool, start func(any, plan.AgentContext) (plan.Agent, error)) {
 	s.waits = waits
-	s.run.Start = func(c any, ctx agentContext) (agent, error) { return start(c.(*ProcessorContext), ctx) }
-	return s
+	s.run.Start = start
 }
 
-// Agent returns what the function of [EncodedStore.WithAgent] has returned for the task of c.
-func (s *EncodedStore) Agent(c *ProcessorContext) agent { return s.run.Agent(&c.run) }
+func (s *encodedStore) SetRouting(keyFormat string, keyOf func(rowKey []byte) []byte) {
+	s.routing = graph.Routing{KeyFormat: keyFormat, Owner: func(key, _ []byte) (plan.Owner, error) {
+		own := keyOf(slices.Clip(key))
+		return plan.Owner{Key: own, All: own == nil}, nil
+	}}
+}
 
-func (s *EncodedStore) declare(t *Topology) int {
+func (s *encodedStore) Agent(c any) plan.Agent { return s.run.Agent(&c.(*ProcessorContext).run) }
+
+func (s *encodedStore) declare(t *Topology) int {
 	if _, known := t.stores[s]; !known {
 		n := graph.Node{Name: s.spec.Name, Kind: "store", Properties: processorStoreProperties, Routing: s.routing}
 		if s.waits {
@@ -56,12 +53,10 @@ func (s *EncodedStore) declare(t *Topology) int {
 	return t.stores[s]
 }
 
-func (s *EncodedStore) runtime() processor.Store { return &s.run }
+func (s *encodedStore) runtime() processor.Store { return &s.run }
 
-// In returns the part of the store that belongs to the task of c. It is valid as long as c is.
-func (s *EncodedStore) In(c *ProcessorContext) (state.Store, error) { return s.run.In(&c.run) }
+func (s *encodedStore) In(c any) (state.Store, error) { return s.run.In(&c.(*ProcessorContext).run) }
 
-// Rows implements [Queryable]. A query must name its partition, because the keys are not those of the input.
-func (s *EncodedStore) Rows() (Rows[[]byte, []byte], error) {
-	return Rows[[]byte, []byte]{statekey.EncodedRows(s.spec.Name)}, nil
-}
+func (s *encodedStore) rows() (any, error) { return statekey.EncodedRows(s.spec.Name), nil }
+
+func (*encodedStore) rowTypes(_, _ []byte) {}

@@ -205,7 +205,7 @@ func ExampleTable_GroupBy() {
 
 	t := topology.New()
 	offices := t.From(employees).ToTable("office-of")
-	byOffice := offices.GroupBy("by-office", func(employee, office string) (string, string) { return office, employee })
+	byOffice := offices.GroupBy("by-office", topology.Identity)
 	byOffice.Count("headcount").To(headcounts)
 
 	description, err := t.Describe()

@@ -11,12 +11,12 @@ import (
 )
 
 func TestBuildRejectsUndeclaredProperties(t *testing.T) {
-	e := run.Extension[string, string, string]{Name: "new", Kind: "gadget", Format: "bytes", Key: serde.String, Value: serde.String}
+	e := run.Extension{Name: "new", Kind: "gadget", Format: "bytes", Key: serde.String, Value: serde.String}
 	e.Properties = prop.Pure(prop.Step, prop.ByKey, prop.Records)
 	e.Properties.Holds = ""
 	e.Properties.Clock = ""
 	top := topology.New()
-	topology.Extend(top.From(topology.NewTopic("in", serde.String, serde.String)), e)
+	run.Extend(top.From(topology.NewTopic("in", serde.String, serde.String)), new(topology.Stream[string, string]), e)
 	const want = "this gadget does not declare its Holds, Clock, Routing"
 	if _, err := top.Build(); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)

@@ -86,7 +86,7 @@ func (t *Topology) addFeed(feed plan.Feed, reader *graph.Node, o *options) {
 	case feed.Table && o.retention != 0:
 		t.mistake(feed.Name, "a table's topic keeps the latest row of each key forever: remove Retention")
 	}
-	if s, ok := feed.Source.(source.Reloader); ok && s.Reloads() && !feed.Table {
+	if s, ok := feed.Source.(plan.ReloadingSource); ok && s.Reloads() && !feed.Table {
 		t.mistake(feed.Name, "this source can't be read as a stream: use TableFromSource, and call Stream on the result")
 	}
 	if v, ok := feed.Source.(interface{ Validate() error }); ok {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -36,7 +37,7 @@ func (e *expectedMistakes) above(text string) {
 func (e expectedMistakes) check(t *testing.T, top *topology.Topology) {
 	t.Helper()
 	_, err := top.Build()
-	var got *topology.Error
+	var got *bridge.BuildError
 	if !errors.As(err, &got) || len(got.Mistakes) != len(e) {
 		t.Fatalf("want %d mistakes, got %v", len(e), err)
 	}

@@ -53,8 +53,6 @@ type (
 	WindowOption interface{ ofWindow() }
 	// AsyncOption is an option of [Stream.MapValuesAsync]: [Concurrency], [CallTimeout], and every [StoreOption].
 	AsyncOption interface{ ofAsync() }
-	// SinkOption is an option of [Stream.ToSink]: [ValueSerde], [Migrate], [OnError].
-	SinkOption interface{ ofSink() }
 )
 
 // option implements all types of options. The result type of the function that creates one decides where it fits.
@@ -69,7 +67,6 @@ func (option) ofTable()       {}
 func (option) ofAggregation() {}
 func (option) ofWindow()      {}
 func (option) ofAsync()       {}
-func (option) ofSink()        {}
 
 // options holds the settings of one operator.
 type options struct {
@@ -126,25 +123,20 @@ func Named(name string) Option { return option(func(o *options) { o.name = name 
 // ErrorOption is the result of [OnError], which fits every operator.
 type ErrorOption interface {
 	Option
-	RepartitionOption
-	StoreOption
-	SinkOption
+	SerdeOption
 }
 
 // OnError sets what an operator does with records that it cannot process. As an option of [New] it
 // sets the default for all operators.
 func OnError(policy ErrorPolicy) ErrorOption { return option(func(o *options) { o.policy = &policy }) }
 
-// PartitionsOption is the result of [Partitions].
-type PartitionsOption interface {
+// Partitions sets the number of partitions of a topic. By default a repartition topic has as many as
+// the topics that feed it, and for other topics the cluster decides.
+func Partitions(count int32) interface {
 	FromSourceOption
 	TopicOption
 	RepartitionOption
-}
-
-// Partitions sets the number of partitions of a topic. By default a repartition topic has as many as
-// the topics that feed it, and for other topics the cluster decides.
-func Partitions(count int32) PartitionsOption {
+} {
 	return option(func(o *options) { o.partitions = count })
 }
 
@@ -156,13 +148,6 @@ func Compacted() TopicOption { return option(func(o *options) { o.compacted = tr
 // app that uses the topic also changes the setting of an existing one, and does not start if it may not. Package streamtest uses its clock.
 func AppendTime() TopicOption { return option(func(o *options) { o.appendTime = true }) }
 
-// RetentionOption is the result of [Retention].
-type RetentionOption interface {
-	FromSourceOption
-	TopicOption
-	WindowOption
-}
-
 // Retention sets how long a topic keeps its records. [Unlimited] keeps them forever, and the default is
 // the retention of the cluster.
 //
@@ -170,7 +155,13 @@ type RetentionOption interface {
 // session after its end. The default is also the minimum: size plus grace, for sessions gap plus
 // grace, and for sliding windows twice the time difference plus grace plus 1 ms. The size of [Days],
 // [Weeks] and [Months] counts as 2, 8 and 32 days.
-func Retention(d time.Duration) RetentionOption { return option(func(o *options) { o.retention = d }) }
+func Retention(d time.Duration) interface {
+	FromSourceOption
+	TopicOption
+	WindowOption
+} {
+	return option(func(o *options) { o.retention = d })
+}
 
 // InMemory keeps the store in memory. After a restart it is restored from its changelog.
 func InMemory() StoreOption { return option(func(o *options) { o.inMemory = true }) }
@@ -191,12 +182,6 @@ func Permanent(topic string) StoreOption { return option(func(o *options) { o.pe
 //
 // Without this option, an aggregation emits the changed results at every commit, with one update for each key.
 func OnWindowClose() WindowOption { return option(func(o *options) { o.onClose = true }) }
-
-// MergerOption is the result of [Merger].
-type MergerOption interface {
-	AggregateOption
-	WindowOption
-}
 
 // Merger sets the function that combines two aggregates into the aggregate of all their records. It has three uses.
 //
@@ -223,14 +208,18 @@ type MergerOption interface {
 //
 // f must return a new value or one of its arguments, and must not change them in place. The zero value is not merged, so it
 // must be neutral. A must be the type of the aggregate, or [Topology.Build] returns an error.
-func Merger[A any](f func(A, A) A) MergerOption { return option(func(o *options) { o.merger = f }) }
+func Merger[A any](f func(A, A) A) interface {
+	AggregateOption
+	WindowOption
+} {
+	return option(func(o *options) { o.merger = f })
+}
 
 // SerdeOption is the result of [ValueSerde] and [Migrate].
 type SerdeOption interface {
 	FromSourceOption
 	RepartitionOption
 	StoreOption
-	SinkOption
 }
 
 // chosenSerde is the setting of [KeySerde] or [ValueSerde].
@@ -263,19 +252,18 @@ func KeySerde[K any](s Serde[K]) RepartitionOption { return choose(true, s) }
 // V must be the type of the values, or [Topology.Build] returns an error.
 func ValueSerde[V any](s Serde[V]) SerdeOption { return choose(false, s) }
 
-// FormerlyOption is the result of [Formerly].
-type FormerlyOption interface {
-	RepartitionOption
-	StoreOption
-}
-
 // Formerly sets the former name of an operator that was renamed. The operator continues with the
 // store or internal topic that exists under that name, in the cluster and on disk. The store and
 // topic are not renamed, so keep the option as long as you need them. If you rename an operator
 // twice, give its first name. No other operator may use the former name.
 //
 // Without Formerly, a deploy treats the renamed store as a new one, and rebuilds it from the input if it can.
-func Formerly(name string) FormerlyOption { return option(func(o *options) { o.formerly = &name }) }
+func Formerly(name string) interface {
+	RepartitionOption
+	StoreOption
+} {
+	return option(func(o *options) { o.formerly = &name })
+}
 
 // setFormerName applies [Formerly] to a node.
 func (t *Topology) setFormerName(n *graph.Node, o *options) {

@@ -36,14 +36,12 @@ var optionValues = map[string]string{
 	"TTL":           `topology.TTL(time.Hour)`,
 	"InMemory":      `topology.InMemory()`,
 	"Merger":        `topology.Merger(func(a, b string) string { return a + b })`,
-	"Trace":         `topology.Trace(nil)`,
 }
 
 // operatorOptions has, for one operator of each family, a call without its closing parenthesis
 // and the options that it takes.
 var operatorOptions = []struct{ call, options string }{
 	{`topology.New(`, "OnError"},
-	{`topology.New().Build(`, "Trace"},
 	{`topology.NewTopic("n", serde.String, serde.String, `, "Partitions Retention Compacted"},
 	{`t.From(in, `, "Named OnError EventTime StartLatest MaxAhead MovesTime TimeGuards LoadFirst IdleTimeout PartitionedBy"},
 	{`s.To(in, `, "Named OnError"},
@@ -55,7 +53,8 @@ var operatorOptions = []struct{ call, options string }{
 	{`table.Join(table, join, `, "Named OnError"},
 	{`s.Repartition("n", `, ofRepartitions},
 	{`s.GroupBy("n", same, `, ofRepartitions},
-	{`table.GroupBy("n", pair, `, ofRepartitions},
+	{`table.GroupBy("n", same, `, ofRepartitions},
+	{`table.GroupRows("n", pair, `, ofRepartitions},
 	{`s.Distinct("n", time.Hour, `, ofStores},
 	{`s.JoinTableWithin("n", table, time.Hour, join, `, ofStores},
 	{`s.Join("n", s, topology.Within(time.Second), join, `, ofStores},

@@ -11,13 +11,6 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// OrderOption is the type of [AnyOrder], which fits aggregations and processors.
-type OrderOption interface {
-	Option
-	TableOption
-	WindowOption
-}
-
 // AnyOrder lets an aggregation or a processor take its records as they arrive.
 //
 // By default, a function with state gets its records in the order of time, also if they come from several partitions. So it
@@ -25,7 +18,13 @@ type OrderOption interface {
 // to run. If you can merge two aggregates, prefer a [Merger]: it promises that order does not matter, and also saves work.
 //
 // An aggregation keeps its order if an ordered operator looks it up or gets its updates, because that waits for the same records.
-func AnyOrder() OrderOption { return option(func(o *options) { o.anyOrder = true }) }
+func AnyOrder() interface {
+	Option
+	TableOption
+	WindowOption
+} {
+	return option(func(o *options) { o.anyOrder = true })
+}
 
 // Feedback says that the topic of a source gets results of its own records, as a queue of jobs does whose failed jobs return to it.
 // [Topology.Build] refuses such a loop without this option. No operator can wait for a record that it may cause itself, so the

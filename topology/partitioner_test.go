@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -34,7 +35,7 @@ func TestPartitionedByMistakes(t *testing.T) {
 	orders.GroupBy("orders", func(v string) string { return v }).Count("by-value")
 	orders.GroupByKey().Count("by-key")
 	_, err := top.Build()
-	var mistakes *topology.Error
+	var mistakes *bridge.BuildError
 	if !errors.As(err, &mistakes) || len(mistakes.Mistakes) != 2 || !strings.Contains(mistakes.Mistakes[0], "use SaramaHash") ||
 		!strings.Contains(mistakes.Mistakes[1], `operator "orders": its repartition topic would be that of source "in"`) {
 		t.Error(err)

@@ -120,14 +120,6 @@ const (
 	// a decimal number. The timestamp of the dead letter itself is the time of the failure, so the
 	// retention of its topic counts from then.
 	HeaderTimestamp = plan.HeaderTimestamp
-	// HeaderRedrives is how often `leat app redrive` has processed the record again: 0 for a first
-	// failure. It is missing if the record cannot be processed again, because no serde could
-	// store it.
-	HeaderRedrives = plan.HeaderRedrives
-	// HeaderElement identifies the failed one among the records that a FlatMap made, from 0.
-	HeaderElement = plan.HeaderElement
-	// HeaderExpired is set if the record was redriven, but came too late for the operator, for example because its window had closed.
-	HeaderExpired = plan.HeaderExpired
 	// HeaderApp is the id of the app.
 	HeaderApp = plan.HeaderApp
 )

@@ -112,7 +112,7 @@ func (s flow) processor(second *flow, n graph.Node, given bool, stores []Process
 	var timers []string
 	for _, timer := range punctuations {
 		parts.Punctuations = append(parts.Punctuations, timer.timer)
-		timers = append(timers, timer.String())
+		timers = append(timers, timer.describe())
 		addTimers(&n, timer.timer.Wall)
 		n.Punctuates = n.Punctuates || !timer.timer.Wall
 	}
@@ -177,17 +177,11 @@ func (t *Topology) checkProcessor(operator string, stores []ProcessorStore, outp
 // not safe for concurrent use.
 type ProcessorContext struct{ run processor.Context }
 
-// TaskID identifies a task: one partition of one sub-topology. See [report.TaskID] for its fields.
-type TaskID = report.TaskID
-
 // Task returns the id of the task.
-func (c *ProcessorContext) Task() TaskID { return c.run.Task() }
+func (c *ProcessorContext) Task() report.TaskID { return c.run.Task() }
 
 // Tasks returns the number of tasks that run the processor, which is the number of partitions of its input.
 func (c *ProcessorContext) Tasks() int32 { return c.run.Tasks() }
-
-// AppID returns the id of the app.
-func (c *ProcessorContext) AppID() string { return c.run.App() }
 
 // Drop reports that the processor could not handle the current record and continues without it, whatever its [OnError] says.
 // The error appears in the log and in the console, and the record is counted as dropped.
@@ -316,8 +310,8 @@ func EveryWallTime(interval time.Duration, f func(*ProcessorContext, time.Time) 
 	return Punctuation{processor.Punctuation[ProcessorContext]{Wall: true, Interval: interval, F: f}}
 }
 
-// String returns a description such as "stream time every 1s".
-func (p Punctuation) String() string {
+// describe returns a description such as "stream time every 1s".
+func (p Punctuation) describe() string {
 	if p.timer.Wall {
 		return fmt.Sprintf("wall time every %v", p.timer.Interval)
 	}

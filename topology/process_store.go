@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// ProcessorStore is a [KeyValueStore], a [VersionedStore], an [EncodedStore] or [Timers] of any types.
+// ProcessorStore is a [KeyValueStore], a [VersionedStore] or [Timers] of any types.
 type ProcessorStore interface {
 	// declare adds the store to a topology, once, and returns its node.
 	declare(*Topology) int

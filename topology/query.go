@@ -6,37 +6,36 @@ import (
 	"github.com/leatlog/leat/internal/engine/statekey"
 )
 
-// Queryable is what a running app can be asked about: a [Table], [WindowedTable], [KeyValueStore], [VersionedStore] or [EncodedStore].
+// Queryable is state that you can query in a running app: a [Table], [WindowedTable], [KeyValueStore] or [VersionedStore].
+//
+// The results of Filter, MapValues and MapRows are computed from the original table's store on each query. Querying a
+// suppressed table, or any other table without a store, returns an error.
 type Queryable[K, V any] interface {
-	// Rows describes the rows of the store for package stream. It returns an error if there is no
-	// store to query.
-	Rows() (Rows[K, V], error)
+	// rows returns the store's statekey.Rows[K, V], or an error if there is no store to query.
+	rows() (any, error)
+	// rowTypes is never called. It lets the compiler infer and check K and V.
+	rowTypes(K, V)
 }
 
-// Rows describes the rows of a store. Only package stream can read it.
-type Rows[K, V any] struct{ sealedRows[K, V] }
+func (*Table[K, V]) rowTypes(K, V)                      {}
+func (*WindowedTable[K, V]) rowTypes(WindowedKey[K], V) {}
+func (*processorStore[K, V]) rowTypes(K, V)             {}
 
-// sealedRows gives the embedded field a name that is not exported.
-type sealedRows[K, V any] = statekey.Rows[K, V]
+func (t *Table[K, V]) rows() (any, error) { return rowsOf[K, V](t.table) }
 
-// Rows implements [Queryable]. A table of [Table.Filter], [Table.MapValues] or [Table.MapRows] is read from the store of
-// the original table. Suppressed tables, and computed tables of other operators, cannot be queried.
-func (t *Table[K, V]) Rows() (Rows[K, V], error) { return rowsOf[K, V](t.table) }
-
-// Rows implements [Queryable], like [Table.Rows].
-func (t *WindowedTable[K, V]) Rows() (Rows[WindowedKey[K], V], error) {
+func (t *WindowedTable[K, V]) rows() (any, error) {
 	return rowsOf[WindowedKey[K], V](t.table)
 }
 
 //go:noinline
-func rowsOf[K, V any](t table) (Rows[K, V], error) {
+func rowsOf[K, V any](t table) (statekey.Rows[K, V], error) {
 	if err := t.whyNotQueryable(); err != nil {
-		return Rows[K, V]{}, err
+		return statekey.Rows[K, V]{}, err
 	}
 	if t.computed != nil {
-		return t.computed.(func() (Rows[K, V], error))()
+		return t.computed.(func() (statekey.Rows[K, V], error))()
 	}
-	return Rows[K, V]{statekey.NewRows(*t.out.t.graph.Nodes[t.out.node].Store, t.out.key.(Serde[K]), t.out.value.(Serde[V]))}, nil
+	return statekey.NewRows(*t.out.t.graph.Nodes[t.out.node].Store, t.out.key.(Serde[K]), t.out.value.(Serde[V])), nil
 }
 
 func (t table) whyNotQueryable() error {
@@ -49,11 +48,10 @@ func (t table) whyNotQueryable() error {
 	return nil
 }
 
-// Rows implements [Queryable].
-func (d *processorStore[K, V]) Rows() (Rows[K, V], error) {
+func (d *processorStore[K, V]) rows() (any, error) {
 	spec := d.spec
 	if d.options.formerly != nil {
 		spec.Name = *d.options.formerly
 	}
-	return Rows[K, V]{statekey.NewRows(spec, d.key, d.value)}, nil
+	return statekey.NewRows(spec, d.key, d.value), nil
 }

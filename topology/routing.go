@@ -2,7 +2,6 @@ package topology
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -141,17 +140,4 @@ func (d *processorStore[K, V]) checkKey(c *ProcessorContext, key K) error {
 		return nil
 	}
 	return processor.CheckSameKey(&c.run, d.spec.Name, key)
-}
-
-// RoutedBy declares to which key each row belongs, so that a rescale can move it to the task that gets that key. It returns s. A
-// rescale refuses an EncodedStore without it. Call RoutedBy before the store is added to a topology.
-//
-// keyOf gets the key of a row. It returns the key of the records that use the row, as the serde with the name keyFormat encodes
-// it. It returns nil for a row that describes the whole task, which each of the new tasks then gets.
-func (s *EncodedStore) RoutedBy(keyFormat string, keyOf func(rowKey []byte) []byte) *EncodedStore {
-	s.routing = graph.Routing{KeyFormat: keyFormat, Owner: func(key, _ []byte) (plan.Owner, error) {
-		own := keyOf(slices.Clip(key))
-		return plan.Owner{Key: own, All: own == nil}, nil
-	}}
-	return s
 }

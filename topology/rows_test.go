@@ -6,21 +6,25 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
 
+func readerOf[K, V any](q topology.Queryable[K, V]) (statekey.Reader[K, V], error) {
+	return bridge.ReaderOf[K, V](q)
+}
+
 func TestRowsOfTables(t *testing.T) {
 	top := topology.New()
 	in := top.From(topology.NewTopic("in", serde.String, serde.String))
 	count := in.GroupByKey().Count("counts", topology.Formerly("tallies"))
-	mapped, err := count.Filter(func(n int64) bool { return n > 1 }).MapValues(func(n int64) int64 { return -n }).Rows()
+	rows, err := readerOf(count.Filter(func(n int64) bool { return n > 1 }).MapValues(func(n int64) int64 { return -n }))
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows := statekey.ReaderOf(mapped)
 	if rows.Store() != "tallies" || rows.Kind() != state.KeyValue {
 		t.Errorf("store %q of kind %v", rows.Store(), rows.Kind())
 	}
@@ -38,12 +42,11 @@ func TestRowsOfTables(t *testing.T) {
 		}
 	}
 
-	counted, err := in.GroupByKey().Window(topology.Tumbling(time.Minute)).Count("per-minute").Rows()
+	windows, err := readerOf(in.GroupByKey().Window(topology.Tumbling(time.Minute)).Count("per-minute"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	key := topology.WindowedKey[string]{Key: "k", Window: topology.Window{Start: 60_000, End: 120_000}}
-	windows := statekey.ReaderOf(counted)
 	raw, err := windows.AppendKey(nil, key)
 	if want := statekey.WindowKey(nil, 60_000, []byte("k")); err != nil || string(raw) != string(want) {
 		t.Errorf("key %x, %v; want %x", raw, err, want)
@@ -57,15 +60,15 @@ func TestRowsOfTables(t *testing.T) {
 	}
 
 	store := topology.NewKeyValueStore("mine", serde.String, serde.Int64, topology.Formerly("ours"))
-	if of, err := store.Rows(); err != nil || statekey.ReaderOf(of).Store() != "ours" {
-		t.Errorf("store %q, %v", statekey.ReaderOf(of).Store(), err)
+	if of, err := readerOf(store); err != nil || of.Store() != "ours" {
+		t.Errorf("store %q, %v", of.Store(), err)
 	}
 	joined := count.Join(count, func(a, b int64) int64 { return a + b })
-	if _, err := joined.Rows(); err == nil || !strings.Contains(err.Error(), "no store") {
+	if _, err := readerOf(joined); err == nil || !strings.Contains(err.Error(), "no store") {
 		t.Errorf("rows of a join: %v", err)
 	}
 	held := count.Suppress("held", topology.UntilTimeLimit(time.Minute))
-	if _, err := held.Rows(); err == nil || !strings.Contains(err.Error(), "holds updates back") {
+	if _, err := readerOf(held); err == nil || !strings.Contains(err.Error(), "holds updates back") {
 		t.Errorf("rows of a suppression: %v", err)
 	}
 }

@@ -57,7 +57,7 @@ func from[K, V any](t *Topology, topic Topic[K, V], o *options) *Stream[K, V] {
 	if unpacker, ok := value.(plan.Unpacker[V]); ok {
 		s.value = unpacker.Unpacked()
 		if err := unpacker.Check(); err != nil {
-			t.Mistake(name, err.Error())
+			t.mistake(name, "%v", err)
 		}
 	}
 	// The times of a writer include the records that MovesTime and MaxAhead are there to keep out. In a loop, it would wait for itself.

@@ -39,8 +39,8 @@ func (w JoinWindows) Grace(grace time.Duration) JoinWindows {
 	return w
 }
 
-// String returns a description such as "from 1m0s before to 1m0s after, grace 10s".
-func (w JoinWindows) String() string {
+// describe returns a description such as "from 1m0s before to 1m0s after, grace 10s".
+func (w JoinWindows) describe() string {
 	return fmt.Sprintf("from %v before to %v after, grace %v", w.before, w.after, w.grace)
 }
 
@@ -116,7 +116,7 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within
 		holds, follows = prop.HoldsWindows, prop.EventTimers
 	}
 	op := a.stateful(graph.Node{
-		Name: name, Kind: kind, Types: types, Routing: routedBy(stores.TableOwner(state.Window), a.key), Detail: within.String(),
+		Name: name, Kind: kind, Types: types, Routing: routedBy(stores.TableOwner(state.Window), a.key), Detail: within.describe(),
 		Windows: &plan.Windows{Kind: plan.JoinWindows, BeforeMS: spec.Before, AfterMS: spec.After, GraceMS: spec.Grace, OnClose: spec.OnlyA != nil},
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.InWindows,

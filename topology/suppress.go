@@ -23,7 +23,7 @@ type Suppression struct {
 func UntilTimeLimit(limit time.Duration) Suppression { return Suppression{limit: limit} }
 
 // MaxRecords limits the number of keys in each partition whose updates are held back. Above the
-// limit the task fails with [ErrSuppressionFull], unless you use [Suppression.EmitEarly]. By
+// limit the task fails, unless you use [Suppression.EmitEarly]. By
 // default there is no limit: the updates are in the store, and only some of them in memory.
 func (s Suppression) MaxRecords(n int64) Suppression {
 	s.records = limit(n)
@@ -49,11 +49,8 @@ func (s Suppression) EmitEarly() Suppression {
 	return s
 }
 
-// ErrSuppressionFull reports that more updates are held back than MaxRecords or MaxBytes allow.
-var ErrSuppressionFull = window.ErrSuppressionFull
-
-// String returns a description such as "until time limit 1m0s, at most 1000 records".
-func (s Suppression) String() string {
+// describe returns a description such as "until time limit 1m0s, at most 1000 records".
+func (s Suppression) describe() string {
 	text := fmt.Sprintf("until time limit %v", s.limit)
 	if s.records > 0 {
 		text += fmt.Sprintf(", at most %d records", s.records)
@@ -122,7 +119,7 @@ func (t table) suppress(name string, rule Suppression, o *options) (*operator, f
 		s.t.mistake(name, "%q emits each window only once, when it closes, so there is nothing to suppress: remove Suppress", s.name())
 	}
 	op := s.stateful(graph.Node{
-		Name: name, Kind: "suppress", Types: s.types(), Routing: routedBy(window.SuppressionOwner, s.key), Detail: rule.String(), Wait: rule.limit,
+		Name: name, Kind: "suppress", Types: s.types(), Routing: routedBy(window.SuppressionOwner, s.key), Detail: rule.describe(), Wait: rule.limit,
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.SameKeys, Emits: prop.Rows, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.NoPast,
 			Holds: prop.HoldsUpdates, Time: prop.EventTimers, Clock: prop.NoClock, Calls: prop.NoCalls,

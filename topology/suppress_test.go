@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/internal/operator/window"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -94,7 +95,7 @@ func TestSuppressStopsWhenFull(t *testing.T) {
 	d.commit()
 	d.expect("out: a=1 @1", "out: b=1 @2")
 	err := d.try("in", rec("a", "2", 13), rec("b", "2", 14))
-	if !errors.Is(err, topology.ErrSuppressionFull) || !strings.Contains(err.Error(), `operator "s"`) {
+	if !errors.Is(err, window.ErrSuppressionFull) || !strings.Contains(err.Error(), `operator "s"`) {
 		t.Errorf("error %v", err)
 	}
 }

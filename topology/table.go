@@ -29,7 +29,7 @@ type table struct {
 	// versioned is set if the table can be looked up as of a time.
 	versioned bool
 	// hasStore is set if the store of its node has its rows. For a table that is computed from one other table, computed is
-	// a func() (Rows[K, V], error).
+	// a func() (statekey.Rows[K, V], error).
 	hasStore bool
 	computed any
 }
@@ -152,9 +152,9 @@ func transformTable[K, V, V2 any](from table, kind graph.Kind, given bool, f fun
 	op.node.Optional = from.whyNotQueryable() == nil // a query can use the result, also after Build
 	to.out = results[K, V2](from.out, op.add(tables.Transform(inputOf[K, V](from.out, op.policy), f, from.isFinal())))
 	to.hasStore = false
-	to.computed = func() (Rows[K, V2], error) {
+	to.computed = func() (statekey.Rows[K, V2], error) {
 		rows, err := rowsOf[K, V](from)
-		return Rows[K, V2]{statekey.MapRows(rows.sealedRows, f)}, err
+		return statekey.MapRows(rows, f), err
 	}
 	return to
 }

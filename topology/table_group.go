@@ -18,23 +18,33 @@ type GroupedTable[K, V any] struct {
 	value   Serde[V]
 }
 
-// GroupBy groups the rows of a table by the key that f returns, with the value that f returns:
+// GroupBy groups the table's rows by the key that f returns for each value:
 //
-//	balances := customers.GroupBy("by-city", cityAndBalance).Reduce("city-balances", add, subtract)
+//	residents := customers.GroupBy("by-city", Customer.City).Count("residents")
 //
-// An aggregation of the groups counts each row once. When a row changes, its old value is removed
-// from its old group, and its new value is added to its new group. A row for which f returns a null
-// key or a null value is in no group.
+// An aggregation of the groups counts each row once. When a row changes, its old value is removed from its old group, and its
+// new value is added to its new group. If f returns a null key, the row belongs to no group.
 //
-// name names the repartition topic, <app>-<name>-repartition, and the store that remembers the
-// group and value of each row, whose changelog is <app>-<name>-changelog.
-func (t *Table[K, V]) GroupBy[K2, V2 any](name string, f func(K, V) (K2, V2), opts ...RepartitionOption) *GroupedTable[K2, V2] {
+// The operator creates the topic <app>-<name>-repartition, and a store that remembers each row's group and value. The store's
+// changelog is <app>-<name>-changelog.
+func (t *Table[K, V]) GroupBy[K2 any](name string, f func(V) K2, opts ...RepartitionOption) *GroupedTable[K2, V] {
+	t.table.out.t.needs(f != nil, name, "group-table")
+	return t.GroupRows(name, func(_ K, v V) (K2, V) { return f(v), v }, opts...)
+}
+
+// GroupRows groups the table's rows like [Table.GroupBy], but f also receives the row's key, and returns both the group's key
+// and the value to aggregate. Only that value is stored and repartitioned, which saves space if the rows are large:
+//
+//	balances := customers.GroupRows("by-city", cityAndBalance).Reduce("city-balances", add, subtract)
+//
+// If f returns a null key or a null value, the row belongs to no group.
+func (t *Table[K, V]) GroupRows[K2, V2 any](name string, f func(K, V) (K2, V2), opts ...RepartitionOption) *GroupedTable[K2, V2] {
 	return groupTable(t.table.out, name, f, collect(opts))
 }
 
-// GroupBy is [Table.GroupBy] for the rows of all keys and windows. Its store keeps them also after their windows have
+// GroupRows is [Table.GroupRows] for the rows of all keys and windows. Its store keeps them also after their windows have
 // closed, so it grows with time. [WindowedTable.Rewindow] and [WindowedTable.Top] do not have that problem.
-func (t *WindowedTable[K, V]) GroupBy[K2, V2 any](name string, f func(WindowedKey[K], V) (K2, V2), opts ...RepartitionOption) *GroupedTable[K2, V2] {
+func (t *WindowedTable[K, V]) GroupRows[K2, V2 any](name string, f func(WindowedKey[K], V) (K2, V2), opts ...RepartitionOption) *GroupedTable[K2, V2] {
 	return groupTable(t.table.out, name, f, collect(opts))
 }
 

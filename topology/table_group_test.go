@@ -20,7 +20,7 @@ import (
 func peopleTopology() *topology.Topology {
 	top := topology.New()
 	people := top.From(in).ToTable("people")
-	byCity := people.GroupBy("by-city", func(_, v string) (string, int64) {
+	byCity := people.GroupRows("by-city", func(_, v string) (string, int64) {
 		city, age, _ := strings.Cut(v, " ")
 		n, _ := strconv.ParseInt(age, 10, 64)
 		return city, n
@@ -58,7 +58,7 @@ func TestTableAggregation(t *testing.T) {
 // Rows with a null key or a null value are in no group.
 func TestTableRowsInNoGroup(t *testing.T) {
 	top := topology.New()
-	grouped := top.From(in).ToTable("rows").GroupBy("grouped", func(_, v string) ([]byte, string) {
+	grouped := top.From(in).ToTable("rows").GroupRows("grouped", func(_, v string) ([]byte, string) {
 		if v == "none" {
 			return nil, v
 		}
@@ -145,10 +145,10 @@ func TestMistakesOfTableGroups(t *testing.T) {
 	top := topology.New()
 	s := top.From(in)
 	table := s.ToTable("table")
-	table.GroupBy[string, string]("nothing", nil)
-	table.GroupBy("keyless", func(k, v string) (string, string) { return v, k }, topology.KeySerde(serde.Int64))
-	table.GroupBy("worthless", func(k, v string) (string, string) { return v, k }, topology.ValueSerde(serde.Int64))
-	g := table.GroupBy("good", func(k, v string) (string, string) { return v, k })
+	table.GroupRows[string, string]("nothing", nil)
+	table.GroupRows("keyless", func(k, v string) (string, string) { return v, k }, topology.KeySerde(serde.Int64))
+	table.GroupRows("worthless", func(k, v string) (string, string) { return v, k }, topology.ValueSerde(serde.Int64))
+	g := table.GroupRows("good", func(k, v string) (string, string) { return v, k })
 	g.Reduce("half", func(a, b string) string { return a }, nil)
 	g.Aggregate("wrong", func(n int64, _ string) int64 { return n }, func(n int64, _ string) int64 { return n },
 		topology.ValueSerde(serde.String))

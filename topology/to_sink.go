@@ -22,22 +22,22 @@ import (
 // key. While the target is slow or down, they wait there without a time limit, and the topology continues.
 //
 // [OnError] also applies to records that the target rejects. With [Fail], their partition waits until the target accepts them.
-func (s *Stream[K, V]) ToSink[_ onUse](name string, target sink.Target[K, V], opts ...SinkOption) {
+func (s *Stream[K, V]) ToSink[_ onUse](name string, target sink.Target[K, V], opts ...SerdeOption) {
 	toSink(s.out, name, target, opts)
 }
 
 // ToSink stores the updates of the table in another system, see [Stream.ToSink].
-func (t *Table[K, V]) ToSink[_ onUse](name string, target sink.Target[K, V], opts ...SinkOption) {
+func (t *Table[K, V]) ToSink[_ onUse](name string, target sink.Target[K, V], opts ...SerdeOption) {
 	toSink(updatesOf[K, V](t.table, true), name, target, opts)
 }
 
 // ToSink stores the updates of the table in another system, see [Stream.ToSink].
-func (t *WindowedTable[K, V]) ToSink[_ onUse](name string, target sink.Target[WindowedKey[K], V], opts ...SinkOption) {
+func (t *WindowedTable[K, V]) ToSink[_ onUse](name string, target sink.Target[WindowedKey[K], V], opts ...SerdeOption) {
 	toSink(updatesOf[WindowedKey[K], V](t.table, true), name, target, opts)
 }
 
 //go:noinline
-func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []SinkOption) {
+func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []SerdeOption) {
 	if target == nil {
 		s.t.mistake(name, "the target is nil")
 		s.t.graph.Nodes[s.node].Optional = true // it is not unused

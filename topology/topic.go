@@ -58,11 +58,8 @@ func (t *Topology) declare(operator, topic string, hasSerdes bool, settings plan
 	}
 }
 
-// CreateCommand returns the command line that creates the topic as [NewTopic] has declared it, on the cluster with these
-// addresses:
-//
-//	leat topic create customers --bootstrap kafka:9092 --partitions 8 --config cleanup.policy=compact
-func (topic Topic[K, V]) CreateCommand(bootstrap ...string) string {
+// createCommand returns the command line that creates the topic, as declared, on the cluster with the given addresses.
+func (topic Topic[K, V]) createCommand(bootstrap []string) string {
 	return topic.declared.CreateCommand(topic.Name, bootstrap...)
 }
 

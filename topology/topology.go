@@ -75,11 +75,11 @@ package topology
 
 import (
 	"fmt"
-	"io"
 	"reflect"
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
@@ -137,43 +137,18 @@ func New(opts ...ErrorOption) *Topology {
 	return t
 }
 
-// Error is the error of [Topology.Build].
-type Error struct {
-	// Mistakes has one line for each mistake, with the file and line of the call, the name of the operator and what to do.
-	Mistakes []string
-}
-
-// Error implements error.
-func (e *Error) Error() string {
-	count := "1 mistake"
-	if len(e.Mistakes) != 1 {
-		count = fmt.Sprintf("%d mistakes", len(e.Mistakes))
-	}
-	return fmt.Sprintf("topology: %s in the program:\n\t%s", count, strings.Join(e.Mistakes, "\n\t"))
-}
-
-// BuildOption is an option of [Topology.Build]: [Trace].
-type BuildOption struct{ trace io.Writer }
-
-// Trace writes the graph to w after each compiler pass.
-func Trace(w io.Writer) BuildOption { return BuildOption{trace: w} }
-
-// Build compiles the topology. Its error is an [*Error] with all mistakes of the program. You can
+// Build compiles the topology. Its error lists all mistakes of the program. You can
 // add operators and build the topology again.
-func (t *Topology) Build(opts ...BuildOption) (*Plan, error) {
+func (t *Topology) Build() (*Plan, error) { return t.build(nil) }
+
+// build compiles the topology. If trace is not nil, it is called after each compiler pass.
+func (t *Topology) build(trace func(pass string, g *graph.Graph)) (*Plan, error) {
 	g := t.graph.Clone()
 	for id, code := range t.code {
 		if code.Topic != nil {
 			g.Nodes[id].Encodes = true
 			g.Nodes[id].TopicDeadLetter = code.Topic.DeadLetter()
 		}
-	}
-	var trace func(string, *graph.Graph)
-	for _, o := range opts {
-		if o.trace == nil {
-			continue
-		}
-		trace = func(name string, g *graph.Graph) { fmt.Fprintf(o.trace, "after %s:\n%s\n", name, g) }
 	}
 	problems := slices.Concat(t.problems, pass.Run(g, trace))
 	if len(problems) == 0 {
@@ -186,8 +161,8 @@ func (t *Topology) Build(opts ...BuildOption) (*Plan, error) {
 	return &Plan{plan.Seal(t.planWithFeeds(g))}, nil
 }
 
-func errorOf(problems []pass.Problem) *Error {
-	e := &Error{}
+func errorOf(problems []pass.Problem) error {
+	e := &bridge.BuildError{}
 	for _, p := range problems {
 		line := p.Message
 		if p.Operator != "" {
@@ -229,10 +204,6 @@ func (t *Topology) add(n graph.Node, c run.Code) int {
 	t.code = append(t.code, c)
 	return t.graph.Add(n)
 }
-
-// Mistake makes [Topology.Build] fail with a message about an operator. It is for libraries that add operators to a topology,
-// so that their users get all mistakes together. The message should say what is wrong and what to do.
-func (t *Topology) Mistake(operator, message string) { t.mistake(operator, "%s", message) }
 
 // mistake adds a mistake for Build to report.
 //

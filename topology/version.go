@@ -12,9 +12,7 @@ import (
 // VersionOption is the result of [Version], which fits every operator.
 type VersionOption interface {
 	Option
-	RepartitionOption
-	StoreOption
-	SinkOption
+	SerdeOption
 
 	// FromNow skips the rebuild. The operator's store starts empty, as do the tables that are computed from it, and
 	// table outputs lose the rows that the store had. Windows that have already begun get no further result. Stores

@@ -164,10 +164,10 @@ var acceptedDeploys = map[string]decisionCase{
 		r.read("truncated").GroupByKey().Count("n", changed(r, nil, []topology.TableOption{topology.Migrate(2, keepCount)})...)
 	}},
 	"the stores downstream, but not those upstream": {want: "rebuild groups, keep rows, rebuild sizes", program: func(r release) {
-		r.read("in").ToTable("rows").MapValues(strings.ToUpper, r.version).GroupBy("groups", swapRow).Count("sizes")
+		r.read("in").ToTable("rows").MapValues(strings.ToUpper, r.version).GroupRows("groups", swapRow).Count("sizes")
 	}},
 	"a grouping together with its aggregate": {want: "rebuild groups, keep rows, rebuild sizes", program: func(r release) {
-		r.read("compacted").ToTable("rows").GroupBy("groups", swapRow).Count("sizes", r.version)
+		r.read("compacted").ToTable("rows").GroupRows("groups", swapRow).Count("sizes", r.version)
 	}},
 	"a table, but not the results of its lookups": {want: "keep n, rebuild rows", program: func(r release) {
 		r.read("in").JoinTable(r.read("compacted").ToTable("rows", r.version), keepFirst).GroupByKey().Count("n")
@@ -183,7 +183,7 @@ var acceptedDeploys = map[string]decisionCase{
 	"a new table of a kept table": {want: "start groups, keep rows, start sizes", why: "the rows of store rows", program: func(r release) {
 		rows := r.read("truncated").ToTable("rows")
 		if r.isNext {
-			rows.GroupBy("groups", swapRow).Count("sizes")
+			rows.GroupRows("groups", swapRow).Count("sizes")
 		}
 	}},
 	"a choice that has expired": {want: "rebuild n", program: func(r release) {

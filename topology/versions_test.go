@@ -190,7 +190,7 @@ func TestVersionedTablesInTables(t *testing.T) {
 	a.Join(b, func(a, b string) string { return a + b }).To(strings2("both"))
 	foreign := a.JoinForeign("foreign", b, func(v string) string { return v }, func(a, b string) string { return a + "->" + b })
 	foreign.To(strings2("foreign"))
-	groups := a.GroupBy("by-value", func(k, v string) (string, string) { return v, k })
+	groups := a.GroupRows("by-value", func(k, v string) (string, string) { return v, k })
 	groups.Count("n").To(counts)
 	d := newDriver(t, top)
 	commit := func() []string {

@@ -195,6 +195,7 @@ type Contents struct {
 
 // The defaults of rollup.Config that receivers need too.
 const (
+	DefaultGrace    = 15 * time.Second
 	DefaultSilence  = 2 * time.Minute
 	DefaultMaxDelay = 55 * time.Minute
 )

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
+	"github.com/leatlog/leat/stream/internal/encoded"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -27,10 +29,10 @@ func Add(t *topology.Topology, entities ...AnyEntity) {
 		}
 		slices.Sort(mistakes)
 		for _, mistake := range slices.Compact(mistakes) {
-			t.Mistake(d.name, mistake)
+			bridge.AddMistake(t, d.name, mistake)
 		}
 		newOperator(d, all).addTo(t)
-		topology.DeclareEntity(t, d.planned(), d.expected)
+		bridge.DeclareEntity(t, d.planned(), d.expected)
 	}
 }
 
@@ -38,11 +40,11 @@ func Add(t *topology.Topology, entities ...AnyEntity) {
 type operator struct {
 	def       *definition
 	snapshots *topology.KeyValueStore[string, *snapshot]
-	outcomes  *topology.EncodedStore
+	outcomes  *encoded.Store
 	// decided has the outcomes of the commands of streams, for ever.
-	decided *topology.EncodedStore
+	decided *encoded.Store
 	// pending is the store of the [agent].
-	pending       *topology.EncodedStore
+	pending       *encoded.Store
 	snapshotSerde snapshotSerde
 	replies       *topology.Output[string, reply]
 	// peers are the entities to which this one sends messages.

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/encoded"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
@@ -82,13 +83,13 @@ type pendingRow struct {
 func pendingTopic(entity string) string { return entity + "-pending" }
 
 // pendingStore returns the store of the agent.
-func (op *operator) pendingStore() *topology.EncodedStore {
+func (op *operator) pendingStore() *encoded.Store {
 	name := pendingTopic(op.def.name)
 	waits := false
 	for r := range op.def.handlers {
 		waits = waits || r.kind == kindTimeout || r.kind == kindResult
 	}
-	return topology.NewEncodedStore(state.Spec{Name: name, Topic: name, KeyFormat: "string", ValueFormat: "json(pending)"}).WithAgent(waits, op.newAgent)
+	return encoded.NewStore(state.Spec{Name: name, Topic: name, KeyFormat: "string", ValueFormat: "json(pending)"}).WithAgent(waits, op.newAgent)
 }
 
 func (op *operator) newAgent(c *topology.ProcessorContext, ctx plan.AgentContext) (_ plan.Agent, err error) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/security/certs"
@@ -50,7 +51,7 @@ type connection struct {
 func newConnection(d *definition, config stream.Config, app *stream.App) *connection {
 	c := &connection{def: d, app: app, log: config.Logger}
 	if mistakes := d.check(); len(mistakes) > 0 {
-		c.err = &topology.Error{Mistakes: mistakes}
+		c.err = &bridge.BuildError{Mistakes: mistakes}
 		return c
 	}
 	commands := d.messagesTopic()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/shape"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/encoded"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -51,7 +52,7 @@ type definition struct {
 	// targets are the entities that get the commands of Decision.Send.
 	targets   map[reflect.Type]*definition
 	reactions []reaction
-	history   *topology.EncodedStore
+	history   *encoded.Store
 	mistakes  []string
 	// expected has the arguments of Entity.Expect, by the stored name of the type.
 	expected map[string][]topology.Expectation
@@ -130,7 +131,7 @@ func newDefinition(name string, stateType reflect.Type, options []Option) *defin
 		name: name, state: stateType, version: 1, remember: 24 * time.Hour, partitions: 8, maxParked: 100_000,
 		events: map[string]*eventType{}, handlers: map[route]*handler{}, targets: map[reflect.Type]*definition{},
 		upgradedFrom: map[string][]string{},
-		history: topology.NewEncodedStore(state.Spec{
+		history: encoded.NewStore(state.Spec{
 			Name: name + "-history", Kind: state.Events, Topic: name + "-events", KeyFormat: "string", ValueFormat: eventFormat,
 		}).RoutedBy(serde.String.Name(), ownerOfEvent),
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/encoded"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -63,9 +64,9 @@ type refusedCommand struct {
 }
 
 // outcomesStore returns the store. Its windows have no real size, because the period may change with a deploy.
-func outcomesStore(entity string) *topology.EncodedStore {
+func outcomesStore(entity string) *encoded.Store {
 	name := entity + "-outcomes"
-	return topology.NewEncodedStore(state.Spec{
+	return encoded.NewStore(state.Spec{
 		Name: name, Topic: name, Kind: state.Window, WindowSize: time.Millisecond, Retention: time.Millisecond, KeyFormat: "string", ValueFormat: "json(outcome)",
 	})
 }
@@ -73,9 +74,9 @@ func outcomesStore(entity string) *topology.EncodedStore {
 // decidedStore returns the store with the outcomes of the commands of streams. A stream sends all its commands again when its app is reset
 // or gets another id, which can be years later. So these are never forgotten. They are in the outcomes too.
 // An import adds the commands of its events, whoever sent them.
-func decidedStore(entity string) *topology.EncodedStore {
+func decidedStore(entity string) *encoded.Store {
 	name := entity + "-decided"
-	return topology.NewEncodedStore(state.Spec{Name: name, Topic: name, KeyFormat: "string", ValueFormat: "json(outcome)"})
+	return encoded.NewStore(state.Spec{Name: name, Topic: name, KeyFormat: "string", ValueFormat: "json(outcome)"})
 }
 
 // findOutcome returns what is remembered of the id of the message, or nil.

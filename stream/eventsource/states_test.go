@@ -26,7 +26,7 @@ func TestStatesCanBeAggregated(t *testing.T) {
 	top := topology.New()
 	eventsource.Add(top, accounts)
 	accounts.States("all", top.From(accounts.Events())).
-		GroupBy("by-notes", func(key string, a Account) (int64, string) { return int64(a.Notes["x"]), key }).Count("counts")
+		GroupRows("by-notes", func(key string, a Account) (int64, string) { return int64(a.Notes["x"]), key }).Count("counts")
 	d := streamtest.New(t, top, streamtest.Partitions(2))
 	for i, key := range []string{"ann", "bob", "ann", "ann"} {
 		d.Input(accounts.Commands()).Send(key, eventsource.Command{ID: string(rune('a' + i)), Data: Misbehave{"x"}}, d.Now())

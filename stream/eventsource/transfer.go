@@ -7,10 +7,10 @@ import (
 	"io"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/eventlog"
-	"github.com/leatlog/leat/topology"
 )
 
 // Export writes all events of the entity as JSON lines, in the form of [Event], and returns their number. The events of each key are in order.
@@ -47,7 +47,7 @@ func (e *Entity[S]) Import(ctx context.Context, config stream.Config, lines io.R
 
 func (d *definition) withLog(config stream.Config, f func(*eventlog.Log) (int64, error)) (int64, error) {
 	if mistakes := d.check(); len(mistakes) > 0 {
-		return 0, &topology.Error{Mistakes: mistakes}
+		return 0, &bridge.BuildError{Mistakes: mistakes}
 	}
 	c, err := client.New(client.Config{
 		Bootstrap: config.Bootstrap, Dialer: config.Dialer, TLS: config.TLS, SASL: config.SASL,

@@ -255,7 +255,7 @@ func (r *Receiver) ReportIdle(ctx context.Context) {
 
 // idlePeriod returns the time between two calls of reportIdle.
 func (r *Receiver) idlePeriod() time.Duration {
-	return max(heartbeat, cmp.Or(r.config.Rollup.Grace, rollup.DefaultGrace)/16)
+	return max(heartbeat, cmp.Or(r.config.Rollup.Grace, metric.DefaultGrace)/16)
 }
 
 // reportIdle tells all partitions that no request has come for a while, so that their grace passes. It does that only for as long as a
@@ -267,7 +267,7 @@ func (r *Receiver) reportIdle(ctx context.Context) {
 	idle := now.Sub(r.requested)
 	writing := r.writing
 	r.mu.Unlock()
-	useful := cmp.Or(r.config.Rollup.Grace, rollup.DefaultGrace) + cmp.Or(r.config.Rollup.Silence, metric.DefaultSilence) + 4*r.idlePeriod()
+	useful := cmp.Or(r.config.Rollup.Grace, metric.DefaultGrace) + cmp.Or(r.config.Rollup.Silence, metric.DefaultSilence) + 4*r.idlePeriod()
 	if writing > 0 || r.failing.Load() || idle < r.idlePeriod() || idle > useful {
 		return
 	}

@@ -37,7 +37,7 @@ func HTTPClient(c *http.Client) RemoteWriteOption { return func(t *remoteTarget)
 // out the rollup's grace period. Otherwise the forwarded samples could reach the present first, and make the results too old.
 func AwaitResults(config rollup.Config) RemoteWriteOption {
 	const closingTime = 7 * time.Second
-	grace := cmp.Or(config.Grace, rollup.DefaultGrace)
+	grace := cmp.Or(config.Grace, metric.DefaultGrace)
 	return func(t *remoteTarget) { t.order.Delay = min(grace+grace/4+closingTime, lead/2) }
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/stream/internal/outage"
@@ -55,7 +56,7 @@ func (p *printer[K, V]) start(ctx context.Context, r *Running) error {
 		return err
 	}
 	if topics[p.topic.Name] == nil {
-		return fmt.Errorf("topic %q, which the program prints, does not exist: create it with: %s", p.topic.Name, p.topic.CreateCommand(r.Config.Bootstrap...))
+		return fmt.Errorf("topic %q, which the program prints, does not exist: create it with: %s", p.topic.Name, bridge.CreateCommand(p.topic, r.Config.Bootstrap...))
 	}
 	p.next, err = r.client.ListOffsets(ctx, topics[p.topic.Name].All(), client.LatestOffset, false)
 	return err

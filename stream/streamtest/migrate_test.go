@@ -72,7 +72,7 @@ var keepers = map[string]func(*payments, keeping) *payments{
 		return in.JoinTable(in.Filter(isFirst).ToVersionedTable("first", time.Hour, k.option), payment.plus)
 	},
 	"grouped table": func(in *payments, k keeping) *payments {
-		groups := in.ToTable("last", k.option).GroupBy("all", func(_ string, p payment) (string, payment) { return "all", p }, k.option)
+		groups := in.ToTable("last", k.option).GroupBy("all", oneGroup, k.option)
 		return groups.Reduce("sums", payment.plus, payment.minus, k.option).Stream()
 	},
 	"foreign-key join": func(in *payments, k keeping) *payments {

@@ -1,6 +1,7 @@
 package debezium_test
 
 import (
+	"fmt"
 	"math/big"
 	"os"
 	"testing"
@@ -70,4 +71,21 @@ func TestSales(t *testing.T) {
 	if got := d.Output(out).Read(); len(got) != 2 || got[0].Value.Name != "Ada" || !got[1].Null {
 		t.Errorf("the changes of the sales are %v", got)
 	}
+}
+
+// In a test, send rows to the topic directly. A nil row stands for a DELETE.
+func ExampleTopic() {
+	names := topology.NewTopic("names", serde.Int64, serde.String)
+	top := topology.New()
+	top.From(customers).ToTable("customers").MapValues(func(c *Customer) string { return c.Name }).To(names)
+
+	d := streamtest.New(new(testing.T), top) // in a test, pass its t
+	d.Input(customers).Send(7, &Customer{Name: "Ada"}, d.Now())
+	d.Input(customers).Send(7, nil, d.Now())
+	for _, r := range d.Output(names).Read() {
+		fmt.Printf("%d %q deleted=%t\n", r.Key, r.Value, r.Null)
+	}
+	// Output:
+	// 7 "Ada" deleted=false
+	// 7 "" deleted=true
 }

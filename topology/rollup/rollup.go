@@ -37,7 +37,7 @@ func Aggregate(samples *topology.Stream[string, Batch], name string, config Conf
 		planned = append(planned, rules[i].planned())
 	}
 	var mistakes []error
-	for _, m := range config.Check() {
+	for _, m := range config.mistakes() {
 		mistakes = append(mistakes, m)
 	}
 	configured := settings{rules, config.limits()}
@@ -46,20 +46,28 @@ func Aggregate(samples *topology.Stream[string, Batch], name string, config Conf
 		Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.ArrivalOrder, State: prop.FromInputs, Past: prop.AllPast,
 		Holds: prop.HoldsSamples, Time: prop.Watermark, Clock: prop.NoClock, Calls: prop.NoCalls,
 	}
-	cells := topology.Extend(samples, run.Extension[string, Batch, []byte]{
+	cells := extend[[]byte](samples, run.Extension{
 		Name: name + "-series", Detail: "aggregates within the partition", Format: format,
 		Kind: "rollup", Properties: stage, Routing: graph.Routing{Whole: true, SharesInput: true}, Key: serde.String, Value: serde.WithName(format, serde.Bytes),
-		Compile: func(i *run.Instance, n *graph.Node) run.Sink[string, Batch] {
-			return newCollector(i, n, name+"-cells", configured).process
+		Compile: func(i *run.Instance, n *graph.Node) any {
+			return run.Sink[string, Batch](newCollector(i, n, name+"-cells", configured).process)
 		},
 	})
-	return topology.Extend(cells.Repartition(name+"-cells"), run.Extension[string, []byte, Sample]{
+	return extend[Sample](cells.Repartition(name+"-cells"), run.Extension{
 		Name: name, Detail: "merges the partitions", Format: format, Mistakes: mistakes, Rules: planned,
 		Kind: "rollup", Properties: stage, Routing: graph.Routing{Whole: true}, Key: serde.String, Value: sampleSerde{},
-		Compile: func(i *run.Instance, n *graph.Node) run.Sink[string, []byte] {
-			return newMerger(i, n, configured).process
+		Compile: func(i *run.Instance, n *graph.Node) any {
+			return run.Sink[string, []byte](newMerger(i, n, configured).process)
 		},
 	})
+}
+
+// extend adds a stage of the rollup to the topology, and returns its results, which have values of type R.
+func extend[R, V any](input *topology.Stream[string, V], e run.Extension) *topology.Stream[string, R] {
+	e.Forward = run.Forward[string, R]()
+	results := new(topology.Stream[string, R])
+	run.Extend(input, results, e)
+	return results
 }
 
 // Sample is the value of a series at a time. In JSON it looks like this:

@@ -494,8 +494,8 @@ func TestResultsMustHaveDifferentNames(t *testing.T) {
 		config := oneRule(rollup.Total)
 		config.Rules[0].As = "{metric}"
 		change(&config)
-		if !strings.Contains(fmt.Sprint(config.Check()), want) {
-			t.Errorf("the mistakes lack %q: %v", want, config.Check())
+		if !strings.Contains(fmt.Sprint(config.Validate()), want) {
+			t.Errorf("the mistakes lack %q: %v", want, config.Validate())
 		}
 	}
 }

@@ -103,40 +103,31 @@ type Config struct {
 	MaxDelay time.Duration
 }
 
-// DefaultGrace is the default of Config.Grace.
-const DefaultGrace = 15 * time.Second
-
-// Mistake is a mistake in a [Config].
-type Mistake struct {
-	// Rule is an index into Rules, or -1. Field is the name of a field of Rule or Config.
-	Rule  int
-	Field string
-	// Message says what is wrong and what to do.
-	Message string
-}
-
-// Error implements error.
-func (m Mistake) Error() string {
-	if m.Rule < 0 {
-		return m.Field + ": " + m.Message
+// Validate returns an error that lists every mistake in the configuration, or nil if there are none. Topology.Build reports
+// the same mistakes.
+func (c Config) Validate() error {
+	if mistakes := c.mistakes(); len(mistakes) > 0 {
+		return mistakes
 	}
-	return fmt.Sprintf("Rules[%d].%s: %s", m.Rule, m.Field, m.Message)
+	return nil
 }
 
-// Check returns all mistakes of the configuration. Topology.Build reports them too.
-func (c Config) Check() (mistakes []Mistake) {
+func (c Config) mistakes() (mistakes rollupinfo.Mistakes) {
+	add := func(rule int, field, message string) {
+		mistakes = append(mistakes, rollupinfo.Mistake{Rule: rule, Field: field, Message: message})
+	}
 	for i, d := range []time.Duration{c.Grace, c.Silence, c.MaxDelay} {
 		if d != 0 && d < 100*time.Millisecond {
-			mistakes = append(mistakes, Mistake{-1, []string{"Grace", "Silence", "MaxDelay"}[i], fmt.Sprintf("%v is too short: use at least 100ms", d)})
+			add(-1, []string{"Grace", "Silence", "MaxDelay"}[i], fmt.Sprintf("%v is too short: use at least 100ms", d))
 		}
 	}
 	if l := c.limits(); len(mistakes) == 0 && l.MaxDelay < l.Grace {
-		mistakes = append(mistakes, Mistake{-1, "MaxDelay", "the greatest delay is shorter than the grace, and would cut it short: raise it, or lower the grace"})
+		add(-1, "MaxDelay", "the greatest delay is shorter than the grace, and would cut it short: raise it, or lower the grace")
 	}
 	var valid []*rule
 	for i, r := range c.Rules {
 		complain := func(field, format string, arguments ...any) {
-			mistakes = append(mistakes, Mistake{i, field, fmt.Sprintf(format, arguments...)})
+			add(i, field, fmt.Sprintf(format, arguments...))
 		}
 		if r.Name != "" && slices.ContainsFunc(c.Rules[:i], func(earlier Rule) bool { return earlier.Name == r.Name }) {
 			complain("Name", "an earlier rule is called %q too: give each its own name", r.Name)
@@ -344,7 +335,7 @@ func (r *rule) planned() rollupinfo.Rule {
 
 func (c Config) limits() limits {
 	return limits{
-		Grace:    cmp.Or(c.Grace, DefaultGrace).Milliseconds(),
+		Grace:    cmp.Or(c.Grace, metric.DefaultGrace).Milliseconds(),
 		Silence:  cmp.Or(c.Silence, metric.DefaultSilence).Milliseconds(),
 		MaxDelay: cmp.Or(c.MaxDelay, metric.DefaultMaxDelay).Milliseconds(),
 	}

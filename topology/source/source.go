@@ -31,7 +31,7 @@ const MaxPosition = 512 << 10
 // Source reads records from another system.
 //
 // If a source has a method Validate() error, Topology.Build reports its error. If it has a method Close() error, an app calls
-// it when it stops. [Opener], [Confirmer], [Finite], [Local], [Reloader] and [Serdes] are optional too.
+// it when it stops. [Opener], [Confirmer], [Finite] and [Serdes] are optional too.
 type Source[K, V any] interface {
 	// Read emits the records after a position. The position is nil at first, and after the user has started the source over.
 	// Read returns nil at the end of the input, which must follow a checkpoint. It must return soon after ctx ends, or after
@@ -140,21 +140,6 @@ type Finite interface {
 	// Finite reports whether Read will return at the end of the input instead of waiting for more. If all of a program's
 	// sources are finite, and it reads no topic that others write, the program ends with its input.
 	Finite() bool
-}
-
-// Local is an optional interface of a [Source] whose input belongs to one process, such as standard input.
-type Local interface {
-	// Local reports whether other processes would read different input. If so, a process stops with an error when the source
-	// is assigned to another process, because nobody would read its input.
-	Local() bool
-}
-
-// Reloader is an optional interface of a table's [Source]. FromSource refuses a source that reloads, because a reload would
-// repeat the stream's records.
-type Reloader interface {
-	// Reloads reports whether Read notices that the rows have a new field, and then clears the table and emits all rows again.
-	// Otherwise, a deploy won't rebuild a changed store from rows that lack the field.
-	Reloads() bool
 }
 
 // Serdes is an optional interface of a [Source] that chooses how its records are stored in its topic.

@@ -33,6 +33,21 @@ type Feed struct {
 	DeadLetter string
 }
 
+// LocalSource is implemented by built-in sources whose input can belong to a single process, as standard input does.
+type LocalSource interface {
+	// Local reports whether other processes would read different input. If so, a process stops with an error when the source
+	// is assigned to another process, because nobody would read its input.
+	Local() bool
+}
+
+// ReloadingSource is implemented by built-in sources that can load a table again. FromSource refuses such a source, because a
+// reload would repeat the stream's records.
+type ReloadingSource interface {
+	// Reloads reports whether Read notices that the rows have a new field, and then clears the table and emits all rows again.
+	// Otherwise, a deploy won't rebuild a changed store from rows that lack the field.
+	Reloads() bool
+}
+
 // IsFinite reports whether the source ends by itself.
 func (f *Feed) IsFinite() bool {
 	s, ok := f.Source.(source.Finite)
@@ -41,13 +56,13 @@ func (f *Feed) IsFinite() bool {
 
 // IsLocal reports whether the source's input belongs to one process.
 func (f *Feed) IsLocal() bool {
-	s, ok := f.Source.(source.Local)
+	s, ok := f.Source.(LocalSource)
 	return ok && s.Local()
 }
 
 // Reloads reports whether the source loads its table again when the rows get a new field.
 func (f *Feed) Reloads() bool {
-	s, ok := f.Source.(source.Reloader)
+	s, ok := f.Source.(ReloadingSource)
 	return ok && f.Table && s.Reloads()
 }
 

@@ -19,8 +19,8 @@ const (
 	ValueVersion
 )
 
-// Rows describes the rows of a store for interactive queries. It is embedded in topology.Rows, and has no
-// exported fields or methods, so only [ReaderOf] reaches its content.
+// Rows describes the rows of a store for interactive queries. Convert it to a [Reader] to decode them. The two types are
+// separate so that a program compiles the Reader's methods only for the tables that it queries.
 type Rows[K, V any] struct {
 	spec   state.Spec
 	key    serde.Serde[K]
@@ -32,13 +32,8 @@ type Rows[K, V any] struct {
 // Reader decodes the rows of a store. It is immutable.
 type Reader[K, V any] Rows[K, V]
 
-// unseal does not return a Reader, because every table would then compile all of the Reader's methods.
-func (r Rows[K, V]) unseal() Rows[K, V] { return r }
-
-// ReaderOf returns the reader for [Rows] or a topology.Rows.
-func ReaderOf[K, V any](rows interface{ unseal() Rows[K, V] }) Reader[K, V] {
-	return Reader[K, V](rows.unseal())
-}
+// ReaderOf returns a decoder for the rows.
+func ReaderOf[K, V any](rows Rows[K, V]) Reader[K, V] { return Reader[K, V](rows) }
 
 // NewRows returns the rows of a store.
 //

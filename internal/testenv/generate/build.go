@@ -105,7 +105,7 @@ func (s *step) topic() topology.Topic[string, string] {
 }
 
 // write builds a To with one of the two methods of its input.
-func write[K, V any](s *step, to func(topology.Topic[K, V], ...topology.Option), toSink func(string, sink.Target[K, V], ...topology.SinkOption),
+func write[K, V any](s *step, to func(topology.Topic[K, V], ...topology.Option), toSink func(string, sink.Target[K, V], ...topology.SerdeOption),
 	key topology.Serde[K], value topology.Serde[V],
 ) {
 	name := s.topic().Name

@@ -313,7 +313,7 @@ func (s *step) onTable() {
 	case model.Suppress:
 		s.rows = in.Suppress(s.name, s.suppression(), storeOptions[topology.StoreOption](s)...)
 	case model.Regroup:
-		s.regroup(in.GroupBy(s.name, func(_, v string) (string, string) { return s.regrouped(v) }, s.repartitionOptions()...))
+		s.regroup(in.GroupRows(s.name, func(_, v string) (string, string) { return s.regrouped(v) }, s.repartitionOptions()...))
 	default:
 		s.rows = s.joinTables(in, s.from(1).table())
 	}
@@ -359,7 +359,7 @@ func (s *step) onWindowedTable() {
 	case model.Suppress:
 		s.windowedRows = in.Suppress(s.name, s.suppression(), storeOptions[topology.StoreOption](s)...)
 	case model.Regroup:
-		s.regroup(in.GroupBy(s.name, func(_ windowedKey, v string) (string, string) { return s.regrouped(v) }, s.repartitionOptions()...))
+		s.regroup(in.GroupRows(s.name, func(_ windowedKey, v string) (string, string) { return s.regrouped(v) }, s.repartitionOptions()...))
 	case model.DropWindow:
 		s.stream = in.DropWindow()
 	case model.Top:

@@ -19,16 +19,15 @@ import (
 
 // exempt has what the generator does not use, by the reason. A type stands for all its methods.
 var exempt = map[string]string{
-	"it asks for the clock by name":                   "AppendTime EveryWallTime NewWallTimers OnWindowCloseOrIdle Stream.WallDelay WallTTL",
-	"it asks for a cycle, which has no order":         "Feedback",
-	"its results depend on when the app starts":       "StartLatest",
-	"it sees or follows all keys of a task":           "EveryStreamTime KeyValueStore.Range KeyValueStore.Scan ProcessorContext",
-	"it is for libraries, which have their own tests": "DeclareEntity EncodedStore Extend NewEncodedStore Topology.Mistake",
-	"it is about state that outlives a run":           "Permanent",
-	"it repeats without end":                          "Temporary",
-	"the processors use only the latest version":      "VersionedStore.GetAsOf VersionedStore.Versions",
-	"it is no operator and no option": "Error Identity JoinWindows.String Plan Punctuation Record Suppression.String Table.Rows Topic " +
-		"Topology.Declare Topology.Describe Trace WindowedTable.Rows Windows.String",
+	"it asks for the clock by name":              "AppendTime EveryWallTime NewWallTimers OnWindowCloseOrIdle Stream.WallDelay WallTTL",
+	"it asks for a cycle, which has no order":    "Feedback",
+	"its results depend on when the app starts":  "StartLatest",
+	"it sees or follows all keys of a task":      "EveryStreamTime KeyValueStore.Range KeyValueStore.Scan ProcessorContext",
+	"it is a shorthand for GroupRows":            "Table.GroupBy",
+	"it is about state that outlives a run":      "Permanent",
+	"it repeats without end":                     "Temporary",
+	"the processors use only the latest version": "VersionedStore.GetAsOf VersionedStore.Versions",
+	"it is no operator and no option":            "Identity Plan Record Topic Topology.Declare Topology.Describe Windows.String",
 }
 
 // A new operator or option needs a meaning in package model, and a place in the generator.

@@ -138,7 +138,7 @@ func TestRuleToCopyHasAnyName(t *testing.T) {
 		}
 		must(t, yaml.Unmarshal([]byte("rules:\n"+ruleText(name, []string{"pod"}, taken)), &file))
 		r := file.Rules[0]
-		mistakes := rollup.Config{Rules: []rollup.Rule{{Name: r.Name, Match: r.Match, As: r.As, Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Total}}}}.Check()
+		mistakes := rollup.Config{Rules: []rollup.Rule{{Name: r.Name, Match: r.Match, As: r.As, Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Total}}}}.Validate()
 		if selector, _ := metric.ParseSelector(r.Match); mistakes != nil || selector.Name() != name || r.Without[0] != "pod" {
 			t.Errorf("%q: got %q with the mistakes %v", name, r, mistakes)
 		}

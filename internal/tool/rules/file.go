@@ -14,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/stream/metrics"
 	"github.com/leatlog/leat/topology/rollup"
 )
@@ -97,7 +98,8 @@ func parse(path string, text []byte, getenv func(string) string) (*File, error) 
 	if len(rules) == 0 && !top.faulty {
 		r.complain(root, "the file has no rules: `leat rollup --help` shows an example")
 	}
-	for _, m := range f.rollup.Check() {
+	mistakes, _ := errors.AsType[rollupinfo.Mistakes](f.rollup.Validate())
+	for _, m := range mistakes {
 		in, key := wait, strings.ToLower(keyOfField.Replace(m.Field))
 		if m.Rule >= 0 {
 			in = rules[m.Rule]

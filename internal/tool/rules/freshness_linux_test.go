@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology/rollup"
 )
 
@@ -57,7 +58,7 @@ remote_write: [{url: "http://%s/api/v1/write", authorization: {credentials: secr
 		}
 	}
 	t.Logf("the newest result was at most %v old, and a rate over two minutes showed at least %.0f %% of the raw one", oldest, 100*lowest)
-	if bound := window + rollup.DefaultGrace + scrape; oldest > bound {
+	if bound := window + metric.DefaultGrace + scrape; oldest > bound {
 		t.Errorf("the results must not be older than %v", bound)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/encoded"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"
@@ -21,20 +22,20 @@ func using(s *text, store topology.ProcessorStore) {
 }
 
 func TestWhatStoresDeclare(t *testing.T) {
-	encoded := func() *topology.EncodedStore { return topology.NewEncodedStore(state.Spec{Name: "s"}) }
+	rawStore := func() *encoded.Store { return encoded.NewStore(state.Spec{Name: "s"}) }
 	for _, test := range []struct {
 		add func(*text)
 		// want is a part of the refusal, or the owner of the row.
 		row, want string
 	}{
 		{func(s *text) { s.ToTable("s", topology.Permanent("facts")) }, "", "it is permanent"},
-		{func(s *text) { using(s, encoded()) }, "", "its operator does not tell"},
+		{func(s *text) { using(s, rawStore()) }, "", "its operator does not tell"},
 		{func(s *text) {
 			rule := rollup.Rule{Name: "r", Match: "x", By: []string{}, Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Sum}}
 			rollup.Aggregate(s.MapValues(func(string) rollup.Batch { return rollup.Batch{} }), "s", rollup.Config{Rules: []rollup.Rule{rule}})
 		}, "", "directly and alone"},
 		{func(s *text) {
-			using(s, encoded().RoutedBy(serde.String.Name(), func(k []byte) []byte { return k[1:] }))
+			using(s, rawStore().RoutedBy(serde.String.Name(), func(k []byte) []byte { return k[1:] }))
 		}, "xann", "owner ann."},
 		{func(s *text) { using(s, topology.NewKeyValueStore("s", serde.Int64, serde.Int64).SameKeys()) }, "", "its keys are encoded as int64"},
 		{func(s *text) {
@@ -44,7 +45,7 @@ func TestWhatStoresDeclare(t *testing.T) {
 			s.GroupByKey().Window(topology.Session(time.Hour)).Count("n").Stream().ToTable("s")
 		}, "ann" + "end     " + "start   ", "owner ann."},
 		{func(s *text) {
-			s.ToTable("table").GroupBy("s", func(k, v string) (string, string) { return v, k }).Count("n")
+			s.ToTable("table").GroupRows("s", func(k, v string) (string, string) { return v, k }).Count("n")
 		}, "ann", "owner ann."},
 	} {
 		top := topology.New()

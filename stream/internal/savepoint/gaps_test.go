@@ -39,7 +39,7 @@ func TestStoresThatNeedLostRecords(t *testing.T) {
 		"re-keyed table":   {func(s, _ letters) { s.Map(swap).Repartition("r").ToTable("a") }, "a", "a"},
 		"all-time count":   {func(s, _ letters) { s.GroupByKey().Count("a") }, "a", "a"},
 		"windows":          {func(s, _ letters) { s.GroupByKey().Window(hours).Count("a") }, "", "a"},
-		"count of rows":    {func(s, _ letters) { s.ToTable("a").GroupBy("b", swap).Count("c") }, "a b c", ""},
+		"count of rows":    {func(s, _ letters) { s.ToTable("a").GroupRows("b", swap).Count("c") }, "a b c", ""},
 		"count of updates": {func(s, _ letters) { s.ToTable("a").Stream().GroupByKey().Count("b") }, "a b", "b"},
 		"lookup": {func(s, other letters) {
 			other.JoinTable(s.ToTable("a"), concat).GroupByKey().Window(hours).Count("b")

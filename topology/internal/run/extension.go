@@ -4,12 +4,15 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/topology/internal/graph"
-	"github.com/leatlog/leat/topology/serde"
 )
 
-// Extension is the argument of topology.Extend: an operator that another package below topology implements. It turns values of
-// type V into values of type R with new keys, and has one store with its name.
-type Extension[K, V, R any] struct {
+// Extend adds an operator that reads the *topology.Stream input, and initializes the *topology.Stream results as its output.
+// Package topology sets Extend when it is initialized, which keeps the function out of the public API.
+var Extend func(input, results any, e Extension)
+
+// Extension describes an operator that is implemented outside of package topology, such as a stage of a metrics rollup. The
+// operator emits records with new keys, and owns one store, which is named after it.
+type Extension struct {
 	Name, Detail string
 	// Kind, Properties and Routing are those of its node.
 	Kind       graph.Kind
@@ -18,10 +21,11 @@ type Extension[K, V, R any] struct {
 	// Format names the layout of the store.
 	Format string
 	// Key and Value are the serdes of the results.
-	Key   serde.Serde[K]
-	Value serde.Serde[R]
+	Key, Value Format
 	// Compile creates the operator. It must add a [Stateful] that is [Timed] to the instance, which sets the watermark of the results.
-	Compile func(*Instance, *graph.Node) Sink[K, V]
+	Compile Compile
+	// Forward passes the results on. Create it by calling [Forward] with their key and value types.
+	Forward Compile
 	// Rules are those of a metrics rollup.
 	Rules []rollupinfo.Rule
 	// Mistakes make Build fail.

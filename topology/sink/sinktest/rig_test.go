@@ -65,7 +65,7 @@ func (r *rig) create(topic string) {
 	r.must(r.client.CreateTopics(r.Context(), client.NewTopic{Name: topic, Partitions: 1, Replication: -1}))
 }
 
-func (r *rig) start(to sink.Target[string, string], options ...topology.SinkOption) {
+func (r *rig) start(to sink.Target[string, string], options ...topology.SerdeOption) {
 	t := topology.New()
 	t.From(input).ToSink("out", to, options...)
 	r.run(t)

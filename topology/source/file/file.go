@@ -122,7 +122,7 @@ func (s *Source[K, V]) Validate() error {
 // Finite implements [source.Finite].
 func (s *Source[K, V]) Finite() bool { return !s.follow || s.pattern == Stdin }
 
-// Local implements [source.Local].
+// Local reports whether the input is available only to this process, as standard input is.
 func (s *Source[K, V]) Local() bool { return s.pattern == Stdin }
 
 // Read implements [source.Source].

@@ -19,7 +19,7 @@ func ExampleTable() {
 	t := topology.New()
 	lines := t.TableFromSource("lines", pgsource.Table[LineKey, Line]("postgres://localhost/shop", "order_lines"))
 	lines.Filter(func(l Line) bool { return l.ShippedAt == nil }).
-		GroupBy("by-order", func(k LineKey, l Line) (int64, string) { return k.OrderID, l.Product }).
+		GroupRows("by-order", func(k LineKey, l Line) (int64, string) { return k.OrderID, l.Product }).
 		Count("unshipped")
 
 	_, err := t.Build() // the source connects only when the app runs

@@ -75,7 +75,7 @@ func killedTopology(url string) *topology.Topology {
 		JoinForeign("join", tellers, func(v Thing) int { return v.Tid }, func(v Thing, by teller) joined { return joined{0, v, by.Tbalance} }).
 		ToSink("joined", postgres.Upsert(url, "joined", func(id int, j joined) joined { return joined{id, j.Thing, j.Tbalance} }))
 	t.TableFromSource("accounts", pgsource.Table[int, account](url, "pgbench_accounts")).
-		GroupBy("by-bucket", func(id int, a account) (int, int64) { return id % 10, a.Abalance }).
+		GroupRows("by-bucket", func(id int, a account) (int, int64) { return id % 10, a.Abalance }).
 		Aggregate("sums",
 			func(s total, balance int64) total { return total{0, s.Accounts + 1, s.Balance + balance} },
 			func(s total, balance int64) total { return total{0, s.Accounts - 1, s.Balance - balance} }).

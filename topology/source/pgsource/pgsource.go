@@ -119,7 +119,7 @@ func parseConfig(url string) (*pgxpool.Config, error) {
 
 func (s *tableSource[K, Row]) Validate() error { return s.mistake }
 
-// Reloads implements [source.Reloader].
+// Reloads implements plan.ReloadingSource.
 func (s *tableSource[K, Row]) Reloads() bool { return true }
 
 func (s *tableSource[K, Row]) Confirm(_ context.Context, encoded []byte) error {

@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// EncodedStore implements topology.EncodedStore.
+// EncodedStore is the runtime of a processor store that holds raw bytes. See package stream/internal/encoded.
 type EncodedStore struct {
 	Name string
 	// Start creates the agent of a task, or is nil. Its first argument is a *topology.ProcessorContext.

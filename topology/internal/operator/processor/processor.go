@@ -35,9 +35,6 @@ type Context struct {
 // Task returns the id of the task.
 func (c *Context) Task() plan.TaskID { return c.i.Ctx.Task() }
 
-// App returns the id of the app.
-func (c *Context) App() string { return c.i.Ctx.App() }
-
 // Tasks returns the number of tasks of the sub-topology.
 func (c *Context) Tasks() int32 { return c.i.Ctx.Tasks() }
 

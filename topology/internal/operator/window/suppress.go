@@ -28,7 +28,7 @@ const (
 
 const suppressedHeader = 8 + 8 + 1
 
-// ErrSuppressionFull is documented at topology.ErrSuppressionFull.
+// ErrSuppressionFull reports that more updates are held back than MaxRecords or MaxBytes allows.
 var ErrSuppressionFull = errors.New("more updates are suppressed than MaxRecords or MaxBytes allow: increase the limit or use EmitEarly")
 
 var errSuppressedRow = errors.New("a stored row of a suppression is missing or truncated")

@@ -1,0 +1,61 @@
+package topology
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/bridge"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// init connects the hooks through which Leat's other packages use unexported parts of this one.
+func init() {
+	bridge.AddMistake = func(t any, operator, message string) { t.(*Topology).mistake(operator, "%s", message) }
+	bridge.DeclareEntity = func(t any, e entityinfo.Entity, expectations any) {
+		t.(*Topology).declareEntity(e, expectations.(map[string][]Expectation))
+	}
+	bridge.CreateCommand = func(topic any, bootstrap ...string) string {
+		return topic.(interface{ createCommand([]string) string }).createCommand(bootstrap)
+	}
+	bridge.NewEncodedStore = newEncodedStore
+	bridge.Rows = func(queryable any) (any, error) { return queryable.(interface{ rows() (any, error) }).rows() }
+	run.Extend = func(input, results any, e run.Extension) { *flowOf(results) = extend(*flowOf(input), e) }
+}
+
+// flowOf returns the flow inside a *Stream[K, V]. It uses reflection because a method would be compiled for every stream type
+// in every program.
+func flowOf(stream any) *flow {
+	type untyped struct{ out flow }
+	return &reflect.ValueOf(stream).Convert(reflect.TypeFor[*untyped]()).Interface().(*untyped).out
+}
+
+// extend adds an operator that another package implements, such as rollup, and returns its output.
+func extend(in flow, e run.Extension) flow {
+	for _, mistake := range e.Mistakes {
+		in.t.mistake(e.Name, "%v", mistake)
+	}
+	n := graph.Node{Name: e.Name, Kind: e.Kind, Properties: e.Properties, Routing: e.Routing, Detail: e.Detail, Rules: e.Rules}
+	op := in.stateful(n, &options{}, state.Spec{KeyFormat: e.Format, ValueFormat: e.Format})
+	id := op.add(e.Compile)
+	// The compiler takes the results of an operator by key to be in the partitions of their keys. These have new keys.
+	out := in.t.forward(id, "results", pureStep("results", prop.NewKeys, prop.Records), e.Forward)
+	in.t.graph.Nodes[out].Optional = true // like the results of all operators with a store
+	return flow{in.t, out, e.Key, e.Value}
+}
+
+// declareEntity adds an event-sourced entity to the plan. expectations is keyed by message type.
+func (t *Topology) declareEntity(e entityinfo.Entity, expectations map[string][]Expectation) {
+	t.entities = append(t.entities, e)
+	node := slices.IndexFunc(t.graph.Nodes, func(n *graph.Node) bool { return n.Name == e.Name })
+	if node < 0 { // its name is invalid, which is already a mistake
+		return
+	}
+	for _, message := range slices.Sorted(maps.Keys(expectations)) {
+		t.expect(expected{node: node, message: message}, expectations[message])
+	}
+}
