@@ -1,7 +1,7 @@
 # Prometheus alert rules for stream apps. Add this file to rule_files. It needs Prometheus 2.42 or later.
 #
-# The first two rules pass on the problems that /health, the console and "leat app describe" show. Use the labels "kind" and
-# "subject" to route or silence one problem. The other two rules cover what a dead process can't report.
+# The first two rules alert on the problems that /health, the console and "leat app describe" show. Use the labels "kind" and
+# "subject" to route or silence one problem. The other two rules detect processes that are down or keep crashing.
 groups:
   - name: leat-apps
     rules:
@@ -27,12 +27,12 @@ groups:
           runbook_url: "https://github.com/leatlog/leat/blob/main/docs/operations/problems.md#{{ $labels.kind }}"
       # This alert resolves after a day, even if the app is still down. For an app that must always run, add a rule with
       # absent(leat_stream_start_time_seconds{app="NAME"}).
-      - alert: LeatAppDown # leaves out rebuilds, which are meant to end
+      - alert: LeatAppDown # ignores rebuilds, which exit when they finish
         expr: >-
           max by (app) (last_over_time(leat_stream_start_time_seconds{app!~".+-rebuild-[0-9a-f]{8}"}[1d]))
           unless on (app) leat_stream_start_time_seconds
         for: 2m
-        keep_firing_for: 3m # a process that keeps crashing answers now and then
+        keep_firing_for: 3m # a crash-looping process is still scraped occasionally
         labels:
           severity: critical
           kind: down

@@ -1,14 +1,14 @@
 # Prometheus alert rules for brokers. Add this file to rule_files, and scrape the admin address of every node.
 #
 # A critical alert means that clients are affected or that records may be missing. A warning means that you should act before
-# that happens. Problems of a cluster are grouped by job and cluster_id, so an incident fires once, however many nodes see it.
-# "Monitor" in brokers.md explains the metrics.
+# that happens. Cluster-wide problems are grouped by job and cluster_id, so an incident fires once, however many nodes see it.
+# Each metric has a help text at /metrics. See also "Monitor" in brokers.md.
 groups:
   - name: leat-brokers
     rules:
-      # What clients experience.
+      # Outages that affect clients.
 
-      # Nodes that are down have no metrics, so this rule looks for clusters that had some during the last day. It ignores
+      # A node that is down exports no metrics, so this rule looks for clusters that were scraped within the last day. It ignores
       # addresses that now belong to another cluster.
       - alert: LeatClusterDown
         expr: |
@@ -18,7 +18,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "No node of cluster {{ $labels.cluster_id }} reports its state"
+          summary: "No node in cluster {{ $labels.cluster_id }} is reporting metrics"
           description: "Start the nodes with their data directories. If they are running, read their logs and check that Prometheus can scrape them. If you have retired the cluster, silence this alert for a day."
       - alert: LeatNoController
         expr: group by (job, cluster_id) (leat_controller_known) unless on (cluster_id) leat_controller_known == 1
@@ -44,8 +44,8 @@ groups:
         annotations:
           summary: "{{ $value }} partitions of cluster {{ $labels.cluster_id }} refuse writes with acks=all, because too few replicas are in sync"
           description: "`leat cluster brokers` names the topics and the brokers. Start the brokers that are down, and add space where a disk is full."
-      # The errors also reveal a disk that reports free space, but has reached a quota or run out of inodes. They stop
-      # counting as soon as a tenth of the disk has been freed.
+      # Write errors catch disks that report free space but have hit a quota or run out of inodes. The rule ignores
+      # recent errors once 10% of the disk has been freed.
       - alert: LeatDiskFull
         expr: |
           count by (job, cluster_id) (
@@ -66,10 +66,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The last stable offset of {{ $value }} partitions of cluster {{ $labels.cluster_id }} is stuck, which blocks read_committed consumers"
+          summary: "A stuck transaction is blocking read_committed consumers on {{ $value }} partitions in cluster {{ $labels.cluster_id }}"
           description: "A transaction has outlived transaction.max.timeout.ms. Resolve the other alerts first, so that its coordinator can finish it. If it stays open, find the topic with `leat cluster brokers`, and follow 'Transactions' in brokers.md."
 
-      # What will lead to an outage.
+      # Problems that can lead to an outage.
 
       - alert: LeatDiskFilling
         expr: count by (job, cluster_id) (leat_node_info and on (job, instance) (leat_disk_used_ratio >= 0.9 unless leat_disk_full == 1))
@@ -77,7 +77,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The disks of {{ $value }} nodes of cluster {{ $labels.cluster_id }} are at least 90% full"
+          summary: "{{ $value }} nodes in cluster {{ $labels.cluster_id }} have disks that are at least 90% full"
           description: "`leat cluster brokers` shows the free space, and `leat topic list` shows what uses it. Enlarge the disks, or add a node and run `leat cluster rebalance --run`."
       - alert: LeatVoterMissing
         expr: max by (job, cluster_id, node_id) (leat_quorum_voter_missing) == 1
@@ -116,8 +116,8 @@ groups:
         annotations:
           summary: "Node {{ $labels.node_id }} of cluster {{ $labels.cluster_id }} is running, but is not scraped, so problems with its disk and its partitions fire no alert"
           description: "Add its admin address to Prometheus's targets. By default it listens only on the loopback address, which you can change with `--admin`."
-      # No node can finish starting without a controller, and LeatNoController already reports that. The parentheses select
-      # the nodes of clusters in which no node knows a controller, so that this rule leaves them out.
+      # No node can finish starting without a controller, and LeatNoController already reports that. The "unless" clause
+      # therefore excludes clusters that have no controller.
       - alert: LeatNodeNotReady
         expr: leat_ready == 0 unless on (job, instance) (leat_controller_known unless on (cluster_id) leat_controller_known == 1)
         for: 10m
@@ -125,8 +125,8 @@ groups:
           severity: warning
         annotations:
           summary: "Node {{ $labels.instance }} is running, but has not finished starting"
-          description: "Its log says what it is waiting for, and what to do."
-      # A move or a new disk can take hours. Nobody needs to act as long as every replica keeps getting closer to its leader.
+          description: "The node's log says what it is waiting for and what to do."
+      # Copying replicas can take hours after a move or a disk replacement, so this rule fires only if a replica stops catching up.
       - alert: LeatUnderReplicated
         expr: time() - min by (job, cluster_id, node_id) (leat_follower_progress_timestamp_seconds) > 14 * 60
         for: 1m
@@ -152,7 +152,7 @@ groups:
           severity: critical
         annotations:
           summary: "Broker {{ $labels.instance }} has set aside committed records that a leader or a recovered quorum lacked"
-          description: "Append them again with `leat log repair DIR/truncated/TIME/TOPIC-PARTITION`."
+          description: "Restore the records with `leat log repair DIR/truncated/TIME/TOPIC-PARTITION`."
       # The alert lasts for an hour after the election. max_over_time keeps it active if the node restarts or misses a scrape.
       - alert: LeatUncleanElection
         expr: time() - max_over_time(leat_unclean_election_timestamp_seconds[1h]) < 60 * 60
@@ -160,22 +160,22 @@ groups:
           severity: critical
         annotations:
           summary: "Broker {{ $labels.instance }} has elected leaders that may lack committed records"
-          description: "Its log names the partitions. Start the absent brokers with their disks. If they have more records, they keep them."
+          description: "The broker's log names the partitions. Start the missing brokers with their disks. They will set aside any records that the new leaders lack, so that you can restore them."
       - alert: LeatDamagedPartitions
         expr: leat_partitions_failed > 0
         for: 5m
         labels:
           severity: critical
         annotations:
-          summary: "Broker {{ $labels.instance }} has damaged partitions that no other replica has replaced"
-          description: "Start the brokers with the other replicas. If there are none, stop this broker and run `leat log repair`."
+          summary: "Broker {{ $labels.instance }} has damaged partitions that have not been repaired from another replica"
+          description: "Start the brokers that hold the other replicas. If there are no other replicas, stop this broker and run `leat log repair`."
       - alert: LeatDamageFound
         expr: increase(leat_verification_damage_total[1h]) > 0
         labels:
           severity: warning
         annotations:
           summary: "Broker {{ $labels.instance }} has found damaged records"
-          description: "Check its disk. `leat partition verify` shows whether the partition in its log is repaired."
+          description: "Check the broker's disk. Find the partition in the broker's log, and run `leat partition verify` to confirm that it was repaired."
       - alert: LeatDiskFailed
         expr: leat_directory_damaged > 0 or leat_disk_hung > 0
         for: 1m

@@ -1,5 +1,5 @@
-# A cluster of three brokers, which clients in its network reach at leat-1:9092. install.md explains it.
-# The image is built from the files of .ci/release, so run that first.
+# A three-broker cluster. Clients on the same network connect to leat-1:9092. See install.md.
+# Run .ci/release first to build the files for the image.
 name: leat
 
 x-broker: &broker
@@ -19,7 +19,7 @@ x-broker: &broker
     - --set=gossip.encryption.key.file=/etc/leat/gossip.key
 
 services:
-  key: # creates the key of the cluster at the first start
+  key: # creates the cluster's shared key on the first start
     build: ../..
     command: cert gossip-key create --if-missing /etc/leat/gossip.key
     healthcheck: {disable: true}

@@ -1,12 +1,12 @@
-# A cluster of three brokers, which clients in Kubernetes reach at leat:9092. install.md explains it.
+# A three-broker cluster. Clients in the same namespace connect to leat:9092. See install.md.
 apiVersion: v1
 kind: Service
 metadata:
   name: leat
   labels: {app: leat}
 spec:
-  clusterIP: None # every pod has a name of its own, such as leat-1.leat
-  publishNotReadyAddresses: true # brokers find each other before they are ready
+  clusterIP: None # gives each pod its own DNS name, such as leat-1.leat
+  publishNotReadyAddresses: true # brokers must find each other before they can become ready
   selector: {app: leat}
   ports:
     - {name: clients, port: 9092}
@@ -29,7 +29,7 @@ spec:
   serviceName: leat
   replicas: 3
   ordinals: {start: 1} # pod leat-1 is node 1
-  podManagementPolicy: Parallel # a cluster forms when all three run
+  podManagementPolicy: Parallel # the cluster forms only once all three pods are running
   minReadySeconds: 30 # during an upgrade, replicas catch up before the next broker stops
   selector:
     matchLabels: {app: leat}
@@ -74,7 +74,7 @@ spec:
             - --bootstrap-expect=3
             - --set=broker.rack=$(ZONE)
             - --set=inter.node.listener=$(POD_IP):9093
-            - --set=gossip.encryption.key.file=/etc/leat/gossip.key # a changed secret needs no restart
+            - --set=gossip.encryption.key.file=/etc/leat/gossip.key # reloaded when the secret changes
           env:
             - {name: NODE_ID, valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -88,8 +88,8 @@ spec:
             - {name: gossip, containerPort: 7946}
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
             - {name: admin, containerPort: 9644}
-          # There is no liveness probe. A broker that has failed ends by itself. After a failed sync it keeps running
-          # without its partitions, because the disk must be checked before a restart.
+          # There is no liveness probe, because a broker exits on fatal errors. After a failed sync, it deliberately stays up
+          # with its partitions offline, so that you can check the disk before restarting it.
           readinessProbe:
             httpGet: {path: /readyz, port: admin}
             periodSeconds: 5

@@ -1,4 +1,4 @@
-# Two processes of the app "orders", whose pages are at orders:8080. production.md explains it.
+# Runs two processes of the app "orders", serving HTTP at orders:8080. See production.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -19,7 +19,7 @@ spec:
     matchLabels: {app.kubernetes.io/name: orders}
 ---
 apiVersion: apps/v1
-kind: StatefulSet # a pod gets its disk back, so it does not restore its state after a restart
+kind: StatefulSet # a restarted pod keeps its volume, so it doesn't have to restore its state
 metadata:
   name: orders
 spec:
@@ -53,7 +53,7 @@ spec:
             - --command-config=/etc/orders/client.properties
             - --create-topics=false
           env:
-            - name: LEAT_QUERY_TOKEN # with it, the processes can query each other's tables
+            - name: LEAT_QUERY_TOKEN # lets the processes query each other's tables
               valueFrom: {secretKeyRef: {name: orders, key: query-token}}
           ports:
             - {name: http, containerPort: 8080}
@@ -64,7 +64,7 @@ spec:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
           lifecycle:
-            preStop: {sleep: {seconds: 5}} # until the service sends no more requests; needs Kubernetes 1.30
+            preStop: {sleep: {seconds: 5}} # waits for the Service to stop sending requests; needs Kubernetes 1.30
           resources:
             requests: {cpu: "1", memory: 1536Mi}
             limits: {memory: 1536Mi} # the app takes two thirds as its budget
