@@ -1,4 +1,5 @@
-// Command leat runs a broker and talks to any Kafka-compatible cluster.
+// Command leat runs a Leat broker, and manages topics, groups and stream apps on any Kafka-compatible cluster. Run
+// "leat --help" for a list of commands.
 package main
 
 import (
@@ -31,7 +32,7 @@ func main() {
 func rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "leat",
-		Short:         "Run a log that speaks the Kafka protocol, and manage Kafka clusters",
+		Short:         "Run a Kafka-compatible broker, and manage clusters and stream apps",
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
@@ -48,7 +49,7 @@ func rootCommand() *cobra.Command {
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		return fmt.Errorf("%w: `%s --help` shows the flags", err, c.CommandPath())
 	})
-	// checkArguments makes commands with subcommands runnable, but their usage must not say so.
+	// checkArguments makes parent commands runnable. Keep that out of their usage lines.
 	root.SetUsageTemplate(strings.Replace(root.UsageTemplate(), "{{if .Runnable}}", "{{if and .Runnable (not .Annotations.parent)}}", 1))
 	checkArguments(root)
 	return root
@@ -80,9 +81,9 @@ func groupCommands(root *cobra.Command) {
 
 // checkArguments makes a command and its subcommands reject unexpected arguments.
 //
-// Cobra checks the arguments only of runnable commands. For a misspelled subcommand it would print the
-// help of the parent and succeed. So each parent becomes runnable: it prints its help and takes no
-// arguments.
+// Cobra validates arguments only for runnable commands, so a misspelled subcommand would print the parent's help and
+// exit successfully. To prevent that, checkArguments turns each parent into a runnable command that prints its help
+// and accepts no arguments.
 func checkArguments(c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		checkArguments(sub)
@@ -103,7 +104,7 @@ func checkArguments(c *cobra.Command) {
 		c.Args = unknownCommand
 	case takes != nil:
 		c.Args = func(c *cobra.Command, args []string) error {
-			if takes(c, args) != nil { // cobra's message calls the arguments a command
+			if takes(c, args) != nil { // cobra's own message can misleadingly say "unknown command"
 				return fmt.Errorf("wrong number of arguments (%d): use `%s`", len(args), c.UseLine())
 			}
 			return nil
@@ -111,7 +112,7 @@ func checkArguments(c *cobra.Command) {
 	}
 }
 
-// unknownCommand returns an error for the first of args, which is not a subcommand of c, or nil without args.
+// unknownCommand returns an error saying that args[0] isn't a subcommand of c. It returns nil if args is empty.
 func unknownCommand(c *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -124,7 +125,7 @@ func unknownCommand(c *cobra.Command, args []string) error {
 	return fmt.Errorf("unknown command %q for %q: %s`%s --help` lists the commands", args[0], c.CommandPath(), hint, c.CommandPath())
 }
 
-// version describes a build: its version, the commit if it was built in a checkout, and the version of Go.
+// version describes a build: the module version, the commit if known, and the Go version.
 func version(info *debug.BuildInfo) string {
 	text := cmp.Or(info.Main.Version, "(devel)")
 	for _, s := range info.Settings {

@@ -1,10 +1,10 @@
-// Package jsonfield lists the fields of a struct by the rules of encoding/json.
+// Package jsonfield lists a struct's fields according to the rules of encoding/json.
 //
-// There are three views, each built on the one before: [Parse] reads one field's tag, [Declared] replaces embedded
-// structs by their fields, and [Visible] resolves conflicts between fields with the same name.
+// There are three levels, each building on the previous one: [Parse] reads one field's tag, [Declared] replaces
+// embedded structs with their fields, and [Visible] resolves conflicts between fields with the same name.
 //
-// The package doesn't look at marshal methods, and takes a malformed name in a tag as it is written. Avro is not a
-// user, because its tags, embedding and conflicts follow other rules.
+// The package ignores marshal methods, and accepts malformed tag names as written. The Avro code doesn't use it,
+// because Avro has different rules for tags, embedding and conflicts.
 package jsonfield
 
 import (
@@ -65,12 +65,14 @@ func (f Field) Ignored() bool {
 func (f Field) Promotes() bool { return f.Embedded != nil && !f.Named }
 
 // Declared returns a struct's fields in declaration order, with promoted fields in place of their embedded struct. It
-// includes fields that are hidden by another field with the same name, and doesn't interpret the option "embed".
+// includes fields that are hidden by another field with the same name, and doesn't interpret the "embed" option.
 //
-// The shapes of stored types are made from this list. If it changes, apps will refuse the data that they have stored.
+// Leat uses this list to detect changes to stored types. If Declared's behavior changes, apps will reject their
+// existing data.
 func Declared(t reflect.Type, key string) []Field { return flatten(t, key, Field.Promotes, nil) }
 
-// flatten lists the fields of t, and descends into the structs that inline accepts. outer has the structs that embed t.
+// flatten lists the fields of t, descending into the fields for which inline returns true. outer lists the enclosing
+// structs, to detect cycles.
 func flatten(t reflect.Type, key string, inline func(Field) bool, outer []reflect.Type) (fields []Field) {
 	if slices.Contains(outer, t) {
 		return nil
@@ -91,9 +93,9 @@ func flatten(t reflect.Type, key string, inline func(Field) bool, outer []reflec
 	return fields
 }
 
-// Visible returns the fields that encoding/json reads and writes. The outermost come first, which is the order in which
-// the decoder tries them if a name matches only when case is ignored. A map with the option "embed", which collects
-// unknown members, is listed like an ordinary field.
+// Visible returns the fields that encoding/json reads and writes. The outermost fields come first, which is the order
+// that the decoder uses for case-insensitive matches. A map with the "embed" option, which collects unknown members,
+// is listed like an ordinary field.
 func Visible(t reflect.Type) (visible []Field) {
 	all := flatten(t, "json", Field.inlined, nil)
 	slices.SortStableFunc(all, func(a, b Field) int { return cmp.Compare(len(a.Index), len(b.Index)) })
@@ -105,14 +107,15 @@ func Visible(t reflect.Type) (visible []Field) {
 	return visible
 }
 
-// inlined is Promotes, but also accepts a struct field with the option "embed".
+// inlined reports whether f is a struct whose fields are encoded in the outer object, through either Go embedding or
+// the "embed" option.
 func (f Field) inlined() bool {
 	byOption := !f.Named && slices.Contains(f.Options, "embed") && structOf(f.Go.Type) != nil
 	return f.Promotes() || byOption
 }
 
-// hiddenBy reports whether f loses its name to another field. The outer field wins, and then the field that is named by
-// its tag. In a tie, both lose.
+// hiddenBy reports whether f loses a name conflict with other. The shallower field wins. At equal depth, a field
+// named by its tag wins. In a tie, both fields are hidden.
 func (f Field) hiddenBy(other Field) bool {
 	switch {
 	case other.Name != f.Name:

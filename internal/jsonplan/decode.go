@@ -39,7 +39,7 @@ func (d *decoder) value(n *node, to reflect.Value) bool {
 		}
 	}
 	if first == 'n' {
-		return d.accept("null") // which leaves the value as it is
+		return d.accept("null") // null leaves the value unchanged
 	}
 	switch n.kind {
 	case boolKind:
@@ -150,7 +150,7 @@ func (d *decoder) field(n *node, expected int) (f *field, ok bool) {
 // delegate passes the next value to encoding/json.
 func (d *decoder) delegate(to reflect.Value) bool {
 	if !d.validated {
-		// encoding/json never calls a type's methods for a document that is invalid further on.
+		// Validate the whole document first, as encoding/json does before it calls any unmarshal method.
 		whole := scanner{src: d.src}
 		if !whole.skip() || !whole.atEnd() {
 			return false

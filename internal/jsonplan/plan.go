@@ -38,8 +38,8 @@ type Plan struct {
 
 // New returns the plan for a type, or nil if the whole type would be delegated.
 //
-// options must be json.DefaultOptionsV1, with changes only for what a plan doesn't handle itself: delegated types,
-// invalid UTF-8, and times whose zone offset has seconds.
+// options must match json.DefaultOptionsV1, except in how it treats the cases that a plan leaves to encoding/json:
+// delegated types, invalid UTF-8, and time zone offsets that aren't whole minutes.
 func New(t reflect.Type, options jsonv2.Options) *Plan {
 	nodes := planner{}
 	root := nodes.nodeFor(t)
@@ -53,7 +53,8 @@ func New(t reflect.Type, options jsonv2.Options) *Plan {
 	return p
 }
 
-// Delegates reports whether any part of the type is delegated. Only then can decoding call a user's method.
+// Delegates reports whether any part of the type is delegated to encoding/json. If not, decoding never calls user
+// code.
 func (p *Plan) Delegates() bool { return p == nil || p.delegates }
 
 // kind says how a plan handles a type.
@@ -79,7 +80,7 @@ type node struct {
 	element *node // of a pointer, slice or map
 
 	fields []*field // of a struct, in declaration order
-	// byPriority has the same fields, in the order in which encoding/json tries them when it ignores case.
+	// byPriority holds the same fields, in the order that encoding/json uses for case-insensitive matches.
 	byPriority []*field
 	byName     map[string]*field
 }
@@ -96,7 +97,7 @@ type field struct {
 	omitZero  bool
 }
 
-// in returns the field of a struct value.
+// in returns this field's value in the struct v.
 func (f *field) in(v reflect.Value) reflect.Value {
 	for _, i := range f.index {
 		v = v.Field(i)
@@ -107,7 +108,7 @@ func (f *field) in(v reflect.Value) reflect.Value {
 var (
 	timeType   = reflect.TypeFor[time.Time]()
 	zeroerType = reflect.TypeFor[interface{ IsZero() bool }]()
-	// customEncodings are the interfaces with which a type takes over its own encoding.
+	// customEncodings lists the interfaces that a type can implement to customize its encoding.
 	customEncodings = []reflect.Type{
 		reflect.TypeFor[jsonv2.Marshaler](), reflect.TypeFor[jsonv2.MarshalerTo](),
 		reflect.TypeFor[jsonv2.Unmarshaler](), reflect.TypeFor[jsonv2.UnmarshalerFrom](),
@@ -116,7 +117,7 @@ var (
 	}
 )
 
-// planner has the node of each type that it has begun to examine.
+// planner caches the node for each type, including nodes still under construction, so that recursive types terminate.
 type planner map[reflect.Type]*node
 
 func (p planner) nodeFor(t reflect.Type) *node {
@@ -129,7 +130,7 @@ func (p planner) nodeFor(t reflect.Type) *node {
 	case pointerKind, sliceKind, mapKind:
 		n.element = p.nodeFor(t.Elem())
 		if n.element.kind == delegated {
-			n.kind = delegated // one call of encoding/json is faster than one for each element
+			n.kind = delegated // one call to encoding/json is faster than one per element
 		}
 	case structKind:
 		p.addFields(n, t)

@@ -15,7 +15,7 @@ type scanner struct {
 	depth int // the number of open objects and arrays
 }
 
-// peek skips white space and returns the next byte. At the end it returns 0, with which no token begins.
+// peek skips white space and returns the next byte. At the end of the input it returns 0, which can't start a token.
 func (s *scanner) peek() byte {
 	for ; s.at < len(s.src); s.at++ {
 		if c := s.src[s.at]; c > ' ' || !isSpace(c) {
@@ -99,8 +99,9 @@ func (s *scanner) text() ([]byte, bool) {
 
 // plainLength returns the number of bytes before the first quote, backslash, control character or non-ASCII byte.
 func plainLength(text []byte) int {
-	// Test eight bytes at a time. Subtracting n from an ASCII byte sets its high bit exactly if the byte is less than n,
-	// and a byte equals c exactly if byte^c is less than 1. A borrow can falsely flag a byte, but only after a true find.
+	// Test eight bytes at a time. Subtracting n from an ASCII byte sets its high bit if and only if the byte is less than
+	// n. To test for equality with c, check whether byte^c is less than 1. A borrow can cause a false match, but only
+	// after a real one.
 	const eachByte = 0x0101010101010101
 	n := 0
 	for ; n+8 <= len(text); n += 8 {

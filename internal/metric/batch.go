@@ -1,19 +1,23 @@
-// Package metric has the samples of metrics and their format in topics. Receivers write that format, and rollups read it.
+// Package metric defines metric samples and how they are encoded in topics. Receivers write this format, and rollups
+// read it.
 //
-// # The topic of samples
+// # The samples topic
 //
-// A sample is a time and a number, but the labels of its series have a hundred bytes or more, and a record costs more time than
-// adding up a sample. So a record is a batch with all samples of one request that belong to one partition, and a sample names its
-// series by a hash of the labels. The hash also chooses the partition, so one task sees all samples of a series.
+// A sample is just a timestamp and a number, but its series' labels take a hundred bytes or more, and handling a
+// record costs more than aggregating a sample. So each record is a batch, holding all of one request's samples for
+// one partition, and each sample identifies its series by a hash of the labels. The hash also selects the partition,
+// so one task sees all of a series' samples.
 //
-// A reader still has to learn the labels. Time is divided into periods of [LabelPeriod], and a receiver includes the labels with
-// the samples of a series until one of that period is durable. So the labels come before every sample that lacks them, and at most
-// one period earlier in event time. A reader can therefore forget old series, and can start anywhere in the topic.
+// Readers still need the labels themselves. Event time is divided into periods of length [LabelPeriod]. In each
+// period, a receiver attaches the labels to a series' samples until one of those samples has been durably written.
+// Every sample without labels is therefore preceded by one with labels, at most one period earlier. As a result, a
+// reader can forget old series, and can start anywhere in the topic.
 //
-// The rejected alternative is a compacted topic with the labels of all series. A reader would have to merge two topics in the
-// right order, and something would have to decide when a series can be deleted from it.
+// We rejected the alternative of keeping all labels in a compacted topic. Readers would have to merge two topics in
+// the right order, and something would have to decide when a series can be deleted.
 //
-// Two series with the same hash are taken for one. Among ten million active series, the chance of any such pair is 1 in 370,000.
+// Two series with the same hash are treated as one. With ten million active series, the chance of any collision is 1
+// in 370,000.
 package metric
 
 import (
@@ -24,22 +28,23 @@ import (
 	"time"
 )
 
-// LabelPeriod is the event time in milliseconds after which a receiver repeats the labels of a series.
+// LabelPeriod is how often a receiver resends a series' labels, in milliseconds of event time.
 const LabelPeriod = int64(10 * time.Minute / time.Millisecond)
 
-// PeriodOf returns the number of the period of a time. The periods of each series begin at another time, so that the labels of all
-// series are not repeated at once.
+// PeriodOf returns the number of the label period that contains time. Period boundaries are staggered by series, so
+// that the labels aren't all resent at once.
 func PeriodOf(series uint64, time int64) uint32 {
 	return uint32((time + int64(series>>32)%LabelPeriod) / LabelPeriod)
 }
 
-// PartitionOf returns the partition of a series. With a multiple of the partitions, each has a part of the series of one former partition.
+// PartitionOf returns a series' partition. If the partition count is multiplied, each new partition takes its series
+// from a single old partition.
 func PartitionOf(series uint64, partitions int) int { return int(uint32(series) % uint32(partitions)) }
 
-// MaxTime is the greatest time of a sample, the end of the year 9999.
+// MaxTime is the latest allowed sample time, the end of the year 9999.
 const MaxTime = 253_402_300_799_999
 
-// staleBits is the NaN by which Prometheus marks the end of a series.
+// staleBits is the NaN that Prometheus uses to mark the end of a series.
 const staleBits = 0x7ff0000000000002
 
 // StaleMarker returns the value that marks the end of a series.
@@ -51,31 +56,32 @@ func IsStale(value float64) bool { return math.Float64bits(value) == staleBits }
 // Reading is a sample without its series. Times are in milliseconds since the Unix epoch.
 type Reading struct {
 	Time int64
-	// Start is the time at which a counter began at zero or a delta began, or 0 if that is not known.
+	// Start is when the counter was last zero, or when the delta's interval began. It is 0 if unknown.
 	Start int64
 	// Value is unused if Histogram is set.
 	Value     float64
 	Histogram *Histogram
-	// Replica is a hash of the label that tells the replicas of a sender apart, or 0.
+	// Replica is a hash of the sender's replica label, or 0 if there is none.
 	Replica uint32
-	// Delta is set if the value is the increase since the last sample, and not the state of a counter.
+	// Delta is set if the value is the increase since the previous sample, rather than a cumulative total.
 	Delta bool
 	// Passed is set if the receiver has also passed the sample through to the servers.
 	Passed bool
 	Origin Origin
 }
 
-// Origin is the guess of a receiver about a series that is new to it, although its counter has started some time ago.
+// Origin is a receiver's guess about how to treat the first sample it sees from a counter that started some time ago.
 type Origin uint8
 
 const (
-	// Appeared says that the series has just had its first events, so its first value is growth.
+	// Appeared means that the series has only just recorded its first events, so its whole first value counts as an
+	// increase.
 	Appeared Origin = iota + 1
-	// MayHaveCounted says that the first value may have counted before, for example under other labels.
+	// MayHaveCounted means that the first value may already have been counted, for example under different labels.
 	MayHaveCounted
 )
 
-// The flags of an encoded reading. Those of a plain sample fit into one byte.
+// Flags for an encoded reading. They are ordered so that a plain sample's flags fit in one byte.
 const (
 	hasTime = 1 << iota
 	hasStart
@@ -95,7 +101,7 @@ func flagIf(set bool, flag int64) int64 {
 	return 0
 }
 
-// Append appends a reading as its difference from an earlier one. labels can be empty.
+// Append appends r to dst, delta-encoded against an earlier reading. labels may be empty.
 func (r *Reading) Append(dst []byte, labels Labels, earlier *Reading) []byte {
 	flags := flagIf(r.Time != earlier.Time, hasTime) | flagIf(r.Start != 0, hasStart) | flagIf(r.Histogram != nil, hasHistogram) |
 		flagIf(r.Replica != earlier.Replica, hasReplica) | flagIf(r.Delta, isDelta) | flagIf(labels != "", hasLabels) |
@@ -119,7 +125,7 @@ func (r *Reading) Append(dst []byte, labels Labels, earlier *Reading) []byte {
 	return AppendFloat(dst, r.Value, earlier.Value)
 }
 
-// Reading reads the result of [Reading.Append].
+// Reading decodes a reading written by [Reading.Append].
 func (d *Decoder) Reading(earlier *Reading) (r Reading, labels Labels) {
 	flags := d.Int()
 	r = Reading{Time: earlier.Time, Replica: earlier.Replica, Delta: flags&isDelta != 0, Passed: flags&hasPassed != 0}
@@ -153,13 +159,13 @@ func (d *Decoder) Reading(earlier *Reading) (r Reading, labels Labels) {
 
 // Point is a sample in a batch.
 type Point struct {
-	// Series is the hash of the labels. Labels is empty if an earlier point has had them.
+	// Series is the hash of the labels. Labels is empty if an earlier point already carried them.
 	Series uint64
 	Labels Labels
 	Reading
 }
 
-// Size returns an upper limit for the number of bytes of the encoded point.
+// Size returns an upper bound on the point's encoded size in bytes.
 func (p *Point) Size() int {
 	size := 48 + len(p.Labels)
 	if h := p.Histogram; h != nil {
@@ -168,8 +174,8 @@ func (p *Point) Size() int {
 	return size
 }
 
-// Sealed is embedded in rollup.Batch, the value of a record in a topic of samples. It has no exported fields or methods, so only
-// [ContentsOf] reaches its contents. The timestamp of the record is the time at which it was received.
+// Sealed hides a batch's contents from the public API. It is embedded in rollup.Batch, the value type of a samples
+// topic, and can be opened only with [ContentsOf]. The record's timestamp is the time at which the batch was received.
 type Sealed struct{ contents Contents }
 
 func (s *Sealed) open() *Contents { return &s.contents }
@@ -177,15 +183,17 @@ func (s *Sealed) open() *Contents { return &s.contents }
 // ContentsOf returns the contents of a *rollup.Batch, which the caller can change.
 func ContentsOf(b interface{ open() *Contents }) *Contents { return b.open() }
 
-// Contents are the samples of a batch, and what it says about their request.
+// Contents holds a batch's samples, and metadata about the request that they came from.
 type Contents struct {
 	// Partitions is the number of partitions over which the receiver spreads the series.
 	Partitions int
-	// Newest is the greatest time of a sample in the request, in any partition. A batch without points only passes it on.
+	// Newest is the latest sample time in the whole request, across all partitions. A batch may have no points and exist
+	// only to carry this time.
 	Newest int64
-	// Idle marks a batch that a receiver writes by itself, to report that no request has arrived up to its timestamp.
+	// Idle marks a heartbeat batch, which reports that the receiver had no requests up to the record's timestamp.
 	Idle bool
-	// Failing is set if the receiver has just started, or if its last write had failed. Senders may then have a backlog.
+	// Failing is set if the receiver has just started or its previous write failed. In either case, senders may have a
+	// backlog.
 	Failing bool
 	// Refused is the number of samples that the receiver has refused, and Refusal the reason for one of them.
 	Refused int
@@ -193,20 +201,21 @@ type Contents struct {
 	Points  []Point
 }
 
-// The defaults of rollup.Config that receivers need too.
+// Defaults for rollup.Config, defined here because receivers need them too.
 const (
 	DefaultGrace    = 15 * time.Second
 	DefaultSilence  = 2 * time.Minute
 	DefaultMaxDelay = 55 * time.Minute
 )
 
-// batchFormat is the first number of an encoded batch.
+// batchFormat is the format version that starts every encoded batch.
 const batchFormat = 2
 
-// The sizes of an encoded point without labels: the least one, and one with a time of its own and a fraction.
+// The minimum and typical encoded sizes of a point without labels. A typical point has its own timestamp and a
+// fractional value.
 const smallestPoint, usualPoint = 10, 20
 
-// maxRefused limits Contents.Refused, which readers count one by one.
+// maxRefused caps Contents.Refused, because readers loop once per refused sample.
 const maxRefused = 1 << 24
 
 // AppendBatch appends the encoded contents of a batch.
@@ -227,14 +236,14 @@ func AppendBatch(dst []byte, b *Contents) []byte {
 	return dst
 }
 
-// DecodeBatch reads the result of [AppendBatch].
+// DecodeBatch decodes a batch written by [AppendBatch].
 func DecodeBatch(data []byte) (Contents, error) {
 	d := NewDecoder(data)
 	if d.Int() != batchFormat {
 		return Contents{}, fmt.Errorf("%w: only a receiver of package stream/metrics may write to this topic", ErrEncoding)
 	}
 	b := Contents{Partitions: int(d.Int()), Newest: d.Int(), Idle: d.Int() != 0, Failing: d.Int() != 0, Refused: int(d.Int()), Refusal: string(d.Text())}
-	for range d.Count() { // the format has a list of numbers here, which receivers leave empty
+	for range d.Count() { // skip an unused list, which receivers leave empty
 		d.Int()
 	}
 	count := d.Count()

@@ -9,7 +9,7 @@ import (
 // ErrEncoding is the error for bytes that are not in the expected format.
 var ErrEncoding = errors.New("the encoded samples are incomplete or damaged")
 
-// AppendText appends a text behind its length.
+// AppendText appends a length-prefixed string.
 func AppendText[T ~string | ~[]byte](dst []byte, text T) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(text))), text...)
 }
@@ -22,8 +22,9 @@ func AppendInts(dst []byte, numbers ...int64) []byte {
 	return dst
 }
 
-// AppendFloat appends a number. Most values of metrics are whole numbers, and counters grow slowly. So if the number and base are
-// both whole, it writes twice their difference as a varint. Otherwise it writes the varint 1 and all 64 bits.
+// AppendFloat appends value, delta-encoded against base where possible. Most metric values are integers, and counters
+// grow slowly. So if value and base are both integers, it writes twice their difference as a varint. Otherwise it
+// writes the varint 1, followed by all 64 bits.
 func AppendFloat(dst []byte, value, base float64) []byte {
 	if isWhole(value) && isWhole(base) {
 		return binary.AppendVarint(dst, 2*(int64(value)-int64(base)))
@@ -31,7 +32,7 @@ func AppendFloat(dst []byte, value, base float64) []byte {
 	return binary.LittleEndian.AppendUint64(binary.AppendVarint(dst, 1), math.Float64bits(value))
 }
 
-// isWhole reports whether a conversion to int64 and back keeps all bits of a number.
+// isWhole reports whether f survives a round trip through int64 unchanged.
 func isWhole(f float64) bool {
 	return math.Abs(f) < 1<<53 && math.Float64bits(float64(int64(f))) == math.Float64bits(f)
 }
@@ -45,7 +46,7 @@ type Decoder struct {
 // NewDecoder returns a decoder of data.
 func NewDecoder(data []byte) *Decoder { return &Decoder{rest: data} }
 
-// Fail ends the decoding with an error.
+// Fail stops decoding, and makes End return [ErrEncoding].
 func (d *Decoder) Fail() {
 	d.rest = nil
 	d.err = ErrEncoding
@@ -54,7 +55,7 @@ func (d *Decoder) Fail() {
 // More reports whether bytes are left.
 func (d *Decoder) More() bool { return len(d.rest) > 0 }
 
-// End returns the first error. Bytes that are left are an error, too.
+// End returns the first decoding error. Trailing bytes also count as an error.
 func (d *Decoder) End() error {
 	if d.More() {
 		d.Fail()
@@ -62,7 +63,7 @@ func (d *Decoder) End() error {
 	return d.err
 }
 
-// Int reads a number of [AppendInts].
+// Int reads one integer written by [AppendInts].
 func (d *Decoder) Int() int64 {
 	n, size := binary.Varint(d.rest)
 	if size <= 0 {
@@ -73,7 +74,8 @@ func (d *Decoder) Int() int64 {
 	return n
 }
 
-// Count reads a number of elements that follow. Each has at least one byte, so a damaged count cannot cause a huge allocation.
+// Count reads the length of a list. It fails if the length exceeds the remaining bytes, so corrupt data can't cause a
+// huge allocation.
 func (d *Decoder) Count() int {
 	n := d.Int()
 	if n < 0 || n > int64(len(d.rest)) {
@@ -94,7 +96,7 @@ func (d *Decoder) Uint64() uint64 {
 	return n
 }
 
-// Float reads a number of [AppendFloat].
+// Float reads a value written by [AppendFloat] with the same base.
 func (d *Decoder) Float(base float64) float64 {
 	if n := d.Int(); n != 1 {
 		return float64(int64(base) + n/2)
@@ -102,7 +104,7 @@ func (d *Decoder) Float(base float64) float64 {
 	return math.Float64frombits(d.Uint64())
 }
 
-// Text reads a text of [AppendText]. The result is a part of the data.
+// Text reads a string written by [AppendText]. The result aliases the decoder's input.
 func (d *Decoder) Text() []byte {
 	length, size := binary.Uvarint(d.rest)
 	if size <= 0 || length > uint64(len(d.rest)-size) {

@@ -15,11 +15,12 @@ const (
 	CustomSchema = -53
 )
 
-// MaxBuckets limits the buckets of a histogram. A sum with more gets a lower resolution.
+// MaxBuckets is the maximum number of buckets in a histogram. [Add] lowers the resolution of a sum that would exceed
+// it.
 const MaxBuckets = 4096
 
-// Histogram has the fields of rollup.Histogram, which documents them. Its methods never change it, and their results can share
-// memory with it.
+// Histogram is a histogram sample with exponential or custom buckets. See rollup.Histogram for the meaning of its
+// fields. Its methods never modify it, and their results may share its memory.
 type Histogram struct {
 	Schema        int32
 	Bounds        []float64
@@ -46,11 +47,11 @@ func Check(h *Histogram) error {
 	case h.Gauge:
 		return errors.New("it is a gauge histogram, which rollups cannot aggregate: drop it in the sender")
 	case h.Schema != CustomSchema && (h.Schema < MinSchema || h.Schema > MaxSchema):
-		return fmt.Errorf("the histogram has the schema %d: use one from %d to %d", h.Schema, MinSchema, MaxSchema)
+		return fmt.Errorf("the histogram has unsupported schema %d: use one from %d to %d", h.Schema, MinSchema, MaxSchema)
 	case len(h.Positive)+len(h.Negative) > MaxBuckets || len(h.Bounds) >= MaxBuckets:
 		return fmt.Errorf("the histogram has more than %d buckets: lower its resolution", MaxBuckets)
 	case !isCount(h.Count) || !isCount(h.ZeroCount) || !isCount(h.ZeroThreshold):
-		return errors.New("the count or the zero bucket of the histogram is negative or not finite")
+		return errors.New("the histogram's count or zero bucket is negative or not finite")
 	case h.Schema != CustomSchema:
 		highest = int32(math.Ldexp(1100, int(h.Schema))) // beyond the exponents of a float64
 		lowest = -highest
@@ -60,7 +61,7 @@ func Check(h *Histogram) error {
 	for i, bound := range h.Bounds {
 		outOfOrder := i > 0 && bound <= h.Bounds[i-1]
 		if h.Schema != CustomSchema || !IsFinite(bound) || outOfOrder {
-			return errors.New("the bounds of the histogram must be finite and ascending, and need the schema -53")
+			return errors.New("a histogram's custom bounds must be finite and ascending, and require schema -53")
 		}
 	}
 	inBuckets := h.ZeroCount
@@ -73,8 +74,8 @@ func Check(h *Histogram) error {
 			}
 		}
 	}
-	if inBuckets > h.Count*(1+1e-9) { // there can be fewer, because an observation of NaN is in no bucket
-		return fmt.Errorf("the histogram has the count %v, but %v observations in its buckets: correct the sender", h.Count, inBuckets)
+	if inBuckets > h.Count*(1+1e-9) { // fewer is fine: NaN observations aren't in any bucket
+		return fmt.Errorf("the histogram's count is %v, but there are %v observations in its buckets: fix the sender", h.Count, inBuckets)
 	}
 	return nil
 }
@@ -93,7 +94,8 @@ func (h *Histogram) upper(index int32) float64 {
 	return math.Inf(1)
 }
 
-// regroup returns buckets with other indexes. to must keep their order.
+// regroup maps each bucket to a new index, merging buckets that end up with the same one. The mapping must preserve
+// order.
 func regroup(buckets []Bucket, to func(int32) int32) []Bucket {
 	var out []Bucket
 	for _, b := range buckets {
@@ -118,7 +120,8 @@ func Reduced(h Histogram, schema int32) Histogram {
 	return h
 }
 
-// withBounds returns the histogram with some of its bounds. An exponential histogram has none of them.
+// withBounds converts h to the given custom bounds, which must be a subset of its own. An exponential histogram
+// collapses into a single bucket.
 func (h Histogram) withBounds(bounds []float64) Histogram {
 	out := Histogram{Schema: CustomSchema, Bounds: bounds, Count: h.Count, Sum: h.Sum, Positive: []Bucket{{0, h.Count}}}
 	if h.Schema == CustomSchema {
@@ -130,8 +133,8 @@ func (h Histogram) withBounds(bounds []float64) Histogram {
 	return out
 }
 
-// withZeroBucket returns the histogram with a zero bucket that reaches at least to a threshold. It reaches further if the threshold
-// lies within a bucket that is not empty.
+// withZeroBucket returns h with its zero bucket widened to threshold. If threshold falls inside a non-empty bucket,
+// the zero bucket absorbs that whole bucket.
 func (h Histogram) withZeroBucket(threshold float64) Histogram {
 	for _, side := range []*[]Bucket{&h.Positive, &h.Negative} {
 		for len(*side) > 0 && h.upper((*side)[0].Index-1) < threshold {
@@ -212,7 +215,7 @@ func Add(a, b *Histogram) *Histogram {
 		return Add(b, a)
 	case b.Count == 0 && b.Sum == 0:
 		return a
-	case b.Count == 0: // the sum of a sender can be ahead of its counts
+	case b.Count == 0: // a sender may update its sum before its counts
 		sum := *a
 		sum.Sum += b.Sum
 		return &sum
@@ -224,7 +227,7 @@ func Add(a, b *Histogram) *Histogram {
 	return &sum
 }
 
-// Gauge returns a gauge histogram whose counts and sum are those of h, multiplied by a factor.
+// Gauge returns h as a gauge histogram, with its counts and sum multiplied by factor.
 func Gauge(h *Histogram, factor float64) *Histogram {
 	return new(combine(Histogram{Schema: h.Schema, Bounds: h.Bounds, ZeroThreshold: h.ZeroThreshold, Gauge: true}, *h, factor))
 }
@@ -234,8 +237,9 @@ func SameBounds(a, b *Histogram) bool {
 	return (a.Schema == CustomSchema) == (b.Schema == CustomSchema) && slices.Equal(a.Bounds, b.Bounds)
 }
 
-// Increase returns the observations between two samples of a cumulative histogram. That is all of the later one if it was reset:
-// a count has fallen, or the layout has changed in a way that is only possible for an empty histogram.
+// Increase returns the observations made between two samples of a cumulative histogram. If the histogram was reset in
+// between, Increase returns the whole later sample. It detects a reset if any count decreased, or if the layout
+// changed in a way that is possible only for an empty histogram.
 func Increase(earlier, later *Histogram) *Histogram {
 	if later.Schema > earlier.Schema || later.ZeroThreshold < earlier.ZeroThreshold || !SameBounds(earlier, later) {
 		return later
@@ -306,7 +310,7 @@ func AppendHistogram(dst []byte, h *Histogram) []byte {
 	return dst
 }
 
-// Histogram reads the result of [AppendHistogram]. It does not call [Check].
+// Histogram decodes a histogram written by [AppendHistogram]. It does not call [Check].
 func (d *Decoder) Histogram() *Histogram {
 	h := &Histogram{Gauge: d.Int() != 0, Schema: int32(d.Int())}
 	for range d.Count() {

@@ -1,13 +1,15 @@
 package metric
 
-// Index finds a series by its hash in a table whose slots are numbered from 0. The zero value is empty. It is not safe for
-// concurrent use, not even [Index.Find].
+// Index maps series hashes to slots in the caller's table, numbered from 0. The zero value is an empty index. It is
+// not safe for concurrent use, and even [Index.Find] modifies it.
 //
-// A map from hashes to slots would do the same. But with a million series, it takes half as much memory as the series themselves, and
-// each lookup misses the caches of the processor several times. So the index does two things:
+// A plain map would work, but with a million series it takes half as much memory as the series themselves, and each
+// lookup causes several CPU cache misses. Index uses two optimizations:
 //
-//   - Senders repeat their series in the same order, and new series get adjacent slots. So it first tries the slot after the last one.
-//   - The table has the hashes anyway, so the map has only their upper halves. The few series that share a half are in a second map.
+//   - Senders repeat their series in the same order, and new series get adjacent slots. So Find first tries the slot
+//     after its previous result.
+//   - The table already stores the full hashes, so the main map is keyed by only the upper 32 bits. The few
+//     collisions go into a second map.
 type Index struct {
 	short map[uint32]int32
 	full  map[uint64]int32
@@ -17,7 +19,8 @@ type Index struct {
 // Len returns the number of series.
 func (x *Index) Len() int { return len(x.short) + len(x.full) }
 
-// Find returns the slot of a series. has reports whether a slot has that series. It can be asked about the slot after the last one.
+// Find returns a series' slot. The callback must report whether a given slot holds that series, and may be passed a
+// slot just past the end of the table.
 func (x *Index) Find(hash uint64, has func(slot int32) bool) (slot int32, found bool) {
 	slot, found = x.next, true
 	if !has(slot) {
@@ -31,7 +34,7 @@ func (x *Index) Find(hash uint64, has func(slot int32) bool) (slot int32, found 
 	return slot, found
 }
 
-// Add adds a series that the index does not have.
+// Add adds a series, which must not already be in the index.
 func (x *Index) Add(hash uint64, slot int32) {
 	if x.short == nil {
 		x.short = map[uint32]int32{}
@@ -44,7 +47,7 @@ func (x *Index) Add(hash uint64, slot int32) {
 	}
 }
 
-// Remove removes a series that the index has.
+// Remove removes a series, which must be in the index.
 func (x *Index) Remove(hash uint64) {
 	if _, has := x.full[hash]; has {
 		delete(x.full, hash)

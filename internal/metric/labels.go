@@ -9,20 +9,21 @@ import (
 	"strings"
 )
 
-// NameLabel is the label that has the name of the metric.
+// NameLabel is the label that holds the metric name.
 const NameLabel = "__name__"
 
-// TenantLabel is the label that has the tenant of a series, if its sender has named one. Only a receiver sets it.
+// TenantLabel is the label that holds a series' tenant, if the sender specified one. Only receivers set it.
 const TenantLabel = "__tenant__"
 
 // MaxLabelBytes limits the encoded labels of one series.
 const MaxLabelBytes = 8 << 10
 
-// Labels identify a series. The string has the names and values in the order of the names, each behind its length. So equal sets of
-// labels are equal strings, and can be the keys of a map. A label with an empty value is the same as no label.
+// Labels is the label set that identifies a series. It is encoded as length-prefixed names and values, sorted by
+// name. Equal label sets are therefore equal strings, and can be used as map keys. A label with an empty value is
+// treated as absent.
 type Labels string
 
-// FromMap returns the labels of a map from names to values.
+// FromMap converts a map of label names and values to Labels.
 func FromMap(m map[string]string) Labels {
 	var b []byte
 	for _, name := range slices.Sorted(maps.Keys(m)) {
@@ -36,13 +37,13 @@ func AppendLabel(dst []byte, name, value string) []byte {
 	if value == "" {
 		return dst
 	}
-	if len(name)|len(value) < 0x80 { // the same, but faster
+	if len(name)|len(value) < 0x80 { // fast path for one-byte lengths
 		return append(append(append(append(dst, byte(len(name))), name...), byte(len(value))), value...)
 	}
 	return AppendText(AppendText(dst, name), value)
 }
 
-// All returns the names and values in the order of the names.
+// All iterates over the names and values, sorted by name.
 func (l Labels) All() iter.Seq2[string, string] {
 	return func(yield func(name, value string) bool) {
 		for rest := string(l); rest != ""; {
@@ -55,7 +56,7 @@ func (l Labels) All() iter.Seq2[string, string] {
 	}
 }
 
-// cutText splits off a text behind its length. It returns two empty strings if there is none.
+// cutText splits a length-prefixed string off the front of s. It returns two empty strings if s is malformed.
 func cutText(s string) (text, rest string) {
 	length, size := binary.Uvarint([]byte(s[:min(len(s), 4)]))
 	if size <= 0 || int(length) > len(s)-size {
@@ -77,7 +78,7 @@ func (l Labels) Get(name string) string {
 // Name returns the name of the metric.
 func (l Labels) Name() string { return l.Get(NameLabel) }
 
-// With returns the labels with another value for a name. An empty value removes the label.
+// With returns a copy of l with the named label set to value. An empty value removes the label.
 func (l Labels) With(name, value string) Labels {
 	b := make([]byte, 0, len(l)+len(name)+len(value)+4)
 	for n, v := range l.All() {

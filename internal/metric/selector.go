@@ -9,7 +9,8 @@ import (
 	"strings"
 )
 
-// Selector selects the series whose labels satisfy all of its matchers. The parser of Prometheus would link most of Prometheus.
+// Selector selects the series whose labels satisfy all of its matchers. We parse selectors ourselves, because
+// importing Prometheus's parser would link in most of Prometheus.
 type Selector []matcher
 
 type matcher struct {
@@ -22,11 +23,11 @@ const quotedText = `"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|` + "`[^`]*`"
 var (
 	selectorSyntax = regexp.MustCompile(`(?s)^\s*([a-zA-Z_:][a-zA-Z0-9_:]*)?\s*(?:\{(.*)\})?\s*$`)
 	matcherSyntax  = regexp.MustCompile(`^([a-zA-Z_][a-zA-Z0-9_]*|` + quotedText + `)\s*(=~|!~|!=|=)\s*(` + quotedText + `)\s*(?:,\s*|$)`)
-	// quotedName is how PromQL writes the name of a metric with other characters, as in {"http.requests", job="api"}.
+	// quotedName matches PromQL's syntax for metric names with special characters, as in {"http.requests", job="api"}.
 	quotedName = regexp.MustCompile(`^(?:` + quotedText + `)\s*(?:,|$)`)
 )
 
-// ParseSelector reads a selector of PromQL.
+// ParseSelector parses a PromQL series selector.
 func ParseSelector(text string) (s Selector, err error) {
 	const example = `http_requests_total{job="api", status=~"5.."}`
 	parts := selectorSyntax.FindStringSubmatch(text)
@@ -51,7 +52,7 @@ func ParseSelector(text string) (s Selector, err error) {
 		}
 		m := matcher{name: name, operator: found[2], value: value}
 		if strings.HasSuffix(m.operator, "~") {
-			if _, err = regexp.Compile(value); err == nil { // alone, so that the error shows only what the user wrote
+			if _, err = regexp.Compile(value); err == nil { // unanchored first, so that errors quote only the user's pattern
 				m.pattern, err = regexp.Compile("^(?s:" + value + ")$")
 			}
 			if err != nil {
@@ -67,7 +68,7 @@ func ParseSelector(text string) (s Selector, err error) {
 	return s, nil
 }
 
-// unquote removes the quotes from a text, if it has any.
+// unquote removes any quotes around text and resolves its escape sequences.
 func unquote(text string) (string, error) {
 	if text[0] == '`' {
 		return strconv.Unquote(text)
@@ -102,7 +103,7 @@ func (s Selector) Matches(labels Labels) bool {
 	return true
 }
 
-// String returns a text that does not depend on spaces, quotes and the order of the matchers.
+// String returns a canonical form of the selector, independent of white space, quoting style and matcher order.
 func (s Selector) String() string {
 	var texts []string
 	for _, m := range s {
@@ -112,7 +113,7 @@ func (s Selector) String() string {
 	return strings.Join(texts, ",")
 }
 
-// Name returns the name of the only metric that the selector can select, or "" if there can be several.
+// Name returns the exact metric name that the selector requires, or "" if it can match several metrics.
 func (s Selector) Name() string {
 	if i := slices.IndexFunc(s, func(m matcher) bool { return m.name == NameLabel && m.operator == "=" }); i >= 0 {
 		return s[i].value
@@ -120,7 +121,7 @@ func (s Selector) Name() string {
 	return ""
 }
 
-// On returns the matchers for some labels.
+// On returns only the matchers whose label name satisfies the predicate.
 func (s Selector) On(label func(name string) bool) Selector {
 	return slices.DeleteFunc(slices.Clone(s), func(m matcher) bool { return !label(m.name) })
 }

@@ -24,10 +24,10 @@ func TableName(name string) (pgx.Identifier, error) {
 	return parts, nil
 }
 
-// Column is a struct field that stands for a column.
+// Column is a struct field that maps to a table column.
 type Column struct {
 	Name string
-	// Field has an Index that starts at the outermost struct.
+	// Field describes the struct field. Its Index is relative to the outermost struct.
 	Field reflect.StructField
 	// Key and Provisional are the options in the field's tag.
 	Key, Provisional bool
@@ -69,7 +69,7 @@ func (l *columnList) addFields(row reflect.Type, path []int) error {
 		case c.Provisional && (f.Type.Kind() != reflect.Bool || slices.ContainsFunc(*l, func(other Column) bool { return other.Provisional })):
 			return fmt.Errorf("field %s cannot mark provisional results: give that option to one field of type bool", f.Name)
 		case slices.ContainsFunc(*l, func(other Column) bool { return other.Name == c.Name }):
-			return fmt.Errorf("two fields are the column %q: rename one with `db:\"name\"`", c.Name)
+			return fmt.Errorf("two fields map to the column %q: rename one with `db:\"name\"`", c.Name)
 		default:
 			*l = append(*l, c)
 		}
@@ -77,7 +77,8 @@ func (l *columnList) addFields(row reflect.Type, path []int) error {
 	return nil
 }
 
-// readingOptions matches the options of a tag that are for package debezium, whose rows a program often passes on.
+// readingOptions matches package debezium's tag options. They are ignored here, so that a struct read from Debezium
+// can be written to a sink.
 var readingOptions = regexp.MustCompile(`,default=.*|,alias=[^,]*`)
 
 var wordBoundary = regexp.MustCompile(`([a-z0-9])([A-Z])|([A-Z])([A-Z][a-z]{2})`)
@@ -86,7 +87,7 @@ func snakeCase(name string) string {
 	return strings.ToLower(wordBoundary.ReplaceAllString(name, "${1}${3}_${2}${4}"))
 }
 
-// SQLType returns the type of the column for a field, or "" if it is not known.
+// SQLType returns the PostgreSQL column type for a Go type, or "" if there is no known mapping.
 func SQLType(t reflect.Type) string {
 	switch kind, zero := t.Kind(), reflect.Zero(t); {
 	case t.Implements(reflect.TypeFor[driver.Valuer]()):

@@ -16,20 +16,20 @@ const (
 	Interval = "T"
 )
 
-// Type is the type that a column has in the database.
+// Type describes a column's type in the database.
 type Type struct {
 	Name string // such as "numeric(10,2)[]"
-	// OID and Category describe the elements of an array, and the base type of a domain.
+	// OID and Category identify the underlying type: the element type for an array, or the base type for a domain.
 	OID      uint32
 	Category string
 	Array    bool
-	// DecimalComma is set for money in a locale that reads 1.5 as 15.
+	// DecimalComma is set for a money column if the locale uses a decimal comma, and so would parse "1.5" as 15.
 	DecimalComma bool
 	// MoneyScale is the number of decimal places that money has in the locale.
 	MoneyScale int
 }
 
-// describeTable follows domains and arrays down to the types of their values.
+// describeTable queries a table's column types, resolving domains and arrays to their underlying types.
 const describeTable = `WITH RECURSIVE c (name, declared, type, is_array) AS (
 		SELECT attname, format_type(atttypid, atttypmod), atttypid, false
 		FROM pg_attribute WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped

@@ -1,4 +1,4 @@
-// Package terminal talks to the person who has started a command.
+// Package terminal detects terminals and asks the user for confirmation.
 package terminal
 
 import (
@@ -18,9 +18,9 @@ func Is(file any) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// Confirm asks a question and reports whether the answer is yes. It does not ask if in is not a terminal. The end of the input
-// means no, and so does the end of ctx: a command that catches Ctrl-C would otherwise wait for ever. The read cannot be
-// interrupted, so do not read from in after that.
+// Confirm asks a question and reports whether the user answered yes. If the input isn't a terminal, it returns false
+// without asking. It also returns false at EOF, or when ctx is done, so that a command that catches Ctrl-C doesn't
+// hang. The pending read can't be interrupted, so don't use the reader again after a cancellation.
 func Confirm(ctx context.Context, in io.Reader, out io.Writer, question string) bool {
 	if !Is(in) {
 		return false

@@ -22,13 +22,13 @@ import (
 	"time"
 )
 
-// NodeUnit is the organizational unit (OU) in the subject of a node's certificate. It distinguishes
-// nodes from users with the same authority.
+// NodeUnit is the organizational unit (OU) in the subject of a node's certificate. It distinguishes node certificates
+// from user certificates issued by the same authority.
 const NodeUnit = "leat-node"
 
 const (
 	year = 365 * 24 * time.Hour
-	// clockSkew is how long before its creation a certificate is valid.
+	// clockSkew is how far certificates are backdated, to allow for slow clocks.
 	clockSkew = time.Hour
 )
 
@@ -42,7 +42,7 @@ type Authority struct {
 // NewAuthority creates an authority that is valid for ten years.
 func NewAuthority() (*Authority, error) {
 	keyStore, err := sign(nil, &x509.Certificate{
-		// The name is unique, because a trust store contains two authorities while one replaces the other.
+		// Use a unique name, because a trust store holds both the old and the new authority during a rotation.
 		Subject: pkix.Name{CommonName: "Leat CA " + rand.Text()[:8]}, NotAfter: time.Now().Add(10 * year),
 		IsCA: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
 	})
@@ -52,7 +52,7 @@ func NewAuthority() (*Authority, error) {
 	return ParseAuthority(keyStore)
 }
 
-// ParseAuthority reads the result of [Authority.KeyStore].
+// ParseAuthority loads an authority from the PEM data returned by [Authority.KeyStore].
 func ParseAuthority(keyStore []byte) (*Authority, error) {
 	pair, err := tls.X509KeyPair(keyStore, keyStore)
 	if err != nil {
@@ -78,7 +78,7 @@ type Request struct {
 	Node bool
 	// Hosts are DNS names and IP addresses. Without any, a user's certificate cannot identify a server.
 	Hosts []string
-	// Valid is the time until the certificate expires, at most that of the authority. Default: a year.
+	// Valid is the certificate's lifetime. It defaults to one year, and is capped at the authority's own expiry.
 	Valid time.Duration
 }
 
@@ -121,7 +121,7 @@ func (a *Authority) Issue(r Request) ([]byte, error) {
 	return sign(a, c)
 }
 
-// sign returns a key store with a new key. Without an authority, the certificate signs itself.
+// sign generates a key, signs c for it, and returns both as a key store. If a is nil, the certificate is self-signed.
 func sign(a *Authority, c *x509.Certificate) ([]byte, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

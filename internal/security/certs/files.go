@@ -8,12 +8,12 @@ import (
 
 // Files names PEM files.
 type Files struct {
-	// KeyStore contains the certificate chain of this process. A client needs none.
+	// KeyStore contains this process's certificate chain. It is optional for clients.
 	KeyStore string
 	// Key contains the private key, which must not be encrypted. Default: KeyStore.
 	Key string
-	// TrustStore contains the trusted authorities. Without it, a client trusts those of the system,
-	// and a server trusts no client certificate.
+	// TrustStore contains the trusted certificate authorities. If it isn't set, clients use the system roots, and servers
+	// trust no client certificates.
 	TrustStore string
 }
 

@@ -20,7 +20,7 @@ func NewGossipKey() []byte {
 	return key
 }
 
-// ParseGossipKeys reads at least one key in base64, one per line. Errors do not contain the text.
+// ParseGossipKeys parses one or more base64 keys, one per line. Its errors never contain key material.
 func ParseGossipKeys(text string) (GossipKeys, error) {
 	var keys GossipKeys
 	for i, line := range strings.Fields(text) {
@@ -36,7 +36,7 @@ func ParseGossipKeys(text string) (GossipKeys, error) {
 	return keys, nil
 }
 
-// Write creates or replaces a file for [ParseGossipKeys].
+// Write saves the keys to a file, in the format that [ParseGossipKeys] reads.
 func (k GossipKeys) Write(name string) error {
 	var text []byte
 	for _, key := range k {

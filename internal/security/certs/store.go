@@ -12,18 +12,20 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// Store provides the certificate and the authorities in [Files] as they are at the time of a handshake.
-// Open connections are not affected by changes. It is safe for concurrent use and needs no Close.
+// Store provides TLS configurations backed by [Files]. It rereads the files for new connections, so certificates can
+// be replaced without a restart. Open connections aren't affected. A Store is safe for concurrent use and doesn't
+// need to be closed.
 type Store struct {
 	own     *Watched[tls.Certificate] // nil without a key store
 	trusted *Watched[*x509.CertPool]  // nil without a trust store
 }
 
-// Open reads the files. The logger receives a line for each later change of them.
+// Open loads the files. Later reloads are logged to logger.
 func Open(files Files, logger zerolog.Logger) (s *Store, err error) {
 	s = &Store{}
 	if files.KeyStore != "" {
-		// Two reads of one file could return the old certificate and the new key.
+		// If the key and certificate share a file, read it only once. Otherwise a renewal could pair the old certificate with
+		// the new key.
 		names := slices.Compact([]string{files.KeyStore, cmp.Or(files.Key, files.KeyStore)})
 		s.own, err = Watch(logger, parseKeyStore, names...)
 		if err != nil {
@@ -65,15 +67,15 @@ func (s *Store) certificates() []tls.Certificate {
 	return []tls.Certificate{s.own.Get()}
 }
 
-// Server returns the configuration of a server for TLS 1.2 and 1.3, which follows the files. The
-// caller can change other fields before the first handshake.
+// Server returns a server configuration for TLS 1.2 and 1.3 that picks up changes to the files. The caller may set
+// other fields before the first handshake.
 func (s *Store) Server(clients tls.ClientAuthType) *tls.Config {
 	base := &tls.Config{MinVersion: tls.VersionTLS12, ClientAuth: clients,
-		// A resumed session could outlive the trust in the client's authority.
+		// Session resumption could admit a client whose authority has since been removed from the trust store.
 		SessionTicketsDisabled: clients != tls.NoClientCert}
 	base.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		c := base.Clone()
-		// nil would mean those of the system
+		// ClientCAs must not be nil, which would trust the system roots.
 		c.Certificates = s.certificates()
 		c.ClientCAs = x509.NewCertPool()
 		if s.trusted != nil {
@@ -84,8 +86,8 @@ func (s *Store) Server(clients tls.ClientAuthType) *tls.Config {
 	return base
 }
 
-// Client returns the configuration of a client with the present contents of the files. To follow
-// them, call it for each connection.
+// Client returns a client configuration based on the files' current contents. Call it for each connection to pick up
+// changes.
 func (s *Store) Client() *tls.Config {
 	c := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: s.certificates()}
 	if s.trusted != nil {
@@ -94,10 +96,10 @@ func (s *Store) Client() *tls.Config {
 	return c
 }
 
-// Node returns the configuration for both ends of connections between nodes, which follows the files.
-// The other end must have a trusted certificate with [NodeUnit]. Its host names do not matter, because
-// all nodes have the same rights and their addresses can change. Node returns an error if this node's
-// certificate does not meet these conditions.
+// Node returns the configuration for both ends of inter-node connections. It picks up changes to the files.
+//
+// The peer must present a trusted certificate with [NodeUnit]. Host names aren't checked, because all nodes have the
+// same rights and their addresses can change. Node returns an error if this node's own certificate would be rejected.
 func (s *Store) Node() (*tls.Config, error) {
 	if s.own == nil || s.trusted == nil {
 		return nil, errors.New("a node needs both a key store and a trust store")
@@ -109,12 +111,13 @@ func (s *Store) Node() (*tls.Config, error) {
 		MinVersion:           tls.VersionTLS13,
 		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return new(s.own.Get()), nil },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return new(s.own.Get()), nil },
-		// verifyNode replaces the checks of both ends. A resumed session would skip it.
+		// verifyNode replaces the standard verification on both ends. Session resumption would bypass it, so tickets are
+		// disabled.
 		VerifyPeerCertificate: s.verifyNode, InsecureSkipVerify: true, ClientAuth: tls.RequireAnyClientCert, SessionTicketsDisabled: true,
 	}, nil
 }
 
-// verifyNode checks a chain, which is not empty.
+// verifyNode checks that a non-empty certificate chain is trusted and belongs to a node.
 func (s *Store) verifyNode(chain [][]byte, _ [][]*x509.Certificate) error {
 	options := x509.VerifyOptions{Roots: s.trusted.Get(), Intermediates: x509.NewCertPool()}
 	var leaf *x509.Certificate
@@ -130,7 +133,7 @@ func (s *Store) verifyNode(chain [][]byte, _ [][]*x509.Certificate) error {
 		}
 	}
 	if !isNode(leaf) {
-		return fmt.Errorf("certificate %.200q is not that of a node, because it lacks OU=%s: create one with `leat cert node`", leaf.Subject, NodeUnit)
+		return fmt.Errorf("certificate %.200q is not a node certificate, because it lacks OU=%s: create one with `leat cert node`", leaf.Subject, NodeUnit)
 	}
 	if _, err := leaf.Verify(options); err != nil {
 		return fmt.Errorf("certificate %.200q: %w", leaf.Subject, err)

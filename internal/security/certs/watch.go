@@ -10,9 +10,10 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// Watched is a value that is parsed from small files. It is safe for concurrent use.
+// Watched is a value that is parsed from small files, and parsed again when they change. It is safe for concurrent
+// use.
 //
-// It compares the contents of the files, because their times and sizes do not show every change.
+// It detects changes by comparing file contents, because modification times and sizes can miss a change.
 type Watched[T any] struct {
 	names  []string
 	parse  func(contents [][]byte) (T, error)
@@ -24,7 +25,7 @@ type Watched[T any] struct {
 	problem  string   // the last error that was logged
 }
 
-// Watch reads files and parses their contents. Errors of parse must not contain secrets.
+// Watch reads and parses the named files. Errors returned by parse are logged, so they must not contain secrets.
 func Watch[T any](logger zerolog.Logger, parse func(contents [][]byte) (T, error), names ...string) (*Watched[T], error) {
 	w := &Watched[T]{names: names, parse: parse, logger: logger}
 	if _, err := w.read(); err != nil {
@@ -33,7 +34,7 @@ func Watch[T any](logger zerolog.Logger, parse func(contents [][]byte) (T, error
 	return w, nil
 }
 
-// Get reads the files and returns their value. If they have become invalid, it logs that once and
+// Get rereads the files and returns the current value. If the files have become invalid, it logs the error once and
 // returns the last valid value.
 func (w *Watched[T]) Get() T {
 	w.mu.Lock()

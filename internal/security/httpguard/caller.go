@@ -5,18 +5,18 @@ import (
 	"net"
 )
 
-// This file passes the client of a broker's admin port to the web console. So the broker need not import the console,
-// and programs that embed a broker do not contain it.
+// This file lets a broker's admin port tell the web console who sent a request. It lives here so that the broker
+// doesn't import the console, which would link the console into every program that embeds a broker.
 
-// CallerBootstrap is the address at which [Caller.Dial] reaches the node that has got the request.
+// CallerBootstrap is the address to pass to [Caller.Dial] to reach the node that received the request.
 const CallerBootstrap = "local:0"
 
 // Caller is the sender of an HTTP request.
 type Caller struct {
 	// Principal is "" if the caller has not logged in.
 	Principal string
-	// Dial connects to a broker of the cluster, with the permissions of the caller. The connection needs neither TLS nor SASL.
-	// Dial stays valid after the request.
+	// Dial connects to one of the cluster's brokers with the caller's permissions. The connection needs neither TLS nor
+	// SASL. Dial remains usable after the request has ended.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
@@ -27,5 +27,5 @@ func WithCaller(ctx context.Context, c Caller) context.Context {
 	return context.WithValue(ctx, callerKey{}, c)
 }
 
-// CallerOf returns the caller of a context from [WithCaller].
+// CallerOf returns the Caller stored in ctx by [WithCaller]. It panics if there is none.
 func CallerOf(ctx context.Context) Caller { return ctx.Value(callerKey{}).(Caller) }

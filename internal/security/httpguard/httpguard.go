@@ -1,5 +1,5 @@
-// Package httpguard keeps the pages of other web sites from using an HTTP server through the browser of their visitor.
-// It also carries the authenticated [Caller] of a request from the broker to the console.
+// Package httpguard protects HTTP servers against cross-site requests and DNS rebinding. It also carries a request's
+// authenticated [Caller] from the broker to the console.
 package httpguard
 
 import (
@@ -13,26 +13,28 @@ import (
 	"strings"
 )
 
-// Protect returns a handler that answers 403 instead of calling next in these cases:
+// Protect returns a handler that responds with 403 instead of calling next if any of the following is true:
 //
-//   - The Host header is not an IP address, localhost or one of hosts. Any other name may belong to a site that resolves it
-//     to this server (DNS rebinding).
-//   - The Origin header names another host or port than the Host header.
-//   - The method can change something, and the browser says that another origin has caused the request.
+//   - The Host header is not an IP address, localhost or one of hosts. Any other name could belong to an attacker who
+//     has pointed it at this server (DNS rebinding).
+//   - The Origin header names a different host or port than the Host header.
+//   - The request uses an unsafe method, such as POST, and the browser marks it as cross-origin.
 //
-// hosts are names with or without a port. The port is ignored, because it can be forwarded.
+// Any port in hosts is ignored, because the server may be reached through a forwarded port.
 func Protect(next http.Handler, hosts ...string) http.Handler {
 	return &guard{next: next, hosts: hosts, hostRemedy: "use localhost, an IP address or a configured name of this server",
 		originRemedy: "open the address of this server directly"}
 }
 
-// allowVariable is the environment variable with the exceptions of [ProtectService].
+// allowVariable is the environment variable that lists extra hosts and origins for [ProtectService] to allow.
 const allowVariable = "LEAT_HTTP_ALLOW"
 
-// ProtectService is [Protect] for a port that serves an app's own clients. They reach it through load balancers whose names
-// the app doesn't know, so the Host header is checked only if the port is on loopback.
+// ProtectService rejects cross-site requests to a port that serves an app's own clients. These clients may come
+// through load balancers whose names the app doesn't know. So unlike [Protect], it checks the Host header only if the
+// port is on loopback.
 //
-// LEAT_HTTP_ALLOW lists further host names, and origins such as https://shop.example, separated by commas.
+// To allow more, set LEAT_HTTP_ALLOW to a comma-separated list of host names and origins, such as
+// https://shop.example.
 func ProtectService(next http.Handler, listening net.Addr) http.Handler {
 	g := &guard{next: next, anyHost: !IsLoopback(listening.String()),
 		hostRemedy: "use localhost or an IP address, or add the name to " + allowVariable, originRemedy: "add the origin to " + allowVariable}
@@ -82,14 +84,14 @@ func IsLoopback(address string) bool {
 
 func hostName(address string) string {
 	if _, err := netip.ParseAddr(address); err == nil {
-		return address // the end of an IPv6 address is not a port
+		return address // don't mistake an IPv6 address's last group for a port
 	}
 	return strings.TrimSuffix(strings.ToLower((&url.URL{Host: address}).Hostname()), ".")
 }
 
 func sameOrigin(r *http.Request) bool {
 	origin := r.Header.Get("Origin")
-	// A page with the policy no-referrer sends the origin "null" even to its own server.
+	// Check Sec-Fetch-Site too, because a page with a no-referrer policy sends "Origin: null" even to its own server.
 	if origin == "" || r.Header.Get("Sec-Fetch-Site") == "same-origin" {
 		return true
 	}

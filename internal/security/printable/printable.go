@@ -1,7 +1,7 @@
-// Package printable escapes text from clients before it reaches a terminal or a metric.
+// Package printable escapes untrusted text before it reaches a terminal or a metric label.
 //
-// A control character becomes \u001b, which means the same within a JSON string. A byte that is
-// not valid UTF-8 becomes \xff.
+// Control characters are written in the form \u001b, which is also valid inside a JSON string. Bytes that aren't
+// valid UTF-8 are written in the form \xff.
 package printable
 
 import (
@@ -17,13 +17,13 @@ import (
 // String escapes s, including its tabs and line breaks.
 func String(s string) string { return string(escape(nil, []byte(s), "")) }
 
-// Label is [String] for the label of a metric. It also doubles backslashes, so that different names
-// have different labels.
+// Label escapes s for use as a metric label value. Unlike [String], it also doubles backslashes, so that different
+// inputs never produce the same label.
 func Label(s string) string { return String(strings.ReplaceAll(s, `\`, `\\`)) }
 
-// FromLabel returns the text for which [Label] returned label.
+// FromLabel recovers the original text from a value escaped by [Label].
 func FromLabel(label string) string {
-	s, _ := strconv.Unquote(`"` + strings.ReplaceAll(label, `"`, `\"`) + `"`) // Label writes only escapes of Go
+	s, _ := strconv.Unquote(`"` + strings.ReplaceAll(label, `"`, `\"`) + `"`) // Label produces only valid Go escapes
 	return s
 }
 
@@ -43,8 +43,8 @@ func escape(dst, text []byte, keep string) []byte {
 	return dst
 }
 
-// Writer escapes what it writes, except for tabs and line breaks. It keeps an incomplete character
-// for the next Write. It is safe for concurrent use.
+// Writer escapes everything written to it, except tabs and newlines. It buffers an incomplete UTF-8 sequence until
+// the next Write. It is safe for concurrent use.
 type Writer struct {
 	To io.Writer
 

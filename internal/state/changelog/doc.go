@@ -1,48 +1,50 @@
-// Package changelog keeps a store equal to its changelog topic. Apps use it for every store of every task.
+// Package changelog keeps a state store in sync with its changelog topic. Apps use it for every store in every task.
 //
-// A store on local disk is lost with its machine, and it cannot take part in a Kafka transaction. So the changelog is
-// the truth, and the store is a cache of it. Each write becomes a changelog record that sets or deletes one key, and
-// the records are committed together with the output and the offsets of the task.
+// A store on local disk is lost with its machine, and can't take part in a Kafka transaction. So the changelog is the
+// source of truth, and the store is only a cache. Each write becomes a changelog record that sets or deletes one key.
+// These records are committed together with the task's output and offsets.
 //
 // # Invariants
 //
-//  1. The engine is never ahead of the committed changelog. It gets a write only after the commit.
-//  2. The checkpoint of the engine is never ahead of its contents. It names a changelog by its id, and an offset. The
-//     engine has the effect of all committed records before that offset, and perhaps of some later ones.
-//  3. A record sets one key to its complete value. Applying it twice does no harm.
+//  1. The storage engine is never ahead of the committed changelog. Writes reach the engine only after they commit.
+//  2. The engine's checkpoint is never ahead of its contents. A checkpoint consists of a changelog ID and an offset.
+//     The engine reflects every committed record before that offset, and possibly some later ones.
+//  3. Each record holds a key's complete value, so applying a record twice is harmless.
 //
-// Together they mean that a crash at any moment leaves a store that can be repaired by replaying the committed records
-// after its checkpoint.
+// As a result, a store can recover from a crash at any moment by replaying the committed records after its checkpoint.
 //
 // # Writing
 //
-//	Put, Delete     an overlay in memory has the write, and the changelog gets a record
+//	Put, Delete     buffer the write in an in-memory overlay, and append a changelog record
 //	(the owner commits the changelog, the output and the offsets, or calls Abort)
-//	Commit          the engine has the write, and queries see it
-//	Checkpoint      the files of the engine have it, together with the changelog offset
+//	Commit          applies the write to the engine, where queries can see it
+//	Checkpoint      persists the write to disk, together with the changelog offset
 //
 // # Restoring
 //
-// The caller looks up the [Bounds] of the changelog, and [Open] compares them with the checkpoint. The replay begins at
-// the checkpoint if that is safe. Otherwise Open clears the engine and the replay begins at the first record. Each
-// [Reason] names one way in which a checkpoint can be misleading. For example, a process that was away for longer than
-// delete.retention.ms may have missed a tombstone that compaction has removed since. Continuing at its checkpoint would
-// bring a deleted key back. The caller also looks whether the changelog still has the record of [Store.Last], because a broker
-// that was restored from a backup gives the same offsets to other records.
+// The caller looks up the changelog's [Bounds], and [Open] compares them with the checkpoint. If it is safe to do so,
+// the replay starts at the checkpoint. Otherwise Open clears the engine, and the replay starts at the first record.
+// The [Reason] constants list the ways in which a checkpoint can be unsafe. For example, a process that was down for
+// longer than delete.retention.ms may have missed a tombstone that compaction has since removed. Resuming from its
+// checkpoint would resurrect the deleted key.
 //
-// The caller then fetches committed records, passes them to [Store.Restore] until the end, and calls [Store.Restored].
-// The end must be the high watermark, looked up after the committed offsets of the task. The last stable offset is not
-// enough: another producer's open transaction can hold it before records that the former owner has committed.
+// The caller must also check that the changelog still contains the record identified by [Store.Last], because a
+// broker restored from a backup reuses offsets for different records.
 //
-// A standby is a restore without an end. It calls [Store.Follow] for new records and [Store.Keep] from time to time.
-// When the task moves to its process, [Store.Promote] gives the restore an end again.
+// The caller then passes committed records to [Store.Restore] until it reaches the end, and calls [Store.Restored].
+// The end must be the high watermark, and must be fetched after the task's committed offsets. The last stable offset
+// isn't enough: another producer's open transaction can hold it below records that the task's previous owner
+// committed.
 //
-// # The rejected design
+// A standby is a restore that never finishes. It calls [Store.Follow] for new records, and [Store.Keep] periodically.
+// When the task moves to the standby's process, [Store.Promote] turns it back into an ordinary restore.
 //
-// Kafka Streams before KIP-892 writes to RocksDB at once, and reads its own writes from there. After a crash the store
-// may contain writes of an aborted transaction, and nothing tells which ones. So with exactly-once it deletes the store
-// and restores all of it, which takes hours for large state. The overlay costs memory for the writes of one commit
-// interval, and in return a crash costs only the replay since the last checkpoint.
+// # Why not write directly to the engine?
 //
-// The package uses no clock and no network. The caller passes the time and the records.
+// Before KIP-892, Kafka Streams writes straight to RocksDB. After a crash, the store may contain writes from an
+// aborted transaction, with no way to identify them. In exactly-once mode, Kafka Streams must therefore wipe the
+// store and restore it from scratch, which takes hours for large state. Our overlay holds one commit interval's
+// writes in memory. In return, recovering from a crash only requires replaying the records since the last checkpoint.
+//
+// This package doesn't use the clock or the network. The caller supplies the time and the records.
 package changelog

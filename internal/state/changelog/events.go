@@ -10,30 +10,32 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// The changelog of a store of events is a topic that people know, and sooner or later one of them writes to it by mistake. Such a record can
-// never be removed, so it must neither stop the app nor change an event:
+// An event store's changelog is a user-visible topic, so sooner or later someone will write to it by mistake. Such a
+// stray record can never be removed, so it must not stop the app or overwrite an event. A restore applies these rules:
 //
-//   - A record without a key or a version is left out.
-//   - A record from a transaction always counts. Apps and imports write those, one at a time. If it has the version of an earlier stray
-//     record, the app has not seen that, and has acknowledged its own.
-//   - Any other record counts only if its key has no event with that version yet.
+//   - A record without a key or a version is skipped.
+//   - A transactional record always wins. These records come from apps and imports, which never write concurrently.
+//     If an earlier stray record has the same version, the app never saw the stray and has already acknowledged its
+//     own event.
+//   - A non-transactional record is accepted only if its key has no event with that version yet.
 
-// Strays describes the records that a restore has left out.
+// Strays describes the invalid records that a restore skipped.
 type Strays struct {
 	Count int
-	// First describes the first one.
+	// First explains why the first such record was skipped.
 	First error
 }
 
-// TakeStrays returns the records that were left out since the last call.
+// TakeStrays reports the records skipped since the previous call.
 func (s *Store) TakeStrays() (strays Strays) {
 	strays = s.strays
 	s.strays = Strays{}
 	return strays
 }
 
-// Inherit adds an event that a rescale has left in another partition. If a restore starts without a checkpoint, call
-// Inherit for all such events first. No checkpoint is made meanwhile, so a store that has a checkpoint has all of them.
+// Inherit adds an event that was written to a different partition before a rescale. If a restore starts without a
+// checkpoint, call Inherit for all such events first. Inherit never checkpoints, so any store with a checkpoint
+// already contains all of its inherited events.
 func (s *Store) Inherit(event *Record) error {
 	if err := s.restorer.addEvent(event); err != nil || s.restorer.batch.Bytes() < loadBytes {
 		return err
@@ -41,7 +43,7 @@ func (s *Store) Inherit(event *Record) error {
 	return s.restorer.load()
 }
 
-// addEvent is add for a store of events.
+// addEvent applies one changelog record to an event store, skipping strays.
 func (r *restorer) addEvent(record *Record) error {
 	r.records++
 	version, isEvent := statekey.EventVersion(record.Value)
@@ -66,7 +68,7 @@ func (r *restorer) addEvent(record *Record) error {
 	switch {
 	case err == nil && !found:
 		r.batch.Put(r.key, record.Value)
-		err = r.engine.Apply(&r.batch) // unlike Load, it leaves the engine readable
+		err = r.engine.Apply(&r.batch) // unlike Load, Apply leaves the engine readable
 		r.batch.Reset()
 	case err == nil && !bytes.Equal(stored, record.Value):
 		r.leaveOut(record, fmt.Sprintf("is a second event with version %d of key %.100q", version, record.Key))

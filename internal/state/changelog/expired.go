@@ -9,30 +9,31 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// expired finds the beginning of a changelog that has only rows that have expired in event time.
-// The cluster cannot delete them, because its clock does not follow old events.
+// expired tracks the prefix of a changelog that contains only expired rows, and can therefore be deleted. Broker
+// retention can't do this job, because rows expire by event time rather than by the broker's clock.
 //
-// For a few offsets, it stores the latest time of the rows before them. When that time has expired,
-// everything before the offset can be deleted. Rows that were written again are also in the
-// remaining part.
+// For a few sampled offsets, expired records the latest event time of any row before the offset. Once that time has
+// expired, everything before the offset can be deleted. A row that was rewritten later isn't lost, because its newer
+// record comes after the offset.
 type expired struct {
-	step     int64 // event time of each entry of spans
+	step     int64 // range of event time covered by each span
 	latest   int64 // latest time of all written rows, or -1
 	floor    int64 // rows before this time have expired
 	position int64 // offset of the last commit
 	spans    []span
 	dead     int64 // all rows before this offset have expired, except metadata rows
 
-	// Rows before time zero never expire, because operators keep metadata rows there. metadata has a lower
-	// bound for the offset of the last record of each.
+	// Operators store their metadata in rows with negative times, which never expire. metadata maps each such row's key
+	// to a lower bound on the offset of its latest record.
 	metadata map[string]int64
 
-	// These describe uncommitted writes.
+	// Uncommitted changes to metadata and floor.
 	written   map[string]struct{}
 	nextFloor int64
 }
 
-// span says that no row before the offset end has a later time than latest.
+// span describes a changelog prefix: every row before offset end has a time <= latest. The span keeps growing until
+// the row times reach limit.
 type span struct{ end, latest, limit int64 }
 
 // spansKept is the approximate number of spans in a retention period.
@@ -42,10 +43,10 @@ func newExpired(retention int64) *expired {
 	return &expired{step: max(1, retention/spansKept), latest: -1, metadata: make(map[string]int64), written: make(map[string]struct{})}
 }
 
-// firstMetadataKey is the lowest key of a metadata row. These rows follow all others.
+// firstMetadataKey is the lowest possible key of a metadata row. Metadata rows sort after all other rows.
 var firstMetadataKey = statekey.WindowKey(nil, math.MinInt64, nil)
 
-// begin initializes the state for a store at an offset.
+// begin initializes e from a store that has been restored up to offset.
 func (e *expired) begin(rows state.Reader, offset int64) error {
 	e.position = offset
 	err := rows.Scan(firstMetadataKey, nil, false, func(key, _ []byte) bool {
@@ -65,7 +66,7 @@ func (e *expired) begin(rows state.Reader, offset int64) error {
 	return err
 }
 
-// wrote is called for each record of the changelog.
+// wrote records that a changelog record was written for key.
 func (e *expired) wrote(key []byte) {
 	switch time, _, _ := statekey.SplitWindowKey(key); {
 	case time >= 0:
@@ -75,7 +76,7 @@ func (e *expired) wrote(key []byte) {
 	}
 }
 
-// committed is called when everything written so far is before offset.
+// committed records a commit. offset is the changelog's end offset after the commit.
 func (e *expired) committed(offset int64) {
 	for key := range e.written {
 		e.metadata[key] = e.position
@@ -113,17 +114,17 @@ func (e *expired) before() int64 {
 	return dead
 }
 
-// renewMetadata writes the metadata rows again that keep expired records from being deleted. A row that never changes, such as the length of
-// the buckets of a join, would otherwise keep the whole changelog for ever.
+// renewMetadata rewrites any metadata rows that are blocking the deletion of expired records. Otherwise a row that
+// never changes, such as a join's bucket length, would keep the whole changelog forever.
 func (l *logged) renewMetadata() error {
 	e := l.expired
 	for _, key := range slices.Sorted(maps.Keys(e.metadata)) {
 		if _, isWritten := e.written[key]; isWritten || e.metadata[key] >= e.dead {
 			continue
 		}
-		value, found, err := l.Get([]byte{}, []byte(key)) // an empty value must not become nil, which deletes
+		value, found, err := l.Get([]byte{}, []byte(key)) // an empty value must not become nil, which would be a tombstone
 		if found && err == nil {
-			err = l.log([]byte(key), value, 0) // a later timestamp would say that rows have expired, see restorer.expiry
+			err = l.log([]byte(key), value, 0) // timestamp 0, because restorer.expiry treats it as an expiry time
 		} else if err == nil {
 			delete(e.metadata, key)
 		}
@@ -142,7 +143,7 @@ func (l *logged) begin(offset int64) error {
 	return l.expired.begin(l, offset)
 }
 
-// committedAt is called when the changelog records up to the last Commit are before offset.
+// committedAt records the changelog's end offset after a Commit.
 func (l *logged) committedAt(offset int64) {
 	if l.expired != nil {
 		l.expired.committed(offset)

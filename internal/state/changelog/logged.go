@@ -20,11 +20,11 @@ type loggedConfig struct {
 	// Append sends a changelog record. It must copy key and value. A nil value is a tombstone.
 	// timestamp is in ms. Required unless Spec.NoChangelog is set.
 	Append func(key, value []byte, timestamp int64) error
-	// CheckpointBytes is the size of the committed writes after which a checkpoint is due. It
-	// limits how much a restart replays. Default 256 MiB, which takes a few seconds. A smaller one
-	// would make a large store save its write buffer shortly before it spills the same rows.
+	// CheckpointBytes is the number of committed bytes that triggers a checkpoint, and so limits how much a restart must
+	// replay. The default is 256 MiB, which replays in a few seconds. With a smaller value, a large store would write
+	// rows twice: once for the checkpoint, and again soon after when it spills its write buffer.
 	CheckpointBytes int64
-	// CheckpointInterval is the time after a commit when a checkpoint is due. Default 10 s.
+	// CheckpointInterval is the time between checkpoints while there are committed writes. The default is 10 s.
 	CheckpointInterval time.Duration
 }
 
@@ -48,8 +48,8 @@ type logged struct {
 
 var _ state.Store = (*logged)(nil)
 
-// newLogged returns a store for an engine with the committed state, see [restorer]. The store owns the
-// engine.
+// newLogged wraps cfg.Engine and takes ownership of it. The engine must be restored before the store is used; see
+// [restorer].
 func newLogged(cfg loggedConfig) (*logged, error) {
 	if err := cfg.Spec.Validate(); err != nil {
 		return nil, err
@@ -74,7 +74,7 @@ func newLogged(cfg loggedConfig) (*logged, error) {
 	return l, nil
 }
 
-// Engine returns the engine, which has the committed state.
+// Engine returns the underlying engine, which holds only committed state.
 func (l *logged) Engine() state.Engine { return l.cfg.Engine }
 
 // Size returns the approximate size of the committed state in bytes.
@@ -117,8 +117,8 @@ func (l *logged) Scan(from, to []byte, reverse bool, fn func(key, value []byte) 
 	}, reverse, fn)
 }
 
-// Put implements state.Store. Each call writes a changelog record. The caches of operators reduce
-// this to one call per key and commit.
+// Put implements state.Store. Every call writes a changelog record, so operators cache their writes and call Put once
+// per key per commit.
 func (l *logged) Put(key, value []byte, timestamp int64) error {
 	if err := l.log(key, value, timestamp); err != nil {
 		return err
@@ -176,7 +176,7 @@ func (l *logged) log(key, value []byte, timestamp int64) error {
 // Dirty reports whether there are writes since the last Commit or Abort.
 func (l *logged) Dirty() bool { return l.overlay.rows.Len() > 0 || l.overlay.floor != nil }
 
-// UncommittedBytes returns the memory of these writes.
+// UncommittedBytes returns the memory used by uncommitted writes.
 func (l *logged) UncommittedBytes() int { return l.overlay.rows.Bytes() }
 
 // spareBatches is shared by all stores. If each store had its own batch, it would keep the keys of its largest commit forever.
@@ -204,7 +204,8 @@ func (l *logged) Commit() error {
 	return nil
 }
 
-// Unlogged keeps writes out of the changelog until the next Abort, which must come before the next Commit.
+// Unlogged stops sending writes to the changelog until the next Abort. The caller must call Abort before committing
+// again.
 func (l *logged) Unlogged() { l.unlogged = true }
 
 // Abort drops the writes since the last Commit.

@@ -8,13 +8,13 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// overlay has the uncommitted writes: the latest of each key, and a bound below which all keys of the engine are
-// deleted.
+// overlay buffers uncommitted writes. rows holds the latest write for each key, and all engine keys below floor count
+// as deleted.
 type overlay struct {
 	rows  rowtable.Table
 	floor []byte // or nil
-	// keys lists the keys of rows, but only from the first scan on, because most stores are never scanned. The first
-	// ones, up to sorted, are in order.
+	// keys lists the keys in rows. It is built on the first scan, because most stores are never scanned. keys[:sorted] is
+	// in order.
 	keys    [][]byte
 	sorted  int
 	scanned bool
@@ -43,7 +43,7 @@ func (o *overlay) removeBefore(bound []byte) {
 	o.rows.DeleteBefore(bound)
 }
 
-// sort sorts the keys. A scan after one write only inserts that key.
+// sort brings o.keys into order. If only a few keys are new, it inserts them instead of sorting everything.
 func (o *overlay) sort() {
 	if !o.scanned {
 		for row := range o.rows.All() {
@@ -64,7 +64,7 @@ func (o *overlay) sort() {
 	}
 }
 
-// within returns a function that returns the rows in [from, to) one by one. A nil bound is open.
+// within returns a pull iterator over the rows in [from, to). A nil bound means unbounded.
 func (o *overlay) within(from, to []byte, reverse bool) func() (rowtable.Row, bool) {
 	o.sort()
 	first, _ := slices.BinarySearchFunc(o.keys, from, bytes.Compare)
@@ -85,7 +85,8 @@ func (o *overlay) within(from, to []byte, reverse bool) func() (rowtable.Row, bo
 	}
 }
 
-// appendTo adds the writes to a batch, which is valid until the overlay changes.
+// appendTo adds the buffered writes to b. The batch borrows the overlay's memory, so it is valid only until the
+// overlay changes.
 func (o *overlay) appendTo(b *state.Batch) {
 	if o.floor != nil {
 		b.DeleteBefore(o.floor)

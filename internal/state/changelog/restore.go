@@ -27,32 +27,29 @@ type Bounds struct {
 type Reason string
 
 const (
-	// FromCheckpoint: the changelog contains the position of the engine. Only later records are
-	// replayed.
+	// FromCheckpoint means that the engine's checkpoint is valid, so only later records are replayed.
 	FromCheckpoint Reason = "from its checkpoint"
-	// FromStandby: the store was the copy of a standby, and lacks only the latest records.
-	FromStandby Reason = "continues the copy of a standby"
-	// NoCheckpoint: the engine has no position.
+	// FromStandby means that the store was a standby, and needs only the latest records.
+	FromStandby Reason = "from a standby's copy"
+	// NoCheckpoint means that the engine has no checkpoint.
 	NoCheckpoint Reason = "from the beginning: the store has no checkpoint"
-	// BeforeStart: the changelog no longer has the records after the position. They may have
-	// deleted keys, so the engine was cleared.
-	BeforeStart Reason = "from the beginning: the changelog no longer holds what follows the checkpoint"
-	// OtherLog: the position belongs to another changelog, because the topic was deleted and
-	// created again, or because the store belongs to another app or cluster. The engine was
-	// cleared.
-	OtherLog Reason = "from the beginning: the checkpoint is of another changelog"
-	// TooOld: compaction may have removed tombstones of keys that were deleted after the
-	// checkpoint. The engine was cleared.
-	TooOld Reason = "from the beginning: the checkpoint is older than the changelog keeps deletions of keys"
-	// AfterEnd: the changelog has lost records, or was created again by brokers without topic ids.
-	// The engine was cleared.
+	// BeforeStart means that records after the checkpoint have been deleted from the changelog. They may have included
+	// tombstones, so the engine was cleared.
+	BeforeStart Reason = "from the beginning: the changelog no longer holds the records after the checkpoint"
+	// OtherLog means that the checkpoint refers to a different changelog. Either the topic was re-created, or the store
+	// belongs to another app or cluster. The engine was cleared.
+	OtherLog Reason = "from the beginning: the checkpoint belongs to another changelog"
+	// TooOld means that compaction may have removed tombstones written after the checkpoint. The engine was cleared.
+	TooOld Reason = "from the beginning: the checkpoint is older than the changelog's tombstone retention"
+	// AfterEnd means that the checkpoint is past the end of the changelog. Either the changelog lost records, or it was
+	// re-created on brokers without topic IDs. The engine was cleared.
 	AfterEnd Reason = "from the beginning: the checkpoint is past the end of the changelog"
-	// Diverged: the changelog lacks the last record of the store. Compaction has removed it, or the broker was restored
-	// from a backup and has given its offset to another record. The engine was cleared.
+	// Diverged means that the last record applied to the store is missing from the changelog. Either compaction removed
+	// it, or the broker was restored from a backup and reused its offset. The engine was cleared.
 	Diverged Reason = "from the beginning: the changelog no longer has the last record of the checkpoint"
 )
 
-// loadBytes is the size of the writes that are passed to the engine at once.
+// loadBytes is the batch size for loading restored rows into the engine.
 const loadBytes = 256 << 10
 
 // restorer replays a changelog into an engine. Fetch records from Next on and call Add until Done
@@ -75,8 +72,7 @@ type restorer struct {
 	strays Strays
 }
 
-// newRestorer decides where to begin. It clears the engine if the changelog does not contain its
-// position.
+// newRestorer decides where the restore starts. If the engine's checkpoint can't be used, it clears the engine.
 func newRestorer(spec state.Spec, engine state.Engine, bounds Bounds) (*restorer, error) {
 	if bounds.Start < 0 || bounds.End < bounds.Start {
 		return nil, fmt.Errorf("changelog: restore store %q: the changelog's offsets are %d to %d", spec.Name, bounds.Start, bounds.End)
@@ -103,7 +99,7 @@ func newRestorer(spec state.Spec, engine state.Engine, bounds Bounds) (*restorer
 	}
 	if r.reason != FromCheckpoint {
 		r.next = bounds.Start
-		// An engine that was used but never had a checkpoint has content and no position.
+		// An engine can hold data even if it was never checkpointed.
 		if found || engine.Size() > 0 {
 			if err := engine.Clear(); err != nil {
 				return nil, fmt.Errorf("changelog: restore store %q: clear it: %w", spec.Name, err)
@@ -122,10 +118,9 @@ func (r *restorer) Next() int64 { return r.next }
 // Done reports whether all records before the end were added. Call Finish next.
 func (r *restorer) Done() bool { return r.next >= r.end }
 
-// Add replays committed records, which must be sorted by offset. It skips those before Next, and
-// those at and after the end. next is the offset after the fetched records, and epoch its leader
-// epoch, or -1 if it is unknown. The last record alone does not determine next, because transaction
-// markers or compacted records may follow it.
+// Add replays committed records, which must be sorted by offset. It skips records outside [r.next, r.end). next is
+// the offset that follows the fetch, and epoch is the leader epoch, or -1 if unknown. next can't be derived from the
+// last record, because transaction markers or compaction gaps may follow that record.
 func (r *restorer) Add(records []Record, next int64, epoch int32) error {
 	var last *Record
 	for i := range records {
@@ -162,8 +157,8 @@ func (r *restorer) add(record *Record) error {
 	}
 	r.records++
 	if r.spec.Kind.Expires() {
-		// Rows before time zero are metadata rows of operators, not windows. The keys of windows and
-		// sessions begin with the time that counts.
+		// Window and session keys start with the time that determines their expiry. A negative time marks an operator's
+		// metadata row.
 		switch start, _, _ := statekey.SplitWindowKey(r.key); {
 		case start < 0:
 			r.newest = max(r.newest, record.Timestamp)
@@ -179,9 +174,12 @@ func (r *restorer) add(record *Record) error {
 	return nil
 }
 
-// expiry returns the time before which windows and sessions have expired. Operators put it into the timestamps of their rows
-// before time zero. It cannot be computed from the retention, because the program that wrote the rows may have had a longer grace, so that
-// its windows are still open. The timestamps of windows prove nothing either: in a backlog, one input partition can be hours ahead.
+// expiry returns the time before which windows and sessions have expired. Operators record this time in the
+// timestamps of their metadata rows.
+//
+// It can't be computed from the current retention, because the program that wrote the rows may have used a longer
+// grace period, leaving older windows open. Nor can it be inferred from the newest window, because one input
+// partition can be hours ahead of the others during a backlog.
 func (r *restorer) expiry() int64 { return max(0, r.newest) }
 
 func (r *restorer) load() error {
@@ -195,8 +193,8 @@ func (r *restorer) load() error {
 	return nil
 }
 
-// Finish makes the restored state readable and durable, with a checkpoint at Next. A standby
-// continues after it.
+// Finish makes the restored state readable and durable, with a checkpoint at Next. A standby may keep adding records
+// afterward.
 func (r *restorer) Finish(ctx context.Context) error {
 	if err := r.load(); err != nil {
 		return err

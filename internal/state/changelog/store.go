@@ -14,27 +14,27 @@ import (
 type Writer interface {
 	// Append copies and writes a record. timestamp is in milliseconds since the epoch. A nil value is a tombstone.
 	Append(timestamp int64, key, value []byte) error
-	// NextOffset returns the offset after the last acknowledged record of Append, or -1 if there is none.
+	// NextOffset returns the offset after the last acknowledged record, or -1 if no record has been acknowledged.
 	NextOffset() int64
 }
 
-// Store is a [state.Store] with its changelog. Restore it first, and call [Store.WriteTo] before the first write. It is
-// not safe for concurrent use, but the result of Engine is.
+// Store is a [state.Store] backed by a changelog. Restore it and call [Store.WriteTo] before the first write. A Store
+// is not safe for concurrent use, but its Engine is.
 type Store struct {
 	*logged
 	writer   Writer
-	restorer *restorer // nil after the restore, and without a changelog
+	restorer *restorer // nil once restored, or if there is no changelog
 	reason   Reason
 	kept     int64 // position of restorer at the last Keep, or -1
 	position state.Position
-	strays   Strays // of the restore, when that has ended
+	strays   Strays // set when the restore finishes
 	written  uint64 // fingerprint of the last record since the last Commit or Abort, or 0
 }
 
-// Open opens a store of a task. bounds are the present ends of its changelog partition, and checkpointInterval is the
-// time after which CheckpointDue reports true.
+// Open opens one of a task's stores. bounds is the current offset range of the store's changelog partition.
+// checkpointInterval controls how often CheckpointDue reports true.
 //
-// For a store without a changelog, Open uses only bounds.Log. The contents are valid as long as that does not change.
+// For a store without a changelog, Open uses only bounds.Log, and clears the store if that ID has changed.
 func Open(ctx context.Context, backend state.Backend, task string, spec state.Spec, bounds Bounds, checkpointInterval time.Duration) (*Store, error) {
 	engine, err := backend.Open(ctx, task, spec)
 	if err != nil {
@@ -77,7 +77,8 @@ func (s *Store) RestoreFrom() (next, end int64, reason Reason) {
 	return s.restorer.next, s.restorer.end, s.reason
 }
 
-// Last returns the last changelog record that a store has while it is being restored, or zero.
+// Last identifies the last changelog record applied to the store. It returns the zero value if no restore is in
+// progress.
 func (s *Store) Last() state.RecordID {
 	if s.restorer == nil {
 		return state.RecordID{}
@@ -85,7 +86,8 @@ func (s *Store) Last() state.RecordID {
 	return s.restorer.last
 }
 
-// StartOver clears a store that was just opened, because its changelog lacks the record of [Store.Last].
+// StartOver clears a newly opened store and restarts its restore. Call it if the record identified by [Store.Last] is
+// missing from the changelog.
 func (s *Store) StartOver(bounds Bounds) error {
 	if err := s.Engine().Clear(); err != nil {
 		return err
@@ -104,17 +106,17 @@ func (s *Store) Abort() {
 	s.logged.Abort()
 }
 
-// LogID returns the id of the changelog for which the store was opened.
+// LogID returns the ID of the store's changelog.
 func (s *Store) LogID() state.LogID { return s.position.Log }
 
-// Restore applies committed changelog records. It ignores those that it has seen, and those after the end. next is the
-// offset after the fetched records, and epoch the leader epoch of the last one, or -1.
+// Restore applies committed changelog records, skipping any that were already applied or are past the end of the
+// restore. next is the offset that follows the fetch, and epoch is the last record's leader epoch, or -1.
 func (s *Store) Restore(records []Record, next int64, epoch int32) error {
 	return s.restorer.Add(records, next, epoch)
 }
 
-// Restored ends the restore. Then the store can be read. It writes the restored rows to disk, which can take minutes.
-// If ctx ends first, it returns an error, and the store must be closed.
+// Restored completes the restore and makes the store readable. It writes the restored rows to disk, which can take
+// minutes. If ctx is done first, it returns an error, and the store must be closed.
 func (s *Store) Restored(ctx context.Context) error {
 	if s.restorer == nil {
 		return nil
@@ -122,7 +124,7 @@ func (s *Store) Restored(ctx context.Context) error {
 	if !s.restorer.Done() {
 		return fmt.Errorf("the restore of store %q has only reached offset %d", s.cfg.Spec.Name, s.restorer.next)
 	}
-	if s.restorer.Reason() != FromCheckpoint || s.restorer.records > 0 { // otherwise the checkpoint has everything
+	if s.restorer.Reason() != FromCheckpoint || s.restorer.records > 0 { // otherwise the checkpoint is already up to date
 		if err := s.keep(ctx); err != nil {
 			return err
 		}
@@ -134,8 +136,8 @@ func (s *Store) Restored(ctx context.Context) error {
 	return s.begin(s.position.Offset)
 }
 
-// End returns the changelog offset after the records that the store has restored or written. Records count when the writer
-// has got their acknowledgement. It is 0 for a store without a changelog.
+// End returns the changelog offset after the last restored record or acknowledged write. It returns 0 for a store
+// without a changelog.
 func (s *Store) End() int64 {
 	if s.writer == nil {
 		return s.position.Offset
@@ -169,16 +171,17 @@ func (s *Store) Checkpoint(now time.Time) error {
 	return s.checkpoint(s.position, now)
 }
 
-// Follow is [Store.Restore] for a standby. It also applies records after the end that the changelog had at Open.
+// Follow applies committed changelog records to a standby. Unlike [Store.Restore], it continues past the end offset
+// that was passed to Open.
 func (s *Store) Follow(records []Record, next int64, epoch int32) error {
 	s.restorer.end = max(s.restorer.end, next)
 	return s.Restore(records, next, epoch)
 }
 
-// CaughtUp notes that a standby has all records that the changelog has now.
+// CaughtUp records that a standby has read its whole changelog as of now.
 func (s *Store) CaughtUp(now time.Time) { s.restorer.asOf = max(s.restorer.asOf, now.UnixMilli()) }
 
-// Keep makes the records that a standby has followed durable.
+// Keep checkpoints a standby, making the records applied so far durable.
 func (s *Store) Keep() error { return s.keep(context.Background()) }
 
 func (s *Store) keep(ctx context.Context) error {
@@ -192,8 +195,8 @@ func (s *Store) keep(ctx context.Context) error {
 	return nil
 }
 
-// Promote prepares the store of a standby for the restore of the remaining records. bounds are the present ends of the
-// changelog. Promote returns false if the store does not match them. Then close it and open it again.
+// Promote turns a standby into an ordinary restore of the remaining records. bounds is the changelog's current offset
+// range. If the store doesn't match it, Promote returns false, and the caller must close and reopen the store.
 func (s *Store) Promote(bounds Bounds) bool {
 	if next := s.restorer.next; !s.position.Log.Matches(bounds.Log) || next < bounds.Start || next > bounds.End {
 		return false

@@ -2,9 +2,10 @@ package rowtable
 
 import "bytes"
 
-// A deletion stays in the table, because it must hide an older row in the store below. If the store has no such row, the
-// table can forget the key at once, and scans need not skip it. An earlier segment may have been saved with the key, so
-// the table appends an entry, which makes [Table.Restore] forget it again.
+// Delete leaves a tombstone in the table, to hide any older row in the underlying store. If there is no older row,
+// the caller can use Forget instead, which removes the key entirely so that scans don't have to skip it. An earlier
+// segment containing the key may already have been saved, so Forget appends an entry that tells [Table.Restore] to
+// remove the key too.
 
 // Forget removes a key from the table, without recording a deletion.
 func (t *Table) Forget(key []byte) {
@@ -14,7 +15,8 @@ func (t *Table) Forget(key []byte) {
 	}
 }
 
-// ForgetBefore is Forget for all keys that are less than bound. It calls Order, and then reads only those rows.
+// ForgetBefore removes all keys less than bound, without recording deletions. It calls Order, so that it needs to
+// visit only those keys.
 func (t *Table) ForgetBefore(bound []byte) {
 	t.detachRanges()
 	if t.forgetBefore(bound) {
@@ -22,7 +24,7 @@ func (t *Table) ForgetBefore(bound []byte) {
 	}
 }
 
-// forgetKey reports whether the table had the key.
+// forgetKey removes key and reports whether it was present.
 func (t *Table) forgetKey(key []byte) bool {
 	found := t.unlink(key)
 	if found && t.order != nil {
@@ -31,7 +33,7 @@ func (t *Table) forgetKey(key []byte) bool {
 	return found
 }
 
-// forgetBefore reports whether the table had such keys.
+// forgetBefore removes the keys less than bound and reports whether there were any.
 func (t *Table) forgetBefore(bound []byte) (found bool) {
 	t.Order()
 	t.order.ascend(nil, func(key []byte) bool {
@@ -45,7 +47,7 @@ func (t *Table) forgetBefore(bound []byte) (found bool) {
 	return found
 }
 
-// unlink turns the row of a key into garbage. It reports whether there was one.
+// unlink removes key from the hash index and marks its row as garbage. It reports whether the key was present.
 func (t *Table) unlink(key []byte) bool {
 	if t.Len() == 0 {
 		return false

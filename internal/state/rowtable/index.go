@@ -2,11 +2,11 @@ package rowtable
 
 import "hash/maphash"
 
-// slot locates a row. It is zero if it is free.
+// slot is an index entry that locates a row. A zero slot is free.
 //
-//	| hash of the key (27 bits) | low bits of the number of the segment (22) | offset in the segment (15) |
+//	| key hash (27 bits) | low bits of segment number (22) | offset in segment (15) |
 //
-// The hash is enough to move a slot, so the index never reads keys when it grows.
+// Because the slot includes the hash, the index can grow without reading any keys.
 type slot uint64
 
 const (
@@ -16,7 +16,7 @@ const (
 	hashShift   = offsetBits + segmentBits
 )
 
-// MaxBytes is the size up to which slots can address the rows of a table in any case.
+// MaxBytes is the table size up to which slots are guaranteed to be able to address every row.
 const MaxBytes = 1 << 30
 
 // hashOf returns a hash that fits into a slot and is not zero.
@@ -29,7 +29,7 @@ func newSlot(hash uint32, segment uint64, offset int) slot {
 func (s slot) hash() uint32 { return uint32(s >> hashShift) }
 func (s slot) offset() int  { return int(s & (1<<offsetBits - 1)) }
 
-// segment returns the position of the segment in a queue that begins with the number first.
+// segment returns the index of the slot's segment in Table.segments, given the number of the first segment.
 func (s slot) segment(first uint64) uint64 { return (uint64(s>>offsetBits) - first) & segmentMask }
 
 // index is a hash table of slots with linear probing. Its size is zero or a power of two.
@@ -74,7 +74,8 @@ func (x *index) resize(size int) {
 	}
 }
 
-// search returns the position of the first slot that equals s, from the position of a hash on. It must exist.
+// search probes from hash's home position, and returns the position of the first slot equal to s. Such a slot must
+// exist.
 func (x *index) search(hash uint32, s slot) int {
 	i, mask := int(hash), len(x.slots)-1
 	for x.slots[i&mask] != s {
@@ -83,7 +84,8 @@ func (x *index) search(hash uint32, s slot) int {
 	return i & mask
 }
 
-// remove frees the slot at a position. A search stops at a free slot, so later slots move up to close the gap.
+// remove frees the slot at position gap. Probing stops at a free slot, so later slots are shifted back to close the
+// gap.
 func (x *index) remove(gap int) {
 	mask := len(x.slots) - 1
 	for i := (gap + 1) & mask; x.slots[i] != 0; i = (i + 1) & mask {

@@ -6,17 +6,17 @@ import (
 	"sort"
 )
 
-// order is a sorted set of keys. It is a list of chunks, like the leaves of a B+ tree, so that an insertion moves only
-// the keys of one chunk.
+// order is a sorted set of keys. It is a list of chunks, like the leaves of a B+ tree, so an insertion moves keys
+// only within one chunk.
 //
-// It has copies of the keys, and not the slots of their rows. That needs more memory, but a search does not jump between
-// segments, and a row that gets a new value or moves to another segment changes nothing here.
+// It stores copies of the keys rather than references to their rows. This takes more memory, but searches don't jump
+// between segments, and updating or moving a row doesn't affect the set.
 type order struct {
 	chunks []*chunk // none is empty
 	bytes  int
 }
 
-// chunk has up to chunkKeys keys. Key i ends at ends[i], where the next one begins.
+// chunk holds up to chunkKeys concatenated keys. ends[i] is the offset just past key i.
 type chunk struct {
 	keys []byte
 	ends []int32
@@ -40,7 +40,7 @@ func (c *chunk) start(i int) int32 {
 
 func (c *chunk) key(i int) []byte { return c.keys[c.start(i):c.ends[i]] }
 
-// shift moves the ends from position i on.
+// shift adds the given amount to every offset in ends[i:].
 func (c *chunk) shift(i int, by int32) {
 	for ; i < len(c.ends); i++ {
 		c.ends[i] += by
@@ -58,7 +58,7 @@ func (c *chunk) part(i, j int) chunk {
 // of chunks.
 func (o *order) seek(key []byte) (n, i int) {
 	reaches := func(n int) bool { return bytes.Compare(o.chunks[n].key(o.chunks[n].len()-1), key) >= 0 }
-	if len(o.chunks) == 0 || !reaches(len(o.chunks)-1) { // keys that begin with a time mostly go to the end
+	if len(o.chunks) == 0 || !reaches(len(o.chunks)-1) { // fast path: time-prefixed keys are usually appended
 		return len(o.chunks), 0
 	}
 	n = sort.Search(len(o.chunks), reaches)
@@ -66,7 +66,7 @@ func (o *order) seek(key []byte) (n, i int) {
 	return n, sort.Search(c.len(), func(i int) bool { return bytes.Compare(c.key(i), key) >= 0 })
 }
 
-// insert adds a key that the set does not have.
+// insert adds a key, which must not already be in the set.
 func (o *order) insert(key []byte) {
 	n, i := o.seek(key)
 	if n == len(o.chunks) {
@@ -92,7 +92,7 @@ func (o *order) insert(key []byte) {
 	o.bytes += c.bytes()
 }
 
-// remove removes a key that the set has.
+// remove removes a key, which must be in the set.
 func (o *order) remove(key []byte) {
 	n, i := o.seek(key)
 	o.cut(n, i, i+1)
@@ -128,7 +128,7 @@ func (o *order) cut(n, i, j int) {
 	o.bytes += c.bytes()
 }
 
-// ascend calls visit for the keys that are not less than from, until it returns false.
+// ascend calls visit for each key >= from in ascending order, until visit returns false.
 func (o *order) ascend(from []byte, visit func(key []byte) bool) {
 	for n, i := o.seek(from); n < len(o.chunks); n, i = n+1, 0 {
 		for c := o.chunks[n]; i < c.len(); i++ {
@@ -139,7 +139,7 @@ func (o *order) ascend(from []byte, visit func(key []byte) bool) {
 	}
 }
 
-// descend calls visit for the keys that are less than to, the greatest first, until it returns false. A nil bound is open.
+// descend calls visit for each key < to in descending order, until visit returns false. A nil bound means unbounded.
 func (o *order) descend(to []byte, visit func(key []byte) bool) {
 	n, i := len(o.chunks), 0
 	if to != nil {

@@ -8,19 +8,21 @@ import (
 
 // Range is a snapshot of the rows between two keys. It can be read while another goroutine writes to the table.
 //
-// Most readers want only the first rows. So the range of an ordered table reads them in growing pages, and stays attached
-// to the table in between. A write first makes all attached ranges read the rest of their rows.
+// Most readers want only the first few rows, so a Range over an ordered table loads them lazily, in pages of
+// increasing size. Meanwhile it stays attached to the table. To preserve the snapshot, a write first makes every
+// attached Range load its remaining rows.
 type Range struct {
 	table   *Table
 	reverse bool
-	// rows are the next rows. If they are not sorted, they are a heap after the first call of Next.
+	// rows holds the rows that are loaded but not yet returned. If they are unsorted, the first call to Next arranges
+	// them into a heap.
 	rows           []Row
 	sorted, isHeap bool
-	first          [4]Row // memory of the first page
-	page           int    // size of the next page, or 0 if rows are the last ones
+	first          [4]Row // backing array for the first page
+	page           int    // size of the next page, or 0 if there are no more pages
 
-	// Table.mu guards these. The rows in [from, to) have not been read from the table, and rest has those that a write
-	// has read. If hasFrom is set, the row of from has been read too.
+	// These fields are guarded by Table.mu. [from, to) is the key range still to be loaded, and hasFrom makes its lower
+	// bound exclusive. rest holds the rows that were loaded when a write detached the Range.
 	from, to []byte
 	hasFrom  bool
 	rest     []Row
@@ -28,8 +30,8 @@ type Range struct {
 
 const largestPage = 256
 
-// Range returns the rows in [from, to). A nil bound is open. Unless the table is ordered, it reads all rows of the table.
-// Close the result.
+// Range returns the rows in [from, to), where a nil bound means unbounded. If the table isn't ordered, Range scans
+// all of it. The caller must close the result.
 func (t *Table) Range(from, to []byte, reverse bool) *Range {
 	t.ranges.Add(1)
 	r := &Range{table: t, reverse: reverse, sorted: t.Ordered(), from: from, to: to}
@@ -60,7 +62,7 @@ func (r *Range) covers(key []byte) bool {
 	return bytes.Compare(key, r.from) >= 0 && (r.to == nil || bytes.Compare(key, r.to) < 0)
 }
 
-// read appends the next rows of an ordered table to an empty list, at most limit.
+// read loads up to limit rows from an ordered table into rows, which must be empty.
 func (r *Range) read(rows []Row, limit int) []Row {
 	visit := func(key []byte) bool {
 		if !r.covers(key) {
@@ -88,7 +90,7 @@ func (r *Range) read(rows []Row, limit int) []Row {
 	return rows
 }
 
-// detachRanges must precede each change of the rows.
+// detachRanges makes every attached Range load its remaining rows. It must be called before any row changes.
 func (t *Table) detachRanges() {
 	if t.ranges.Load() == 0 {
 		return
@@ -115,7 +117,7 @@ func (r *Range) nextPage() {
 	r.page = min(2*r.page, largestPage)
 }
 
-// Close ends the use of the rows.
+// Close releases the snapshot. Its rows must not be used afterward.
 func (r *Range) Close() {
 	t := r.table
 	if r.page > 0 {
@@ -176,7 +178,8 @@ func compare(a, b []byte, reverse bool) int {
 // Visitor receives the keys and values of a scan, until it returns false.
 type Visitor = func(key, value []byte) bool
 
-// Merge scans newer rows on top of an older store. Both must have the same order.
+// Merge visits the union of newer rows and an older store, with newer rows and deletions taking precedence. Both
+// inputs must be sorted in the same direction.
 func Merge(newer func() (Row, bool), older func(Visitor) error, reverse bool, visit Visitor) error {
 	row, ok := newer()
 	more := true

@@ -17,15 +17,15 @@ const SegmentBytes = 1 << offsetBits
 
 const (
 	flagDeleted  = 1 << iota
-	flagReplaced // the entry is not, or no longer, the latest row of a key
-	// These mark the entries of Forget and ForgetBefore, which also have flagReplaced.
+	flagReplaced // the entry isn't a key's current row
+	// These flags mark entries written by Forget and ForgetBefore. Such entries also have flagReplaced set.
 	flagForget
 	flagForgetBefore
 )
 
 const (
-	// segmentOverhead counts as garbage for each segment, so that the owner merges small segments. It also keeps their
-	// number within segmentBits.
+	// segmentOverhead is the number of bytes charged as garbage per segment, which prompts the owner to merge small
+	// segments. It also keeps the segment count within segmentBits.
 	segmentOverhead = 512
 	maxHeaderSize   = 1 + 2*binary.MaxVarintLen32
 )
@@ -71,10 +71,11 @@ func (t *Table) append(hash uint32, key, value []byte, flags byte) slot {
 	return newSlot(hash, t.first+uint64(last), offset)
 }
 
-// spareSegments has the memory of tables that were reset. The garbage collector frees it when a burst of writes has ended.
+// spareSegments recycles segments from tables that were reset. The garbage collector empties the pool after a burst
+// of writes.
 var spareSegments = sync.Pool{New: func() any { return new([SegmentBytes]byte) }}
 
-// roll begins a segment for a row of this size.
+// roll starts a new segment with room for a row of the given size.
 func (t *Table) roll(size int) {
 	if last := len(t.segments) - 1; last >= 0 && cap(t.segments[last])-len(t.segments[last]) > SegmentBytes/4 {
 		t.segments[last] = bytes.Clone(t.segments[last]) // Bytes does not count unused capacity
@@ -86,14 +87,14 @@ func (t *Table) roll(size int) {
 	t.segments = append(t.segments, spareSegments.Get().(*[SegmentBytes]byte)[:0])
 }
 
-// Segments returns the numbers of the segments: from first up to, but not including, next.
+// Segments returns the range of segment numbers in use, [first, next).
 func (t *Table) Segments() (first, next uint64) { return t.first, t.first + uint64(len(t.segments)) }
 
 // Segment returns the bytes of a segment. They are valid until the next write.
 func (t *Table) Segment(number uint64) []byte { return t.segments[number-t.first] }
 
-// Seal sends all further writes to new segments. So a copy of the present segments stays valid: together with copies of
-// the later ones, it restores the table.
+// Seal directs all further writes to new segments. Saved copies of the existing segments therefore stay valid, and
+// only later segments need to be saved next time.
 func (t *Table) Seal() { _, t.sealed = t.Segments() }
 
 // StartAt sets the number of the first segment of an empty table.
@@ -144,8 +145,8 @@ func (t *Table) Oldest(n int) iter.Seq[Row] {
 	}
 }
 
-// Drop removes the oldest n segments, and forgets their keys. If keep is set, their current rows move to the newest
-// segment instead.
+// Drop removes the oldest n segments and forgets their keys. If keep is set, it moves their live rows to the newest
+// segment instead of forgetting them.
 func (t *Table) Drop(n int, keep bool) {
 	t.detachRanges()
 	if n >= len(t.segments) {

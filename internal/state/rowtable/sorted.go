@@ -8,7 +8,8 @@ import (
 	"slices"
 )
 
-// sortEntry locates a row during a sort. It has eight bytes of the key, so that most comparisons do not read the row.
+// sortEntry locates a row during a sort. It caches eight bytes of the key, so that most comparisons don't touch the
+// row.
 type sortEntry struct {
 	digits          uint64
 	segment, offset uint32
@@ -17,8 +18,8 @@ type sortEntry struct {
 // SortBytes is the memory that [Table.Sorted] needs for each row.
 const SortBytes = 16
 
-// Sorted returns the current rows of the oldest n segments in the order of their keys, and their number. The result is
-// valid until the next write.
+// Sorted returns the live rows of the oldest n segments in key order, along with the row count. The iterator is valid
+// until the next write.
 func (t *Table) Sorted(n int) (iter.Seq[Row], int) {
 	count := 0
 	for range t.Oldest(n) {
@@ -38,7 +39,7 @@ func (t *Table) Sorted(n int) (iter.Seq[Row], int) {
 	return func(yield func(Row) bool) {
 		for batch := range slices.Chunk(entries, PrefetchKeys) {
 			var rows [PrefetchKeys]Row
-			for i, e := range batch { // the processor overlaps these loads, see Prefetch
+			for i, e := range batch { // the CPU overlaps these loads; see Prefetch
 				rows[i] = t.rowOf(e)
 			}
 			for _, row := range rows[:len(batch)] {
@@ -52,8 +53,9 @@ func (t *Table) Sorted(n int) (iter.Seq[Row], int) {
 
 func (t *Table) rowOf(e sortEntry) Row { return decode(t.segments[e.segment][e.offset:]).Row }
 
-// sortFrom sorts entries whose keys are equal before depth, and whose digits are the eight bytes at depth. Where these are
-// equal too, as for the keys of one window, it continues with the next eight.
+// sortFrom sorts entries whose keys share their first depth bytes. Each entry's digits must hold the next eight
+// bytes. For runs of entries that tie on those bytes too, such as the keys of one window, it recurses on the
+// following eight.
 func (t *Table) sortFrom(entries []sortEntry, depth int) {
 	const fewEntries, deepest = 8, 64
 	slices.SortFunc(entries, func(a, b sortEntry) int { return cmp.Compare(a.digits, b.digits) })
@@ -75,7 +77,7 @@ func (t *Table) sortFrom(entries []sortEntry, depth int) {
 	}
 }
 
-// digitsAt returns the eight bytes of a key at a position as a number. Missing bytes are zero.
+// digitsAt returns key[at:at+8] as a big-endian number, padded with zeros.
 func digitsAt(key []byte, at int) uint64 {
 	var digits [8]byte
 	copy(digits[:], key[min(at, len(key)):])

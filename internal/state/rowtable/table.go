@@ -1,13 +1,13 @@
-// Package rowtable is a hash table of encoded rows. It holds the recent writes of a store in front of older ones, so
-// it remembers deletions too.
+// Package rowtable implements a hash table of encoded rows. It serves as a write buffer on top of a store's older
+// data, so it records deletions as well as values.
 //
-// The table has no pointer and no allocation for each row, so millions of rows cost the garbage collector nothing. Rows
-// are appended to a queue of segments, and an index maps keys to their latest rows. A row of the same size is
-// overwritten in place until its segment is sealed. The owner reclaims memory from the oldest end of the queue. This is
-// the hybrid log of FASTER (Chandramouli et al., SIGMOD 2018).
+// The table needs no per-row pointers or allocations, so millions of rows add no work for the garbage collector. Rows
+// are appended to a queue of segments, and an index maps each key to its latest row. An update of the same size
+// overwrites the row in place, unless its segment has been sealed. The owner reclaims memory from the oldest end of
+// the queue. This design is FASTER's hybrid log (Chandramouli et al., SIGMOD 2018).
 //
-// A hash table has no order, so a scan reads all rows. A table that is scanned often can also keep its keys sorted, see
-// [Table.Order].
+// A hash table is unordered, so a scan must read every row. A table that is scanned often can also keep its keys
+// sorted; see [Table.Order].
 package rowtable
 
 import (
@@ -24,20 +24,20 @@ type Table struct {
 	index    index
 	order    *order // nil before Order
 	segments [][]byte
-	// first is the number of segments[0]. Segments with a number below sealed never get new values.
+	// first is the segment number of segments[0]. Segments numbered below sealed never receive new values.
 	first, sealed uint64
 	// used is the size of all segments, and live the size of the current rows, including deletions.
 	used, live int
-	// ranges counts the open results of Range, whose rows must not be overwritten.
+	// ranges counts the open Ranges. While there are any, rows must not be overwritten in place.
 	ranges atomic.Int32
-	// attached are the open results of Range that have not read all their rows from the table. mu guards them.
+	// attached lists the open Ranges that haven't loaded all of their rows yet. It is guarded by mu.
 	mu       sync.Mutex
 	attached []*Range
-	// prefetched keeps the compiler from removing the loads of Prefetch.
+	// prefetched keeps the compiler from optimizing away Prefetch's loads.
 	prefetched byte
 }
 
-// Row is the latest write of a key. It refers to the memory of its table.
+// Row is the latest write for a key. It points into the table's memory.
 type Row struct {
 	data    []byte
 	keySize uint32
@@ -51,7 +51,7 @@ func (r Row) Key() []byte { return r.data[:r.keySize:r.keySize] }
 // Value returns the value of a row that is not deleted. It is valid until the next write to the table.
 func (r Row) Value() []byte { return r.data[r.keySize:] }
 
-// seed keeps producers from choosing keys that collide. No result depends on it.
+// seed is random so that producers can't craft colliding keys. It never affects results.
 var seed = maphash.MakeSeed()
 
 // Len returns the number of keys, including deleted ones.
@@ -66,14 +66,14 @@ func (t *Table) Bytes() int {
 	return size
 }
 
-// Order makes the table keep its keys sorted from now on, so that Range reads only the rows that it returns. That costs a
-// second copy of each key, and a search for each new one. Order is a write.
+// Order makes the table keep its keys sorted from now on, so that Range reads only the rows it returns. The cost is a
+// second copy of each key, and a search on each insertion. For concurrency purposes, Order counts as a write.
 func (t *Table) Order() {
 	if t.order != nil {
 		return
 	}
 	keys := make([][]byte, 0, t.Len())
-	for _, s := range t.index.slots { // All would also return the rows that Restore has not reached yet
+	for _, s := range t.index.slots { // don't use t.All, which would include rows that Restore hasn't indexed yet
 		if s != 0 {
 			keys = append(keys, decode(t.segments[s.segment(t.first)][s.offset():]).Key())
 		}
@@ -88,7 +88,7 @@ func (t *Table) Order() {
 // Ordered reports whether the table keeps its keys sorted.
 func (t *Table) Ordered() bool { return t.order != nil }
 
-// Garbage returns the part of Bytes that replaced rows and the segments themselves need.
+// Garbage returns the number of bytes taken up by replaced rows and per-segment overhead.
 func (t *Table) Garbage() int { return t.used - t.live + segmentOverhead*len(t.segments) }
 
 // Get returns the latest write of a key.
@@ -109,8 +109,8 @@ func (t *Table) Delete(key []byte) { t.write(key, nil, flagDeleted) }
 // PrefetchKeys is the maximum number of keys for Prefetch.
 const PrefetchKeys = 32
 
-// Prefetch loads the rows of keys into the processor's cache before they are written. In a large table, each write
-// waits for main memory twice. The loads here do not depend on each other, so the processor overlaps them.
+// Prefetch loads the given keys' rows into the CPU cache ahead of writing them. In a large table, each write would
+// otherwise stall on two cache misses. The loads here are independent, so the CPU can overlap them.
 func (t *Table) Prefetch(keys [][]byte) {
 	const fitsInCache = 1 << 14
 	slots := t.index.slots
@@ -152,7 +152,7 @@ func (t *Table) DeleteBefore(bound []byte) {
 // All returns the latest write of each key. The order depends only on the sequence of writes.
 func (t *Table) All() iter.Seq[Row] { return t.Oldest(len(t.segments)) }
 
-// Reset removes all rows and the order. Any table can then reuse their memory.
+// Reset empties the table and makes it unordered again. Its segments are recycled for use by any table.
 func (t *Table) Reset() {
 	for _, s := range t.segments {
 		if cap(s) == SegmentBytes {
@@ -168,7 +168,7 @@ func (t *Table) Reset() {
 	t.live = 0
 }
 
-// find returns the slot and the entry of a key, or the free slot for it and a zero entry.
+// find returns key's slot and entry. If the key is absent, it returns the free slot to use and a zero entry.
 func (t *Table) find(key []byte, hash uint32) (*slot, entry) {
 	slots := t.index.slots
 	for i, mask := int(hash), len(slots)-1; ; i++ {
@@ -198,7 +198,8 @@ func (t *Table) write(key, value []byte, flags byte) {
 	*s = t.append(hash, key, value, flags)
 }
 
-// succeed accounts for a new row of a key in the place of old, which is zero for a new key.
+// succeed updates the bookkeeping when a new row is written for key. old is the entry being replaced, or zero if the
+// key is new.
 func (t *Table) succeed(key []byte, old entry) {
 	if old.flags != nil {
 		t.replace(old)
@@ -210,7 +211,7 @@ func (t *Table) succeed(key []byte, old entry) {
 	}
 }
 
-// replace turns a row into garbage.
+// replace marks a row as garbage.
 func (t *Table) replace(old entry) {
 	*old.flags |= flagReplaced
 	t.live -= old.size

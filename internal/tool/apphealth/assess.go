@@ -1,5 +1,6 @@
-// Package apphealth answers the question whether a stream app is healthy. A [Gatherer] collects [Facts] from the cluster and
-// from the app's processes, and [Assess] draws the conclusion. The console and the leat command only present the result.
+// Package apphealth determines whether a stream app is healthy. A [Gatherer] collects [Facts] from the cluster and
+// from the app's processes, and [Assess] turns the facts into a verdict and a list of problems. The console and the
+// leat command both display this assessment, so they always agree.
 package apphealth
 
 import (
@@ -14,12 +15,11 @@ import (
 // Verdict sums up an app's health in one word.
 type Verdict string
 
-// The verdicts. An app gets the first one that applies.
+// The possible verdicts. [Assess] picks the first one that applies.
 const (
 	// Failing means that the app has a critical problem. A crashed app is failing.
 	Failing Verdict = "failing"
-	// Stopped means that the app is known to have been stopped on purpose. It can still have a warning about the
-	// work that is waiting for it.
+	// Stopped means that the app was stopped on purpose. A stopped app can still have a warning about its backlog.
 	Stopped Verdict = "stopped"
 	// Warning means that the app has a problem whose severity is [status.Warning].
 	Warning Verdict = "warning"
@@ -35,7 +35,8 @@ type Assessment struct {
 	// or unknown. It is resetting, rescaling or half-restored while that operation is incomplete.
 	State   string  `json:"state"`
 	Verdict Verdict `json:"health"`
-	// Problems is ordered by severity. It is nil instead of empty if problems may have been overlooked.
+	// Problems is sorted by severity. If no problems were found, it is empty after a complete check and nil after an
+	// incomplete one.
 	Problems  []status.Problem `json:"problems"`
 	Unchecked []Gap            `json:"unchecked,omitempty"`
 }
@@ -43,16 +44,16 @@ type Assessment struct {
 // Gap is something that couldn't be checked.
 type Gap struct {
 	Title string `json:"title"`
-	// Reason can quote an untrusted process.
+	// Reason may contain text from an untrusted process.
 	Reason string `json:"reason"`
 }
 
 const (
-	// DeployTime is how long records may wait for a stopped app before that is a problem.
+	// DeployTime is how long an app may be stopped before its backlog is reported as a problem.
 	DeployTime = time.Minute
-	// maxProblems limits the problems of one process, which can report anything.
+	// maxProblems caps the number of problems accepted from one process, because processes are untrusted.
 	maxProblems = 200
-	// rebuildPrefix starts the titles that are about one of the app's rebuilds.
+	// rebuildPrefix is prepended to the titles of problems and gaps that concern one of the app's rebuilds.
 	rebuildPrefix = "Rebuild: "
 )
 
@@ -85,7 +86,7 @@ func Assess(f *Facts, now time.Time) Assessment {
 	return a
 }
 
-// ProblemCount returns the number of known problems, without the hints.
+// ProblemCount returns the number of known problems, not counting hints.
 func (a *Assessment) ProblemCount() int { return len(a.Problems) - a.count(status.Hint) }
 
 func (a *Assessment) count(severity string) (n int) {
@@ -112,7 +113,7 @@ func (a *Assessment) addRebuild(id string, rebuild Assessment) {
 	}
 }
 
-// lockedState returns the state of an app that isn't allowed to start, or "".
+// lockedState returns the state that prevents the app from starting, such as "retired", or "" if the app may start.
 func (f *Facts) lockedState() string {
 	switch {
 	case f.Mark == plantopic.Retired:
@@ -140,7 +141,7 @@ func (f *Facts) hasCrashed() bool { return f.isAbsent() && f.Intent == plantopic
 func (f *Facts) problems(now time.Time) (problems []status.Problem) {
 	for _, answer := range f.answers() {
 		for _, p := range answer.Problems[:min(len(answer.Problems), maxProblems)] {
-			// A process repeats the problems of the rebuild that it hosts.
+			// A process that hosts a rebuild also reports the rebuild's problems. Don't list them twice.
 			isAssessedSeparately := slices.ContainsFunc(f.Rebuilds, func(r *Facts) bool { return r.App == p.Rebuild && len(r.answers()) > 0 })
 			if !isAssessedSeparately {
 				problems = append(problems, p)
@@ -164,7 +165,7 @@ func (f *Facts) problems(now time.Time) (problems []status.Problem) {
 	switch {
 	case f.hasCrashed():
 		problems = append(problems, status.Problem{Kind: status.Down})
-	case isOverdue && isIncomplete: // the backlog says nothing here, because the operation may have deleted the offsets
+	case isOverdue && isIncomplete: // ignore the backlog: the operation may have deleted the committed offsets
 		problems = append(problems, status.Problem{Kind: status.Stopped, Subject: operation})
 	case isOverdue && f.isAbsent() && f.Backlog > 0:
 		problems = append(problems, status.Problem{Kind: status.Stopped, Count: f.Backlog})

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// Facts is what could be found out about an app, and why the rest couldn't.
+// Facts holds the information gathered about an app, along with any errors that left it incomplete.
 type Facts struct {
 	App string
 
@@ -22,8 +22,8 @@ type Facts struct {
 
 	// These fields come from the app's plan topic. They are incomplete if PlanErr is set. As long as a process answers,
 	// only Stalls is needed, and the others may be empty.
-	Stalls     []plantopic.Stall // of the processes that haven't been able to join the group
-	Manifest   *deploy.Manifest  // nil if there is none that this release can read
+	Stalls     []plantopic.Stall // reported by processes that haven't been able to join the group
+	Manifest   *deploy.Manifest  // nil if the manifest is missing or this release can't read it
 	Mark       plantopic.MarkState
 	Intent     plantopic.Intent
 	IntentTime time.Time
@@ -50,7 +50,7 @@ func (f *Facts) answers() (answers []*status.Status) {
 	return answers
 }
 
-// mayBeRunning also counts a process that has stalled before it could join the group.
+// mayBeRunning reports whether the app might have a live process, including one that stalled before joining the group.
 func (f *Facts) mayBeRunning() bool {
 	return len(f.Processes) > 0 || len(f.Stalls) > 0 || f.GroupErr != nil
 }
@@ -60,8 +60,8 @@ func (f *Facts) RunningRebuilds() []*Facts {
 	return slices.DeleteFunc(slices.Clone(f.Rebuilds), func(r *Facts) bool { return !r.mayBeRunning() })
 }
 
-// RebuildProgress returns a rebuild's progress, or nil if none of its processes reports any. Each process counts from its
-// own start, so the report with the greatest total covers the most.
+// RebuildProgress returns a rebuild's progress, or nil if no process reports any. Each process measures progress from
+// its own start, so RebuildProgress picks the report with the largest total.
 func (f *Facts) RebuildProgress() (longest *report.Rebuild) {
 	for _, answer := range f.answers() {
 		r := answer.Rebuild

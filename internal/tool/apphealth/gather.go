@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-// maxProcesses limits the work for an app, because any client can join a group.
+// maxProcesses caps the number of processes queried per app, because any client can join the app's group.
 const maxProcesses = 100
 
 // Gatherer collects the [Facts] about apps.
@@ -24,11 +24,11 @@ type Gatherer struct {
 	Client *client.Client
 	// Apps lists the IDs among which the gatherer looks for an app's rebuilds.
 	Apps []string
-	// Ask asks a process's query port, and is called concurrently. The assessment needs the fields State, Paused, Problems
-	// and Rebuild. Timeout limits the wait for all of an app's processes.
+	// Ask fetches a process's status from its query port. It is called concurrently, and must fill in at least State,
+	// Paused, Problems and Rebuild. Timeout is the deadline for querying all of an app's processes.
 	Ask     func(context.Context, Process) (*status.Status, error)
 	Timeout time.Duration
-	// Excludes reports whether a topic must not be looked at. It can be nil.
+	// Excludes, if not nil, reports whether the gatherer must ignore a topic.
 	Excludes func(topic string) bool
 }
 
@@ -41,14 +41,15 @@ func IsApp(ctx context.Context, c *client.Client, id string) (bool, error) {
 	return len(stalls) > 0, err
 }
 
-// Gather returns the facts about an app and its rebuilds. Errors are facts too.
+// Gather collects the facts about an app and its rebuilds. Errors are recorded in the result rather than returned.
 func (g *Gatherer) Gather(ctx context.Context, app string) *Facts {
 	rebuilds := slices.DeleteFunc(slices.Clone(g.Apps), func(id string) bool {
 		owner, isRebuild := plan.RebuildOwner(id)
 		return !isRebuild || owner != app
 	})
 	f := &Facts{App: app}
-	// A process notes its stop before it leaves the group. If we read the plan topic first, a stop could look like a crash.
+	// Read the group before the plan topic. A process records a clean stop in the plan topic and then leaves the group,
+	// so in the other order a clean stop could look like a crash.
 	f.GroupErr = g.readGroup(ctx, f)
 	g.askProcesses(ctx, f)
 	hasAnswers := len(f.answers()) > 0
@@ -104,7 +105,7 @@ func (g *Gatherer) backlog(ctx context.Context, app string) (sum int64, err erro
 func (g *Gatherer) askProcesses(ctx context.Context, f *Facts) {
 	ctx, cancel := context.WithTimeout(ctx, g.Timeout)
 	defer cancel()
-	var asking sync.WaitGroup // all at once, so that silent processes can't use up the time of the others
+	var asking sync.WaitGroup // in parallel, so that one unresponsive process can't use up the whole timeout
 	for i := range f.Processes {
 		p := &f.Processes[i]
 		if i >= maxProcesses {
@@ -116,7 +117,8 @@ func (g *Gatherer) askProcesses(ctx context.Context, f *Facts) {
 	asking.Wait()
 }
 
-// readPlanTopic reads the stalls, and the other facts if everything is set.
+// readPlanTopic reads the stalls from the app's plan topic. If everything is true, it also reads the manifest, mark
+// and intent.
 func (g *Gatherer) readPlanTopic(ctx context.Context, f *Facts, everything bool) (err error) {
 	if g.excludes(plan.ManifestTopicName(f.App)) {
 		return fmt.Errorf("the topic is excluded: %w", client.ErrNotAuthorized)

@@ -1,5 +1,6 @@
-// Package backup passes the backup of a running broker to `leat broker backup`, over HTTP on a Unix socket in the data directory.
-// A backup contains all records and credentials, so it is only for the user who owns the files anyway.
+// Package backup streams a backup from a running broker to `leat broker backup`, using HTTP over a Unix socket in the
+// data directory. A backup contains every record and credential, so only the user who owns the data files can reach
+// the socket.
 package backup
 
 import (
@@ -15,15 +16,15 @@ import (
 	"runtime"
 )
 
-// InProgram is the directory of the broker of a program, in the data directory of the program.
+// InProgram is the subdirectory of a program's data directory that holds its embedded broker's data.
 const InProgram = "broker"
 
-// Unavailable is the message for the log if [Serve] fails.
+// Unavailable is the message to log if [Serve] fails.
 const Unavailable = "cannot create a socket in the data directory: `leat broker backup` will not work"
 
 const (
 	controlDir    = ".control"
-	resultTrailer = "Leat-Result" // "ok" or an error, which can come after a part of the archive
+	resultTrailer = "Leat-Result" // "ok" or an error; a trailer, because the backup can fail halfway
 )
 
 // withSocket calls use with the address of the socket.
@@ -34,13 +35,14 @@ func withSocket[T any](dataDir string, use func(network, address string) (T, err
 	}
 	defer dir.Close()
 	address := filepath.Join(dir.Name(), "socket")
-	if len(address) > 100 && runtime.GOOS == "linux" { // too long for the address of a socket
+	if len(address) > 100 && runtime.GOOS == "linux" { // too long for a socket address
 		address = fmt.Sprintf("/proc/self/fd/%d/socket", dir.Fd())
 	}
 	return use("unix", address)
 }
 
-// Serve offers the backups that write makes, until stop is called. The broker must have its data directory locked until then.
+// Serve listens for backup requests, and calls write for each one. The broker must keep its data directory locked
+// until it has called stop.
 func Serve(dataDir string, write func(io.Writer) error) (stop func(), err error) {
 	dir := filepath.Join(dataDir, controlDir)
 	if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)); err != nil {
@@ -50,7 +52,7 @@ func Serve(dataDir string, write func(io.Writer) error) (stop func(), err error)
 	if err != nil {
 		return nil, err
 	}
-	listener.(*net.UnixListener).SetUnlinkOnClose(false) // its address may have become invalid
+	listener.(*net.UnixListener).SetUnlinkOnClose(false) // a /proc/self/fd address is no longer valid by then
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /backup", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Trailer", resultTrailer)
@@ -69,7 +71,8 @@ func Serve(dataDir string, write func(io.Writer) error) (stop func(), err error)
 	}, nil
 }
 
-// Fetch writes a backup to w. dataDir is that of a running broker, or of a program with a broker of its own.
+// Fetch writes a backup to w. dataDir is the data directory of a running broker, or of a program with an embedded
+// broker.
 func Fetch(ctx context.Context, dataDir string, w io.Writer) error {
 	if _, err := os.Stat(filepath.Join(dataDir, InProgram, controlDir)); err == nil {
 		dataDir = filepath.Join(dataDir, InProgram)

@@ -18,16 +18,16 @@ import (
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-// aclFlags describe ACLs: all combinations of the values.
+// aclFlags holds the flags of `leat acl`. They describe one ACL for each combination of their values.
 type aclFlags struct {
 	principals, hosts, operations []string
-	names                         map[string]*[]string // by the type of the resource
+	names                         map[string]*[]string // keyed by resource type
 	cluster, prefixed, deny       bool
 }
 
 const aclOperations = "read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action, idempotent-write or all"
 
-// aclCommand completes cmd. The command parses its flags, connects, and calls run with the result.
+// aclCommand adds the ACL flags to cmd, and sets it up to parse them, connect, and pass the parsed value to run.
 func aclCommand[T any](c *connection, parse func(*aclFlags) (T, error), run func(*session, context.Context, T) error, cmd *cobra.Command) *cobra.Command {
 	var f aclFlags
 	cmd.Args = cobra.NoArgs
@@ -47,23 +47,24 @@ func aclCommand[T any](c *connection, parse func(*aclFlags) (T, error), run func
 		f.names[kind] = flags.StringArray(kind, nil, "`NAME` of a "+strings.ReplaceAll(kind, "-", " ")+", or '*' for all; may be repeated")
 	}
 	flags.BoolVar(&f.cluster, "cluster", false, "use the cluster as the resource")
-	flags.BoolVar(&f.prefixed, "prefixed", false, "use the names as prefixes")
-	flags.BoolVar(&f.deny, "deny", false, "use ACLs that deny")
+	flags.BoolVar(&f.prefixed, "prefixed", false, "treat the names as prefixes")
+	flags.BoolVar(&f.deny, "deny", false, "work with deny ACLs")
 	return cmd
 }
 
-// exact returns filters for the ACLs that the flags name.
+// exact returns filters that match only the ACLs named by the flags.
 func (f *aclFlags) exact() ([]metadata.ACLFilter, error) {
 	return f.filters(kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLPermissionTypeAllow)
 }
 
-// matching returns filters that also match prefixes, wildcards and ACLs that deny.
+// matching returns filters for every ACL that applies to the named resources, including prefixed, wildcard and deny
+// ACLs.
 func (f *aclFlags) matching() ([]metadata.ACLFilter, error) {
 	return f.filters(kmsg.ACLResourcePatternTypeMatch, kmsg.ACLPermissionTypeAny)
 }
 
-// filters returns a filter for each combination. A missing flag matches everything. pattern and
-// permission apply without --prefixed and --deny.
+// filters returns one filter for each combination of flag values. An omitted flag matches everything. The pattern and
+// permission arguments are defaults, which --prefixed and --deny override.
 func (f *aclFlags) filters(pattern kmsg.ACLResourcePatternType, permission kmsg.ACLPermissionType) ([]metadata.ACLFilter, error) {
 	base := metadata.ACLFilter{ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
 		Operation: kmsg.ACLOperationAny, PermissionType: permission}
@@ -110,7 +111,7 @@ func (f *aclFlags) filters(pattern kmsg.ACLResourcePatternType, permission kmsg.
 	return list, err
 }
 
-// combine returns a copy of each filter for each value, or the filters if there are no values.
+// combine returns the cross product of filters and values. If there are no values, it returns filters unchanged.
 func combine(filters []metadata.ACLFilter, values []string, set func(*metadata.ACLFilter, string)) (all []metadata.ACLFilter) {
 	if len(values) == 0 {
 		return filters
@@ -154,7 +155,7 @@ func aclAdd(c *connection) *cobra.Command {
 	return aclCommand(c, (*aclFlags).acls, (*session).addACLs, &cobra.Command{
 		Use:   "add",
 		Short: "Allow or deny operations",
-		Long:  "Allow operations, or deny them with --deny. An ACL that denies overrides all that allow.",
+		Long:  "Allow operations, or deny them with --deny. A deny ACL takes precedence over any allow ACL.",
 		Example: `  leat acl add --principal User:shop --operation write --topic orders
   leat acl add --principal User:billing --operation read --topic orders --group billing
   leat acl add --principal 'User:*' --deny --operation delete --prefixed --topic audit-`,
@@ -164,7 +165,7 @@ func aclAdd(c *connection) *cobra.Command {
 func (s *session) addACLs(ctx context.Context, acls []metadata.ACL) error {
 	request := kmsg.NewPtrCreateACLsRequest()
 	for _, a := range acls {
-		if err := a.Validate(); err != nil { // the cluster would add the other ACLs
+		if err := a.Validate(); err != nil { // check up front, or the cluster would add only the valid ACLs
 			return err
 		}
 		request.Creations = append(request.Creations, kmsg.CreateACLsRequestCreation{ResourceType: a.Resource, ResourceName: a.Name,
@@ -186,7 +187,7 @@ func aclList(c *connection) *cobra.Command {
 	return aclCommand(c, (*aclFlags).matching, (*session).listACLs, &cobra.Command{
 		Use:     "list",
 		Short:   "List ACLs",
-		Long:    "List all ACLs, or those that match the flags. The ACLs of a resource include prefixes and wildcards.",
+		Long:    "List all ACLs, or only those that match the flags. If you name a resource, the list includes the prefixed\nand wildcard ACLs that apply to it.",
 		Example: "  leat acl list\n  leat acl list --topic orders\n  leat acl list --principal User:shop",
 	})
 }
@@ -217,8 +218,8 @@ func aclRemove(c *connection) *cobra.Command {
 	return aclCommand(c, (*aclFlags).exact, (*session).removeACLs, &cobra.Command{
 		Use:   "remove",
 		Short: "Remove ACLs",
-		Long: `Remove the ACLs that match the flags. The flags of "leat acl add" remove what that command added. ACLs that deny
-are only removed with --deny.`,
+		Long: `Remove the ACLs that match the flags. To undo "leat acl add", pass the same flags here. Deny ACLs are
+removed only if you pass --deny.`,
 		Example: "  leat acl remove --principal User:shop --operation write --topic orders\n  leat acl remove --principal User:shop",
 	})
 }

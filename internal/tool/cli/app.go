@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/stream/admin"
 )
 
-// app returns the configuration for operations on an app that this process does not run.
+// app returns the configuration for running admin operations on the given app.
 func (c *connection) app(id string) stream.Config {
 	return stream.Config{AppID: id, Bootstrap: c.cluster.Bootstrap, TLS: c.cluster.TLS, SASL: c.cluster.SASL, StartTimeout: c.timeout}
 }
@@ -31,20 +31,21 @@ func appReset(c *connection) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reset APP",
 		Short: "Restart a stopped app with empty state",
-		Long: `Restart a stopped app with empty state. The app reads its inputs again from --to, and its state
-is deleted in all of its processes. Records that it has written to its output topics stay there, so
-output can appear twice. The command names these outputs and asks before it changes anything.
+		Long: `Delete a stopped app's state, so that it reprocesses its inputs from --to the next time it starts.
+Records already written to output topics are not deleted, so results may appear twice. The command lists
+the affected outputs and asks for confirmation first.
 
---to is start, an offset, a time (2026-01-31T15:04:05Z, or a date) or a time ago (1h30m). A time stands
-for the first record at or after it, or the end if there is none.
+--to accepts "start", an offset, a date or time (2026-01-31T15:04:05Z), or a duration (1h30m means 90
+minutes ago). A time selects the first record at or after that time, or the end of the partition if there
+is no such record.
 
-An input that feeds state, such as a table or a count, is read from its start whatever --to says, so that
-the state is complete again.
+--to doesn't apply to inputs that feed state, such as a table or a count. They are always read from the
+start, so that the state is recomputed in full.
 
-If an input has lost its oldest records, the app will leave out the windows that may be incomplete. If other
+If an input has lost its oldest records, the app will skip the windows that may be incomplete. If any other
 results depend on records that retention or compaction has removed, the reset is refused.
 
-If a reset was interrupted, run the command again. The app does not start before the reset is complete.`,
+If a reset is interrupted, run the command again. The app won't start until the reset is complete.`,
 		Example: "  leat app reset orders --dry-run\n  leat app reset orders --to 2026-01-31",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -60,14 +61,14 @@ If a reset was interrupted, run the command again. The app does not start before
 			})
 		},
 	}
-	cmd.Flags().StringVar(&to, "to", "start", "where to read the inputs from: start, offset, time, or time ago")
+	cmd.Flags().StringVar(&to, "to", "start", "where to read the inputs from: start, an offset, a time, or a duration before now")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")
-	cmd.Flags().BoolVar(&acceptLost, "accept-lost-records", false, "reset the app although its state can't be recomputed exactly")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask, even if results are written again")
+	cmd.Flags().BoolVar(&acceptLost, "accept-lost-records", false, "reset the app even if its state can't be recomputed exactly")
+	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if results will be written twice")
 	return cmd
 }
 
-// resetApp resets an app. If that has consequences, it shows them and asks first.
+// resetApp resets an app. Unless yes is set, it first does a dry run, and asks the user to confirm any warnings.
 func (s *session) resetApp(ctx context.Context, cfg stream.Config, options admin.ResetOptions, yes bool) error {
 	asked := false
 	if !options.DryRun && !yes {
@@ -87,7 +88,7 @@ func (s *session) resetApp(ctx context.Context, cfg stream.Config, options admin
 		}
 	}
 	report, err := admin.Reset(ctx, cfg, options)
-	if err != nil && ctx.Err() != nil { // other commands end without an error then, but half a reset keeps the app from starting
+	if err != nil && ctx.Err() != nil { // Ctrl-C normally isn't an error, but a partial reset keeps the app from starting
 		return errors.New("the reset was interrupted: run it again")
 	} else if err != nil {
 		return err
@@ -95,7 +96,7 @@ func (s *session) resetApp(ctx context.Context, cfg stream.Config, options admin
 	return s.print(report, func(w io.Writer) { printReset(w, report, options.DryRun, !asked) })
 }
 
-// printResetNotes prints why inputs are read from their start, and the warnings of a reset.
+// printResetNotes prints a note for each input that ignores --to, followed by the reset's warnings.
 func printResetNotes(w io.Writer, report *admin.ResetReport) {
 	for _, in := range report.Inputs {
 		if in.Partition == 0 && len(in.Feeds) > 0 {
@@ -105,7 +106,7 @@ func printResetNotes(w io.Writer, report *admin.ResetReport) {
 	printWarnings(w, report.Warnings())
 }
 
-// resetOptions reads the value of --to.
+// resetOptions parses the value of --to.
 func resetOptions(to string, now time.Time) (options admin.ResetOptions, err error) {
 	t, err := inspect.ParseTarget(to, now)
 	switch {
@@ -114,7 +115,7 @@ func resetOptions(to string, now time.Time) (options admin.ResetOptions, err err
 	case err == nil && t.Kind == inspect.ToTime && t.N >= 0:
 		options.Time = time.UnixMilli(t.N)
 	case to != "start":
-		err = fmt.Errorf("invalid --to %q: use start, an offset, a time such as 2026-01-31T15:04:05Z, or a time ago such as 1h30m", to)
+		err = fmt.Errorf("invalid --to %q: use start, an offset, a time such as 2026-01-31T15:04:05Z, or a duration such as 1h30m for 90 minutes ago", to)
 	}
 	return options, err
 }
@@ -147,7 +148,7 @@ func printReset(w io.Writer, report *admin.ResetReport, dryRun, withNotes bool) 
 func (s *session) refuseApps(ctx context.Context, groups []string) error {
 	var refused []error
 	for _, group := range groups {
-		// Other errors are of groups that are not apps, or appear again when the group is deleted.
+		// Other errors are safe to ignore: either the group isn't an app, or deleting it will fail with the same error.
 		if manifest, err := plantopic.ReadManifest(ctx, s.Client, group); manifest != nil || errors.Is(err, deploy.ErrManifest) {
 			refused = append(refused, fmt.Errorf("group %q belongs to a stream app, which needs its offsets: to remove the app, "+
 				"keep a copy with `leat app save`, and then run `leat app reset %s --accept-lost-records`", group, group))
@@ -164,19 +165,21 @@ func appRedrive(c *connection) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "redrive TOPIC",
-		Short: "Process the dead letters of an app again",
-		Long: `Process the dead letters of a topic again after the cause of their failure is fixed. Only the app
-that wrote them processes them, beginning with the operator that failed, so that nothing counts twice.
-Key, value, headers and timestamp are those of the first attempt. A record that fails again returns to the
-dead-letter topic with the number of attempts in its header leat.redrives.
+		Short: "Reprocess an app's dead letters",
+		Long: `Reprocess the dead letters in a topic, once you have fixed the cause of the failures. Each record is sent
+only to the app that wrote it, and resumes at the operator that failed, so nothing is counted twice.
 
-A letter is older than the records that the app has processed since. If it leads to a table, a compacted
-topic or a sink that upserts, it can replace a newer value of its key. The command then warns and asks.
+Records keep their original key, value, headers and timestamp. A record that fails again returns to the
+dead-letter topic, and its leat.redrives header counts the attempts.
 
-A letter can also come too late for an operator, for example if its window has closed. It then stays a dead
-letter for that operator, until you discard it. --dry-run says how many do.
+Dead letters are older than the records that the app has processed since. If they flow into a table, a
+compacted topic or an upserting sink, they can overwrite newer values. In that case the command warns you
+and asks for confirmation.
 
-The command skips letters that were redriven before. The app may be running or start later.`,
+A dead letter can also be too late for an operator, for example because its window has closed. It then
+remains a dead letter for that operator until you discard it. --dry-run shows how many are affected.
+
+The command skips dead letters that have already been redriven. The app doesn't have to be running.`,
 		Example: "  leat app redrive orders-dead-letters --dry-run\n  leat app redrive orders-dead-letters",
 		Args:    cobra.ExactArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
@@ -193,13 +196,13 @@ The command skips letters that were redriven before. The app may be running or s
 		}),
 	}
 	cmd.Flags().StringVar(&app, "app", "", "`ID` of the app, if several apps write to the topic")
-	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "only count the letters")
-	cmd.Flags().BoolVar(&options.Discard, "discard", false, "mark the letters as done without processing them")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask, even if letters can replace newer values")
+	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "only count the dead letters")
+	cmd.Flags().BoolVar(&options.Discard, "discard", false, "mark the dead letters as done without processing them")
+	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if dead letters may overwrite newer values")
 	return cmd
 }
 
-// confirmRedrive asks before dead letters are redriven that can replace newer values.
+// confirmRedrive asks for confirmation if redriving the dead letters could overwrite newer values.
 func (s *session) confirmRedrive(ctx context.Context, app, topic string) error {
 	report, err := admin.Redrive(ctx, s.app(app), topic, admin.RedriveOptions{DryRun: true})
 	if err != nil || len(report.Overwrites) == 0 {
@@ -232,10 +235,10 @@ func printRedrive(w io.Writer, report *admin.RedriveReport, options admin.Redriv
 		fmt.Fprintf(w, "%d can no longer take full effect\n", report.Expired)
 	}
 	if report.Incomplete > 0 && options.Discard {
-		fmt.Fprintf(w, "%d more were discarded that lack their record\n", report.Incomplete)
+		fmt.Fprintf(w, "%d more were discarded, which did not contain the original record\n", report.Incomplete)
 	} else if report.Incomplete > 0 {
-		fmt.Fprintf(w, "%d cannot be processed again, because no serde could store their record, and stay until you discard them; "+
-			"the log of the app names the operators\n", report.Incomplete)
+		fmt.Fprintf(w, "%d cannot be processed again, because no serde could encode the original record. They remain until you discard them; "+
+			"the app's log names the operators\n", report.Incomplete)
 	}
 	if report.Others > 0 {
 		fmt.Fprintf(w, "%d records are not dead letters of this app\n", report.Others)

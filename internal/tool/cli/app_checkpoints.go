@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/security/printable"
 )
 
-// checkpointJSON is a committed offset with its decoded checkpoint, or with the reason why that is unreadable.
+// checkpointJSON is a committed offset, with either its decoded checkpoint or the decoding error.
 type checkpointJSON struct {
 	Topic     string             `json:"topic"`
 	Partition int32              `json:"partition"`

@@ -29,21 +29,22 @@ import (
 	"github.com/leatlog/leat/stream"
 )
 
-// appJSON is a described app in JSON output.
+// appJSON describes an app in JSON output.
 type appJSON struct {
 	App string `json:"app"`
 	apphealth.Assessment
 	Lag       int64         `json:"lag"`
 	Processes []processJSON `json:"processes"`
 	Sources   []sourceJSON  `json:"sources"`
-	// Rebuilds are those that the app hasn't adopted yet.
+	// Rebuilds lists the rebuilds that the app hasn't adopted yet.
 	Rebuilds []rebuildJSON `json:"rebuilds,omitempty"`
 	// UnusedTopics are the internal topics that earlier versions of the app have left behind.
 	UnusedTopics []string `json:"unused_topics,omitempty"`
-	// Checkpoints has all checkpoints with --checkpoints, and otherwise only the first unreadable one.
+	// Checkpoints lists every checkpoint if --checkpoints is set, and otherwise only the first unreadable one.
 	Checkpoints []checkpointJSON `json:"checkpoints,omitempty"`
 
-	// groupErr says why the processes are unknown, and lagErr why the lag is. If groupErr is set, so is lagErr.
+	// groupErr is the error from listing the processes, and lagErr is the error from measuring the lag. If groupErr is
+	// set, lagErr is set too.
 	groupErr, lagErr error
 }
 
@@ -57,7 +58,7 @@ type processJSON struct {
 	Tasks      []string       `json:"tasks"`
 	Standbys   []string       `json:"standbys"`
 	Health     *stream.Health `json:"health,omitempty"`
-	NoHealth   string         `json:"no_health,omitempty"` // the reason
+	NoHealth   string         `json:"no_health,omitempty"` // why Health is nil
 }
 
 // sourceJSON is a topic that an app reads.
@@ -97,10 +98,10 @@ func appList(c *connection) *cobra.Command {
 	}
 }
 
-// describedAtOnce limits the apps whose processes `leat app list` waits for at the same time.
+// describedAtOnce is the number of apps that `leat app list` queries concurrently.
 const describedAtOnce = 16
 
-// describeApps describes the named apps, with each rebuild as a part of its app.
+// describeApps describes the named apps. Rebuilds are reported under the app they belong to, not as separate entries.
 func (s *session) describeApps(ctx context.Context, names []string) ([]*appJSON, error) {
 	listed := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		owner, isRebuild := plan.RebuildOwner(name)
@@ -140,7 +141,7 @@ func printApps(w io.Writer, apps []*appJSON) {
 	}
 }
 
-// problemCell returns the number of problems for the list. It never claims that an unchecked app has none.
+// problemCell returns the text of the PROBLEMS column. It never shows 0 for an app that couldn't be fully checked.
 func (a *appJSON) problemCell() string {
 	switch n := a.ProblemCount(); {
 	case len(a.Unchecked) == 0:
@@ -152,8 +153,8 @@ func (a *appJSON) problemCell() string {
 	}
 }
 
-// findApps returns the apps that have left a plan, offsets or members in the cluster. It returns the apps
-// that it has found together with an error.
+// findApps returns the apps that have a plan, committed offsets or group members in the cluster. It may return a
+// partial list along with an error.
 func (s *session) findApps(ctx context.Context) ([]string, error) {
 	topics, err := s.Topics(ctx)
 	if err != nil {
@@ -182,7 +183,7 @@ func (s *session) findApps(ctx context.Context) ([]string, error) {
 	return apps, errors.Join(failed...)
 }
 
-// appsWithPlans returns the IDs that the names of plan topics suggest, in order.
+// appsWithPlans returns, in sorted order, the app ID of each topic that is named like a plan topic.
 func appsWithPlans(topics map[string]*client.Topic) (ids []string) {
 	for name := range topics {
 		if id, ok := strings.CutSuffix(name, plan.ManifestTopicName("")); ok && id != "" {
@@ -198,9 +199,11 @@ func appDescribe(c *connection) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "describe APP",
 		Short: "Show an app's health, problems, processes, versions, tasks, lag and restores",
-		Long: `Show an app's health, problems, processes, versions, tasks, lag and restores. Problems and restores come from the
-query ports of the processes. If these are secured, set LEAT_QUERY_TOKEN, or LEAT_QUERY_KEYSTORE and
-LEAT_QUERY_TRUSTSTORE. Otherwise the app's health is unknown.`,
+		Long: `Show an app's health, problems, processes, versions, tasks, lag and restores.
+
+The command fetches problems and restore progress from each process's query port. If the ports are secured,
+set LEAT_QUERY_TOKEN, or LEAT_QUERY_KEYSTORE and LEAT_QUERY_TRUSTSTORE. Without these credentials, the app's
+health is reported as unknown.`,
 		Args: cobra.ExactArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
 			is, err := apphealth.IsApp(ctx, s.Client, args[0])
@@ -224,7 +227,7 @@ LEAT_QUERY_TRUSTSTORE. Otherwise the app's health is unknown.`,
 			if app.lagErr != nil {
 				s.warn("the lag of app %s is unknown: %v", app.App, app.lagErr)
 			}
-			if app.lagErr == nil || checkpoints { // the checkpoints come with the offsets, which the lag needs too
+			if app.lagErr == nil || checkpoints { // after a lag error, reading the offsets again would probably fail too
 				app.Checkpoints, err = s.readCheckpoints(ctx, args[0], checkpoints)
 				if err != nil {
 					return err
@@ -233,7 +236,7 @@ LEAT_QUERY_TRUSTSTORE. Otherwise the app's health is unknown.`,
 			return s.print(app, func(w io.Writer) { printApp(w, app) })
 		}),
 	}
-	cmd.Flags().BoolVar(&checkpoints, "checkpoints", false, "also show what the tasks have committed with each offset")
+	cmd.Flags().BoolVar(&checkpoints, "checkpoints", false, "also show the checkpoint stored with each committed offset")
 	return cmd
 }
 
@@ -260,7 +263,7 @@ func (s *session) describeApp(ctx context.Context, name string, apps []string) (
 	return app, s.tolerateOutage(err, "it is unknown whether app "+name+" has unused topics")
 }
 
-// gatherFacts also returns the complete answers of the processes, by member ID.
+// gatherFacts collects the facts about an app. It also returns each process's full health report, keyed by member ID.
 func (s *session) gatherFacts(ctx context.Context, name string, apps []string) (*apphealth.Facts, map[string]*stream.Health, error) {
 	env := environmentOf(ctx)
 	ports, err := status.NewClientWithDialer(status.CredentialsFrom(env.Getenv), zerolog.Nop(), env.Dial)
@@ -293,7 +296,7 @@ func (s *session) unusedTopics(ctx context.Context, app string) ([]string, error
 		return nil, err
 	}
 	unused, err := plantopic.UnusedTopics(ctx, s.Client, manifest)
-	if errors.Is(err, client.ErrNotAuthorized) { // the user can't see which of them still exist
+	if errors.Is(err, client.ErrNotAuthorized) { // the user isn't allowed to check which topics still exist
 		return manifest.UnusedTopics(), nil
 	}
 	return unused, err
@@ -310,7 +313,7 @@ func (a *appJSON) addSources(ctx context.Context, s *session) error {
 	}
 	s.warnOfUnknownLag(group)
 	var furthest int64
-	for _, o := range group.Offsets { // by topic
+	for _, o := range group.Offsets { // sorted by topic
 		if n := len(a.Sources); n == 0 || a.Sources[n-1].Topic != o.Topic {
 			a.Sources = append(a.Sources, sourceJSON{Topic: o.Topic})
 			furthest = -1
@@ -330,7 +333,7 @@ func (a *appJSON) addSources(ctx context.Context, s *session) error {
 	return nil
 }
 
-// describeProcess returns what the group and the process itself report about a process.
+// describeProcess combines a process's group membership with its own health report.
 func describeProcess(p apphealth.Process, health *stream.Health) processJSON {
 	out := processJSON{ID: p.MemberID, InstanceID: p.InstanceID, Host: p.Host, Version: p.Version, Address: p.Address, Tasks: p.Tasks, Standbys: p.Standbys, Health: health}
 	if p.Err != nil {
@@ -364,7 +367,7 @@ func printApp(w io.Writer, app *appJSON) {
 			row(w, "  detail:", p.Detail)
 		}
 		if p.Ending {
-			p.Next = "The cause has gone. The problem ends unless it comes back."
+			p.Next = "The cause has gone away. This problem will clear unless the cause returns."
 		}
 		row(w, "  next step:", p.Next)
 		if p.Stack != "" {
@@ -433,7 +436,8 @@ func printProcess(w io.Writer, p *processJSON) {
 	}
 }
 
-// gapWarnings says what couldn't be checked. Apps with the same gap share one warning, which gives the first app's reason.
+// gapWarnings returns a warning for each check that couldn't be made. If the same check failed for several apps, they
+// share one warning, which shows the first app's reason.
 func gapWarnings(apps []*appJSON) (warnings []string) {
 	var gaps []apphealth.Gap
 	affected := map[string][]string{}

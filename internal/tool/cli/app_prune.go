@@ -19,14 +19,14 @@ func appPrune(c *connection) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "prune APP",
 		Short: "Delete the internal topics that an app no longer uses",
-		Long: `Delete the internal topics of stores, repartitions and sinks that were removed from an app. The app may be
-running. A rollback can't get the deleted state back, so wait until you trust the new version.
+		Long: `Delete the internal topics left behind by stores, repartitions and sinks that you have removed from an app.
+The app can keep running. Rolling back won't restore the deleted state, so wait until you trust the new version.
 
-The topics of entities and Permanent stores are never deleted. A sink's topic stays if it has unwritten
-records, or if the sink wrote a table.
+Topics that belong to entities or Permanent stores are never deleted. A sink's topic is kept if it still holds
+unwritten records, or if the sink wrote a table.
 
-Run one prune at a time, and repeat it if it is interrupted. Until it has finished, a program that needs one
-of the topics will refuse to start.`,
+Run one prune at a time, and run it again if it is interrupted. Until it has finished, a program that needs
+one of the topics will refuse to start.`,
 		Example: "  leat app prune orders --dry-run\n  leat app prune orders",
 		Args:    cobra.ExactArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {

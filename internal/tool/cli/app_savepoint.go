@@ -20,21 +20,21 @@ func appSave(c *connection) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "save APP DIR",
-		Short: "Write a savepoint of a stopped app to a directory",
-		Long: `Write a savepoint of a stopped app to a new directory: its state, its timers, the records that wait in it,
-its positions, its unread input, and the events and keys of its entities and vaults. "leat app restore" starts
-the app from there, on this cluster or on another one.
+		Short: "Save a stopped app to a savepoint directory",
+		Long: `Write a savepoint of a stopped app to a new directory. The savepoint contains the app's state, timers,
+buffered records, input positions and unread input, as well as entity events and vault keys. Use
+"leat app restore" to resume the app from the savepoint, on this cluster or another one.
 
-For a move to another cluster, use --retire, so that the app does not start on this one again.
+If you are moving the app to another cluster, add --retire to prevent it from starting here again.
 
-If a save was interrupted, run the command again.`,
+If a save is interrupted, run the command again.`,
 		Example: "  leat app save orders before-deploy\n  leat app save orders moving --retire --whole-topics",
 		Args:    cobra.ExactArgs(2),
 		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
 			cfg := s.app(args[0])
 			cfg.AcceptLostRecords = acceptLost
 			report, err := admin.Save(ctx, cfg, args[1], options)
-			if err != nil && ctx.Err() != nil { // other commands end without an error then
+			if err != nil && ctx.Err() != nil { // a canceled command would otherwise exit without an error
 				return errors.New("the save was interrupted: run it again")
 			} else if err != nil {
 				return err
@@ -43,7 +43,7 @@ If a save was interrupted, run the command again.`,
 			if options.DryRun {
 				result = "nothing was written"
 			} else if options.Retire {
-				result += "; it does not start on this cluster any more"
+				result += "; it can no longer start on this cluster"
 			}
 			return s.print(report, func(w io.Writer) {
 				printSavedTopics(w, report.Topics)
@@ -53,12 +53,12 @@ If a save was interrupted, run the command again.`,
 		}),
 	}
 	f := cmd.Flags()
-	f.BoolVar(&options.Retire, "retire", false, "keep the app from starting on this cluster again, because it moves")
-	f.BoolVar(&options.WholeTopics, "whole-topics", false, "also save the input that the app has read, and its outputs")
+	f.BoolVar(&options.Retire, "retire", false, "prevent the app from starting on this cluster again; use this when moving it")
+	f.BoolVar(&options.WholeTopics, "whole-topics", false, "also save the app's outputs and the input that it has already read")
 	f.BoolVar(&options.WholeCluster, "whole-cluster", false, "also save all other apps and topics")
 	f.StringSliceVar(&options.Apps, "with-app", nil, "also save this `APP`, such as a downstream app")
 	f.StringSliceVar(&options.Topics, "topic", nil, "also save all records of this `TOPIC`")
-	f.BoolVar(&acceptLost, "accept-lost-records", false, "save the app although the cluster has lost records that it needs")
+	f.BoolVar(&acceptLost, "accept-lost-records", false, "save the app even if the cluster has lost records that the app needs")
 	f.BoolVar(&options.DryRun, "dry-run", false, "only show which topics would be saved")
 	return cmd
 }
@@ -75,17 +75,18 @@ func appRestore(c *connection) *cobra.Command {
 	var dryRun, yes, acceptLost bool
 	cmd := &cobra.Command{
 		Use:   "restore DIR",
-		Short: "Make a stopped app continue from a savepoint",
-		Long: `Make a stopped app continue from the savepoint in a directory.
+		Short: "Restore a stopped app from a savepoint",
+		Long: `Restore a stopped app from the savepoint in DIR.
 
-On the cluster of the savepoint, the app returns to its state at that time and processes its input since then
-again. The command names the outputs that get results twice, and asks before it changes anything. Entities and
-vaults are not rewound.
+On the cluster where the savepoint was taken, the app rolls back to the saved state and reprocesses all input
+since then. The command lists the outputs that will receive duplicate results, and asks for confirmation first.
+Entities and vaults are not rolled back.
 
-On another cluster, the command creates the topics of the app and writes the saved records. In an input that a
-mirror has copied, it looks for the position of the app, and refuses unless the records are the same.
+On any other cluster, the command creates the app's topics and writes the saved records to them. If an input
+has already been mirrored to that cluster, the command locates the app's position in the copy. It refuses to
+continue if the mirrored records don't match the savepoint.
 
-If a restore was interrupted, run the command again. The app does not start before the restore is complete.`,
+If a restore is interrupted, run the command again. The app won't start until the restore is complete.`,
 		Example: "  leat app restore before-deploy --dry-run\n  leat app restore moving --bootstrap kafka:9092",
 		Args:    cobra.ExactArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, args []string) (err error) {
@@ -107,7 +108,7 @@ If a restore was interrupted, run the command again. The app does not start befo
 			if err == nil && !dryRun {
 				report, err = admin.Restore(ctx, cfg, args[0], admin.RestoreOptions{})
 			}
-			if err != nil && ctx.Err() != nil { // other commands end without an error then
+			if err != nil && ctx.Err() != nil { // a canceled command would otherwise exit without an error
 				return errors.New("the restore was interrupted: run it again")
 			} else if err != nil {
 				return err
@@ -116,12 +117,13 @@ If a restore was interrupted, run the command again. The app does not start befo
 		}),
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only check the savepoint, and show what would change")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask, even if results are written again")
-	cmd.Flags().BoolVar(&acceptLost, "accept-lost-records", false, "restore the app although its input has lost records since the save")
+	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if results will be written twice")
+	cmd.Flags().BoolVar(&acceptLost, "accept-lost-records", false, "restore the app even if its input has lost records since the savepoint was taken")
 	return cmd
 }
 
-// printRestore prints a report, without the first warnings, which the user has confirmed.
+// printRestore prints a restore report. confirmed is the number of leading warnings to omit, because the user has
+// already seen them.
 func printRestore(w io.Writer, report *admin.RestoreReport, dryRun bool, confirmed int) {
 	if report.Repeated {
 		fmt.Fprintln(w, "nothing was changed: this savepoint has been restored here before")
@@ -129,7 +131,7 @@ func printRestore(w io.Writer, report *admin.RestoreReport, dryRun bool, confirm
 	}
 	printSavedTopics(w, report.Written)
 	for _, name := range report.Mirrored {
-		fmt.Fprintf(w, "note: topic %s has the records of the savepoint, and the app continues at the verified position\n", name)
+		fmt.Fprintf(w, "note: topic %s already contains the savepoint's records, and the app will resume at the verified position\n", name)
 	}
 	printWarnings(w, report.Warnings[min(confirmed, len(report.Warnings)):])
 	if dryRun {

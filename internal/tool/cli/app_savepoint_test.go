@@ -21,7 +21,7 @@ func TestAppSaveAndRestore(t *testing.T) {
 	l.refused("stop its processes first", "app", "save", id, dir)
 	stop()
 
-	if out := l.run("", "app", "save", id, dir, "--retire"); !strings.Contains(out, id+"-words-changelog") || !strings.Contains(out, "does not start on this cluster") {
+	if out := l.run("", "app", "save", id, dir, "--retire"); !strings.Contains(out, id+"-words-changelog") || !strings.Contains(out, "can no longer start on this cluster") {
 		t.Errorf("save:\n%s", out)
 	}
 	l.refused("use --yes", "app", "restore", dir)

@@ -15,15 +15,15 @@ import (
 func appSkip(c *connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "skip APP TOPIC PARTITION FROM-TO",
-		Short: "Let an app continue without a batch that it cannot read",
-		Long: `Let an app continue without a batch that it cannot read. Run "leat partition verify TOPIC PARTITION"
-first, because another replica may still have the records.
+		Short: "Let an app skip a batch that it cannot read",
+		Long: `Let an app skip a batch that it cannot read. Run "leat partition verify TOPIC PARTITION" first, because
+another replica may still have the records.
 
-Copy the arguments from the message of the app. FROM and TO are the first and the last offset. The app
-skips only batches that lie within them and cannot be read. It continues within seconds, logs the
-offsets and counts them as lost. The permission lasts until the app is reset.
+Copy the arguments from the app's error message. FROM and TO are the first and last offsets. The app skips
+only the unreadable batches within that range. It resumes within seconds, logs the skipped offsets and
+counts them as lost. The permission to skip lasts until the app is reset.
 
-If the topic is a changelog or a global table, the state lacks the updates in the batch.`,
+If the topic is a changelog or a global table, the updates in the batch will be missing from the app's state.`,
 		Example: "  leat app skip orders payments 3 1200-1263",
 		Args:    cobra.ExactArgs(4),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -42,7 +42,7 @@ If the topic is a changelog or a global table, the state lacks the updates in th
 				if err := plantopic.WriteSkip(ctx, s.Client, args[0], skip, time.Now()); err != nil {
 					return err
 				}
-				_, err := fmt.Fprintf(s.out, "App %s skips the batches that it cannot read at offsets %d to %d of %s-%d.\n", args[0], first, last, skip.Topic, partition)
+				_, err := fmt.Fprintf(s.out, "App %s will skip unreadable batches at offsets %d to %d of %s-%d.\n", args[0], first, last, skip.Topic, partition)
 				return err
 			})
 		},

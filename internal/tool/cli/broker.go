@@ -32,8 +32,8 @@ type flags struct {
 	consoleExclude       []string
 }
 
-// settingFlags are the flags for settings of the broker. A flag has the default of its setting
-// unless it has its own.
+// settingFlags lists the flags that are shorthands for broker settings. value, if set, overrides the setting's
+// default.
 var settingFlags = []struct {
 	name, setting, value string
 	list, onOff          bool
@@ -55,14 +55,15 @@ func brokerCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "broker",
 		Short: "Run a broker",
-		Long: `Run a broker that speaks the Apache Kafka protocol, until SIGTERM or Ctrl-C.
+		Long: `Run a broker that speaks the Apache Kafka protocol. Stop it with Ctrl-C or SIGTERM.
 
-The broker prints one line to the standard output when it is ready, and logs to the standard error.
-Settings come from --config, then --set, then the other flags. Later ones override earlier ones.
+The broker prints one line to standard output when it is ready, and logs to standard error.
 
-A single broker is a cluster of one. To form a cluster of three, start three brokers in any order with
---bootstrap-expect 3, and give all but one of them --join with the --gossip address of another. To join an
-existing cluster, use only --join.`,
+--set overrides the settings in the --config file, and the other flags override both.
+
+By default, the broker forms a single-node cluster. To form a cluster of three, start three brokers in any
+order with --bootstrap-expect 3. On all but one of them, set --join to another broker's --gossip address.
+To join an existing cluster, use --join without --bootstrap-expect.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			config, err := f.resolve(c)
@@ -83,7 +84,7 @@ existing cluster, use only --join.`,
 					return err
 				}
 				if f.consoleOpen {
-					logger.Warn().Str("admin", config.Admin).Msg("--console-open: unless this port has a login, all who reach it can read and change the cluster")
+					logger.Warn().Str("admin", config.Admin).Msg("--console-open: unless this port requires a login, anyone who can reach it can read and change the cluster")
 				}
 				defer pages.Close()
 				context.AfterFunc(ctx, pages.Close) // otherwise live pages would delay the shutdown
@@ -114,11 +115,11 @@ func (f *flags) register(c *cobra.Command) {
 			p.String(flag.name, value, s.Description)
 		}
 	}
-	p.StringVar(&f.config, "config", "", "File with lines of name=value, like Kafka's server.properties.")
-	p.StringArrayVar(&f.set, "set", nil, "name=value of a setting in docs/reference/configuration.md. Repeatable.")
-	p.BoolVar(&f.console, "console", true, "Whether the address of --admin serves the web console.")
-	p.BoolVar(&f.consoleOpen, "console-open", false, "Serve the web console without a login on other addresses than loopback, as a container needs.")
-	p.StringSliceVar(&f.consoleExclude, "console-exclude-topics", nil, "Patterns of topics that the web console neither shows nor changes, such as payroll-*.")
+	p.StringVar(&f.config, "config", "", "File of name=value lines, like Kafka's server.properties.")
+	p.StringArrayVar(&f.set, "set", nil, "Any setting from docs/reference/configuration.md, as name=value. May be repeated.")
+	p.BoolVar(&f.console, "console", true, "Serve the web console on the --admin address.")
+	p.BoolVar(&f.consoleOpen, "console-open", false, "Serve the web console without a login even on non-loopback addresses, for example in a container.")
+	p.StringSliceVar(&f.consoleExclude, "console-exclude-topics", nil, "Topic patterns to hide from the web console, such as payroll-*.")
 	p.StringVar(&f.logLevel, "log-level", "info", "Lowest level that is logged: debug, info, warn or error.")
 }
 
@@ -150,7 +151,8 @@ func (f *flags) resolve(c *cobra.Command) (broker.Config, error) {
 	return config, errors.Join(append(mistakes, applyFlags(&config, c, true))...)
 }
 
-// applyFlags sets the settings of the flags that the user gave, or of all others.
+// applyFlags copies flag values into config. If given is true, it copies the flags that the user set. Otherwise it
+// copies the defaults of the remaining flags.
 func applyFlags(config *broker.Config, c *cobra.Command, given bool) error {
 	for _, s := range settingFlags {
 		flag := c.Flags().Lookup(s.name)
@@ -177,7 +179,7 @@ func newLogger(w io.Writer, level string) (zerolog.Logger, error) {
 	return zerolog.New(out).Level(l).With().Timestamp().Logger(), nil
 }
 
-// run runs a broker until ctx ends or it stops by itself.
+// run runs a broker until ctx is done or the broker stops on its own.
 func run(ctx context.Context, out io.Writer, config broker.Config) error {
 	b, err := broker.Start(ctx, config)
 	if err != nil {

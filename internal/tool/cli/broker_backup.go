@@ -18,12 +18,12 @@ func brokerBackup() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "backup FILE",
 		Short: "Back up a running broker",
-		Long: `Write the data of a running broker to a tar archive, or with "-" to the standard output. The archive has the
-records, transactions, group offsets and metadata of one instant. Run the command on the broker's machine, as
-its user. To restore the backup, extract it into an empty directory, and start a broker there.
+		Long: `Write a running broker's data to a tar archive, or to standard output if FILE is "-". The archive is a
+point-in-time snapshot of all records, transactions, group offsets and metadata. Run the command on the broker's
+machine, as the broker's user. To restore, extract the archive into an empty directory and start a broker there.
 
-For a program that has a broker of its own, --data-dir is that of the program. Extract its backup into the
-directory "broker" of a new data directory.`,
+To back up a program's embedded broker, pass the program's data directory as --data-dir. To restore, extract
+the archive into the "broker" subdirectory of a new data directory.`,
 		Example: "  leat broker backup --data-dir leat-data backup.tar\n  mkdir restored && tar -xf backup.tar -C restored && leat broker --data-dir restored",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -51,6 +51,6 @@ directory "broker" of a new data directory.`,
 			return nil
 		},
 	}
-	c.Flags().StringVar(&dataDir, "data-dir", "leat-data", "`DIRECTORY` of the running broker or program")
+	c.Flags().StringVar(&dataDir, "data-dir", "leat-data", "data `DIRECTORY` of the running broker or program")
 	return c
 }

@@ -15,15 +15,15 @@ func brokerReady() *cobra.Command {
 	var admin string
 	c := &cobra.Command{
 		Use:   "ready",
-		Short: "Fail unless a broker serves clients",
-		Long: `Ask /readyz at the admin port of a broker, with or without TLS. This is the health check of the image,
-which has no other program that could ask.`,
+		Short: "Check whether a broker is ready to serve clients",
+		Long: `Request /readyz from a broker's admin port, with or without TLS, and fail if the broker isn't ready.
+The container image uses this command as its health check, because it contains no other HTTP client.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			ctx, cancel := context.WithTimeout(c.Context(), 10*time.Second)
 			defer cancel()
 			status, answer, err := probe(ctx, "http://"+admin)
-			if err != nil || status == http.StatusBadRequest { // a port with TLS does one or the other
+			if err != nil || status == http.StatusBadRequest { // both are how a TLS port reacts to plain HTTP
 				if s, a, tlsErr := probe(ctx, "https://"+admin); tlsErr == nil {
 					status = s
 					answer = a
@@ -40,11 +40,12 @@ which has no other program that could ask.`,
 			return err
 		},
 	}
-	c.Flags().StringVar(&admin, "admin", "127.0.0.1:9644", "`HOST:PORT` of the admin port of the broker")
+	c.Flags().StringVar(&admin, "admin", "127.0.0.1:9644", "`HOST:PORT` of the broker's admin listener")
 	return c
 }
 
-// probe asks a broker whether it is ready. Like the probes of Kubernetes, it sends no secrets and so accepts any certificate.
+// probe asks a broker whether it is ready. Like a Kubernetes probe, it sends no secrets, so it can skip certificate
+// verification.
 func probe(ctx context.Context, url string) (status int, answer []byte, err error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"/readyz", nil)
 	if err != nil {

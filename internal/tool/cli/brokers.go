@@ -14,15 +14,17 @@ func clusterBrokers(c *connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "brokers",
 		Short: "List the brokers, with their address, rack, state, partitions and disk",
-		Long: `List the brokers of a Leat or Apache Kafka cluster.
+		Long: `List the brokers in a Leat or Apache Kafka cluster.
 
-STATE is "up", "down" for a registered broker that is not in service, or "unreachable" for one that should
-be in service but doesn't answer. It adds "disk full" if the broker refuses writes, "disk failed" if the
-broker cannot use a log directory, and "cordoned" if the broker gets no new replicas. PARTITIONS counts
-the replicas of the broker, and LEADS the partitions that it leads. DATA is the size of its logs, and
-FREE and DISK describe the volumes that hold them. Values that the cluster does not report are blank.
+STATE is "up", "down" (registered but not in service) or "unreachable" (in service but not responding).
+It may be followed by "disk full" (the broker refuses writes), "disk failed" (a log directory is unusable)
+or "cordoned" (no new replicas are placed on the broker).
 
-After the table, the command writes the cluster's problems and their remedies to the standard error.`,
+PARTITIONS is the number of replicas on the broker, and LEADS is the number of partitions it leads. DATA is
+the size of its logs. FREE and DISK are the free and total space on its log volumes. Values that the cluster
+doesn't report are left blank.
+
+After the table, the command prints any cluster problems, and how to fix them, to standard error.`,
 		Args: cobra.NoArgs,
 		RunE: c.connected(func(ctx context.Context, s *session, _ []string) error {
 			topics, err := s.Topics(ctx)
@@ -47,7 +49,7 @@ After the table, the command writes the cluster's problems and their remedies to
 	}
 }
 
-// sizeText formats a number of bytes, as in "1.5 GiB"; "" for nil.
+// sizeText formats a byte count, as in "1.5 GiB". It returns "" if bytes is nil.
 func sizeText(bytes *int64) string {
 	if bytes == nil {
 		return ""

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/security/certs"
 )
 
-// certDir is the directory of `leat cert`.
+// certDir is the directory in which `leat cert` keeps the certificate authority and the certificates it issues.
 type certDir struct {
 	path string
 	days int
@@ -29,18 +29,18 @@ const (
 
 func certCommand() *cobra.Command {
 	c := &cobra.Command{Use: "cert", Short: "Create and renew certificates and gossip keys",
-		Long: `Create a certificate authority, and certificates for nodes and users, in this directory:
+		Long: `Create a certificate authority (CA) and issue certificates for nodes and users. The files are laid out like this:
 
-  leat-certs/ca-keystore.pem   the private key of the authority, which only this command needs
-  leat-certs/ca.pem            the certificate of the authority
-  leat-certs/node-1/           keystore.pem, ca.pem and broker.properties of a node
-  leat-certs/admin/            keystore.pem, ca.pem and client.properties of a user
+  leat-certs/ca-keystore.pem   the CA's private key, which only this command needs
+  leat-certs/ca.pem            the CA's certificate
+  leat-certs/node-1/           a node's keystore.pem, ca.pem and broker.properties
+  leat-certs/admin/            a user's keystore.pem, ca.pem and client.properties
 
-Give each node and user only their own directory. The properties contain absolute paths: keep the path when
-you copy a directory to another machine, or edit them.`}
+Give each node and user only their own directory. The properties files contain absolute paths, so when you copy
+a directory to another machine, either keep its path or edit the file.`}
 	var d certDir
 	for _, sub := range []*cobra.Command{certInit(&d), certNode(&d), certUser(&d), certRenew(&d)} {
-		sub.Flags().StringVar(&d.path, "dir", "leat-certs", "`DIRECTORY` of the authority and the certificates")
+		sub.Flags().StringVar(&d.path, "dir", "leat-certs", "`DIRECTORY` that holds the CA and the certificates")
 		sub.Flags().IntVar(&d.days, "days", 365, "number of days until new certificates expire")
 		sub.PreRunE = func(*cobra.Command, []string) (err error) {
 			if d.days < 1 || d.days > 3650 {
@@ -58,9 +58,10 @@ you copy a directory to another machine, or edit them.`}
 func certInit(d *certDir) *cobra.Command {
 	return &cobra.Command{
 		Use:   "init [HOST...]",
-		Short: "Create an authority and everything that a secured cluster needs",
-		Long: `Create an authority, a certificate and a broker.properties for a node on each HOST, and the super user admin.
-Without hosts, the cluster has three nodes on this machine. Nodes on the same host get different ports.`,
+		Short: "Create a certificate authority and everything else a secured cluster needs",
+		Long: `Create a certificate authority and the super user "admin". For each HOST, create a node certificate and a
+broker.properties file. If you name no hosts, the command sets up three nodes on this machine. Nodes that
+share a host are assigned different ports.`,
 		Example: "  leat cert init\n  leat cert init --dir /etc/leat a.example.com b.example.com c.example.com",
 		RunE: func(c *cobra.Command, hosts []string) error {
 			if len(hosts) == 0 {
@@ -101,9 +102,9 @@ Without hosts, the cluster has three nodes on this machine. Nodes on the same ho
 func certNode(d *certDir) *cobra.Command {
 	return &cobra.Command{
 		Use:   "node NAME HOST...",
-		Short: "Create the certificate of another node",
-		Long: `Create a certificate and a broker.properties for a node. The hosts are the names and IP addresses at which
-clients reach it. The node listens on the first one. Start it with --join.`,
+		Short: "Create a certificate for an additional node",
+		Long: `Create a certificate and a broker.properties file for a node. List every host name and IP address that clients
+use to reach the node. The node listens on the first HOST. Start it with --join.`,
 		Example: "  leat cert node node-4 d.example.com",
 		Args:    cobra.MinimumNArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -115,10 +116,10 @@ clients reach it. The node listens on the first one. Start it with --join.`,
 func certUser(d *certDir) *cobra.Command {
 	return &cobra.Command{
 		Use:   "user NAME [HOST...]",
-		Short: "Create the certificate and the client.properties of a user",
-		Long: `Create a certificate with the subject CN=NAME, and a client.properties that connects with it. Nodes that use
-the generated broker.properties know the user as User:NAME. With hosts, the certificate can also identify a
-server on them, such as the query port of an app.`,
+		Short: "Create a certificate and a client.properties file for a user",
+		Long: `Create a certificate with the subject CN=NAME, and a client.properties file that uses it. With the generated
+broker.properties, the user's principal is User:NAME. If you name hosts, the certificate is also valid as a
+server certificate for those hosts, for example on an app's query port.`,
 		Example: "  leat cert user orders\n  leat topic list --command-config leat-certs/orders/client.properties",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -131,8 +132,9 @@ func certRenew(d *certDir) *cobra.Command {
 	return &cobra.Command{
 		Use:   "renew [NAME...]",
 		Short: "Replace certificates with new ones",
-		Long: `Replace the keystore.pem of the named nodes and users, or of all, with a new key and certificate. A running
-node uses the new file for its next connection. The old certificate stays valid until it expires.`,
+		Long: `Write a new key and certificate to the keystore.pem of each named node or user. If you give no names, all
+certificates are renewed. A running node picks up the new file for its next connection. The old certificate
+stays valid until it expires.`,
 		RunE: func(c *cobra.Command, names []string) error {
 			ca, err := d.authority()
 			if err != nil {
@@ -161,7 +163,7 @@ func (d *certDir) validity() time.Duration { return time.Duration(d.days) * 24 *
 func (d *certDir) authority() (*certs.Authority, error) {
 	data, err := os.ReadFile(filepath.Join(d.path, authorityFile))
 	if err != nil {
-		return nil, fmt.Errorf("%w: name the directory of `leat cert init` with --dir", err)
+		return nil, fmt.Errorf("%w: set --dir to the directory that `leat cert init` created", err)
 	}
 	return certs.ParseAuthority(data)
 }
@@ -187,14 +189,14 @@ func (d *certDir) addNode(c *cobra.Command, r certs.Request, settings string) er
 }
 
 func (d *certDir) addUser(c *cobra.Command, r certs.Request) error {
-	servers, _ := os.ReadFile(filepath.Join(d.path, bootstrapFile)) // without it, the user passes --bootstrap
+	servers, _ := os.ReadFile(filepath.Join(d.path, bootstrapFile)) // optional: the user can pass --bootstrap instead
 	return d.add(c, r, "client.properties", func(f certs.Files) string { return clientProperties(string(servers), f) })
 }
 
 // certName matches names that need no escaping in paths, subjects and principals.
 var certName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$`)
 
-// add creates the directory of a node or user, with a file of properties.
+// add creates a node's or user's directory, containing a new certificate and a properties file with the given name.
 func (d *certDir) add(c *cobra.Command, r certs.Request, name string, properties func(certs.Files) string) error {
 	if !certName.MatchString(r.Name) {
 		return fmt.Errorf("invalid name %.100q: use at most 64 letters, digits and the characters . _ @ -", r.Name)

@@ -10,11 +10,10 @@ import (
 )
 
 func gossipKeyCommand() *cobra.Command {
-	c := &cobra.Command{Use: "gossip-key", Short: "Create and rotate the key that nodes without certificates share",
-		Long: `Manage the file that gossip.encryption.key.file names. A node sends with the first key in it, and accepts all.
-
-To rotate the key, run add, switch and retire. After each step, copy the file to all nodes, and wait until
-each has logged "file reloaded".`}
+	c := &cobra.Command{Use: "gossip-key", Short: "Create and rotate the shared key for nodes that don't use certificates",
+		Long: `Manage the key file named by gossip.encryption.key.file. A node sends with the first key in the file, and
+accepts any of the keys. To rotate the key, run add, switch and retire, in that order. After each step, copy
+the file to every node, and wait until each node has logged "file reloaded".`}
 	var ifMissing bool
 	create := &cobra.Command{Use: "create FILE", Short: "Create a file with a new key", Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -28,14 +27,15 @@ each has logged "file reloaded".`}
 	create.Flags().BoolVar(&ifMissing, "if-missing", false, "do nothing if the file exists")
 	c.AddCommand(
 		create,
-		gossipKeyStep("add", "Accept a new key, too", 1, func(k certs.GossipKeys) certs.GossipKeys { return append(k, certs.NewGossipKey()) }),
-		gossipKeyStep("switch", "Send with the other key", 2, func(k certs.GossipKeys) certs.GossipKeys { return certs.GossipKeys{k[1], k[0]} }),
-		gossipKeyStep("retire", "Stop accepting the key that nodes do not send with", 2, func(k certs.GossipKeys) certs.GossipKeys { return k[:1] }),
+		gossipKeyStep("add", "Add a new key that nodes accept but don't send with yet", 1, func(k certs.GossipKeys) certs.GossipKeys { return append(k, certs.NewGossipKey()) }),
+		gossipKeyStep("switch", "Start sending with the other key", 2, func(k certs.GossipKeys) certs.GossipKeys { return certs.GossipKeys{k[1], k[0]} }),
+		gossipKeyStep("retire", "Remove the key that nodes no longer send with", 2, func(k certs.GossipKeys) certs.GossipKeys { return k[:1] }),
 	)
 	return c
 }
 
-// gossipKeyStep returns a command that changes a file with an expected number of keys.
+// gossipKeyStep returns the command for one step of a key rotation. The command fails unless the file holds the
+// expected number of keys.
 func gossipKeyStep(name, short string, expected int, change func(certs.GossipKeys) certs.GossipKeys) *cobra.Command {
 	return &cobra.Command{Use: name + " FILE", Short: short, Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {

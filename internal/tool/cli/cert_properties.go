@@ -12,7 +12,7 @@ import (
 // superUser is the user that `leat cert init` creates.
 const superUser = "admin"
 
-// The ports of the first node on a host. Each further node there adds 100.
+// The ports of the first node on a host. Each additional node on the same host uses ports that are 100 higher.
 const (
 	clientPort    = 9092
 	interNodePort = 9093
@@ -59,7 +59,7 @@ func (nodes plannedNodes) addresses(port int) string {
 	return strings.Join(list, ",")
 }
 
-// properties returns the settings with which the node at an index forms the cluster.
+// properties returns the settings that node i needs to form the cluster.
 func (nodes plannedNodes) properties(i int) string {
 	text := fmt.Sprintf("node.id=%d\nlog.dirs=leat-data-%[1]d\n", i+1) + nodes[i].listeners()
 	if len(nodes) > 1 {

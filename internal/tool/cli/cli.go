@@ -24,32 +24,32 @@ import (
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/stream"
-	_ "github.com/leatlog/leat/stream/awslogin" // for client.properties files of Amazon MSK
+	_ "github.com/leatlog/leat/stream/awslogin" // supports client.properties files for Amazon MSK
 )
 
 // Commands returns the subcommands of `leat`.
 func Commands() []*cobra.Command {
-	config := group("config", "Show and change the settings of topics and brokers", configGet, configSet)
-	config.Long = `Show and change settings, which have the same names as in Apache Kafka. The resource is
-"topic NAME", "broker ID", or "brokers" for the defaults of all brokers.`
+	config := group("config", "Show and change topic, group and broker settings", configGet, configSet)
+	config.Long = `Show and change settings. They have the same names as in Apache Kafka. Name the resource as "topic NAME",
+"group ID", "broker ID", or "brokers" for the cluster-wide broker defaults.`
 	return escaping([]*cobra.Command{
 		brokerCommand(), certCommand(), clusterCommand(), logCommand(), produceCommand(), consumeCommand(), consoleCommand(), rollupCommand(), config,
 		group("topic", "Create, list, describe, change and delete topics",
 			topicCreate, topicList, topicDescribe, topicAlter, topicAddPartitions, topicDelete),
-		group("partition", "Verify and repair the replicas of a partition, and elect its leader", partitionVerify, partitionElect),
-		group("group", "List, describe, move and delete consumer groups", groupList, groupDescribe, groupResetOffsets, groupDelete),
+		group("partition", "Verify and repair a partition's replicas, and elect its leader", partitionVerify, partitionElect),
+		group("group", "List, describe and delete consumer groups, and reset their offsets", groupList, groupDescribe, groupResetOffsets, groupDelete),
 		group("acl", "Add, list and remove permissions", aclAdd, aclList, aclRemove),
-		group("quota", "Set, list and remove quotas of clients", quotaSet, quotaList, quotaRemove),
+		group("quota", "Set, list and remove client quotas", quotaSet, quotaList, quotaRemove),
 		group("user", "Create, list and delete users with passwords", userSet, userList, userDelete),
 		group("txn", "List, describe and end transactions", txnList, txnDescribe, txnAbort, txnCommit),
-		group("topology", "Inspect the topologies of stream apps, and the permissions that they need", topologyPlan, topologyACLs),
+		group("topology", "Inspect a stream app's topology and the permissions it needs", topologyPlan, topologyACLs),
 		group("app", "List, describe, reset, save and restore stream apps, and redrive their dead letters",
 			appList, appDescribe, appReset, appPrune, appSave, appRestore, appRedrive, appSkip),
 		group("entity", "List and discard the messages that an event-sourced entity has parked or refused", entityParked, entityDiscard, entityRefused),
 	})
 }
 
-// group returns a command that has only subcommands, which share the flags of a connection.
+// group returns a parent command whose subcommands share the connection flags.
 func group(use, short string, subcommands ...func(*connection) *cobra.Command) *cobra.Command {
 	var c connection
 	cmd := &cobra.Command{Use: use, Short: short}
@@ -60,22 +60,22 @@ func group(use, short string, subcommands ...func(*connection) *cobra.Command) *
 	return cmd
 }
 
-// connection holds the flags that all commands share that talk to a cluster.
+// connection holds the flags shared by every command that connects to a cluster.
 type connection struct {
 	bootstrap       []string
 	config, profile string
 	json            bool
 	timeout         time.Duration
 
-	cluster    properties.Connection         // what the flags and the environment mean
+	cluster    properties.Connection         // resolved from the flags and the environment
 	unreadable func(*client.UnreadableError) // see client.Config
 }
 
 func (c *connection) addFlags(cmd *cobra.Command) {
 	f := cmd.PersistentFlags()
 	f.StringSliceVar(&c.bootstrap, "bootstrap", nil, "`HOST:PORT` of a broker; separate several with commas (default "+properties.Default+")")
-	f.StringVar(&c.config, "command-config", "", "connect as a client.properties `FILE` of Kafka says")
-	f.StringVar(&c.profile, "profile", "", "connect as the file `NAME`.properties in the directory leat of your user configuration says")
+	f.StringVar(&c.config, "command-config", "", "read connection settings from a Kafka client.properties `FILE`")
+	f.StringVar(&c.profile, "profile", "", "read connection settings from leat/`NAME`.properties in your user configuration directory")
 	f.BoolVar(&c.json, "json", false, "write JSON")
 	f.DurationVar(&c.timeout, "timeout", 10*time.Second, "how long to wait for a broker to answer")
 }
@@ -97,13 +97,13 @@ func (c *connection) connected(do func(ctx context.Context, s *session, args []s
 	}
 }
 
-// resolve finds out which cluster the user means.
+// resolve sets c.cluster from the flags and the environment.
 func (c *connection) resolve() (err error) {
 	c.cluster, err = properties.Resolve(strings.Join(c.bootstrap, ","), c.config, c.profile, os.Getenv)
 	return err
 }
 
-// run connects and calls do. A command that the user interrupts ends without an error.
+// run connects to the cluster and calls do. It returns nil if the user interrupts the command.
 func (c *connection) run(cmd *cobra.Command, do func(ctx context.Context, s *session) error) error {
 	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -117,7 +117,7 @@ func (c *connection) run(cmd *cobra.Command, do func(ctx context.Context, s *ses
 	connect := (*client.Client).Ping
 	if inspects(cmd) {
 		config.Inspect = true
-		config.RetryTimeout = c.timeout / 4 // a command may have to give up on several requests
+		config.RetryTimeout = c.timeout / 4 // leave time for several requests to time out
 		connect = (*client.Client).CallRoll
 	}
 	cl, err := client.New(config)
@@ -133,7 +133,7 @@ func (c *connection) run(cmd *cobra.Command, do func(ctx context.Context, s *ses
 		s.warnOfAbsentBrokers()
 		err = explain(do(ctx, s))
 		if inspects(cmd) && client.IsOutage(err) {
-			err = fmt.Errorf("the broker that knows the answer is unavailable: %w; `leat cluster brokers` shows what is wrong", err)
+			err = fmt.Errorf("the broker that has this information is unavailable: %w; `leat cluster brokers` shows what is wrong", err)
 		}
 	} else if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		err = fmt.Errorf("no broker answers at %s within %v: name another with --bootstrap, or read the broker's log; "+
@@ -148,16 +148,16 @@ func (c *connection) run(cmd *cobra.Command, do func(ctx context.Context, s *ses
 	return plainError{err}
 }
 
-// plainError hides the name of the package that an error comes from.
+// plainError strips the "client: " package prefix from an error message.
 type plainError struct{ error }
 
 // Error implements error.
 func (e plainError) Error() string { return strings.ReplaceAll(e.error.Error(), "client: ", "") }
 
-// Unwrap returns the error itself.
+// Unwrap returns the underlying error.
 func (e plainError) Unwrap() error { return e.error }
 
-// explain adds the command that helps to errors that users often see.
+// explain appends a hint to common errors, naming a command that will help.
 func explain(err error) error {
 	for _, known := range []struct {
 		err  error
@@ -167,7 +167,7 @@ func explain(err error) error {
 		{client.ErrGroupNotEmpty, "`leat group describe` shows the members, which must stop first"},
 		{client.ErrUnknownGroup, "`leat group list` shows all groups"},
 		{kerr.TransactionalIDNotFound, "`leat txn list` shows all transactional ids"},
-		{client.ErrNotAuthorized, "an administrator of the cluster can add the permission; `leat topology acls` prints those that an app needs"},
+		{client.ErrNotAuthorized, "a cluster administrator can grant the permission; `leat topology acls` prints the permissions that an app needs"},
 		{stream.ErrNoApp, "`leat app list` shows all apps"},
 	} {
 		if errors.Is(err, known.err) {
@@ -177,7 +177,7 @@ func explain(err error) error {
 	return err
 }
 
-// print writes view if --json is set, and otherwise what text writes, with tabs aligned.
+// print writes view as JSON if --json is set. Otherwise it calls text, and aligns the tab-separated output in columns.
 func (s *session) print(view any, text func(w io.Writer)) error {
 	if s.json {
 		return writeJSON(s.out, view)
@@ -187,12 +187,12 @@ func (s *session) print(view any, text func(w io.Writer)) error {
 	return w.Flush()
 }
 
-// report writes what a command has changed: view if --json is set, and otherwise a sentence.
+// report prints a command's result: view as JSON if --json is set, or else the formatted message.
 func (s *session) report(view any, format string, args ...any) error {
 	return s.print(view, func(w io.Writer) { fmt.Fprintf(w, format+"\n", args...) })
 }
 
-// reportEach writes what a command did, such as "deleted", to each of some resources of a kind.
+// reportEach prints one result line per name, such as "deleted topic orders".
 func (s *session) reportEach(did, kind string, names []string) error {
 	return s.print(map[string]any{did: names}, func(w io.Writer) {
 		for _, name := range names {
@@ -208,7 +208,7 @@ func writeJSON(w io.Writer, v any) error {
 	return e.Encode(v)
 }
 
-// row writes the cells of a table. An unknown number, a nil pointer, becomes "-".
+// row writes one table row. A nil *int64 stands for an unknown number, and is printed as "-".
 func row(w io.Writer, cells ...any) {
 	for i, cell := range cells {
 		if n, ok := cell.(*int64); ok {
@@ -229,7 +229,7 @@ func orDash(n *int64) string {
 	return strconv.FormatInt(*n, 10)
 }
 
-// known returns nil for a negative number, which stands for an unknown one.
+// known returns a pointer to n, or nil if n is negative, which means unknown.
 func known(n int64) *int64 {
 	if n < 0 {
 		return nil
@@ -237,7 +237,7 @@ func known(n int64) *int64 {
 	return &n
 }
 
-// parseID reads the id of a broker or another node.
+// parseID parses a broker or node ID.
 func parseID(text string) (int32, error) {
 	id, err := strconv.ParseInt(text, 10, 32)
 	if err != nil || id < 0 {
@@ -255,7 +255,7 @@ func (s *session) topic(ctx context.Context, name string) (*client.Topic, error)
 	return topics[name], err
 }
 
-// partitions reads TOPIC, which stands for all of its partitions, or TOPIC:0,2.
+// partitions resolves an argument of the form TOPIC (all partitions) or TOPIC:0,2 (only the listed ones).
 func (s *session) partitions(ctx context.Context, value string) ([]client.Partition, error) {
 	name, list, some := strings.Cut(value, ":")
 	t, err := s.topic(ctx, name)

@@ -27,8 +27,8 @@ func clusterRebalance(c *connection) *cobra.Command {
 	cmd := f.addTo(&cobra.Command{
 		Use:   "rebalance {--plan|--run}",
 		Short: "Spread replicas and leaders evenly, for example after adding brokers",
-		Long: `Spread each topic's replicas and leaders evenly over the brokers and racks, as for a new topic. The command
-also evens out the brokers' totals and the bytes that they store. --plan only shows what would move.` + moveHelp,
+		Long: `Spread each topic's replicas and leaders evenly across brokers and racks, as if the topic were new. The command
+also evens out the total number of replicas and bytes on each broker. Use --plan to preview the moves.` + moveHelp,
 		Example: "  leat cluster rebalance --run --throttle 50MiB",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -47,9 +47,9 @@ func clusterDrain(c *connection) *cobra.Command {
 	return f.addTo(&cobra.Command{
 		Use:   "drain BROKER",
 		Short: "Move all replicas off a broker, before you remove it",
-		Long: `Move all replicas off a broker. The broker may be down if other brokers have its data. The command
-first cordons the broker (cordoned.log.dirs=*), so that it gets no new replicas. "undrain" and "unregister"
-end this.` + moveHelp,
+		Long: `Move all replicas off a broker. This works even if the broker is down, as long as other brokers have its
+data. The command first cordons the broker (cordoned.log.dirs=*), so that no new replicas are placed on it.
+"undrain" and "unregister" lift the cordon.` + moveHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseID(args[0])
@@ -77,7 +77,7 @@ func clusterUndrain(c *connection) *cobra.Command {
 			if err := s.cordon(ctx, id, false); err != nil {
 				return err
 			}
-			return s.report(map[string]int32{"undrained": id}, "broker %d can get replicas again", id)
+			return s.report(map[string]int32{"undrained": id}, "broker %d accepts new replicas again", id)
 		}),
 	}
 }
@@ -85,7 +85,7 @@ func clusterUndrain(c *connection) *cobra.Command {
 func clusterUnregister(c *connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "unregister BROKER",
-		Short: "Remove a broker that is drained and stopped from the cluster, including its vote",
+		Short: "Remove a drained, stopped broker from the cluster and the quorum",
 		Args:  cobra.ExactArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
 			id, err := parseID(args[0])
@@ -116,10 +116,10 @@ func clusterUnregister(c *connection) *cobra.Command {
 	}
 }
 
-// cordonSetting excludes a broker from new replicas (KIP-1066).
+// cordonSetting is the setting that keeps new replicas off a broker (KIP-1066).
 const cordonSetting = "cordoned.log.dirs"
 
-// cordon begins or ends the cordon of a broker, and waits until the broker applies it if it is up.
+// cordon cordons or uncordons a broker. If the broker is up, cordon waits for it to apply the change.
 func (s *session) cordon(ctx context.Context, id int32, on bool) error {
 	brokers, err := s.Brokers(ctx)
 	if err != nil {
@@ -145,7 +145,7 @@ func (s *session) cordon(ctx context.Context, id int32, on bool) error {
 	resource.Configs = append(resource.Configs, config)
 	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	request.Resources = append(request.Resources, resource)
-	// The client would send this request to the broker itself, which may be down.
+	// Pick a live broker. By default the client would send this request to the broker being configured, which may be down.
 	response, err := request.RequestWith(ctx, s.Broker(up[0].ID))
 	if err != nil {
 		return err

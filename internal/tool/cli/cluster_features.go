@@ -16,9 +16,9 @@ import (
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-// clusterFeatures returns `leat cluster features`, for the feature levels of KIP-584.
+// clusterFeatures returns `leat cluster features`, which manages feature levels (KIP-584).
 func clusterFeatures(c *connection) *cobra.Command {
-	cmd := &cobra.Command{Use: "features", Short: "Show and change the feature levels of the cluster, such as metadata.version"}
+	cmd := &cobra.Command{Use: "features", Short: "Show and change the cluster's feature levels, such as metadata.version"}
 	cmd.AddCommand(&cobra.Command{
 		Use:   "describe",
 		Short: "Show the level of each feature, and the levels that the brokers support",
@@ -38,8 +38,8 @@ func clusterFeatures(c *connection) *cobra.Command {
 	}, &cobra.Command{
 		Use:   "set FEATURE=LEVEL...",
 		Short: "Change feature levels",
-		Long: `Change feature levels. Raise a level after all nodes run the new program. Lower it before you
-return to an older program.`,
+		Long: `Change feature levels. Raise a level only after you have upgraded every node. Lower it before you
+downgrade to an older release.`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, args []string) error { return s.setFeatures(ctx, args) }),
 	})

@@ -17,13 +17,13 @@ func clusterMoves(c *connection) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "moves",
-		Short: "Show, throttle or cancel the moves of replicas that are in progress",
-		Long: `Show the moves of replicas that are in progress, whether a command or the controller started them.
+		Short: "Show, throttle or cancel replica moves in progress",
+		Long: `Show the replica moves in progress, whether they were started by a command or by the controller.
 
---cancel returns the moving partitions to their previous replicas, and a command that is waiting for them
-will stop. If too few of the previous replicas are in sync, new replicas that have caught up take their places.
-If the controller is healing a dead broker, it will start those moves again. Automatic rebalancing makes a new
-plan at its next check.`,
+--cancel returns the moving partitions to their previous replicas, and stops any command that is waiting for
+the moves. If too few of the previous replicas are in sync, new replicas that have caught up are kept instead.
+If the controller is replacing a dead broker's replicas, it will restart those moves. Automatic rebalancing
+makes a new plan at its next check.`,
 		Args: cobra.NoArgs,
 	}
 	cmd.RunE = c.connected(func(ctx context.Context, s *session, _ []string) error {
@@ -66,7 +66,7 @@ func (s *session) throttleMoves(ctx context.Context, moves []balance.Move, throt
 type moveJSON struct {
 	balance.Move
 	Copied   int64  `json:"copied_bytes"`
-	Total    int64  `json:"total_bytes"` // of all new replicas
+	Total    int64  `json:"total_bytes"` // summed over all new replicas
 	Obstacle string `json:"obstacle,omitempty"`
 }
 

@@ -16,7 +16,7 @@ import (
 
 // clusterQuorum returns `leat cluster quorum`.
 func clusterQuorum(c *connection) *cobra.Command {
-	cmd := &cobra.Command{Use: "quorum", Short: "Show and change the voters on the cluster's metadata"}
+	cmd := &cobra.Command{Use: "quorum", Short: "Show and change the voters in the metadata quorum"}
 	cmd.AddCommand(&cobra.Command{
 		Use:   "describe",
 		Short: "Show the voters and observers, and how far they are behind the leader",
@@ -24,9 +24,10 @@ func clusterQuorum(c *connection) *cobra.Command {
 		RunE:  c.connected(func(ctx context.Context, s *session, _ []string) error { return s.describeQuorum(ctx) }),
 	}, &cobra.Command{
 		Use:   "add NODE",
-		Short: "Make an observer a voter",
-		Long: `Make a controller that observes the metadata quorum a voter. The command waits up to --timeout until the
-node has caught up. A voter whose disk was replaced doesn't need this command: it regains its vote by itself.`,
+		Short: "Promote an observer to voter",
+		Long: `Promote a controller from observer to voter in the metadata quorum. The command waits up to --timeout for the
+node to catch up. You don't need this command after replacing a voter's disk: the node regains its vote
+automatically.`,
 		Args: cobra.ExactArgs(1),
 		RunE: c.changeVoter("observer", "now a voter", func(s *session, m inspect.QuorumMember) kmsg.Request {
 			request := kmsg.NewPtrAddRaftVoterRequest()
@@ -48,8 +49,8 @@ Keep an odd number of voters, and remove a lost voter before you lose another on
 	return cmd
 }
 
-// changeVoter returns a cobra.Command.RunE that sends a request about the membership of a node. role is the role
-// that the node must have, and result describes it afterwards.
+// changeVoter returns a cobra.Command.RunE that changes a node's quorum membership. role is the role that the node
+// must currently have. result completes the success message, "node N is ...".
 func (c *connection) changeVoter(role, result string, request func(*session, inspect.QuorumMember) kmsg.Request) func(*cobra.Command, []string) error {
 	return c.connected(func(ctx context.Context, s *session, args []string) error {
 		id, err := parseID(args[0])
@@ -101,7 +102,7 @@ func (s *session) removeVoteOfStopped(ctx context.Context, id int32) error {
 		return err
 	}
 	for _, m := range quorum.Members {
-		static := m.DirectoryID == [16]byte{} // Apache Kafka can't change a quorum that is listed in its settings
+		static := m.DirectoryID == [16]byte{} // Apache Kafka can't change a statically configured quorum
 		if m.Node != id || m.Role != "voter" || static {
 			continue
 		}

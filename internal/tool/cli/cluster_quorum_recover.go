@@ -35,7 +35,7 @@ copy that directory here, and copy it back afterwards.`,
 	}
 	cmd.Flags().BoolVar(&options.dryRun, "dry-run", false, "only show the new quorum and what may have been lost")
 	cmd.Flags().BoolVar(&options.yes, "yes", false, "do not ask for confirmation")
-	cmd.Flags().BoolVar(&options.force, "force", false, "recover although the old quorum seems to be intact, or a node seems to be running")
+	cmd.Flags().BoolVar(&options.force, "force", false, "recover even if the old quorum seems intact, or a node seems to be running")
 	return cmd
 }
 

@@ -27,13 +27,12 @@ func clusterWatch(c *connection) *cobra.Command {
 	limit := 0
 	cmd := &cobra.Command{
 		Use:   "watch",
-		Short: "Print each change of topics, partitions, brokers and settings",
-		Long: `Print each change of the cluster's metadata when it is committed: topics, partitions with their
-leaders and in-sync replicas, brokers, and settings. The changes are records of the topic
-__cluster_metadata. With --json each line is an object, which docs/reference/metadata.md describes. If the broker
-fails, the command continues with another one.
+		Short: "Print changes to topics, partitions, brokers and settings as they happen",
+		Long: `Print each change to the cluster's metadata as it is committed: topics, partition leaders, in-sync replicas,
+brokers and settings. The changes are read from the __cluster_metadata topic. With --json, each line is an
+object, as described in docs/reference/metadata.md. If the broker fails, the command switches to another one.
 
-The log begins at the last checkpoint, so older changes are not shown.`,
+The metadata log starts at the last checkpoint, so older changes aren't available.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if limit < 0 {
@@ -66,8 +65,8 @@ The log begins at the last checkpoint, so older changes are not shown.`,
 			})
 		},
 	}
-	cmd.Flags().StringVar(&from, "from", from, "first change: start, end, an `OFFSET`, or -N for those of the last N records")
-	cmd.Flags().IntVar(&limit, "count", 0, "end after this many changes; 0 means no limit")
+	cmd.Flags().StringVar(&from, "from", from, "where to begin: start, end, an `OFFSET`, or -N for the last N records")
+	cmd.Flags().IntVar(&limit, "count", 0, "exit after this many changes; 0 means no limit")
 	return cmd
 }
 
@@ -94,7 +93,7 @@ func (s *session) printChange(c watchedChange) error {
 	return err
 }
 
-// sentence formats a change as its type and its members, in their order.
+// sentence formats a change as its type, followed by its other fields as name=value in their original order.
 func sentence(change json.RawMessage) string {
 	d := json.NewDecoder(strings.NewReader(string(change)))
 	if t, err := d.Token(); err != nil || t != json.Delim('{') {

@@ -88,7 +88,7 @@ func configGet(c *connection) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&changed, "changed", false, "show only settings that the resource sets itself")
+	cmd.Flags().BoolVar(&changed, "changed", false, "show only the settings that are overridden on this resource")
 	return cmd
 }
 
@@ -96,7 +96,7 @@ func configSet(c *connection) *cobra.Command {
 	var remove []string
 	cmd := &cobra.Command{
 		Use:     "set topic NAME | group ID | broker ID | brokers SETTING=VALUE...",
-		Short:   "Change settings, all of them or none",
+		Short:   "Change one or more settings atomically",
 		Example: "  leat config set topic orders retention.ms=86400000 --unset max.message.bytes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			resource, pairs, err := parseResource(args)
@@ -106,7 +106,7 @@ func configSet(c *connection) *cobra.Command {
 			return c.alter(cmd, resource, pairs, remove)
 		},
 	}
-	cmd.Flags().StringArrayVar(&remove, "unset", nil, "return `SETTING` to its default; may be repeated")
+	cmd.Flags().StringArrayVar(&remove, "unset", nil, "reset `SETTING` to its default; may be repeated")
 	return cmd
 }
 
@@ -123,7 +123,7 @@ func parseSettings(pairs []string) (map[string]string, error) {
 	return set, nil
 }
 
-// alter changes the settings in pairs, name=value each, and removes others.
+// alter applies the name=value settings in pairs, and resets the settings in remove to their defaults.
 func (c *connection) alter(cmd *cobra.Command, resource client.Resource, pairs, remove []string) error {
 	set, err := parseSettings(pairs)
 	if err != nil {
@@ -136,7 +136,7 @@ func (c *connection) alter(cmd *cobra.Command, resource client.Resource, pairs, 
 		if topic := resource.Topic(); topic != "" {
 			for _, d := range s.findDatabases(ctx, topic) {
 				if d.isEndangeredBy(set, remove) {
-					return d.refusal("leave its retention, its cleanup policy and its type of timestamps as they are")
+					return d.refusal("leave its retention, cleanup policy and timestamp type unchanged")
 				}
 			}
 		}

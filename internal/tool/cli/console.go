@@ -22,8 +22,8 @@ func consoleCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "console",
 		Short: "Serve the web console for a Leat or Apache Kafka cluster",
-		Long: `Serve the web console for a Leat or Apache Kafka cluster, until Ctrl-C. The console has no login of its own and
-listens only on loopback. All users of this machine can use it with your permissions.`,
+		Long: `Serve the web console for a Leat or Apache Kafka cluster until you press Ctrl-C. The console has no login of its
+own, and listens only on loopback. Any user on this machine can use it with your permissions.`,
 		Example: "  leat console --bootstrap kafka.example.com:9092",
 		Args:    cobra.NoArgs,
 		PreRunE: func(*cobra.Command, []string) error { return console.CheckAddress(address) },
@@ -50,12 +50,12 @@ listens only on loopback. All users of this machine can use it with your permiss
 		}),
 	}
 	c.addFlags(cmd)
-	cmd.Flags().StringVar(&address, "listen", console.DefaultAddress, "`HOST:PORT` of the console, on loopback")
-	cmd.Flags().StringSliceVar(&exclude, "exclude-topics", nil, "neither show nor change the topics that match these `PATTERNS`, such as payroll-*")
+	cmd.Flags().StringVar(&address, "listen", console.DefaultAddress, "loopback `HOST:PORT` to serve the console on")
+	cmd.Flags().StringSliceVar(&exclude, "exclude-topics", nil, "hide topics that match these `PATTERNS` from the console, such as payroll-*")
 	return cmd
 }
 
-// consoleURL returns the address at which a browser on this machine finds the console of a broker.
+// consoleURL returns the URL of a broker's console, for use in a browser on the same machine.
 func consoleURL(b *broker.Broker) string {
 	return strings.NewReplacer("//0.0.0.0:", "//localhost:", "//[::]:", "//localhost:").Replace(b.AdminURL())
 }

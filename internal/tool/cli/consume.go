@@ -33,18 +33,19 @@ func consumeCommand() *cobra.Command {
 	var f consumeFlags
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC",
-		Short: "Write a topic's records to the standard output",
-		Long: `Write a topic's records to the standard output. The command ends after --count records, at the end of
-the topic with --until-end, or with Ctrl-C. It reads all partitions and does not join a group. With
---json each record is one line of JSON, and bytes that are not valid UTF-8 are base64. On a terminal,
-control characters are escaped. Files and pipes get the records unchanged.
+		Short: "Print a topic's records to standard output",
+		Long: `Print a topic's records to standard output. The command reads all partitions without joining a consumer
+group. It runs until you press Ctrl-C, unless you set --count or --until-end.
 
-It shows only committed records, so the topic ends where its oldest open transaction begins. With
---read-committed=false it also shows the records of open and aborted transactions. The output of an
-exactly-once app then seems to have duplicates after a crash.
+With --json, each record is one line of JSON, and data that isn't valid UTF-8 is base64-encoded. Control
+characters are escaped on a terminal, but written unchanged to files and pipes.
 
-If client.properties or SCHEMA_REGISTRY_URL names a Schema Registry, keys and values with a schema id are
-shown as JSON. With --json they keep their bytes, and the JSON is in decoded_key and decoded_value.`,
+By default only committed records are shown, so each partition appears to end at its oldest open transaction.
+--read-committed=false also shows records from open and aborted transactions. If an exactly-once app has
+crashed, its aborted records will then look like duplicates.
+
+If client.properties or SCHEMA_REGISTRY_URL names a Schema Registry, keys and values that carry a schema ID
+are decoded to JSON. --json keeps the original bytes, and adds the fields decoded_key and decoded_value.`,
 		Example: `  leat consume greetings --from start --count 10 --format '%p@%o %k: %s\n'`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -69,17 +70,17 @@ shown as JSON. With --json they keep their bytes, and the JSON is in decoded_key
 	}
 	f.addFlags(cmd)
 	cmd.Flags().StringVar(&f.from, "from", "start", "start, end, an `OFFSET`, or -N for the last N records of each partition")
-	cmd.Flags().Int64Var(&f.count, "count", 0, "end after this many records; 0 means no limit")
+	cmd.Flags().Int64Var(&f.count, "count", 0, "exit after this many records; 0 means no limit")
 	cmd.Flags().StringVar(&f.format, "format", `%s\n`, formatHelp)
 	cmd.Flags().Int32Var(&f.partition, "partition", -1, "read only this partition")
-	cmd.Flags().BoolVar(&f.untilEnd, "until-end", false, "end after the records that exist at the start")
+	cmd.Flags().BoolVar(&f.untilEnd, "until-end", false, "exit after reading the records that existed when the command started")
 	cmd.Flags().BoolVar(&f.committed, "read-committed", true, "skip aborted transactions and wait for open ones; =false shows all records")
-	cmd.Flags().BoolVar(&f.skip, "skip-unreadable", false, "report batches that cannot be read, and continue after them")
-	cmd.Flags().BoolVar(&f.raw, "raw", false, "do not decode keys and values that have a schema id")
+	cmd.Flags().BoolVar(&f.skip, "skip-unreadable", false, "report unreadable batches and skip them")
+	cmd.Flags().BoolVar(&f.raw, "raw", false, "don't decode keys and values that carry a schema ID")
 	return cmd
 }
 
-// consume reads until it is done or ctx ends.
+// consume prints records until --count or --until-end is reached, or ctx is done.
 func (f *consumeFlags) consume(ctx context.Context, s *session, topic string, layout *format, notes io.Writer) error {
 	value := topic
 	if f.partition >= 0 {
@@ -120,7 +121,8 @@ func (s *session) noteOpenTransactions(ctx context.Context, partitions []client.
 	if err != nil {
 		return err
 	}
-	// A partition that only got more records since stable was looked up has a new stable offset too.
+	// Fetch the stable offsets again. If one has advanced, the gap was caused by new records rather than an open
+	// transaction.
 	still, err := s.ListOffsets(ctx, partitions, client.LatestOffset, true)
 	if err != nil {
 		return err
@@ -133,7 +135,8 @@ func (s *session) noteOpenTransactions(ctx context.Context, partitions []client.
 	return nil
 }
 
-// positions returns the offsets that from, the value of --from, stands for, and the ends of the partitions.
+// positions resolves the --from value to a starting offset in each partition. It also returns the partitions' end
+// offsets.
 func (s *session) positions(ctx context.Context, partitions []client.Partition, from string, committed bool) (begin, ends map[client.Partition]int64, err error) {
 	starts, ends, err := inspect.Bounds(ctx, s.Client, partitions, committed)
 	if err != nil || from == "start" {
@@ -164,12 +167,12 @@ type consumer struct {
 	schemas *recordDecoder // nil if records are not decoded
 	out     *bufio.Writer
 	ends    map[client.Partition]int64
-	left    int // partitions that --until-end has not read to their end
+	left    int // with --until-end, the number of partitions still being read
 	written int64
 	line    []byte
 }
 
-// setLine formats a record.
+// setLine formats a record into c.line.
 func (c *consumer) setLine(partition int32, r *plan.Record) error {
 	key, value, err := c.schemas.toJSON(partition, r)
 	if err != nil {
@@ -209,7 +212,7 @@ func (c *consumer) write(p client.Partition, records *client.Records) error {
 		}
 	}
 	if end := c.ends[p]; c.flags.untilEnd && records.Next >= end && end >= 0 {
-		c.ends[p] = -1 // counted
+		c.ends[p] = -1 // don't count this partition again
 		c.left--
 		if c.left == 0 {
 			return io.EOF

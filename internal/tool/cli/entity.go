@@ -12,10 +12,10 @@ import (
 	"github.com/leatlog/leat/stream/eventsource"
 )
 
-// entityClient is a client of any entity. What an operator does needs none of its types.
+// entityClient is an untyped entity client. Admin operations don't depend on the entity's state type.
 type entityClient = eventsource.Client[struct{}]
 
-// withEntity returns the function of a command whose first argument is the name of an entity.
+// withEntity returns a cobra.Command.RunE for a command whose first argument is an entity name.
 func (c *connection) withEntity(do func(context.Context, *session, *entityClient, []string) error) func(*cobra.Command, []string) error {
 	return c.connected(func(ctx context.Context, s *session, args []string) error {
 		entity := eventsource.New[struct{}](args[0]).Client(s.app(""), nil)
@@ -27,9 +27,9 @@ func (c *connection) withEntity(do func(context.Context, *session, *entityClient
 func entityParked(c *connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "parked ENTITY",
-		Short: "List the parked messages and the failing calls of an entity",
-		Long: `List the parked messages and the failing calls of an entity. The first message of a key has failed,
-and the others wait behind it. They continue by themselves when you deploy a fix.`,
+		Short: "List an entity's parked messages and failing calls",
+		Long: `List an entity's parked messages and failing calls. For each key, the first message is the one that failed,
+and the rest are queued behind it. Processing resumes automatically when you deploy a fix.`,
 		Example: "  leat entity parked orders",
 		Args:    cobra.ExactArgs(1),
 		RunE: c.withEntity(func(ctx context.Context, s *session, entity *entityClient, _ []string) error {
@@ -47,8 +47,8 @@ func entityRefused(c *connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "refused ENTITY",
 		Short: "List the commands from streams that an entity has refused",
-		Long: `List the commands from streams that an entity has refused. The entity keeps them for as long as it
-remembers ids, which is a day by default.`,
+		Long: `List the commands that an entity received from streams and refused. The entity keeps them for as long as it
+remembers command IDs, which is one day by default.`,
 		Example: "  leat entity refused orders",
 		Args:    cobra.ExactArgs(1),
 		RunE: c.withEntity(func(ctx context.Context, s *session, entity *entityClient, _ []string) error {
@@ -72,10 +72,12 @@ func (s *session) printMessages(messages []eventsource.StoredMessage, err error)
 func entityDiscard(c *connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "discard ENTITY KEY ID",
-		Short: "Give up a parked message or a call",
-		Long: `Give up a parked message or a call for good. Copy the key and the id from "leat entity parked".
-The key continues with its next message. A saga that has sent the message gets a failure as the outcome,
-and the result of a call is that its outcome is unknown. The app must run.`,
+		Short: "Discard a parked message or a failing call",
+		Long: `Permanently discard a parked message or a failing call. Copy KEY and ID from "leat entity parked".
+The app must be running.
+
+The entity moves on to the key's next message. If a saga sent the discarded message, the saga receives a
+failure. A discarded call completes with an unknown outcome.`,
 		Example: "  leat entity discard orders order-17 leat:Zk3v0Qm1c9YhT2xWb7Lp",
 		Args:    cobra.ExactArgs(3),
 		RunE: c.withEntity(func(ctx context.Context, s *session, entity *entityClient, args []string) error {

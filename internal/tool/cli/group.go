@@ -47,9 +47,11 @@ func groupDescribe(c *connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "describe GROUP",
 		Short: "Show a group's members, committed offsets and lag",
-		Long: `Show a group's members, committed offsets and lag. This includes partitions that a member has but
-for which nothing is committed yet. Their lag is "-", because the consumers' setting auto.offset.reset
-decides where they begin. It is known if the partition is empty or the group belongs to a stream app.`,
+		Long: `Show a group's members, committed offsets and lag.
+
+The list includes partitions that are assigned to a member but have no committed offset yet. Their lag is shown
+as "-", because it depends on the consumer's auto.offset.reset setting. The exceptions are empty partitions
+and stream apps, whose starting offsets are known.`,
 		Args: cobra.ExactArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
 			view, err := inspect.DescribeGroup(ctx, s.Client, args[0])
@@ -94,7 +96,7 @@ func printGroup(w io.Writer, view *inspect.Group) {
 func groupDelete(c *connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "delete GROUP...",
-		Short: "Delete groups without members, and their offsets",
+		Short: "Delete empty groups and their committed offsets",
 		Args:  cobra.MinimumNArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, groups []string) error {
 			if err := s.refuseApps(ctx, groups); err != nil {

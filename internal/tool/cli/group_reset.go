@@ -21,17 +21,19 @@ func groupResetOffsets(c *connection) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "reset-offsets GROUP",
-		Short: "Change the offsets of a group without members",
-		Long: `Change the offsets of a group without members. Its consumers continue there. The command creates
-the group if it does not exist. Without --topic it changes all topics for which the group has offsets.
+		Short: "Change the committed offsets of an empty group",
+		Long: `Change the committed offsets of a group that has no members. Its consumers will resume from the new offsets.
+The group is created if it doesn't exist. Without --topic, the command changes every topic for which the
+group has committed offsets.
 
---to is one of
+--to accepts:
   start or end
   42                     an offset
-  +10 or -10             records from the current offset of the group
-  2026-01-31T15:04:05Z   the first record at or after a time; 2026-01-31 also works
-  1h30m                  the first record at or after that time ago
-Offsets outside of a partition become its start or end.`,
+  +10 or -10             a shift from the group's current offset
+  2026-01-31T15:04:05Z   the first record at or after this time; 2026-01-31 also works
+  1h30m                  the first record of the last 90 minutes
+
+Offsets that are out of range are clamped to the start or end of the partition.`,
 		Example: "  leat group reset-offsets billing --topic orders --to start\n  leat group reset-offsets billing --topic orders:0,2 --to 1h --dry-run",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -60,13 +62,14 @@ Offsets outside of a partition become its start or end.`,
 		},
 	}
 	cmd.Flags().StringArrayVar(&topics, "topic", nil, "change `TOPIC`, or TOPIC:0,2 for some of its partitions; may be repeated")
-	cmd.Flags().StringVar(&to, "to", "", "new position: start, end, offset, +N, -N, time, or time ago")
+	cmd.Flags().StringVar(&to, "to", "", "new position: start, end, an offset, +N, -N, a time, or a duration before now")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")
 	_ = cmd.MarkFlagRequired("to")
 	return cmd
 }
 
-// planOffsets returns what a reset changes, ordered by partition. topics are the values of --topic.
+// planOffsets returns the offset changes that a reset would make, sorted by partition. topics holds the --topic
+// values.
 func (s *session) planOffsets(ctx context.Context, group string, topics []string, to inspect.Target) ([]inspect.Move, error) {
 	committed, err := s.CommittedOffsets(ctx, group, nil)
 	if err != nil {

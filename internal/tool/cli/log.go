@@ -24,11 +24,12 @@ func logDump() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "dump FILE...",
 		Short: "Decode segments, indexes and checkpoints",
-		Long: `Decode files of a data directory: segments (.log) with batches and records, .index, .timeindex,
-.txnindex, producer snapshots (.snapshot) and metadata checkpoints (.checkpoint). The name of the
-directory decides how the records of __consumer_offsets, __transaction_state and __cluster_metadata are
-decoded. The command verifies checksums, and prints the position of damage and fails. The broker may be
-running.`,
+		Long: `Decode files from a data directory: segments (.log), indexes (.index, .timeindex, .txnindex), producer
+snapshots (.snapshot) and metadata checkpoints (.checkpoint). Records of __consumer_offsets,
+__transaction_state and __cluster_metadata are decoded too, based on the name of the file's directory.
+
+The command verifies checksums. If a file is damaged, it prints the position of the damage and fails.
+It is safe to run while the broker is running.`,
 		Example: "  leat log dump leat-data/greetings-0/00000000000000000000.log\n  leat log dump --json leat-data/__consumer_offsets-12/*.log",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, paths []string) error {
@@ -50,7 +51,7 @@ running.`,
 		},
 	}
 	c.Flags().BoolVar(&options.JSON, "json", false, "write JSON, one object per line")
-	c.Flags().BoolVar(&options.HeadersOnly, "headers-only", false, "omit the records of batches")
+	c.Flags().BoolVar(&options.HeadersOnly, "headers-only", false, "show only batch headers, without the records")
 	return c
 }
 
@@ -60,20 +61,20 @@ func logRepair() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "repair DIRECTORY",
-		Short: "Keep the valid records of a damaged partition, or append truncated ones again",
-		Long: `Replace a damaged partition with its valid records, before and after the damage, and print the missing
-offsets. Records keep their offsets. The original moves to the directory "damaged" in the data directory.
-Stop the broker first, and run the command as its user. If another replica is intact and in sync, use
-"leat partition verify" instead.
+		Short: "Salvage a damaged partition, or re-append truncated records",
+		Long: `Rewrite a damaged partition, keeping the valid records on both sides of the damage, and print the offsets that
+are missing. Records keep their offsets. The original files are moved to "damaged" in the data directory.
+Stop the broker first, and run the command as the broker's user. If another replica is intact and in sync,
+use "leat partition verify" instead.
 
-Other replicas or a backup may have the missing records, even if they are damaged too or have fallen behind. Copy
-their directories to this machine and name them with --from. If records are still missing and the partition has
-other replicas, the command needs --accept-loss.
+Other replicas or backups may contain the missing records, even if those copies are damaged or out of date.
+Copy their directories to this machine and pass them with --from. If records are still missing and the
+partition has other replicas, you must add --accept-loss.
 
-A directory below "truncated" has committed records that a replica had to remove, because its leader lacked them.
-For such a directory, the command appends the records to their partition in the running cluster. They keep key,
-value, headers and timestamp, and get new offsets. Records that the partition already has are left out, so
-you can run it on every broker that has kept some, and again after an interruption.`,
+A directory under "truncated" holds committed records that a replica had to remove because its leader didn't
+have them. Given such a directory, the command appends the records to their partition in the running cluster.
+They keep their keys, values, headers and timestamps, but get new offsets. Records already in the partition are
+skipped, so it is safe to run the command on every affected broker, or again after an interruption.`,
 		Example: "  leat log repair --dry-run leat-data/orders-0\n  leat log repair leat-data/orders-0\n" +
 			"  leat log repair --from /tmp/broker2/orders-0 leat-data/orders-0\n" +
 			"  leat log repair leat-data/truncated/20260301T120000.000Z/orders-0",
@@ -94,11 +95,11 @@ you can run it on every broker that has kept some, and again after an interrupti
 		},
 	}
 	c.addFlags(cmd)
-	_ = cmd.PersistentFlags().MarkHidden("json") // the flag exists
+	_ = cmd.PersistentFlags().MarkHidden("json") // can't fail: addFlags defines the flag
 	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "only print what is damaged or truncated")
 	cmd.Flags().StringArrayVar(&options.From, "from", nil, "take missing records from this copy of the partition's `directory`; can be repeated")
-	cmd.Flags().BoolVar(&options.AcceptLoss, "accept-loss", false, "repair although other replicas may have the missing records")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask before truncated records are appended")
+	cmd.Flags().BoolVar(&options.AcceptLoss, "accept-loss", false, "repair even if other replicas may have the missing records")
+	cmd.Flags().BoolVar(&yes, "yes", false, "append truncated records without asking for confirmation")
 	return cmd
 }
 

@@ -17,29 +17,29 @@ import (
 	"github.com/leatlog/leat/internal/terminal"
 )
 
-// truncatedLog is a directory DATA-DIR/truncated/TIME/TOPIC-PARTITION, in which a replica has kept batches that its
-// leader lacked.
+// truncatedLog represents a DATA-DIR/truncated/TIME/TOPIC-PARTITION directory, where a replica saved the batches that
+// it had to truncate because its leader didn't have them.
 type truncatedLog struct {
 	dir       string
 	partition client.Partition
-	wholeLog  bool // a whole log was set aside, after a recovery of the quorum or --rejoin
+	wholeLog  bool // the entire log was set aside, after a quorum recovery or --rejoin
 
 	first, last int64 // offsets
-	// committed has the base offsets of the batches of committed transactions.
+	// committed is the set of batches that belong to committed transactions, keyed by base offset.
 	committed map[int64]bool
-	// firstOutcome says for each producer whether its first marker is a commit. That transaction may have begun in the
-	// part of the log that the leader has.
+	// firstOutcome records, per producer, whether the first marker in the directory is a commit. The transaction that
+	// this marker ends may have started before the truncation point.
 	firstOutcome map[int64]bool
-	// These count records. A transaction is undecided if its marker is not in the directory.
+	// Record counts. A transaction is undecided if the directory doesn't contain its marker.
 	records, aborted, undecided int64
 
-	// heads are the batches before first that belong to transactions whose commit marker was truncated.
+	// heads holds the batches before the truncation point that belong to transactions whose commit marker was truncated.
 	heads        []record.Batch
 	headRecords  int64
-	headsUnknown bool // the replica that would have them isn't here
+	headsUnknown bool // the data directory has no replica to read the heads from
 }
 
-// openTruncated reads a directory. It returns nil if that is not below "truncated".
+// openTruncated scans dir. It returns nil if dir isn't inside a "truncated" directory.
 func openTruncated(dir string) (*truncatedLog, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil || filepath.Base(filepath.Dir(filepath.Dir(dir))) != "truncated" {
@@ -64,9 +64,9 @@ func openTruncated(dir string) (*truncatedLog, error) {
 	return t, t.findHeads()
 }
 
-// eachBatch calls visit with the valid batches in a directory, in order. It needs memory for one file.
+// eachBatch calls visit for each valid batch in dir, in offset order. It loads one segment file into memory at a time.
 func eachBatch(dir string, visit func(record.Batch) error) error {
-	files, err := os.ReadDir(dir) // sorted by their names, and so by offset
+	files, err := os.ReadDir(dir) // sorted by name, and therefore by offset
 	for _, file := range files {
 		if filepath.Ext(file.Name()) != ".log" {
 			continue
@@ -82,7 +82,7 @@ func eachBatch(dir string, visit func(record.Batch) error) error {
 	return err
 }
 
-// count finds the range of the offsets and the outcomes of the transactions.
+// count scans the directory to determine its offset range, record counts and transaction outcomes.
 func (t *truncatedLog) count() error {
 	type transaction struct {
 		batches []int64
@@ -128,7 +128,7 @@ func (t *truncatedLog) count() error {
 const commitMarker = "\x00\x00\x00\x01"
 
 func (t *truncatedLog) describe(w io.Writer) {
-	fmt.Fprintf(w, "truncated: %d records of %v, at the former offsets %d to %d\n", t.records, t.partition, t.first, t.last)
+	fmt.Fprintf(w, "truncated: %d records of %v, originally at offsets %d to %d\n", t.records, t.partition, t.first, t.last)
 	if t.headRecords > 0 {
 		fmt.Fprintf(w, "included: %d earlier records of transactions whose commit was truncated\n", t.headRecords)
 	}
@@ -143,7 +143,7 @@ func (t *truncatedLog) describe(w io.Writer) {
 	}
 }
 
-// eachRecord calls visit with the records that a consumer of committed records would have got.
+// eachRecord calls visit for each record that a read_committed consumer would have seen.
 func (t *truncatedLog) eachRecord(visit func(*record.Record) error) error {
 	for _, b := range t.heads {
 		if err := b.Iterate(visit); err != nil {
@@ -158,8 +158,8 @@ func (t *truncatedLog) eachRecord(visit func(*record.Record) error) error {
 	})
 }
 
-// endTransactions writes the markers again that were truncated while their transactions stayed in the log. No coordinator
-// would end these, and consumers of committed records would wait at them for ever.
+// endTransactions rewrites the truncated markers of transactions whose records are still in the log. No coordinator
+// will end these transactions, so they would block read_committed consumers forever.
 func (t *truncatedLog) endTransactions(ctx context.Context, s *session) error {
 	producers, err := s.producers(ctx, []client.Partition{t.partition})
 	if err != nil {
@@ -175,13 +175,13 @@ func (t *truncatedLog) endTransactions(ctx context.Context, s *session) error {
 			return err
 		case owner != nil: // the producer has begun another transaction, whose marker ends both
 		case !known:
-			return fmt.Errorf("the transaction at offset %d of %v hangs, and this directory does not have its end: first run the command on the other "+
-				"brokers that have truncated records, or `leat txn abort --topic %s --partition %d --start-offset %[1]d`", *p.Start, t.partition, p.Topic, p.Partition)
+			return fmt.Errorf("the transaction at offset %d of %v hangs, and this directory does not contain its marker: first run the command on the other "+
+				"brokers that have truncated records, or run `leat txn abort --topic %s --partition %d --start-offset %[1]d`", *p.Start, t.partition, p.Topic, p.Partition)
 		default:
 			if err := s.endTransaction(ctx, p, commit); err != nil {
 				return err
 			}
-			fmt.Fprintf(s.out, "ended the transaction at offset %d as its truncated marker says\n", *p.Start)
+			fmt.Fprintf(s.out, "ended the transaction at offset %d according to its truncated marker\n", *p.Start)
 		}
 	}
 	return nil
@@ -198,8 +198,8 @@ func fingerprintOf(r *record.Record) fingerprint {
 	return sha256.Sum256(data)
 }
 
-// present counts how often the partition already has each of the records. An earlier run may have appended them, or a
-// run with the directory of another replica.
+// present counts how many copies of each truncated record the partition already contains. They may have been appended
+// by an earlier run, on this broker or another one.
 func (t *truncatedLog) present(ctx context.Context, s *session) (map[fingerprint]int, error) {
 	counts := map[fingerprint]int{}
 	if err := t.eachRecord(func(r *record.Record) error { counts[fingerprintOf(r)] = 0; return nil }); err != nil {
@@ -214,7 +214,7 @@ func (t *truncatedLog) present(ctx context.Context, s *session) (map[fingerprint
 		from = t.heads[0].BaseOffset()
 	}
 	if t.wholeLog {
-		from = 0 // the partition may have been created again, with other offsets
+		from = 0 // the partition may have been re-created with different offsets
 	}
 	return counts, s.ReadRange(ctx, t.partition, from, end, true, func(r *record.Record) error {
 		key := fingerprintOf(r)
@@ -225,7 +225,8 @@ func (t *truncatedLog) present(ctx context.Context, s *session) (map[fingerprint
 	})
 }
 
-// checkPartitionExists explains what to do if the partition was lost with the metadata, in a recovery of the quorum.
+// checkPartitionExists returns an error with instructions if the partition no longer exists. A quorum recovery can
+// lose a partition's metadata.
 func (t *truncatedLog) checkPartitionExists(ctx context.Context, s *session) error {
 	partitions, err := s.Partitions(ctx, t.partition.Topic)
 	switch {
@@ -237,7 +238,7 @@ func (t *truncatedLog) checkPartitionExists(ctx context.Context, s *session) err
 	return err
 }
 
-// restore appends the records to their partition, and then moves the directory, which ends the alert.
+// restore appends the records to their partition, and then moves the directory to "restored", which clears the alert.
 func (t *truncatedLog) restore(ctx context.Context, s *session, yes bool) error {
 	if metadata.IsInternal(t.partition.Topic) {
 		return fmt.Errorf("only the cluster can write to %s: read the records with `leat log dump`, check the groups or transactions that they name, and move the directory to a safe place", t.partition.Topic)
@@ -245,7 +246,7 @@ func (t *truncatedLog) restore(ctx context.Context, s *session, yes bool) error 
 	if err := t.checkPartitionExists(ctx, s); err != nil {
 		return err
 	}
-	const consequence = "Consumers will get them after the newer records, and in a compacted topic they replace newer values"
+	const consequence = "Consumers will receive these records after newer ones, and in a compacted topic they will replace newer values"
 	if !yes && !terminal.Confirm(ctx, s.cmd.InOrStdin(), s.out, consequence+". Append them?") {
 		return errors.New("nothing was changed: use --yes to append the records. " + consequence)
 	}

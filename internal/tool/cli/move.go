@@ -21,12 +21,12 @@ import (
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-// moveHelp ends the help of each command that moves replicas.
+// moveHelp is appended to the help text of every command that moves replicas.
 const moveHelp = `
 
-The command moves some partitions at a time, and shows its progress until they are all copied. If you
-interrupt it, the moves that have started will continue, and running it again will do the rest.
-"leat cluster moves --cancel" cancels the moves instead. A throttle ends with its moves.`
+The command moves a few partitions at a time, and shows its progress until all of them are copied. If you
+interrupt it, the moves that have started will continue. Run it again to move the rest, or run
+"leat cluster moves --cancel" to cancel them. The throttle is removed when the moves finish.`
 
 // moveFlags are the flags of commands that move replicas.
 type moveFlags struct {
@@ -38,7 +38,7 @@ type moveFlags struct {
 func (f *moveFlags) addTo(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(&f.plan, "plan", false, "only show what would move")
 	cmd.Flags().IntVar(&f.atOnce, "at-once", 20, "number of partitions to move at the same time")
-	cmd.Flags().Var(&f.throttle, "throttle", "most bytes per second that each broker copies, such as 50MiB; no limit by default")
+	cmd.Flags().Var(&f.throttle, "throttle", "maximum bytes per second that each broker copies, such as 50MiB; no limit by default")
 	return cmd
 }
 
@@ -57,7 +57,7 @@ func (r *byteRate) Set(text string) error {
 	return nil
 }
 
-// moveGoal is what distinguishes the commands that move replicas.
+// moveGoal holds the command-specific steps of moving replicas, such as planning a drain or a rebalance.
 type moveGoal struct {
 	plan func(*placement) (movePlan, error)
 	// prepare, if set, runs before the first move, once a plan has shown that the goal can be reached.
@@ -90,7 +90,8 @@ type mover struct {
 	made  []balance.Move // the moves that this command has completed
 }
 
-// errOutdatedPlan means that something else, such as the controller's healing, has moved a partition of the plan.
+// errOutdatedPlan means that a partition has changed since the plan was made, for example because the controller
+// moved it off a dead broker.
 var errOutdatedPlan = errors.New("the plan is outdated")
 
 // move plans the moves that reach a goal, and carries them out unless f.plan is set.
@@ -237,8 +238,8 @@ const (
 	metadataLag = 5 * time.Second
 )
 
-// finish waits until some moves are complete, and then makes their first replicas the leaders. rates are the moves'
-// current throttles.
+// finish waits for the given moves to complete, and then elects the preferred leaders. rates holds each move's
+// current throttle.
 func (m *mover) finish(ctx context.Context, moves []balance.Move, progress *moveProgress, rates map[client.Partition]byteRate) error {
 	pending := slices.Clone(moves)
 	for lastMoving := time.Now(); len(pending) > 0; {
@@ -282,7 +283,8 @@ func (m *mover) finish(ctx context.Context, moves []balance.Move, progress *move
 	return nil
 }
 
-// adoptThrottle notices if someone has changed the known throttle of a move, and uses the new one for the later moves too.
+// adoptThrottle checks whether someone has changed the throttle of a move in progress. If so, the remaining moves
+// will use the new throttle too.
 func (m *mover) adoptThrottle(known map[client.Partition]byteRate, p *placement) {
 	for at, previous := range known {
 		if rate, copying := p.rates[at]; copying && rate != previous {
@@ -306,7 +308,7 @@ func (p *placement) isComplete(m balance.Move, settled bool) bool {
 	return settled || len(except(added, state.ISR)) == 0
 }
 
-// moveProgress is how far a plan has been carried out.
+// moveProgress tracks how much of a plan has been carried out.
 type moveProgress struct {
 	all      outcome
 	complete []balance.Move
@@ -336,7 +338,7 @@ func (m *mover) report(ctx context.Context, p *placement, pending []balance.Move
 		len(progress.complete), len(progress.all.Moves), sizeText(&copied), sizeText(&progress.all.Bytes), note)
 }
 
-// logDirsOf returns the sizes of some moves' replicas, as far as the brokers report them.
+// logDirsOf returns the replica sizes of the partitions being moved. Brokers that don't respond are omitted.
 func (s *session) logDirsOf(ctx context.Context, moves []balance.Move) []kadm.DescribedLogDir {
 	if len(moves) == 0 {
 		return nil

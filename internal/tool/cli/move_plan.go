@@ -18,13 +18,13 @@ import (
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-// placement is where a cluster's replicas are, and where they are moving.
+// placement describes where a cluster's replicas are, and which ones are moving.
 type placement struct {
 	brokers []client.BrokerInfo
 	topics  map[string]*client.Topic
 	moving  map[client.Partition]balance.Move
 	rates   map[client.Partition]byteRate // the throttles of the moves that copy replicas
-	dirs    []kadm.DescribedLogDir        // empty until the caller adds them
+	dirs    []kadm.DescribedLogDir        // filled in by callers that need sizes
 }
 
 func (s *session) placement(ctx context.Context) (*placement, error) {
@@ -124,7 +124,7 @@ func (p *placement) copied(m balance.Move) (bytes int64) {
 	return bytes
 }
 
-// unlimitedRoom is the room of a broker that doesn't report its disk space.
+// unlimitedRoom is the free space assumed for a broker that doesn't report its disk usage.
 const unlimitedRoom = math.MaxInt64 / 2
 
 // candidates describes the brokers for package balance.
@@ -168,10 +168,10 @@ func (p *placement) partitions() []balance.Partition {
 	return partitions
 }
 
-// movePlan is what a command is going to move.
+// movePlan lists the moves that a command will make.
 type movePlan struct {
 	moves []balance.Move
-	// incomplete says why the moves won't fully reach the command's goal, or is nil. They are still worth making.
+	// incomplete, if not nil, explains why the moves won't fully reach the command's goal. The command still makes them.
 	incomplete error
 }
 
@@ -218,7 +218,7 @@ func (p *placement) isRegistered(id int32) bool {
 	return slices.ContainsFunc(p.brokers, func(b client.BrokerInfo) bool { return b.ID == id })
 }
 
-// planDrain also accepts a broker that was unregistered while it still had replicas.
+// planDrain plans the moves that take all replicas off a broker, even one that has already been unregistered.
 func (p *placement) planDrain(id int32) (plan movePlan, err error) {
 	partitions := p.partitions()
 	known := p.isRegistered(id)

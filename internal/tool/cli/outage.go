@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-// inspects reports whether a command only shows the current state. During an outage such a command doesn't wait for the
-// cluster to recover. It prints what is known, and says on the standard error what is missing.
+// inspects reports whether a command only displays state. During an outage, such commands don't wait for the cluster
+// to recover. They print what they can, and warn on standard error about what is missing.
 func inspects(cmd *cobra.Command) bool {
 	switch cmd.Name() {
 	case "list", "describe", "get", "brokers":
@@ -24,7 +24,7 @@ func inspects(cmd *cobra.Command) bool {
 	return plan != nil && plan.Value.String() == "true"
 }
 
-// warn writes a warning to the standard error.
+// warn writes a warning to standard error.
 func (s *session) warn(format string, args ...any) {
 	text := plainError{fmt.Errorf(format, args...)}.Error()
 	s.warning.Lock()
@@ -32,14 +32,15 @@ func (s *session) warn(format string, args ...any) {
 	fmt.Fprintln(s.cmd.ErrOrStderr(), "warning:", printable.String(text))
 }
 
-// warnOfAbsentBrokers names the brokers that missed the roll call.
+// warnOfAbsentBrokers warns about brokers that didn't respond when the command connected.
 func (s *session) warnOfAbsentBrokers() {
 	if absent := s.Absent(); len(absent) > 0 {
 		s.warn("no answer from the brokers %v, so this result may be incomplete or out of date", absent)
 	}
 }
 
-// tolerateOutage turns an error that an outage has caused into a warning about its consequence. It returns other errors.
+// tolerateOutage prints a warning and returns nil if err was caused by an outage. It returns any other error
+// unchanged.
 func (s *session) tolerateOutage(err error, consequence string) error {
 	if !client.IsOutage(err) {
 		return err
@@ -48,20 +49,21 @@ func (s *session) tolerateOutage(err error, consequence string) error {
 	return nil
 }
 
-// checkListing takes the error of a request that lists groups or transactions, and warns if the list may be incomplete. That
-// also happens without an error: if a partition of the coordinators' topic is offline, no broker lists its entries.
+// checkListing warns if a list of groups or transactions may be incomplete. err is the result of the list request.
+// The list can be incomplete even if err is nil: while a partition of the coordinators' topic is offline, no broker
+// reports the entries stored in it.
 func (s *session) checkListing(ctx context.Context, err error, what, topic string) error {
 	if err != nil {
 		return s.tolerateOutage(err, what+" may be missing")
 	}
-	topics, err := s.Topics(ctx) // asking for the topic by name would need a permission for it
+	topics, err := s.Topics(ctx) // list all topics, because asking by name requires permission on the topic
 	if t := topics[topic]; t != nil && len(inspect.Available(s.Client, t)) < len(t.Partitions) {
 		s.warn("%s may be missing, because partitions of %s are offline: `leat cluster brokers` shows why", what, topic)
 	}
 	return err
 }
 
-// printProblems writes problems to the standard error, so that scripts can still parse the output.
+// printProblems writes problems to standard error, so that scripts can still parse standard output.
 func (s *session) printProblems(problems ...inspect.Problem) {
 	out := s.cmd.ErrOrStderr()
 	for _, p := range problems {

@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/logcheck"
 )
 
-// partitionArgument reads TOPIC PARTITION.
+// partitionArgument resolves the arguments TOPIC PARTITION to a partition and its current state.
 func (s *session) partitionArgument(ctx context.Context, args []string) (client.Partition, client.PartitionState, error) {
 	partitions, err := s.partitions(ctx, args[0]+":"+args[1])
 	if err != nil {
@@ -39,10 +39,11 @@ func partitionElect(c *connection) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "elect TOPIC PARTITION",
 		Short: "Elect the preferred leader, or give an offline partition a leader",
-		Long: `Make the first replica of a partition its leader, if it is in sync.
+		Long: `Make a partition's first replica its leader, provided that the replica is in sync.
 
-With --unclean, give a partition without a leader the most complete of the replicas that are running. Records
-that only absent replicas have are then missing. If such a replica returns, it keeps them for "leat log repair".`,
+With --unclean, bring a leaderless partition back online by electing the most complete running replica. Records
+that exist only on offline replicas will be missing. When such a replica returns, it sets those records aside,
+and you can recover them with "leat log repair".`,
 		Example: "  leat partition elect --unclean orders 3",
 		Args:    cobra.ExactArgs(2),
 		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
@@ -79,13 +80,13 @@ func partitionVerify(c *connection) *cobra.Command {
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "verify TOPIC PARTITION",
-		Short: "Check the replicas of a partition now, and repair damaged ones",
-		Long: `Let each broker that stores a partition check the checksums of all its batches. If a replica is damaged and
-another one is intact and in sync, the damaged one is emptied and copied again. Clients continue meanwhile, and no
-record is lost. The command waits until the copy is in sync, and fails if damage remains.
+		Short: "Check a partition's replicas and repair damaged ones",
+		Long: `Verify the checksum of every batch on each of a partition's replicas. If one replica is damaged and another is
+intact and in sync, the damaged replica is emptied and copied again. Clients aren't interrupted, and no records
+are lost. The command waits until the new copy is in sync, and fails if any damage remains.
 
-Brokers do the same in the background, but only once a week. Use the command when a consumer reports a bad
-checksum. It needs a Leat cluster, and the permission to alter it.`,
+Brokers run the same check in the background once a week. Use this command when a consumer reports a bad
+checksum. It works only on Leat clusters, and requires permission to alter the cluster.`,
 		Example: "  leat partition verify orders 3",
 		Args:    cobra.ExactArgs(2),
 		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
@@ -109,7 +110,7 @@ checksum. It needs a Leat cluster, and the permission to alter it.`,
 			}))
 		}),
 	}
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only check, and repair nothing")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check without repairing")
 	return cmd
 }
 
@@ -130,7 +131,7 @@ type verifiedReplica struct {
 // unreachable is the state of a replica whose broker does not answer.
 const unreachable logcheck.State = "unreachable"
 
-// verifyPoll is the time between two questions to a broker that is still at work.
+// verifyPoll is the interval for polling a broker that is still verifying or copying.
 const verifyPoll = 100 * time.Millisecond
 
 func (v *verification) run(ctx context.Context, args []string, dryRun bool) error {
@@ -161,8 +162,8 @@ func (v *verification) run(ctx context.Context, args []string, dryRun bool) erro
 	return nil
 }
 
-// explainLastCopy returns the error for a damaged partition without an intact replica that is in sync. The leader is
-// the one to repair, because the others copy its log.
+// explainLastCopy returns the error for a damaged partition that has no intact in-sync replica. If the leader is
+// damaged, the error recommends repairing the leader, because the followers copy its log.
 func (v *verification) explainLastCopy(damaged *verifiedReplica, state client.PartitionState) error {
 	broker := damaged.Broker
 	if slices.ContainsFunc(v.in(logcheck.Damaged), func(r *verifiedReplica) bool { return r.Broker == state.Leader }) {
@@ -181,12 +182,12 @@ func (v *verification) explainLastCopy(damaged *verifiedReplica, state client.Pa
 	return fmt.Errorf("nothing was repaired, because no intact replica of %v is in sync: %s", v.partition, combine)
 }
 
-// in returns the replicas in a state.
+// in returns the replicas that are in the given state.
 func (v *verification) in(state logcheck.State) []*verifiedReplica {
 	return slices.DeleteFunc(slices.Clone(v.replicas), func(r *verifiedReplica) bool { return r.State != state })
 }
 
-// apply sends an action to some replicas, and waits until none is in the state busy.
+// apply sends an action to the given replicas, and polls until all of them have left the busy state.
 func (v *verification) apply(ctx context.Context, action logcheck.Action, replicas []*verifiedReplica, busy logcheck.State) error {
 	for {
 		for _, r := range replicas {
@@ -207,7 +208,8 @@ func (v *verification) apply(ctx context.Context, action logcheck.Action, replic
 	}
 }
 
-// ask updates a replica. It returns only the errors that concern all brokers.
+// ask sends an action to r's broker and stores the outcome in r. It returns only errors that would affect every
+// broker, such as a missing permission.
 func (v *verification) ask(ctx context.Context, action logcheck.Action, r *verifiedReplica) error {
 	ctx, cancel := context.WithTimeout(ctx, v.timeout)
 	defer cancel()

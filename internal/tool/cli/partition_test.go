@@ -273,7 +273,7 @@ func appendTruncatedRecords(t *testing.T, beforeRepair func(*replicated), want s
 	if len(kept) != 1 || !r.hasMetric(complete, "leat_truncated_logs 1") {
 		t.Fatalf("kept %q, or the metric does not show it", kept)
 	}
-	if out := r.run("", "log", "repair", "--dry-run", kept[0]); !strings.Contains(out, "2 records of orders-0, at the former offsets 2 to 4") {
+	if out := r.run("", "log", "repair", "--dry-run", kept[0]); !strings.Contains(out, "2 records of orders-0, originally at offsets 2 to 4") {
 		t.Errorf("the dry run says %q", out)
 	}
 	beforeRepair(r)

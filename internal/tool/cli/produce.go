@@ -30,30 +30,30 @@ type produceFlags struct {
 	keys, values schemaFlags
 }
 
-// maxLine bounds a line of input.
+// maxLine is the maximum length of an input line, in bytes.
 const maxLine = 64 << 20
 
-// sendInterval is how long a line may wait for others of its batch.
+// sendInterval is the longest that a line is buffered before its batch is sent.
 const sendInterval = 20 * time.Millisecond
 
 func produceCommand() *cobra.Command {
 	var f produceFlags
 	cmd := &cobra.Command{
 		Use:   "produce TOPIC",
-		Short: "Write the lines of the standard input to a topic",
-		Long: `Write each line of the standard input as a record. All in-sync replicas acknowledge the records. Records
-without a key are spread over the partitions. Records with the same key go to the same partition, which is
-also the one that Kafka's clients choose. If the topic does not exist and the cluster allows it
-(auto.create.topics.enable), the command creates the topic with the cluster's defaults.
+		Short: "Write lines from standard input to a topic",
+		Long: `Write each line of standard input to a topic as one record, and wait for all in-sync replicas to acknowledge it.
+Records with a key go to the same partition that Kafka's clients would choose. Records without a key are spread
+across the partitions. If the topic doesn't exist and auto.create.topics.enable is on, it is created with the
+cluster's defaults.
 
-With --json each line is a record as "leat consume --json" writes it. The command keeps key, value, headers
-and timestamp. The key decides the partition, and a record without a key stays in its partition.
+With --json, each line is a record in the format that "leat consume --json" prints. Its key, value, headers and
+timestamp are preserved. A record without a key also keeps its partition.
 
-With --value-schema each value is JSON, which the command encodes in the format of the Schema Registry. The
-registry is that of client.properties or SCHEMA_REGISTRY_URL. --key-schema does the same for keys.
+With --value-schema, each value is read as JSON and encoded in the Schema Registry wire format. --key-schema does
+the same for keys. Configure the registry in client.properties or with SCHEMA_REGISTRY_URL.
 
-The command ends at the first line that it cannot parse or that the cluster rejects. The lines before it are
-written, and the error message contains their number.`,
+The command stops at the first line that it can't parse or that the cluster rejects. The earlier lines are still
+written, and the error message says how many there were.`,
 		Example: "  echo 'alice:hello' | leat produce greetings --key-separator :\n  leat consume orders --until-end --json | leat produce copy --json",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -79,9 +79,9 @@ written, and the error message contains their number.`,
 	}
 	f.addFlags(cmd)
 	cmd.PersistentFlags().Lookup("json").Usage = `read records as "leat consume --json" writes them, and write the result as JSON`
-	cmd.Flags().StringVar(&f.separator, "key-separator", "", "text that ends the key of a line; without it records have no key")
+	cmd.Flags().StringVar(&f.separator, "key-separator", "", "text that separates the key from the value; without it, records have no key")
 	cmd.Flags().StringVar(&f.codec, "compression", "none", "none, gzip, snappy, lz4 or zstd")
-	cmd.Flags().Int32Var(&f.partition, "partition", -1, "write to this partition; -1 chooses it by the key")
+	cmd.Flags().Int32Var(&f.partition, "partition", -1, "write to this partition; -1 partitions by key")
 	cmd.Flags().StringArrayVar(&f.headers, "header", nil, "header for every record, `name=value`; may be repeated")
 	cmd.Flags().BoolVar(&f.null, "null-value", false, "write empty values as null, which deletes the key in a compacted topic")
 	f.keys.addFlags(cmd, "key")
@@ -101,7 +101,8 @@ func (f *produceFlags) parseHeaders() ([]plan.Header, error) {
 	return headers, nil
 }
 
-// produce writes the lines of the input and returns their number. Without an error, all are acknowledged.
+// produce writes the input lines as records and returns how many it sent. If the error is nil, all of them were
+// acknowledged.
 func (f *produceFlags) produce(ctx context.Context, s *session, topic string, codec record.Codec, headers []plan.Header) (int, error) {
 	if err := errors.Join(f.keys.load(ctx, s), f.values.load(ctx, s)); err != nil {
 		return 0, err
@@ -145,13 +146,13 @@ type lineWriter struct {
 	flags    *produceFlags
 	producer *client.Producer
 	to       *client.ProducerTopic
-	headers  []plan.Header // of every record
+	headers  []plan.Header // added to every record
 	notes    io.Writer
 	count    int // lines that became records
 }
 
-// writeAll sends the lines of in until they end, one is invalid or ctx ends. wrong is an error of the input,
-// and err is an error of the producer.
+// writeAll sends each input line as a record. It stops at the end of the input, at an invalid line, or when ctx is
+// done. Input errors are returned in wrong, and producer errors in err.
 func (l *lineWriter) writeAll(ctx context.Context, in io.Reader) (wrong, err error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -195,7 +196,7 @@ func (l *lineWriter) writeAll(ctx context.Context, in io.Reader) (wrong, err err
 // parse reads a record from a line and chooses its partition.
 func (l *lineWriter) parse(line []byte) (r plan.Record, partition int32, err error) {
 	now := time.Now().UnixMilli()
-	partition = int32(l.count/1000) % l.to.Partitions() // a batch for each partition in turn
+	partition = int32(l.count/1000) % l.to.Partitions() // round-robin, 1000 records at a time
 	if l.flags.json {
 		var before int32
 		if r, before, err = inspect.ParseJSON(line, now); err != nil {
@@ -242,7 +243,7 @@ func (l *lineWriter) noteJSON(line []byte) {
 	}
 }
 
-// readLines sends the lines of in without their line breaks, and then closes lines.
+// readLines sends each input line, without its line ending, to the lines channel, and then closes the channel.
 func readLines(ctx context.Context, in io.Reader, lines chan<- []byte, failed chan<- error) {
 	defer close(lines)
 	s := bufio.NewScanner(in)

@@ -18,14 +18,14 @@ import (
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-// withEntityFlags adds the flags that select the clients of a quota.
+// withEntityFlags adds the flags that select which clients a quota applies to.
 func withEntityFlags(cmd *cobra.Command, e *metadata.QuotaEntity) *cobra.Command {
 	for kind, noun := range map[string]string{metadata.UserEntity: "user", metadata.ClientIDEntity: "client id", metadata.IPEntity: "IP address"} {
 		cmd.Flags().StringVar(&e.Part(kind).Name, kind, "", "select this "+noun)
 		cmd.Flags().BoolVar(&e.Part(kind).Default, "default-"+kind, false, "select each "+noun+" that has no quota of its own")
 		cmd.MarkFlagsMutuallyExclusive(kind, "default-"+kind)
 	}
-	// Quotas name users without the type that ACLs need.
+	// Unlike ACLs, quotas name users without the "User:" prefix.
 	cmd.PreRun = func(*cobra.Command, []string) { e.User.Name = strings.TrimPrefix(e.User.Name, "User:") }
 	return cmd
 }

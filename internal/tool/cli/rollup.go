@@ -17,16 +17,17 @@ import (
 	"github.com/leatlog/leat/internal/tool/rules"
 )
 
-// rollupGarbage is the garbage that the heap may have, in percent of its live size. Most of the heap are series, which stay for
-// a long time and are cheap to scan. Go's default of 100 would double their memory to save a few percent of the time.
+// rollupGarbage is the default GOGC value for `leat rollup`. Most of the heap consists of series, which are
+// long-lived and cheap to scan. Go's default of 100 would double their memory use to save only a few percent of CPU
+// time.
 const rollupGarbage = 25
 
 func rollupCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "rollup FILE [--check] [options]",
-		Short: "Receive metrics from Prometheus and OpenTelemetry, and aggregate them by a file of rules",
-		Long: `Receive metrics from Prometheus and OpenTelemetry, aggregate them by the rules in FILE, and send the results on,
-until Ctrl-C. This is a complete file:
+		Short: "Aggregate Prometheus and OpenTelemetry metrics according to a rules file",
+		Long: `Receive metrics from Prometheus and OpenTelemetry, aggregate them according to the rules in FILE, and forward
+the results. The command runs until you press Ctrl-C. Here is a complete rules file:
 
   rules:
     - name: job
@@ -38,9 +39,11 @@ until Ctrl-C. This is a complete file:
     remote_write:
       - url: http://localhost:9090/api/v1/write
 
-The command starts a broker of its own. With --bootstrap it uses a cluster, on which any number of processes share the
-work. --check only checks the file and the options, and SIGHUP reloads the file. "leat rollup FILE --help" lists all
-options, and docs/reference/rollup-file.md all keys.`,
+By default the command runs an embedded broker. With --bootstrap it connects to a cluster instead, and you can
+start more processes to share the work. --check validates the file and the options, and then exits. Send SIGHUP
+to reload the file.
+
+"leat rollup FILE --help" lists all options, and docs/reference/rollup-file.md describes the file format.`,
 		Example:            "  leat rollup rules.yaml\n  leat rollup rules.yaml --check\n  leat rollup rules.yaml --bootstrap kafka:9092",
 		DisableFlagParsing: true, // package program parses the options
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -50,7 +53,7 @@ options, and docs/reference/rollup-file.md all keys.`,
 				return cmd.Help()
 			}
 			if len(args) == 0 || strings.HasPrefix(args[0], "-") {
-				return errors.New("the first argument must be the file of rules: `leat rollup --help` shows an example")
+				return errors.New("the first argument must be the rules file: `leat rollup --help` shows an example")
 			}
 			file, err := rules.Load(args[0], os.Getenv)
 			if err == nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// schemaConverter returns the converter for a registry, which can be nil.
+// schemaConverter returns the converter for registry r, or a zero converter if r is nil.
 func schemaConverter(r *properties.Registry) plan.SchemaConverter {
 	if r == nil {
 		return plan.SchemaConverter{}
@@ -34,7 +34,8 @@ type recordDecoder struct {
 	ids     plan.SchemaIDs
 }
 
-// toJSON returns the key and the value of a record as JSON. Each is nil if it has no schema, or does not fit its schema. d can be nil.
+// toJSON decodes a record's key and value to JSON. A result is nil if the data has no schema or doesn't match its
+// schema. If d is nil, both results are nil.
 func (d *recordDecoder) toJSON(partition int32, r *plan.Record) (key, value []byte, err error) {
 	if d == nil {
 		return nil, nil, nil
@@ -64,7 +65,7 @@ func (d *recordDecoder) part(name string, partition int32, offset int64, data []
 	return text, nil
 }
 
-// schemaFlags are the flags with which `leat produce` encodes the keys or the values.
+// schemaFlags holds the `leat produce` flags that select a schema for either keys or values.
 type schemaFlags struct {
 	part          string // "key" or "value"
 	subject, name string
@@ -74,7 +75,7 @@ type schemaFlags struct {
 func (f *schemaFlags) addFlags(cmd *cobra.Command, part string) {
 	f.part = part
 	cmd.Flags().StringVar(&f.subject, part+"-schema", "", "read each "+part+" as JSON, and encode it with the latest schema of this `SUBJECT`, or with SUBJECT:VERSION")
-	cmd.Flags().StringVar(&f.name, part+"-type", "", "`NAME` of the protobuf message or the branch of the Avro union for --"+part+"-schema (default: the first)")
+	cmd.Flags().StringVar(&f.name, part+"-type", "", "`NAME` of the protobuf message or Avro union branch to use with --"+part+"-schema (default: the first)")
 }
 
 // load gets the schema from the registry.
@@ -87,7 +88,7 @@ func (f *schemaFlags) load(ctx context.Context, s *session) (err error) {
 	}
 	subject := f.subject
 	version := schemas.Latest
-	if i := strings.LastIndexByte(subject, ':'); i > 0 { // the name of a context is between colons, too
+	if i := strings.LastIndexByte(subject, ':'); i > 0 { // schema context names also contain colons
 		if n, err := strconv.Atoi(subject[i+1:]); err == nil {
 			subject, version = subject[:i], n
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// lastRecords returns the offset of the first of the last -n records of each partition. n is negative, as on
-// the command line.
+// lastRecords returns, for each partition, the offset at which its last records begin. n is negative, as on the
+// command line: -10 selects the last ten records.
 func lastRecords(ctx context.Context, cl *client.Client, n int64, starts, ends map[client.Partition]int64, committed bool) (map[client.Partition]int64, error) {
 	var (
 		wait   sync.WaitGroup
@@ -33,18 +33,18 @@ func lastRecords(ctx context.Context, cl *client.Client, n int64, starts, ends m
 	return begin, errors.Join(failed...)
 }
 
-// nextStep is the minimum number of offsets in the second step, about as many as one fetch returns.
+// nextStep is the minimum number of offsets that firstOfLast scans in its second step, roughly one fetch's worth.
 const nextStep = 1000
 
 // errFound stops reading when the offset is found.
 var errFound = errors.New("found")
 
-// firstOfLast returns the offset of the first of the last n records between start and end, or start if there
-// are fewer. read calls each with the offsets of the records in a range.
+// firstOfLast returns the offset at which the last n records between start and end begin, or start if there are fewer
+// than n. The read function must report the offset of every record in the range it is given.
 //
-// Transaction markers, aborted records and records that compaction has removed also occupy offsets, so the
-// function counts records. It reads backwards from the end in growing steps. One step is enough if there are
-// no gaps.
+// The answer isn't simply end-n, because transaction markers, aborted records and compacted records also take up
+// offsets. firstOfLast therefore counts records, reading backward from the end in growing steps. If there are no
+// gaps, one step is enough.
 func firstOfLast(n, start, end int64, read func(from, to int64, each func(offset int64) error) error) (int64, error) {
 	from := end
 	for step := n; from > start; step = max(4*step, nextStep) {

@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/security/printable"
 )
 
-// escaping makes commands and their subcommands escape all their output. Any client can choose the
-// name of a group, and escape sequences in it would control the terminal of the operator.
+// escaping makes the commands and their subcommands escape control characters in all output. Any client can choose a
+// group name, for example, and escape sequences in that name could take over the user's terminal.
 func escaping(commands []*cobra.Command) []*cobra.Command {
 	for _, c := range commands {
 		c.PersistentPreRun = func(c *cobra.Command, _ []string) {
@@ -22,8 +22,8 @@ func escaping(commands []*cobra.Command) []*cobra.Command {
 	return commands
 }
 
-// exact returns the output of a command for data, which must reach a file or a pipe unchanged. It
-// still escapes for a terminal.
+// exact returns a writer for raw data, which must reach files and pipes unchanged. Output to a terminal is still
+// escaped.
 func exact(out io.Writer) io.Writer {
 	w, ok := out.(*printable.Writer)
 	if !ok {

@@ -52,7 +52,7 @@ func topicCreate(c *connection) *cobra.Command {
 	}
 	cmd.Flags().Int32Var(&t.Partitions, "partitions", -1, "number of partitions; -1 uses the cluster's default")
 	cmd.Flags().Int16Var(&t.Replication, "replication-factor", -1, "number of replicas; -1 uses the cluster's default")
-	cmd.Flags().StringArrayVar(&settings, "config", nil, "setting of the topic, `name=value`; may be repeated")
+	cmd.Flags().StringArrayVar(&settings, "config", nil, "topic setting as `name=value`; may be repeated")
 	return cmd
 }
 
@@ -61,7 +61,7 @@ type topicJSON struct {
 	Name       string          `json:"name"`
 	ID         string          `json:"id,omitempty"`
 	Internal   bool            `json:"internal,omitempty"`
-	Size       *int64          `json:"size_bytes,omitempty"` // of one replica of each partition
+	Size       *int64          `json:"size_bytes,omitempty"` // counting one replica per partition
 	Partitions []partitionJSON `json:"partitions"`
 	Config     []settingJSON   `json:"config,omitempty"`
 }
@@ -77,7 +77,7 @@ type partitionJSON struct {
 	Size        *int64  `json:"size_bytes,omitempty"`
 }
 
-// topicView describes a topic. Partitions without a known size have none.
+// topicView describes a topic. Size is left nil for partitions that are missing from sizes.
 func topicView(t *client.Topic, sizes map[client.Partition]int64) topicJSON {
 	v := topicJSON{Name: t.Name, Internal: t.Internal, Partitions: []partitionJSON{}}
 	if t.ID != [16]byte{} {
@@ -200,7 +200,7 @@ func topicAlter(c *connection) *cobra.Command {
 	cmd := f.addTo(&cobra.Command{
 		Use:   "alter TOPIC...",
 		Short: "Change a topic's settings or its replication factor",
-		Long: `Change a topic's settings, either all of them or none.
+		Long: `Change a topic's settings. The changes are applied atomically.
 
 With --replication-factor, add or remove replicas of one or more topics instead. The topics stay available.` + moveHelp,
 		Example: `  leat topic alter orders --config retention.ms=86400000 --unset max.message.bytes
@@ -219,8 +219,8 @@ With --replication-factor, add or remove replicas of one or more topics instead.
 			return c.move(cmd, f, moveGoal{plan: func(p *placement) (movePlan, error) { return p.planFactor(names, factor) }})
 		},
 	})
-	cmd.Flags().StringArrayVar(&settings, "config", nil, "setting of the topic, `name=value`; may be repeated")
-	cmd.Flags().StringArrayVar(&remove, "unset", nil, "return setting `name` to its default; may be repeated")
+	cmd.Flags().StringArrayVar(&settings, "config", nil, "topic setting as `name=value`; may be repeated")
+	cmd.Flags().StringArrayVar(&remove, "unset", nil, "reset the setting `name` to its default; may be repeated")
 	cmd.Flags().IntVar(&factor, "replication-factor", 0, "new number of replicas")
 	for _, name := range []string{"replication-factor", "plan", "at-once", "throttle"} {
 		cmd.MarkFlagsMutuallyExclusive("config", name)
@@ -247,6 +247,6 @@ func topicDelete(c *connection) *cobra.Command {
 			return s.reportEach("deleted", "topic", names)
 		}),
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "also delete topics with the events of stream apps or the keys of a vault")
+	cmd.Flags().BoolVar(&yes, "yes", false, "delete topics even if they hold an app's events or a vault's keys")
 	return cmd
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// database describes a topic whose records cannot be computed again.
+// database describes a topic that is a source of truth: its records can't be recomputed.
 type database struct {
 	topic, contents string
-	// keeping are the settings with which the cluster deletes no record that is needed.
+	// keeping holds the topic settings that prevent the cluster from deleting records that are still needed.
 	keeping map[string]string
 }
 
@@ -28,10 +28,10 @@ var (
 
 // refusal returns the error for a command that would damage the topic.
 func (d database) refusal(advice string) error {
-	return fmt.Errorf("nothing was changed, because topic %s has %s, which cannot be computed again: %s", d.topic, d.contents, advice)
+	return fmt.Errorf("nothing was changed, because topic %s holds %s, which cannot be recomputed: %s", d.topic, d.contents, advice)
 }
 
-// isEndangeredBy reports whether a change of settings can make the cluster delete its records.
+// isEndangeredBy reports whether a settings change could cause the cluster to delete the topic's records.
 func (d database) isEndangeredBy(set map[string]string, remove []string) bool {
 	for name, keeping := range d.keeping {
 		if value, changed := set[name]; (changed && value != keeping) || slices.Contains(remove, name) {
@@ -41,8 +41,9 @@ func (d database) isEndangeredBy(set map[string]string, remove []string) bool {
 	return false
 }
 
-// findDatabases returns those of some topics that have the events or the memory of an entity, or the keys of a vault. Programs check such
-// a topic only when they start, which would be too late. What the user may not read is not found.
+// findDatabases reports which of the named topics hold irreplaceable data: an entity's events, timeouts, calls or
+// command IDs, or a vault's keys. Programs validate these topics only at startup, which is too late to prevent
+// damage. Topics that the user isn't allowed to read may be missed.
 func (s *session) findDatabases(ctx context.Context, names ...string) (found []database) {
 	topics, _ := s.Topics(ctx)
 	apps, _ := s.findApps(ctx)
@@ -61,7 +62,7 @@ func (s *session) findDatabases(ctx context.Context, names ...string) (found []d
 		if at := strings.LastIndex(name, "-"); at > 0 {
 			entity, suffix = name[:at], name[at:]
 		}
-		isEntity := func() bool { // a reset deletes the plan of its app
+		isEntity := func() bool { // doesn't rely on the app's plan, which a reset deletes
 			if topics[entity+entityinfo.EventsSuffix] == nil || topics[entity+entityinfo.CatalogSuffix] == nil {
 				return false
 			}
@@ -72,7 +73,7 @@ func (s *session) findDatabases(ctx context.Context, names ...string) (found []d
 		case owners[name] != "":
 			found = append(found, database{name, "the events of app " + owners[name], keepingEvents})
 		case slices.Contains(entityinfo.MemorySuffixes, suffix) && isEntity():
-			found = append(found, database{name, "timeouts, calls or the ids of commands of the entity " + entity, nil})
+			found = append(found, database{name, "timeouts, calls or command IDs of the entity " + entity, nil})
 		case (suffix == entityinfo.EventsSuffix || suffix == entityinfo.CatalogSuffix) && isEntity():
 			found = append(found, database{name, "the events of the entity " + entity + " or their catalog", keepingEvents})
 		case len(topics[name].Partitions) == 1 && s.isVault(ctx, name):
@@ -82,7 +83,8 @@ func (s *session) findDatabases(ctx context.Context, names ...string) (found []d
 	return found
 }
 
-// isVault reports whether a topic with one partition belongs to a vault. That is in no plan, but writes a heartbeat when it is opened.
+// isVault reports whether a single-partition topic belongs to a vault. Vaults don't appear in plans, so isVault looks
+// for the heartbeat that a vault writes when it is opened.
 func (s *session) isVault(ctx context.Context, topic string) bool {
 	settings, _ := s.TopicConfigs(ctx, topic)
 	for name, value := range keepingVault {
@@ -93,7 +95,7 @@ func (s *session) isVault(ctx context.Context, topic string) bool {
 	return s.hasRecord(ctx, topic, func(key string) bool { return strings.HasPrefix(key, entityinfo.VaultHeartbeat) })
 }
 
-// hasRecord reports whether the first partition of a topic has a record with a wanted key.
+// hasRecord reports whether partition 0 of a topic contains a record whose key satisfies wanted.
 func (s *session) hasRecord(ctx context.Context, topic string, wanted func(key string) bool) bool {
 	errFound := errors.New("found")
 	_, err := s.ReadToEnd(ctx, client.Partition{Topic: topic}, 0, func(r *plan.Record) error {

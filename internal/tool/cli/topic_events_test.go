@@ -53,9 +53,9 @@ func TestCommandsProtectVaultsAndEntitiesWithoutAPlan(t *testing.T) {
 		l.run(key+"=true\n", "produce", topic, "--key-separator", "=")
 	}
 	for _, topic := range []string{vault, entity + "-events", entity + "-catalog"} {
-		l.refused("cannot be computed again", "topic", "delete", topic)
-		l.refused("cannot be computed again", "topic", "alter", topic, "--config", "cleanup.policy=compact,delete")
-		l.refused("cannot be computed again", "topic", "add-partitions", topic, "--total", "2")
+		l.refused("cannot be recomputed", "topic", "delete", topic)
+		l.refused("cannot be recomputed", "topic", "alter", topic, "--config", "cleanup.policy=compact,delete")
+		l.refused("cannot be recomputed", "topic", "add-partitions", topic, "--total", "2")
 	}
 	l.run("", "topic", "alter", vault, "--config", "segment.ms=600000")
 	l.run("", "topic", "delete", table)

@@ -24,12 +24,12 @@ func topicAddPartitions(c *connection) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add-partitions TOPIC...",
 		Short: "Add partitions to topics",
-		Long: `Add partitions to topics. Existing records stay where they are, but later records of a key
-may go to another partition.
+		Long: `Add partitions to topics. Existing records stay where they are, but new records with the same key may go
+to a different partition.
 
-Stream apps also read the new partitions of their inputs. An app whose state is partitioned by
-the topic stops instead, until its program has moved that state with the option --rescale. The
-command warns about such apps and asks for confirmation before it changes anything.`,
+Stream apps pick up new input partitions automatically. However, an app whose state is partitioned by the
+topic will stop until you run its program with --rescale to move the state. The command warns about such
+apps and asks for confirmation first.`,
 		Example: "  leat topic add-partitions orders --total 12",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, names []string) error {
@@ -38,7 +38,7 @@ command warns about such apps and asks for confirmation before it changes anythi
 			}
 			return c.run(cmd, func(ctx context.Context, s *session) error {
 				if found := s.findDatabases(ctx, names...); len(found) > 0 && !yes {
-					return found[0].refusal("its programs would not start with other partitions; use --yes to add them anyway")
+					return found[0].refusal("programs that use it would not start with a different partition count; use --yes to add partitions anyway")
 				}
 				if err := s.warnOfApps(ctx, names, total, yes); err != nil {
 					return err
@@ -55,12 +55,12 @@ command warns about such apps and asks for confirmation before it changes anythi
 		},
 	}
 	cmd.Flags().IntVar(&total, "total", 0, "number of partitions that the topic will have")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask, even if the state of stream apps is partitioned by a topic")
+	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if an app's state is partitioned by one of the topics")
 	return cmd
 }
 
-// warnOfApps prints what more partitions mean for the stream apps that read the topics. It returns an
-// error if an app would lose access to its state and the user does not accept that.
+// warnOfApps explains how adding partitions will affect the stream apps that read the topics. It returns an error if
+// an app would lose access to its state, unless the user confirms.
 func (s *session) warnOfApps(ctx context.Context, names []string, total int, yes bool) error {
 	topics, err := s.Topics(ctx)
 	if err != nil {
@@ -74,7 +74,7 @@ func (s *session) warnOfApps(ctx context.Context, names []string, total int, yes
 	}
 	out := s.cmd.ErrOrStderr()
 	readers, err := s.appsThatRead(ctx, topics, names, total)
-	if err != nil { // a user who may not read the plans of apps may still add partitions
+	if err != nil { // adding partitions doesn't require permission to read the apps' plans
 		fmt.Fprintf(out, "warning: some stream apps could not be checked: %v\n", err)
 	}
 	split := false
@@ -92,7 +92,7 @@ func (s *session) warnOfApps(ctx context.Context, names []string, total int, yes
 		}
 		if r.more.Permanent {
 			fmt.Fprintf(out, `warning: app %s keeps permanent state in the partitions of topic %s: %s.
-  With %d partitions, many keys would lose theirs. A reset does not repair that, and partitions cannot be removed.
+  With %d partitions, many keys would lose their state. A reset does not repair that, and partitions cannot be removed.
 `, r.app, r.topic, strings.Join(r.stores, ", "), total)
 			continue
 		}
@@ -107,14 +107,14 @@ func (s *session) warnOfApps(ctx context.Context, names []string, total int, yes
 	return errors.New("nothing was changed, because a stream app would lose access to its state: use --yes to add partitions anyway")
 }
 
-// printWaysOut prints how an app can continue if its input gets more partitions.
+// printWaysOut prints the options for keeping an app running after its input gains partitions.
 func printWaysOut(out io.Writer, r appReader, from, to int) {
 	multiple := (to/from + 1) * from
 	switch {
 	case r.more.NoRescale == "":
 		fmt.Fprintf(out, "  To move the state, add the partitions, %s.\n", r.more.Rescale())
 	case r.rescales:
-		fmt.Fprintf(out, "  To move the state, choose a multiple of %d, such as %d, because only then its program can do so with --rescale.\n", from, multiple)
+		fmt.Fprintf(out, "  To move the state, choose a multiple of %d, such as %d. The program's --rescale option works only for multiples.\n", from, multiple)
 	default:
 		fmt.Fprintf(out, "  A rescale cannot move the state, because %s.\n", r.more.NoRescale)
 	}
@@ -130,13 +130,13 @@ func printWaysOut(out io.Writer, r appReader, from, to int) {
 // appReader is a stream app that reads a topic.
 type appReader struct {
 	app, topic string
-	stores     []string // that are partitioned like the topic
+	stores     []string // stores that are co-partitioned with the topic
 	more       deploy.MorePartitions
-	rescales   bool // whether a rescale would work with a multiple of its partitions
+	rescales   bool // whether the app could be rescaled to a multiple of the partition count
 }
 
-// appsThatRead finds the stream apps that read some of these topics, running or not. It returns the
-// apps that it has found together with an error.
+// appsThatRead finds the stream apps, running or not, that read any of the named topics. It may return a partial list
+// along with an error.
 func (s *session) appsThatRead(ctx context.Context, topics map[string]*client.Topic, names []string, total int) ([]appReader, error) {
 	apps, err := s.findApps(ctx)
 	failed := []error{err}
@@ -164,7 +164,7 @@ func (s *session) appsThatRead(ctx context.Context, topics map[string]*client.To
 	return readers, errors.Join(failed...)
 }
 
-// readsFrom reports whether an app reads a topic, and which of its stores are partitioned like the topic.
+// readsFrom reports whether an app reads a topic, and which of the app's stores are co-partitioned with it.
 func readsFrom(m *deploy.Manifest, topic string) (stores []string, reads bool) {
 	for _, s := range m.Stores {
 		if s.Changelog == topic || slices.Contains(s.Sources, topic) {

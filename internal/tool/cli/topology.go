@@ -29,14 +29,13 @@ func topologyPlan(c *connection) *cobra.Command {
 	var app, file string
 	cmd := &cobra.Command{
 		Use:   "plan",
-		Short: "Show the plan of an app, or compare another plan with it",
-		Long: `Show the plan that an app runs or ran last: its topics, stores and serdes.
+		Short: "Show an app's plan, or compare a new plan against it",
+		Long: `Show the plan that an app is running, or last ran: its topics, stores and serdes.
 
-With --file, compare the plan of a program with it. Each difference is safe, new, rebuild, orphaned or
-incompatible. The exit status is 2 if the program would refuse to start.
+With --file, compare a program's plan against the deployed one. Each difference is classified as safe, new,
+rebuild, orphaned or incompatible. The exit status is 2 if the program would refuse to start.
 
-A program gets the contents of the file from admin.ComparePlan and Export. The examples write it with
---plan=export.`,
+To create the file, run the program with --plan=export, or call admin.ComparePlan and Export the result.`,
 		Example: `  leat topology plan --app orders
   go run ./examples/orders --bootstrap 127.0.0.1:9092 --plan=export > plan.json
   leat topology plan --file plan.json`,
@@ -51,17 +50,17 @@ A program gets the contents of the file from admin.ComparePlan and Export. The e
 				app = program.App
 			}
 			if app == "" {
-				return errors.New("--app is missing: name the app by its id, or give the plan of its program with --file")
+				return errors.New("--app is missing: pass the app's ID, or pass an exported plan with --file")
 			}
 			return c.run(cmd, func(ctx context.Context, s *session) error { return s.plan(ctx, app, program) })
 		},
 	}
 	cmd.Flags().StringVar(&app, "app", "", "`ID` of the app")
-	cmd.Flags().StringVar(&file, "file", "", "compare the plan of a program in `FILE`")
+	cmd.Flags().StringVar(&file, "file", "", "compare the exported plan in `FILE`")
 	return cmd
 }
 
-// readPlan reads the plan of a program. It must be a program of the app, unless app is "".
+// readPlan reads an exported plan from file. If app isn't empty, the plan must belong to that app.
 func readPlan(file, app string) (*deploy.Manifest, error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
@@ -77,7 +76,7 @@ func readPlan(file, app string) (*deploy.Manifest, error) {
 	return program, nil
 }
 
-// plan prints the plan that runs, or its comparison with program.
+// plan prints the app's deployed plan. If program isn't nil, it prints a comparison of the two plans instead.
 func (s *session) plan(ctx context.Context, app string, program *deploy.Manifest) error {
 	running, err := plantopic.ReadManifest(ctx, s.Client, app)
 	if err != nil {

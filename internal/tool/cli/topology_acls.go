@@ -26,19 +26,21 @@ func topologyACLs(c *connection) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "acls",
 		Short: "Print the permissions that an app needs",
-		Long: `Print the permissions (ACLs) that an app needs, as commands for kafka-acls.sh of Apache Kafka. They allow nothing
-else. If the command connects to the cluster, it fails if another app there has an internal topic or an entity with the same name.
+		Long: `Print the minimal permissions (ACLs) that an app needs, as commands for Apache Kafka's kafka-acls.sh.
 
-The plan comes from the cluster, if the app has run, or from a file as for "leat topology plan". After a change of the
-topology, print them again: new stores, repartitions and sinks need new permissions.
+With --app, the plan is read from the cluster, so the app must have run before. With --file, it is read from an
+exported plan, as in "leat topology plan". Whenever the command connects to the cluster, it also checks that no
+other app uses the same internal topic or entity names.
 
-Clusters before Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
+Run the command again after you change the topology: new stores, repartitions and sinks need new permissions.
+
+Clusters older than Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 		Example: `  leat topology acls --app orders --principal User:orders
   leat topology acls --file plan.json --principal User:orders --command-config admin.properties --apply`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if principal == "" {
-				return errors.New("--principal is missing: name the user of the app as the cluster does, such as User:orders")
+				return errors.New("--principal is missing: pass the principal that the app logs in as, such as User:orders")
 			}
 			if file != "" {
 				program, err := readPlan(file, app)
@@ -54,7 +56,7 @@ Clusters before Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 				return (&session{connection: c, out: cmd.OutOrStdout()}).acls(program, principal, also)
 			}
 			if app == "" {
-				return errors.New("--app is missing: name the app by its id, or give the plan of its program with --file")
+				return errors.New("--app is missing: pass the app's ID, or pass an exported plan with --file")
 			}
 			return c.run(cmd, func(ctx context.Context, s *session) error {
 				running, err := plantopic.ReadManifest(ctx, s.Client, app)
@@ -75,16 +77,16 @@ Clusters before Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 		},
 	}
 	cmd.Flags().StringVar(&app, "app", "", "`ID` of the app")
-	cmd.Flags().StringVar(&file, "file", "", "use the plan of a program in `FILE`")
-	cmd.Flags().StringVar(&principal, "principal", "", "`USER` of the app, such as User:orders")
+	cmd.Flags().StringVar(&file, "file", "", "use the exported plan in `FILE`")
+	cmd.Flags().StringVar(&principal, "principal", "", "`USER` that the app logs in as, such as User:orders")
 	cmd.Flags().BoolVar(&apply, "apply", false, "add the permissions to the cluster instead of printing commands")
-	cmd.Flags().BoolVar(&also.admin, "admin", false, "also allow the commands \"leat app reset\", \"leat app prune\", \"leat app restore\" and \"leat app redrive\", and the options --rescale and --import-events of the program")
+	cmd.Flags().BoolVar(&also.admin, "admin", false, "also allow \"leat app reset\", \"leat app prune\", \"leat app restore\" and \"leat app redrive\", and the program's --rescale and --import-events options")
 	cmd.Flags().StringSliceVar(&also.write, "write", nil, "`TOPIC` that the program also writes outside its topology, for example with stream.NewWriter; may be repeated")
 	cmd.Flags().StringSliceVar(&also.read, "read", nil, "`TOPIC` that the program also reads outside its topology, for example with stream.Read; may be repeated")
 	return cmd
 }
 
-// others are permissions for what a program does outside its topology.
+// others holds the extra permissions that a program needs for work outside its topology.
 type others struct {
 	admin       bool
 	write, read []string
@@ -99,8 +101,8 @@ type permission struct {
 	Names      []string `json:"names"`
 }
 
-// permissionsOf returns what a program with this plan needs, according to the authorizer of Kafka. An admin can also reset or rescale
-// the app, and redrive its dead letters.
+// permissionsOf returns the permissions that Kafka's authorizer requires for running plan m. If also.admin is set,
+// they also cover resetting and rescaling the app and redriving its dead letters.
 func permissionsOf(m *deploy.Manifest, also others) []permission {
 	inputs := slices.Clone(m.Globals)
 	var outputs []string
@@ -162,21 +164,21 @@ func permissionsOf(m *deploy.Manifest, also others) []permission {
 	all := []permission{
 		{"read the inputs", with("Read DescribeConfigs", ""), topic, literal, inputs},
 		{"write the outputs", with("Write DescribeConfigs", ""), topic, literal, outputs},
-		{"send commands to the entities of the app", with("Write", "Alter"), topic, literal, commands},
+		{"send commands to the app's entities", with("Write", "Alter"), topic, literal, commands},
 		{"get the replies to these commands", with("Read", ""), topic, literal, replies},
-		{"write dead letters, and count those that wait", with("Write Read DescribeConfigs", ""), topic, literal, letters},
+		{"write dead letters, and count the pending ones", with("Write Read DescribeConfigs", ""), topic, literal, letters},
 		{"process dead letters again after a redrive", with("Read Delete", "Create Write Alter DescribeConfigs"), topic, literal, m.RedriveTopics()},
 		{"keep the plan and the state", with(own, "Delete Alter"), topic, literal, kept},
-		{"share how far the app is between processes", with("Create Read Write DescribeConfigs", "Delete"), topic, literal, []string{plan.ProgressTopic(m.App)}},
+		{"share progress between the app's processes", with("Create Read Write DescribeConfigs", "Delete"), topic, literal, []string{plan.ProgressTopic(m.App)}},
 		{"keep events and other permanent state, which a reset does not delete", with(own, "Alter"), topic, literal, permanent},
 		{"keep repartition topics, sinks and windows, and delete processed and expired records", with(own+" Delete", "Alter"), topic, literal, purged},
 		{"look for the state of earlier plans", with("Describe", "Read Delete"), topic, literal, retired},
 		{"share the work between processes", with("Read", "Delete"), "group", literal, []string{m.App}},
 		{"write in transactions", with("Write", ""), "transactional-id", "prefixed", []string{plan.TransactionalID(m.App, "")}},
-		{"check that the former app of an entity has stopped", with("Describe", ""), "group", literal, formerApps},
+		{"check that an entity's previous app has stopped", with("Describe", ""), "group", literal, formerApps},
 		{"import events", with("Write", ""), "transactional-id", literal, imports},
 		{"receive samples, and delete old ones", with("Write Delete AlterConfigs", ""), topic, literal, queues},
-		{"measure the size of the samples that wait", with("Describe", ""), "cluster", literal, cluster},
+		{"measure the size of the sample backlog", with("Describe", ""), "cluster", literal, cluster},
 		{"serve the results of the rules", with("Read", ""), topic, literal, results},
 		{"write topics outside the topology", with("Write DescribeConfigs", ""), topic, literal, also.write},
 		{"read topics outside the topology", with("Read", ""), topic, literal, also.read},
@@ -200,7 +202,7 @@ func sourcePermissions(m *deploy.Manifest, operations []string) []permission {
 	return []permission{{"keep the records and positions of sources, and delete old records", operations, "topic", "literal", topics}}
 }
 
-// rebuildPermissions returns what a program needs to rebuild stores, unless it has no rebuilt ones.
+// rebuildPermissions returns the permissions needed to rebuild stores, or nil if the plan has no rebuilds.
 func rebuildPermissions(m *deploy.Manifest) []permission {
 	if len(m.Rebuilds()) == 0 {
 		return nil
@@ -213,7 +215,7 @@ func rebuildPermissions(m *deploy.Manifest) []permission {
 	}
 }
 
-// checkOthers returns an error if the permissions for a plan would cover topics of another app.
+// checkOthers returns an error if a plan's permissions would grant access to another app's topics.
 func (s *session) checkOthers(ctx context.Context, m *deploy.Manifest) error {
 	if err := plantopic.CheckNeighbours(ctx, s.Client, m); err != nil {
 		return err

@@ -19,13 +19,13 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// txnStates are the states of transactional ids. In openStates, a transaction is open.
+// txnStates lists the states of a transactional ID. openStates is the subset in which a transaction is open.
 var (
 	txnStates  = []string{"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort"}
 	openStates = txnStates[1:4]
 )
 
-// txnJSON is a transactional id in JSON output.
+// txnJSON is a transactional ID in JSON output.
 type txnJSON struct {
 	ID          string `json:"transactional_id"`
 	State       string `json:"state"`
@@ -41,7 +41,7 @@ func txnList(c *connection) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:     "list",
-		Short:   "List transactional ids",
+		Short:   "List transactional IDs",
 		Example: "  leat txn list --state Ongoing --open-for 1m",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -78,9 +78,9 @@ func txnList(c *connection) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringSliceVar(&states, "state", nil, "only those in this `STATE`, such as Ongoing; separate several with commas")
-	cmd.Flags().Int64SliceVar(&producers, "producer-id", nil, "only those of this producer id; separate several with commas")
-	cmd.Flags().DurationVar(&openFor, "open-for", 0, "only those whose transaction has been open for longer than this")
+	cmd.Flags().StringSliceVar(&states, "state", nil, "list only IDs in this `STATE`, such as Ongoing; separate several with commas")
+	cmd.Flags().Int64SliceVar(&producers, "producer-id", nil, "list only entries with this producer ID; separate several with commas")
+	cmd.Flags().DurationVar(&openFor, "open-for", 0, "list only IDs whose transaction has been open for longer than this")
 	return cmd
 }
 
@@ -92,7 +92,7 @@ func startOf(t kadm.DescribedTransaction) time.Time {
 	return time.UnixMilli(t.StartTimestamp)
 }
 
-// txnDescriptionJSON is a described transactional id in JSON output.
+// txnDescriptionJSON is the JSON output of `leat txn describe`.
 type txnDescriptionJSON struct {
 	txnJSON
 	Epoch      int16    `json:"producer_epoch"`
@@ -106,12 +106,12 @@ func txnDescribe(c *connection) *cobra.Command {
 	var topic string
 	cmd := &cobra.Command{
 		Use:   "describe TRANSACTIONAL-ID | --topic TOPIC",
-		Short: "Show a transactional id, or the producers of a topic's partitions",
-		Long: `Show the state of a transactional id, the timeout of its transactions, and the start and
-partitions of its open transaction.
+		Short: "Show a transactional ID, or the producers writing to a topic",
+		Long: `Show a transactional ID's state and timeout. If it has an open transaction, also show the transaction's
+start time and partitions.
 
-With --topic, show the producers that the leaders of the partitions know, and where their open
-transactions start. "leat txn abort --topic" needs these values.`,
+With --topic, show the producers known to each partition's leader, and the offsets at which their open
+transactions start. You need these values for "leat txn abort --topic".`,
 		Example: "  leat txn describe billing-1\n  leat txn describe --topic orders:0,2",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -138,7 +138,7 @@ func (s *session) describeTransactions(ctx context.Context, ids ...string) (kadm
 	return client.PastAbsent(func() (kadm.DescribedTransactions, error) { return s.Admin().DescribeTransactions(ctx, ids...) })
 }
 
-// transaction describes a transactional id.
+// transaction describes a transactional ID.
 func (s *session) transaction(ctx context.Context, id string) (kadm.DescribedTransaction, error) {
 	described, err := s.describeTransactions(ctx, id)
 	d := described[id]
@@ -183,10 +183,10 @@ type producerJSON struct {
 	CoordinatorEpoch int32  `json:"coordinator_epoch"`
 	LastSequence     int32  `json:"last_sequence"`
 	LastTimestamp    int64  `json:"last_timestamp"`
-	Start            *int64 `json:"start_offset"` // of its open transaction, or null
+	Start            *int64 `json:"start_offset"` // first offset of the open transaction, or null
 }
 
-// producers returns the producers of partitions that the leaders know.
+// producers asks the partitions' leaders for their active producers.
 func (s *session) producers(ctx context.Context, partitions []client.Partition) ([]producerJSON, error) {
 	var wanted kadm.TopicsSet
 	for _, p := range partitions {
@@ -240,14 +240,15 @@ func txnAbort(c *connection) *cobra.Command {
 	var a hangingFlags
 	cmd := &cobra.Command{
 		Use:   "abort TRANSACTIONAL-ID | --topic TOPIC --partition N (--start-offset N | --producer-id N)",
-		Short: "Abort the transaction of a transactional id, or one that hangs in a partition",
-		Long: `With a transactional id, abort its open transaction in all partitions and fence its producer.
+		Short: "Abort an open or hanging transaction",
+		Long: `Given a transactional ID, abort its open transaction in all partitions and fence its producer.
 
-With --topic, abort a transaction in one partition. Select it by the offset where it starts or by its
-producer id. Use this for hanging transactions: no coordinator knows them, so they never end, and
-consumers of committed records cannot read past them. "leat txn describe --topic" shows open
-transactions. If a coordinator knows the transaction, only part of it would be aborted, so the command
-refuses unless you add --force.`,
+With --topic, abort a hanging transaction in one partition. A transaction is hanging if no coordinator knows
+about it. It will never end, and read_committed consumers can't read past it. Select the transaction by its
+start offset or producer ID, which "leat txn describe --topic" shows.
+
+If a coordinator does know about the transaction, --topic would abort only part of it, so the command refuses
+unless you add --force.`,
 		Example: "  leat txn abort billing-1\n  leat txn abort --topic orders --partition 2 --start-offset 1207",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -273,7 +274,7 @@ func txnCommit(c *connection) *cobra.Command {
 	var a hangingFlags
 	cmd := &cobra.Command{
 		Use:   "commit --topic TOPIC --partition N (--start-offset N | --producer-id N)",
-		Short: "Commit a transaction that hangs in a partition",
+		Short: "Commit a hanging transaction in one partition",
 		Long: `Commit a hanging transaction in one partition, so that its records become visible. Use this only if
 the producer's commit was confirmed, but its marker never reached the partition. You can't undo it.
 
@@ -299,11 +300,11 @@ func (a *hangingFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&a.topic, "topic", "", "topic of the hanging transaction")
 	cmd.Flags().Int32Var(&a.partition, "partition", -1, "partition of the hanging transaction")
 	cmd.Flags().Int64Var(&a.start, "start-offset", -1, "offset where the transaction starts")
-	cmd.Flags().Int64Var(&a.producerID, "producer-id", -1, "id of the producer")
+	cmd.Flags().Int64Var(&a.producerID, "producer-id", -1, "producer ID of the transaction")
 	cmd.Flags().BoolVar(&a.force, "force", false, cmd.Name()+" the transaction in this partition even if a coordinator knows it")
 }
 
-// check reports missing and contradicting arguments.
+// check reports missing or conflicting arguments.
 func (a *hangingFlags) check(cmd *cobra.Command, args []string) error {
 	inPartition := slices.ContainsFunc([]string{"topic", "partition", "start-offset", "producer-id", "force"}, cmd.Flags().Changed)
 	switch {
@@ -399,7 +400,7 @@ func (s *session) endTransaction(ctx context.Context, p producerJSON, commit boo
 	var topics kadm.TopicsSet
 	topics.Add(p.Topic, p.Partition)
 	written, err := s.Admin().WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: p.ProducerID, ProducerEpoch: p.Epoch, Commit: commit,
-		CoordinatorEpoch: max(0, p.CoordinatorEpoch), Topics: topics}) // -1: no coordinator has ended a transaction here
+		CoordinatorEpoch: max(0, p.CoordinatorEpoch), Topics: topics}) // the epoch is -1 until a coordinator has written a marker here
 	if err == nil {
 		result, ok := written[p.ProducerID].Topics[p.Topic].Partitions[p.Partition]
 		err = result.Err
@@ -435,8 +436,8 @@ func (s *session) findProducer(ctx context.Context, a *hangingFlags) (p producer
 	return p, fmt.Errorf("no open transaction in %s %s; `leat txn describe --topic %s` shows the open ones", partitions[0], selected, a.topic)
 }
 
-// ownerOf returns the transactional id whose coordinator knows the transaction of a producer in its
-// partition and will end it, or nil.
+// ownerOf returns the coordinator's description of p's open transaction. It returns nil if no coordinator knows about
+// the transaction in p's partition, which means that the transaction is hanging.
 func (s *session) ownerOf(ctx context.Context, p producerJSON) (*kadm.DescribedTransaction, error) {
 	listed, err := s.Admin().ListTransactions(ctx, []int64{p.ProducerID}, nil)
 	if err != nil || len(listed) == 0 {

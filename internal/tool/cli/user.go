@@ -41,7 +41,7 @@ with --password-stdin. Only a hash of it reaches the cluster. Open connections s
 					return err
 				}
 			}
-			for _, m := range mechanisms { // a request can change only one credential of a user
+			for _, m := range mechanisms { // a request can change only one credential per user
 				u, err := m.Salt(user, password, []byte(rand.Text()), iterations)
 				if err == nil {
 					err = s.alterCredential(ctx, fmt.Sprintf("set the password of %q for %s", user, m), &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []scram.Upsertion{u}})
@@ -77,9 +77,9 @@ func userDelete(c *connection) *cobra.Command {
 	var mechanism string
 	cmd := &cobra.Command{
 		Use:   "delete NAME",
-		Short: "Delete the passwords of a user",
-		Long: `Delete the passwords of a user. Its open connections stay logged in until connections.max.reauth.ms has
-passed. To stop them at once, delete its ACLs too.`,
+		Short: "Delete a user's passwords",
+		Long: `Delete a user's passwords. Open connections stay logged in until connections.max.reauth.ms has passed.
+To revoke access immediately, remove the user's ACLs too.`,
 		Args: cobra.ExactArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
 			mechanisms, err := chooseMechanisms(mechanism)
@@ -140,7 +140,7 @@ func userList(c *connection) *cobra.Command {
 	}
 }
 
-// chooseMechanisms returns the mechanism with a name, or all for "".
+// chooseMechanisms returns the named SCRAM mechanism, or all mechanisms if name is empty.
 func chooseMechanisms(name string) ([]scram.Mechanism, error) {
 	if name == "" {
 		return scram.Mechanisms, nil

@@ -21,23 +21,25 @@ import (
 )
 
 const (
-	// maxGraphParts limits the work for an app, whose members can report anything.
+	// maxGraphParts caps the size of an app's graph. The graph is reported by group members, which are untrusted.
 	maxGraphParts = 5000
-	// askedAtOnce is the number of processes of an app, and of apps, that are asked at the same time.
+	// askedAtOnce limits how many apps, and how many processes per app, are queried concurrently.
 	askedAtOnce = 8
 )
 
-// What a visitor may see of an app. The query ports have no ACLs, so the console derives it from the topics of the app. All of
-// them count, because records of one topic reach many operators and stores.
+// Access levels, which determine how much of an app a visitor may see. Query ports have no ACLs, so the console
+// derives the level from the visitor's permissions on the app's topics. The most restricted topic decides, because
+// one topic's records can reach many operators and stores.
 const (
-	// seeTasks applies if a topic is excluded or may not be described. Operators have the names of topics.
+	// seeTasks applies if any topic is excluded, or the visitor may not describe it. The topology is hidden too, because
+	// operator names can reveal topic names.
 	seeTasks = "tasks"
-	// seeFigures applies if a topic may not be read.
+	// seeFigures applies if the visitor may describe all topics, but not read all of them.
 	seeFigures = "figures"
 	seeRecords = "records"
 )
 
-// appHead is the part of an app that all its pages show.
+// appHead holds the data for the header shared by all of an app's pages.
 type appHead struct {
 	App string `json:"app"`
 	// State and Health come from the [apphealth.Assessment].
@@ -47,13 +49,13 @@ type appHead struct {
 	ProblemCount int               `json:"-"`
 	HasProcesses bool              `json:"-"`
 	HasRollups   bool              `json:"-"`
-	// FromPlan is set if the page shows the stored plan's topology, which has no figures.
+	// FromPlan is set if the topology was drawn from the stored plan, and so has no live statistics.
 	FromPlan bool `json:"from_plan,omitempty"`
-	// EntityNames are those of its event-sourced entities, in order.
+	// EntityNames lists the app's event-sourced entities in sorted order.
 	EntityNames []string `json:"-"`
 }
 
-// app is a stream app as a visitor may see it.
+// app describes a stream app, restricted to what the visitor may see.
 type app struct {
 	appHead
 	lag        *int64
@@ -62,13 +64,13 @@ type app struct {
 	processes  []processRow
 	rebuilds   []*app
 	graph      status.Graph
-	// plan is that of a process. If none answers, it is the one that ran last, or nil.
+	// plan is the plan reported by a running process. If no process responds, it is the stored plan, or nil.
 	plan *deploy.Manifest
 }
 
 type processRow struct {
 	status.Process
-	// State is "" if the process has not answered. Unreachable is the reason.
+	// State is empty if the process didn't respond, in which case Unreachable gives the reason.
 	State         string `json:"state,omitempty"`
 	Unreachable   string `json:"unreachable,omitempty"`
 	LastError     string `json:"last_error,omitempty"`
@@ -77,7 +79,7 @@ type processRow struct {
 	status *status.Status
 }
 
-// Name is the id of the process, or the beginning of a random one.
+// Name returns the process ID for display. Randomly generated IDs are shortened.
 func (p processRow) Name() string {
 	if len(p.ID) == 26 && p.ID == strings.ToUpper(p.ID) {
 		return p.ID[:8]
@@ -85,7 +87,7 @@ func (p processRow) Name() string {
 	return p.ID
 }
 
-// app returns the app that the path names.
+// app returns the app named in the request path.
 func (r *request) app(ctx context.Context) (*app, error) {
 	s, err := r.snapshot()
 	if err != nil {
@@ -102,7 +104,7 @@ func (r *request) app(ctx context.Context) (*app, error) {
 	return nil, notFound("app %q does not exist, or you may not describe its group", r.name("app"))
 }
 
-// appWithRecords is app for pages that show or change records.
+// appWithRecords returns the app named in the request path, or an error if the visitor may not see its records.
 func (r *request) appWithRecords(ctx context.Context) (*app, error) {
 	a, err := r.app(ctx)
 	if err == nil && a.Access != seeRecords {
@@ -112,8 +114,8 @@ func (r *request) appWithRecords(ctx context.Context) (*app, error) {
 }
 
 var (
-	errAppRecords = statusError{http.StatusForbidden, "the records of this app are hidden: you must be allowed to read all its topics, and none may be missing or excluded from the console"}
-	errNoProcess  = statusError{http.StatusServiceUnavailable, "no process of the app answers: look at its tasks"}
+	errAppRecords = statusError{http.StatusForbidden, "this app's records are hidden: you need permission to read all its topics, and none of them may be missing or excluded from the console"}
+	errNoProcess  = statusError{http.StatusServiceUnavailable, "none of the app's processes is responding: check the Tasks tab"}
 )
 
 func (s *session) loadApp(ctx context.Context, ports *status.Lease, now *snapshot, g groupRow) (*app, error) {
@@ -132,7 +134,8 @@ func (s *session) loadApp(ctx context.Context, ports *status.Lease, now *snapsho
 	return s.newApp(ctx, facts, g.Lag)
 }
 
-// newApp returns what the visitor may see of the facts. lag is the group's lag, or nil.
+// newApp builds an app from facts, leaving out anything that the visitor may not see. lag is the group's lag, or nil
+// if unknown.
 func (s *session) newApp(ctx context.Context, facts *apphealth.Facts, lag *int64) (a *app, err error) {
 	a = &app{appHead: appHead{App: facts.App, HasProcesses: len(facts.Processes) > 0}, facts: facts, lag: lag, processes: []processRow{}}
 	for _, p := range facts.Processes {
@@ -168,7 +171,7 @@ func (s *session) newApp(ctx context.Context, facts *apphealth.Facts, lag *int64
 	return a, nil
 }
 
-// findPlan sets the app's plan, and returns a graph with the topics that decide what the visitor may see.
+// findPlan sets a.plan. It returns a graph of the app's topics, which determine the visitor's access level.
 func (a *app) findPlan() *status.Graph {
 	topics := &status.Graph{}
 	for _, p := range a.answering() {
@@ -179,7 +182,7 @@ func (a *app) findPlan() *status.Graph {
 		a.plan = a.facts.Manifest
 		topics = topicsOf(a.plan)
 		if a.facts.PlanErr != nil {
-			topics.Topics = append(topics.Topics, plan.ManifestTopicName(a.App)) // everyone may read an empty list of topics
+			topics.Topics = append(topics.Topics, plan.ManifestTopicName(a.App)) // an empty list would pass every access check
 		}
 	}
 	for _, stall := range a.facts.Stalls {
@@ -190,7 +193,7 @@ func (a *app) findPlan() *status.Graph {
 	return topics
 }
 
-// withhold removes from the facts what the visitor may not see. That never changes the verdict.
+// withhold redacts the facts that the visitor may not see. Redaction never changes the health verdict.
 func (a *app) withhold() {
 	if a.Access == seeRecords {
 		return
@@ -223,7 +226,8 @@ func askStatus(ctx context.Context, ports *status.Lease, p status.Process) (*sta
 	return answer, nil
 }
 
-// plausible reports whether a graph can be added to others in little time and without an overflow.
+// plausible reports whether an untrusted graph is small enough to merge quickly, and its numbers are small enough not
+// to overflow.
 func plausible(g *status.Graph) bool {
 	parts := len(g.Operators) + len(g.Edges) + len(g.Sources) + len(g.Stores) + len(g.Topics) + len(g.DeadLetters)
 	for _, o := range g.Operators {
@@ -246,7 +250,7 @@ func plausible(g *status.Graph) bool {
 	return parts <= maxGraphParts
 }
 
-// partsOf returns the size of a plan, which can be nil.
+// partsOf returns the number of elements in plan m, or 0 if m is nil.
 func partsOf(m *deploy.Manifest) int {
 	if m == nil {
 		return 0
@@ -262,7 +266,7 @@ func (a *app) answering() []processRow {
 	return slices.DeleteFunc(slices.Clone(a.processes), func(p processRow) bool { return p.status == nil })
 }
 
-// storedPlan returns the plan that an app ran last. It is nil if there is none that the visitor can read.
+// storedPlan returns the plan that an app last ran, or nil if there is no plan or the visitor can't read it.
 func (s *session) storedPlan(ctx context.Context, name string) (*deploy.Manifest, error) {
 	if s.console.excludes(plan.ManifestTopicName(name)) || !plan.ValidName(name) {
 		return nil, nil
@@ -274,7 +278,7 @@ func (s *session) storedPlan(ctx context.Context, name string) (*deploy.Manifest
 	return m, err
 }
 
-// topicsOf returns a graph with only the topics of a plan, which can be nil.
+// topicsOf returns a graph that contains only the topics of plan m. If m is nil, the graph is empty.
 func topicsOf(m *deploy.Manifest) *status.Graph {
 	g := &status.Graph{}
 	if m == nil {
@@ -309,7 +313,7 @@ func (s *session) accessTo(ctx context.Context, topics []string) (string, error)
 	}
 }
 
-// combine adds up what the visitor may see of the processes.
+// combine merges the processes' reports into one graph and one total lag.
 func (a *app) combine() {
 	for i := range a.processes {
 		p := &a.processes[i]
@@ -329,7 +333,7 @@ func (a *app) combine() {
 		}
 	}
 	if len(a.processes) > 0 && len(a.answering()) == len(a.processes) && a.Access != seeTasks {
-		a.lag = nil // that of the group is from another time, and lacks partitions without a commit
+		a.lag = nil // the group's lag was measured earlier, and omits partitions without a committed offset
 		for _, s := range a.graph.Sources {
 			add(&a.lag, &s.Lag)
 		}
@@ -337,7 +341,7 @@ func (a *app) combine() {
 			add(&a.lag, &p.status.SinkLag)
 		}
 	}
-	// Only Topics were checked, and any member can name a dead-letter topic.
+	// Access was checked only for Topics. Drop any other dead-letter topic, because a rogue member could name any topic.
 	a.graph.DeadLetters = slices.DeleteFunc(a.graph.DeadLetters, func(name string) bool { return !slices.Contains(a.graph.Topics, name) })
 	if a.Access == seeTasks {
 		a.graph = status.Graph{}
@@ -345,7 +349,7 @@ func (a *app) combine() {
 	}
 }
 
-// catchUp returns the progress of the processes that work through a backlog, or nil.
+// catchUp returns the combined progress of the processes that are working through a backlog, or nil if none is.
 func (a *app) catchUp() (sum *report.CatchUp) {
 	shrinks := true
 	for _, p := range a.answering() {
@@ -363,7 +367,8 @@ func (a *app) catchUp() (sum *report.CatchUp) {
 	return sum
 }
 
-// quoted prepares a text of an app for the action of a problem. A record in an error must not look like a suggested command.
+// quoted sanitizes text from an app for use in a problem's Action. It replaces backticks, so that record data in an
+// error message can't be rendered as a suggested command.
 func quoted(text string) string { return fmt.Sprintf("%.300s", strings.ReplaceAll(text, "`", "'")) }
 
 // gaps explains what the app's pages leave out.
@@ -373,9 +378,9 @@ func (a *app) gaps() []problem {
 	case a.Access == seeTasks:
 		problems = append(problems, problem{Severity: info, Title: "The topology is hidden", Action: "The app uses a topic that you may not describe, or that is excluded from the console."})
 	case a.Access == seeFigures:
-		problems = append(problems, problem{Severity: info, Title: "Records, keys and errors are hidden", Action: "They need the permission to read all topics of the app, including the internal ones."})
+		problems = append(problems, problem{Severity: info, Title: "Records, keys and errors are hidden", Action: "To see them, you need permission to read all of the app's topics, including the internal ones."})
 	case slices.ContainsFunc(a.answering(), func(p processRow) bool { return p.status.Withheld }):
-		problems = append(problems, problem{Severity: info, Title: "The app shows no records, keys and errors", Action: "Its cluster is secured. Give the app and the console the same `LEAT_QUERY_TOKEN`."})
+		problems = append(problems, problem{Severity: info, Title: "The app is withholding records, keys and errors", Action: "Its cluster is secured. Give the app and the console the same `LEAT_QUERY_TOKEN`."})
 	}
 	return problems
 }

@@ -18,13 +18,14 @@ import (
 )
 
 const (
-	// A page stops counting the dead letters of a topic at countedDeadLetters, and has up to maxCauses causes for them.
+	// The page counts at most countedDeadLetters per topic, and groups them into at most maxCauses causes.
 	countedDeadLetters, maxCauses = 100_000, 50
 	// maxVariants is the number of similar errors that each get their own group.
 	maxVariants = 3
 )
 
-// variableText matches the parts of an error that often differ from record to record: quotations and words with digits.
+// variableText matches the parts of an error that tend to vary between records: quoted strings and words containing
+// digits.
 var variableText = regexp.MustCompile(`"[^"]*"|'[^']*'|[\w.-]*\d[\w.-]*`)
 
 var errEnoughDeadLetters = errors.New("enough dead letters")
@@ -32,49 +33,50 @@ var errEnoughDeadLetters = errors.New("enough dead letters")
 type lettersData struct {
 	appHead
 	Topics []letterTopic `json:"topics"`
-	// Done is the number of dead letters that the visitor has just sent back.
+	// Done is the number of dead letters that the visitor has just redriven.
 	Done uint64 `json:"-"`
 }
 
-// letterTopic has the dead letters of a topic that were not redriven yet.
+// letterTopic summarizes the dead letters in a topic that haven't been redriven yet.
 type letterTopic struct {
 	Topic   string `json:"topic"`
 	Waiting int    `json:"waiting"`
-	// Incomplete is how many of them cannot be processed again.
+	// Incomplete is the number of dead letters that can't be reprocessed.
 	Incomplete int `json:"incomplete"`
-	// Warnings say where reprocessing them can replace newer values.
+	// Warnings lists the places where reprocessing could overwrite newer values.
 	Warnings []string `json:"warnings,omitempty"`
-	// Expiries say for which operators they come too late.
+	// Expiries warns about operators for which the dead letters are now too late.
 	Expiries []string `json:"expiries,omitempty"`
-	// More reports that there are more than were counted.
+	// More is set if counting stopped at countedDeadLetters.
 	More bool `json:"more"`
-	// Groups are ordered by their size. Ungrouped counts the letters with further causes.
+	// Groups is sorted by size, largest first. Ungrouped counts the dead letters whose cause didn't fit within maxCauses.
 	Groups    []letterGroup `json:"groups"`
 	Ungrouped int           `json:"ungrouped"`
 
-	// causes has the groups with similar errors. "status 404" and "status 500" are worth a group each, but an error that names
-	// its record would give every letter its own. So they become one group as soon as there are more than maxVariants.
+	// causes collects the groups whose errors are similar. "status 404" and "status 500" each deserve a group, but an
+	// error that contains a record ID would create one group per dead letter. So once a cause has more than maxVariants
+	// groups, they are merged.
 	causes  map[causeKey][]letterGroup
 	schemas schemas
 }
 
-// letterGroup has the dead letters of one operator with the same error.
+// letterGroup summarizes the dead letters that failed in the same operator with the same error.
 type letterGroup struct {
 	Operator string `json:"operator"`
 	Error    string `json:"error"`
-	// Similar reports whether the errors differ in numbers or quotations. Error is then that of Example.
+	// Similar is set if the errors differ in numbers or quoted strings. Error then holds the example's error.
 	Similar bool `json:"similar"`
 	Count   int  `json:"count"`
-	// First and Last are times of failures.
+	// First and Last are the times of the earliest and latest failure.
 	First int64 `json:"first_ms"`
 	Last  int64 `json:"last_ms"`
-	// Redrives is the most times that one of them was reprocessed, and Incomplete the number of those that cannot be.
+	// Redrives is the highest redrive count in the group. Incomplete counts the dead letters that can't be reprocessed.
 	Redrives   int       `json:"redrives"`
 	Incomplete int       `json:"incomplete"`
 	Example    recordRow `json:"example"`
 }
 
-// causeKey has an error without its variable text.
+// causeKey identifies a cause by its operator and its error message, with the variable text masked.
 type causeKey struct{ operator, pattern string }
 
 func lettersPage(ctx context.Context, r *request) (any, error) {
@@ -83,7 +85,7 @@ func lettersPage(ctx context.Context, r *request) (any, error) {
 		return nil, err
 	}
 	d := lettersData{appHead: a.appHead, Topics: []letterTopic{}}
-	d.Done, _ = strconv.ParseUint(r.FormValue("done"), 10, 63) // usually there is none
+	d.Done, _ = strconv.ParseUint(r.FormValue("done"), 10, 63) // the parameter is optional
 	var formats map[string]recordFormats
 	if a.plan != nil {
 		formats = declaredFormats(a.plan)
@@ -118,7 +120,7 @@ func (t *letterTopic) add(partition int32, letter *plan.Record, incomplete bool,
 		Operator: fmt.Sprintf("%.300s", about[plan.HeaderOperator]), Error: fmt.Sprintf("%.500s", about[plan.HeaderError]),
 		Count: 1, First: letter.Timestamp, Last: letter.Timestamp,
 	}
-	one.Redrives, _ = strconv.Atoi(string(about[plan.HeaderRedrives])) // incomplete letters have none
+	one.Redrives, _ = strconv.Atoi(string(about[plan.HeaderRedrives])) // incomplete dead letters lack this header
 	if incomplete {
 		one.Incomplete = 1
 	}
@@ -183,7 +185,7 @@ func reprocess(ctx context.Context, r *request) (result any, next string, err er
 	return report, fmt.Sprint(link("apps", a.App, "dead-letters"), "?done=", report.Redriven), err
 }
 
-// redrive acts with the permissions of the visitor.
+// redrive runs a redrive with the visitor's permissions.
 func (s *session) redrive(ctx context.Context, o redrive.Options) (redrive.Report, error) {
 	o.CheckWrite = func(topic string) error {
 		if s.console.excludes(topic) {

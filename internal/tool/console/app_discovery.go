@@ -11,11 +11,13 @@ import (
 	"github.com/leatlog/leat/internal/tool/apphealth"
 )
 
-// startRecords is more than an app writes to its plan topic before its first manifest.
+// startRecords is an upper bound on the number of records that an app writes to its plan topic before its first
+// manifest.
 const startRecords = 100
 
-// findApps sets the snapshot's apps. An app that crashed before its first commit, or whose offsets have expired, has a plan topic
-// but no group. A user's topic can have such a name too, so the session reads the topic, and remembers the answer.
+// findApps fills in the snapshot's list of apps. Most apps are found through their groups. But an app that crashed
+// before its first commit, or whose offsets have expired, has only a plan topic. An ordinary topic could be named
+// like a plan topic, so findApps checks the contents and caches the result.
 func (s *session) findApps(now *snapshot) {
 	ctx, cancel := context.WithTimeout(s.ctx, s.console.partTimeout)
 	defer cancel()

@@ -10,21 +10,21 @@ import (
 	"github.com/leatlog/leat/internal/engine/status"
 )
 
-// The heights of the parts of a box in pixels. The template "graph" draws them.
+// The heights, in pixels, of an operator's box and of each strip below it. They must match the "graph" template.
 const boxHeight, stripHeight = 52, 28
 
-// drawing is the picture of a topology.
+// drawing is a topology diagram.
 type drawing struct {
 	*Layout
 	Boxes  []box
 	Arrows []arrow
-	// Folded is the number of operators that are a part of an arrow or of an entity.
+	// Folded is the number of operators that were collapsed into an arrow or an entity's box.
 	Folded int
-	// Live is set if the picture has figures, and links to the pages that need a running process.
+	// Live is set if a process is responding, so the diagram can show statistics and link to detail pages.
 	Live bool
 }
 
-// box is an operator. Strips below its name show its drops and its store.
+// box is an operator in the diagram. Strips below the name show the operator's dropped records and its store.
 type box struct {
 	operatorRow
 	Point
@@ -40,14 +40,14 @@ type arrow struct {
 	Route
 	// Rate and Link are "" for a lookup.
 	Rate, Link string
-	// steps are the kinds of the operators that are folded into it.
+	// steps lists the kinds of the operators folded into this arrow.
 	steps []string
-	// Topic is set if it stands for the topic through which an entity gets or passes on records. Up is set if it has a tip at From, and
-	// OnlyUp if it has none at To.
+	// Topic is set if the arrow represents a topic that an entity reads or writes. Up adds an arrowhead at the From end,
+	// and OnlyUp removes the arrowhead at the To end.
 	Topic, Up, OnlyUp bool
 }
 
-// Steps returns the folded operators for the label, or "".
+// Steps returns the label text for the operators folded into the arrow, or "" if there are none.
 func (a arrow) Steps() string {
 	if text := strings.Join(a.steps, " › "); utf8.RuneCountInString(text) <= 22 {
 		return text
@@ -55,7 +55,7 @@ func (a arrow) Steps() string {
 	return count(len(a.steps), "operator")
 }
 
-// Width returns the width of the label in pixels, and Left its left side relative to its center.
+// Width returns the label's width in pixels. Left returns the offset from the label's center to its left edge.
 func (a arrow) Width() int { return 64 + 13*utf8.RuneCountInString(a.Steps())/2 }
 func (a arrow) Left() int  { return -a.Width() / 2 }
 
@@ -64,7 +64,7 @@ func (o operatorRow) unnamed() bool {
 	return o.KindLabel == "branch" || strings.HasSuffix(o.Name, "."+o.KindLabel) || strings.HasSuffix(strings.TrimRight(o.Name, "0123456789"), "."+o.KindLabel+"-")
 }
 
-// step returns what stands for an operator that has no name.
+// step returns the label for an unnamed operator.
 func (o operatorRow) step() string {
 	if o.KindLabel == "branch" {
 		return "branch " + o.Name[strings.LastIndexByte(o.Name, '.')+1:]
@@ -72,8 +72,8 @@ func (o operatorRow) step() string {
 	return o.KindLabel
 }
 
-// fold makes operators that need no box a part of the arrows that pass them. These have no name, no state and no problem,
-// and only pass the records of one input on. It returns the other operators.
+// fold collapses uninteresting operators into the arrows that pass through them, and returns the remaining operators
+// and arrows. An operator is folded if it is unnamed and stateless, has a single input, and hasn't lost any records.
 func fold(operators []operatorRow, arrows []arrow) ([]operatorRow, []arrow) {
 	var kept []operatorRow
 	for _, o := range operators {
@@ -95,7 +95,7 @@ func fold(operators []operatorRow, arrows []arrow) ([]operatorRow, []arrow) {
 		before := arrows[in[0]]
 		for _, i := range out {
 			steps := slices.Concat(before.steps, []string{o.step()}, arrows[i].steps)
-			// a hostile graph must not need quadratic memory
+			// Cap the steps, so that a malicious graph can't use quadratic memory.
 			arrows[i].From = before.From
 			arrows[i].steps = steps[:min(len(steps), 99)]
 		}
@@ -104,7 +104,7 @@ func fold(operators []operatorRow, arrows []arrow) ([]operatorRow, []arrow) {
 	return kept, arrows
 }
 
-// Drawing returns the picture, or nil if the topology is too large for one.
+// Drawing returns the diagram, or nil if the topology is too large to draw.
 func (d topologyData) Drawing() *drawing {
 	out := &drawing{Live: !d.FromPlan}
 	byName := map[string]operatorRow{}
@@ -156,7 +156,7 @@ func (d topologyData) boxOf(o operatorRow) box {
 		b.Title = o.Topic
 	case o.Role == prop.Repartition:
 		b.Title = strings.TrimSuffix(o.Name, ".repartition")
-	case o.unnamed() && o.Store == "" && o.Topic == "" && !o.Loses(): // a problem names its operator
+	case o.unnamed() && o.Store == "" && o.Topic == "" && !o.Loses(): // problems refer to operators by name
 		b.Title = o.step()
 	}
 	b.Title = lastRunes(b.Title, 25)
@@ -175,7 +175,7 @@ func (d topologyData) boxOf(o operatorRow) box {
 	return b
 }
 
-// Icon returns an SVG path in a square of 16 units.
+// Icon returns an SVG path for a 16x16 viewBox.
 func (b box) Icon() string {
 	switch {
 	case b.Entity != nil:
@@ -196,7 +196,8 @@ func (b box) Icon() string {
 	return "M8 2.5v11M4 9.5l4 4 4-4"
 }
 
-// lastRunes shortens a name at its beginning, because default names of operators differ at their ends.
+// lastRunes shortens a name to at most its last n runes. It keeps the end because that is where default operator
+// names differ.
 func lastRunes(name string, n int) string {
 	if runes := []rune(name); len(runes) > n {
 		end := string(runes[len(runes)-n:])

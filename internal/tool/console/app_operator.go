@@ -32,7 +32,7 @@ func (a *app) operators() []operatorRow {
 	return rows
 }
 
-// AllDropped returns the number of dropped records, without those that a filter has rejected.
+// AllDropped returns the number of dropped records, not counting records rejected by a filter.
 func (o operatorRow) AllDropped() (sum uint64) {
 	for _, n := range o.Dropped {
 		sum += n
@@ -46,7 +46,7 @@ func (o operatorRow) FeedIsDown() bool {
 	return state == report.SourceFailing || state == report.SourceStopped
 }
 
-// FeedFigures returns the numbers that the operator's source reports, as text by their labels.
+// FeedFigures returns the statistics that the operator's source reports, formatted for display and keyed by label.
 func (o operatorRow) FeedFigures() map[string]string {
 	figures := map[string]string{}
 	for name, value := range orZero(o.Feed).Figures {
@@ -55,17 +55,17 @@ func (o operatorRow) FeedFigures() map[string]string {
 	return figures
 }
 
-// Loses reports whether the operator has dropped records although that is not its purpose.
+// Loses reports whether the operator has dropped records unintentionally, for example because they were late.
 func (o operatorRow) Loses() bool {
 	return slices.ContainsFunc(o.Reasons(), func(r dropReason) bool { return r.Severity != "" })
 }
 
-// Noun returns the kind as a noun.
+// Noun returns the operator's kind for display, such as "source" or "filter".
 func (o operatorRow) Noun() string {
 	return cmp.Or(map[prop.Role]string{prop.Source: "source", prop.Sink: "sink"}[o.Role], o.KindLabel)
 }
 
-// WatermarkAge returns how far the watermark is from the clock.
+// WatermarkAge describes the watermark relative to the wall clock, as in "5 s ago".
 func (o operatorRow) WatermarkAge() string {
 	switch age := time.Since(orZero(o.Watermark).Time); {
 	case o.Watermark == nil:
@@ -86,7 +86,7 @@ func waitingForTime(operators []operatorRow) []operatorRow {
 	return slices.DeleteFunc(slices.Clone(operators), func(o operatorRow) bool { return o.Store == "" || !orZero(o.Watermark).Needed })
 }
 
-// PerRecord returns the time for one record.
+// PerRecord returns the average processing time per record.
 func (o operatorRow) PerRecord() string {
 	if o.Busy == 0 || o.InRate == 0 {
 		return unknown
@@ -101,26 +101,26 @@ func (o operatorRow) PerRecord() string {
 	return number(seconds*1e9) + " ns"
 }
 
-// dropReason is a reason for which an operator leaves out records. Severity is "" if that is its purpose.
+// dropReason explains why an operator dropped records. Severity is empty if the drops are intentional.
 type dropReason struct {
 	Name, Severity, Advice string
 	Records                uint64
 }
 
 var dropReasons = map[plan.DropReason]dropReason{
-	plan.DropClosed:      {Name: "Window closed", Severity: warning, Advice: "Their window had closed while their partition was idle. Increase the idle time."},
-	plan.DropLate:        {Name: "Late", Severity: warning, Advice: "They arrived after their window had closed. Increase `Grace`, or read them with `Late`."},
-	plan.DropError:       {Name: "Error", Severity: critical, Advice: "A function or a serde has failed. The log of the app has the errors. Use `DeadLetter` to keep such records."},
-	plan.DropDeadLetter:  {Name: "Dead letter", Severity: warning, Advice: "A function or a serde has failed. Fix the cause, and reprocess the dead letters."},
+	plan.DropClosed:      {Name: "Window closed", Severity: warning, Advice: "The window closed while these records' partition was idle. Increase the idle time."},
+	plan.DropLate:        {Name: "Late", Severity: warning, Advice: "These records arrived after their window had closed. Increase `Grace`, or read them with `Late`."},
+	plan.DropError:       {Name: "Error", Severity: critical, Advice: "A function or serde failed. See the app's log for the errors. Use `DeadLetter` to keep such records."},
+	plan.DropDeadLetter:  {Name: "Dead letter", Severity: warning, Advice: "A function or serde failed. Fix the cause, then reprocess the dead letters."},
 	plan.DropNullKey:     {Name: "No key", Severity: warning, Advice: "The operator needs a key. Set one in the producer, or use `GroupBy`."},
-	plan.DropNullValue:   {Name: "No value", Advice: "The operator needs a value, so it leaves out tombstones."},
-	plan.DropProvisional: {Name: "Provisional", Advice: "The result of a window that was still open. Operators with state wait for the final one."},
-	plan.DropPartial:     {Name: "Partial window", Advice: "Their window had begun before a deploy added the operator, or before the oldest input that a reset could read, so they would lack records."},
-	plan.DropDuplicate:   {Name: "Duplicate", Advice: "A record with the same key had passed shortly before."},
-	plan.DropUnmatched:   {Name: "Unmatched", Advice: "The other side had nothing for their key. To keep them, use a left or outer join, or let them wait longer."},
+	plan.DropNullValue:   {Name: "No value", Advice: "The operator needs a value, so it skips tombstones."},
+	plan.DropProvisional: {Name: "Provisional", Advice: "These results came from windows that were still open. Stateful operators wait for the final result."},
+	plan.DropPartial:     {Name: "Partial window", Advice: "These windows would be incomplete. They started before a deploy added the operator, or before the oldest input that a reset could read."},
+	plan.DropDuplicate:   {Name: "Duplicate", Advice: "A record with the same key was seen shortly before."},
+	plan.DropUnmatched:   {Name: "Unmatched", Advice: "The other side of the join had no matching key. To keep these records, use a left or outer join, or let them wait longer."},
 }
 
-// Reasons returns why the operator has left out records.
+// Reasons returns the operator's dropped records, broken down by reason.
 func (o operatorRow) Reasons() (reasons []dropReason) {
 	for _, name := range slices.Sorted(maps.Keys(o.Dropped)) {
 		r := cmp.Or(dropReasons[plan.DropReason(name)], dropReason{Name: name})
@@ -128,7 +128,7 @@ func (o operatorRow) Reasons() (reasons []dropReason) {
 		reasons = append(reasons, r)
 	}
 	if explained := o.Out + o.AllDropped(); o.Emits == prop.Subset && o.In > explained {
-		reasons = append(reasons, dropReason{Name: "Filtered", Advice: "The function of the filter has returned false.", Records: o.In - explained})
+		reasons = append(reasons, dropReason{Name: "Filtered", Advice: "The filter function returned false.", Records: o.In - explained})
 	}
 	return reasons
 }
@@ -140,11 +140,12 @@ type operatorData struct {
 	Samples  []status.Sample `json:"samples"`
 	// Shares is the pass or match rate over time, in percent.
 	Shares []point `json:"share_history"`
-	// HasShare is set if the operator has such a rate, even if it hasn't been measured yet.
+	// HasShare is set if a pass or match rate applies to the operator, even if it hasn't been measured yet.
 	HasShare bool `json:"-"`
 	// NoSamples is the reason why samples are missing.
 	NoSamples string `json:"no_samples,omitempty"`
-	// Outputs are the operators that have the samples of this one, if it has only side outputs.
+	// Outputs names the operator's side outputs. If an operator has only side outputs, its samples are shown on their
+	// pages.
 	Outputs []string `json:"-"`
 }
 
@@ -163,7 +164,7 @@ func operatorPage(ctx context.Context, r *request) (any, error) {
 	sampled := o.Name
 	for _, e := range a.graph.Edges {
 		if e.To == o.Name && o.Role == prop.Sink {
-			sampled = e.From // a sink writes what it gets
+			sampled = e.From // a sink's output is the same as its input
 		} else if e.From == o.Name && e.Carries == e.To && o.Store == "" {
 			d.Outputs = append(d.Outputs, e.To)
 		}
@@ -180,7 +181,7 @@ func operatorPage(ctx context.Context, r *request) (any, error) {
 	return d, nil
 }
 
-// lacks returns the error for a part of the app that the graph does not have.
+// lacks returns the error to show when an operator, store or entity isn't in the app's graph.
 func (a *app) lacks(kind, name string) error {
 	switch {
 	case a.Access == seeTasks:
@@ -191,7 +192,8 @@ func (a *app) lacks(kind, name string) error {
 	return notFound("app %q has no %s %q", a.App, kind, name)
 }
 
-// samples returns the latest samples of all processes, even if some of them fail.
+// samples returns the latest samples across all processes. If a process fails, it returns the other processes'
+// samples along with the error.
 func (a *app) samples(ctx context.Context, ports *status.Lease, operator string) ([]status.Sample, error) {
 	found := make([][]status.Sample, len(a.processes))
 	var asking errgroup.Group

@@ -11,10 +11,11 @@ import (
 	"github.com/leatlog/leat/internal/engine/deploy"
 )
 
-// maxPlanBytes limits a plan, because the time of a comparison grows with the square of its size.
+// maxPlanBytes limits the size of an uploaded plan, because comparing plans takes quadratic time.
 const maxPlanBytes = 256 << 10
 
-// uploadedPlan is the last plan that a visitor has sent. It is too large for the address of the page that shows the comparison.
+// uploadedPlan is the last plan that a visitor uploaded. It is kept in the session because it is too large for the
+// comparison page's URL.
 type uploadedPlan struct {
 	id       string
 	manifest *deploy.Manifest
@@ -46,12 +47,13 @@ func (r *request) runningPlan(ctx context.Context) (planData, error) {
 	if err != nil {
 		return planData{}, err
 	}
-	// A start compares with the stored plan, which also has the retired stores. An app without state stores none.
+	// Prefer the stored plan: a starting program compares against it, and it includes retired stores. A stateless app may
+	// not have one.
 	stored, err := r.storedPlan(ctx, a.App)
 	if err != nil {
 		return planData{}, err
 	}
-	access, err := r.accessTo(ctx, topicsOf(stored).Topics) // during a deployment it can have other topics
+	access, err := r.accessTo(ctx, topicsOf(stored).Topics) // during a deploy, the stored plan may name different topics
 	if err == nil && (a.Access == seeTasks || access == seeTasks) {
 		return planData{}, statusError{http.StatusForbidden, "the plan is hidden: the app uses a topic that you may not describe, or that is excluded from the console"}
 	}
@@ -63,14 +65,15 @@ func planPage(ctx context.Context, r *request) (any, error) {
 	switch id, uploaded := r.FormValue("new"), r.uploadedPlan.Load(); {
 	case err != nil || id == "" || d.Running == nil:
 	case uploaded == nil || uploaded.id != id || uploaded.manifest.App != d.App:
-		d.Mistake, err = r.mistake(invalid("the console does not have this plan any more: send it again"))
+		d.Mistake, err = r.mistake(invalid("the console no longer has this plan: upload it again"))
 	default:
 		d.Comparison = deploy.NewComparison(d.Running, uploaded.manifest, &deploy.History{})
 	}
 	return d, err
 }
 
-// comparePlan compares the plan in the field file or plan with the running one. It changes nothing in the cluster.
+// comparePlan compares the running plan with the one submitted in the "file" or "plan" form field. It doesn't change
+// the cluster.
 func comparePlan(ctx context.Context, r *request) (result any, next string, err error) {
 	d, err := r.runningPlan(ctx)
 	if err != nil {
@@ -89,9 +92,9 @@ func comparePlan(ctx context.Context, r *request) (result any, next string, err 
 	m, err := deploy.DecodeManifest(text)
 	switch {
 	case err != nil:
-		return nil, "", invalid("use the output of the new program with --plan=export (%v)", err)
+		return nil, "", invalid("this is not a valid plan: run the new program with --plan=export, and upload its output (%v)", err)
 	case m.App != d.App:
-		return nil, "", invalid("this is a plan of app %q: use one of app %q", m.App, d.App)
+		return nil, "", invalid("this plan belongs to app %q: upload a plan for app %q", m.App, d.App)
 	case d.Running == nil:
 		return nil, "", notFound("app %q has no plan that you can read", d.App)
 	}

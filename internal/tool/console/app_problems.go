@@ -7,7 +7,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/status"
 )
 
-// overviewProblems and listedProblems are the numbers of problems of apps on the overview and below the list of apps.
+// overviewProblems and listedProblems limit how many app problems are shown on the overview and on the Apps page,
+// respectively.
 const overviewProblems, listedProblems = 10, 100
 
 // problems returns the assessment's problems with their links. A rebuild's problem leads to the rebuild's own pages.
@@ -44,13 +45,14 @@ func (a *app) listedProblems() []problem {
 	return problems
 }
 
-// aboutTopics has the kinds of problems whose subject is a topic, although its source can have the same name.
+// aboutTopics lists the problem kinds whose subject is a topic. The subject alone is ambiguous, because a source
+// operator can have the same name as its topic.
 var aboutTopics = []string{
 	status.DeadLetters, status.UncountedDeadLetters, status.MissingTopic, status.LostRecords, status.OutOfOrder, status.StuckInput,
 	status.FallingBehind, status.MisplacedKeys, status.ExpiredResults, status.MissedDeletions,
 }
 
-// pageOf returns the page that shows the most about a problem, and the text of its link.
+// pageOf returns the path and link text of the most relevant page for a problem.
 func (a *app) pageOf(p status.Problem) (path, text string) {
 	switch {
 	case !a.HasProcesses:
@@ -76,7 +78,8 @@ func (a *app) pageOf(p status.Problem) (path, text string) {
 	return link("apps", a.App, "operators", p.Subject), "Show the operator"
 }
 
-// problemsAt returns the problems for the page of the app with this path. They neither name the app nor lead to that page.
+// problemsAt returns the problems to show on the app page at path. If others is set, it includes problems that belong
+// to the app's other pages. The app's name and any links to the current page are omitted.
 func (a *app) problemsAt(path string, others bool) []problem {
 	problems := slices.DeleteFunc(a.problems(), func(p problem) bool { return !others && p.Link != path })
 	for i := range problems {
@@ -95,7 +98,7 @@ func appProblems(apps []appRow, most int) (problems []problem) {
 	}
 	problems = bySeverity(problems)
 	if len(problems) > most {
-		more := problem{Severity: problems[most].Severity, Title: "Apps have " + count(len(problems)-most, "more problem"), Action: "The page of each app lists all of its own."}
+		more := problem{Severity: problems[most].Severity, Title: "Apps have " + count(len(problems)-most, "more problem"), Action: "Open an app to see all of its problems."}
 		if most < listedProblems {
 			more.Link = "/apps"
 			more.LinkText = "Show apps"

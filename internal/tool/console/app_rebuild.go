@@ -9,7 +9,7 @@ import (
 
 // rebuildRow is a running rebuild, as its app's pages show it.
 type rebuildRow struct {
-	// App is the rebuild's own app ID. It has the pages of an app, but lists leave it out.
+	// App is the rebuild's own app ID. A rebuild has the same pages as an app, but doesn't appear in app lists.
 	App string `json:"app"`
 	// Progress is nil if no process answers.
 	Progress *report.CatchUp `json:"progress"`

@@ -39,7 +39,7 @@ func resultsPage(ctx context.Context, r *request) (any, error) {
 	return d, err
 }
 
-// Selector returns the selector for the results with a name.
+// Selector returns the PromQL selector for the given metric name.
 func (resultsData) Selector(name string) string {
 	if plainName.MatchString(name) {
 		return name
@@ -47,13 +47,14 @@ func (resultsData) Selector(name string) string {
 	return "{" + strconv.Quote(name) + "}"
 }
 
-// resultChart is like chart, for values of any size and sign. Scale has the texts for the top, the middle and the bottom.
+// resultChart is a line chart of rollup results, which can have any magnitude or sign. Scale holds the top, middle
+// and bottom axis labels.
 type resultChart struct {
 	Line, From, To, Last string
 	Scale                [3]string
 }
 
-// Chart returns the chart of a series, whose line is empty if it has no point. The scale includes zero.
+// Chart plots a series on a scale that includes zero. If there are no points, Line is empty.
 func (resultsData) Chart(points []rollupinfo.ResultPoint) (c resultChart) {
 	points = points[max(0, len(points)-rollupinfo.ShownPoints):]
 	if len(points) == 0 {
@@ -70,7 +71,7 @@ func (resultsData) Chart(points []rollupinfo.ResultPoint) (c resultChart) {
 	if half := high/2 - low/2; half > 1e-300 {
 		step = math.Pow(10, math.Floor(math.Log10(half)))
 	}
-	// These are in steps, so that nothing overflows.
+	// Work in units of step to avoid overflow.
 	bottom := math.Floor(low / step)
 	height := 2 * max(1, math.Ceil((high/step-bottom)/2))
 	var line strings.Builder
@@ -88,7 +89,7 @@ func (resultsData) Chart(points []rollupinfo.ResultPoint) (c resultChart) {
 		[3]string{valueText((bottom + height) * step), valueText((bottom + height/2) * step), valueText(bottom * step)}}
 }
 
-// valueText returns a text such as "-1,204" or "0.00125".
+// valueText formats a value, as in "-1,204" or "0.00125".
 func valueText(value float64) string {
 	if size := math.Abs(value); size >= 1000 && size < 1e12 {
 		return humanize.Comma(int64(math.Round(value)))

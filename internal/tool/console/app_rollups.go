@@ -16,7 +16,8 @@ import (
 type rollupsData struct {
 	appHead
 	Problems []problem `json:"problems"`
-	// Series is the number of series in memory. HeldBy is the one that is furthest behind, and HeldAt the time of its last sample.
+	// Series is the number of series in memory. HeldBy names the series that is furthest behind, and HeldAt is the time
+	// of its last sample.
 	Series int64  `json:"series"`
 	HeldBy string `json:"held_by,omitempty"`
 	HeldAt int64  `json:"held_at_ms,omitempty"`
@@ -28,7 +29,7 @@ type rollupsData struct {
 
 type ruleRow struct {
 	rollupinfo.RuleFigures
-	// Labels replaces the hashes of RuleFigures by their estimates.
+	// Labels shadows RuleFigures.Labels, replacing the raw hashes with estimated value counts.
 	Labels []labelRow `json:"labels"`
 }
 
@@ -36,11 +37,11 @@ type labelRow struct {
 	Name   string `json:"name"`
 	Values int64  `json:"values"`
 	Kept   bool   `json:"kept"`
-	// Share is Values as a part of the greatest one in the rule.
+	// Share is Values as a fraction of the rule's highest-cardinality label.
 	Share float64 `json:"-"`
 }
 
-// Ratio compares the numbers of series in and out.
+// Ratio formats the ratio of input series to output series.
 func (r ruleRow) Ratio() string {
 	switch {
 	case r.In == 0 || r.Out == 0:
@@ -51,7 +52,7 @@ func (r ruleRow) Ratio() string {
 	return fmt.Sprintf("1 : %.1f", float64(r.Out)/float64(r.In))
 }
 
-// Age returns how long ago a time in milliseconds was.
+// Age formats the time since a Unix timestamp in milliseconds, as in "5s ago".
 func (rollupsData) Age(ms int64) string {
 	if ms == 0 {
 		return "–"
@@ -59,16 +60,16 @@ func (rollupsData) Age(ms int64) string {
 	return max(0, time.Since(time.UnixMilli(ms))).Round(time.Second).String() + " ago"
 }
 
-// dropExplanations has the reasons for which a rollup drops samples, in the order of the page.
+// dropExplanations lists the reasons why a rollup drops samples, in display order.
 var dropExplanations = []struct{ Reason, Title, Text string }{
-	{string(rollupinfo.DropLateSample), "Late", "Their shortest windows had closed. They count for totals and for longer windows."},
-	{string(rollupinfo.DropOldSample), "Too old", "They could not be told from repeated ones, and do not count."},
-	{string(rollupinfo.DropCollision), "Colliding", "Their series seems to have two senders. Only the growth of one counts."},
-	{string(rollupinfo.DropUnorderedSample), "Out of order", "A later sample of their series had overtaken them."},
-	{string(rollupinfo.DropRefusedSample), "Refused", "They were invalid or beyond a limit. The sender has got an error."},
-	{string(rollupinfo.DropUnknownSeries), "Without labels", "The labels were in a part of the topic that is deleted."},
-	{string(rollupinfo.DropNaN), "Not a number", "They end their series, like a stale marker."},
-	{string(plan.DropDuplicate), "Repeated", "They were not newer than the last sample of their series, usually after a retry."},
+	{string(rollupinfo.DropLateSample), "Late", "The shortest window had already closed. These samples still count toward totals and longer windows."},
+	{string(rollupinfo.DropOldSample), "Too old", "These samples were too old to be checked for duplicates, so they don't count."},
+	{string(rollupinfo.DropCollision), "Colliding", "The series appears to have two senders. Only one sender's increase is counted."},
+	{string(rollupinfo.DropUnorderedSample), "Out of order", "A later sample of the same series arrived first."},
+	{string(rollupinfo.DropRefusedSample), "Refused", "The samples were invalid or exceeded a limit. The sender received an error."},
+	{string(rollupinfo.DropUnknownSeries), "Without labels", "The series' labels were in a part of the topic that has been deleted."},
+	{string(rollupinfo.DropNaN), "Not a number", "A NaN ends its series, like a stale marker."},
+	{string(plan.DropDuplicate), "Repeated", "The samples were no newer than the series' last sample, usually because of a retry."},
 	{string(rollupinfo.DropReplica), "Other replica", "Another replica had sent a sample for that time."},
 }
 
@@ -102,7 +103,7 @@ func rollupsPage(ctx context.Context, r *request) (any, error) {
 	for _, rule := range all.Rules {
 		taken[rule.Name] = true
 		row := ruleRow{rule, []labelRow{}}
-		for _, l := range rule.Labels { // the one with the most values comes first
+		for _, l := range rule.Labels { // sorted by cardinality, highest first
 			row.Labels = append(row.Labels, labelRow{l.Name, l.Hashes.Count(), l.Kept, float64(l.Hashes.Count()) / float64(max(1, rule.Labels[0].Hashes.Count()))})
 		}
 		d.Rules = append(d.Rules, row)
@@ -114,7 +115,7 @@ func rollupsPage(ctx context.Context, r *request) (any, error) {
 			continue
 		}
 		survey, complete, err := r.survey(ctx, a, o.Name)
-		if err != nil && statusOf(err) != http.StatusForbidden { // the problems of the app explain that
+		if err != nil && statusOf(err) != http.StatusForbidden { // missing access is reported separately
 			d.Problems = append(d.Problems, problem{Severity: warning, Title: "The metrics and senders are incomplete", Action: quoted(errorText(err)) + "."})
 		}
 		d.add(survey, taken)

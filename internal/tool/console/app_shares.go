@@ -14,7 +14,7 @@ const chartedOperators, maxOperatorName = 200, 1000
 // shareHistory is an operator's pass rate over time, or its match rate if it is a join. The points are percentages.
 type shareHistory struct {
 	points []point
-	// counted has the operator's totals at the last point.
+	// counted holds the operator's totals as of the last point.
 	counted plan.Count
 }
 
@@ -43,8 +43,9 @@ func sentAside(g *status.Graph, operator string) (records uint64) {
 	return orZero(g.Operator(g.Edges[i].To)).Out
 }
 
-// extendShares adds a point for each operator that has had records since its last one, and forgets the operators that are gone.
-// An operator's first totals add no point, because they cover its whole lifetime.
+// extendShares adds a point for each operator that has processed records since the previous call, and drops operators
+// that no longer exist. The first totals seen for an operator serve only as a baseline, because they cover its whole
+// lifetime.
 func extendShares(before map[string]shareHistory, at int64, counts map[string]plan.Count) map[string]shareHistory {
 	after := make(map[string]shareHistory, len(counts))
 	for name, count := range counts {
@@ -70,5 +71,5 @@ func (h *history) sharesOf(app, operator string) (points []point, charted bool) 
 // ShareChart returns the chart of the operator's pass or match rate.
 func (d operatorData) ShareChart() chart { return chartIn("%", d.Shares) }
 
-// LastShare returns the latest rate as a fraction. There must be one.
+// LastShare returns the latest rate as a fraction. Shares must not be empty.
 func (d operatorData) LastShare() float64 { return d.Shares[len(d.Shares)-1].Value / 100 }

@@ -19,7 +19,7 @@ type storeData struct {
 	Mistake string       `json:"-"`
 }
 
-// Window formats the window of a row. It does not repeat the day.
+// Window formats a row's window. The end date is omitted if it equals the start date.
 func (storeData) Window(r status.Row) string {
 	const clock = "15:04:05.999"
 	start := time.UnixMilli(orZero(r.WindowStart)).UTC()
@@ -38,7 +38,7 @@ func storePage(ctx context.Context, r *request) (any, error) {
 	}
 	name := r.name("store")
 	for _, p := range a.answering() {
-		if s := a.graph.Store(name); s != nil && p.status.Store(name) != nil { // it asks the other processes for their rows
+		if s := a.graph.Store(name); s != nil && p.status.Store(name) != nil { // this process collects the rows from the others
 			rows, err := r.browse(ctx, p.Process, name)
 			d := storeData{appHead: a.appHead, Store: storeRow{Store: *s}, Rows: rows.Rows[:min(len(rows.Rows), rowsPerPage)], Slices: rows.Slices, Next: rows.Next}
 			d.Mistake, err = r.mistake(err)
@@ -54,7 +54,7 @@ func (r *request) browse(ctx context.Context, p status.Process, store string) (r
 		if text := r.FormValue(name); text != "" {
 			at, err := parseTarget(text)
 			if err != nil || at.Kind == inspect.ByRecords || at.N < 0 {
-				return rows, invalid("invalid time %q: use a time such as `2026-01-31 15:04:05` (UTC), or a time ago such as `15m`", text)
+				return rows, invalid("invalid time %q: use a time such as `2026-01-31 15:04:05` (UTC), or a duration such as `15m` for 15 minutes ago", text)
 			}
 			query.Set(name, fmt.Sprint(at.N))
 		}

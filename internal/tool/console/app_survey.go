@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/status"
 )
 
-// surveyData has the parts of the page of rollups that show the contents of samples.
+// surveyData holds the parts of the Rollups page that reveal sample contents: the metrics and their senders.
 type surveyData struct {
 	// Counting is set while some tasks have not counted their series. Counted is the time of the oldest count, or 0.
 	Counting bool        `json:"counting"`
@@ -33,16 +33,17 @@ type metricRow struct {
 	Series int64  `json:"series"`
 	// Estimated is set if Series was counted in only some partitions.
 	Estimated bool `json:"estimated"`
-	// Rules select the share Selected of the series.
+	// Rules names the rules that match this metric. Selected is the fraction of its series that they match.
 	Rules    []string   `json:"rules"`
 	Selected float64    `json:"selected"`
 	Labels   []labelRow `json:"labels"`
-	// Rule is YAML that removes the labels Without, and leaves Remaining series. If there is none, NoRule says why.
+	// Rule is a suggested rule, in YAML. Without lists the labels that it would remove, and Remaining is the number of
+	// series that would be left. If there is no suggestion, NoRule explains why.
 	Rule      string   `json:"rule,omitempty"`
 	Without   []string `json:"without,omitempty"`
 	Remaining int64    `json:"remaining,omitempty"`
 	NoRule    string   `json:"no_rule,omitempty"`
-	// Exact is set if Remaining is no estimate. Share is Series as a part of the greatest one.
+	// Exact is set if Remaining is an exact count. Share is Series as a fraction of the largest metric's series.
 	Exact bool    `json:"-"`
 	Share float64 `json:"-"`
 }
@@ -63,10 +64,11 @@ func (s senderRow) DelayText() string {
 	return duration(max(0, s.Delay))
 }
 
-// shownMetrics is less than rollupinfo.SurveyedMetrics, because tasks differ most about their last ones.
+// shownMetrics is the number of metrics on the page. It is lower than rollupinfo.SurveyedMetrics, because the tasks'
+// rankings disagree most near the bottom.
 const shownMetrics = 20
 
-// askAll gets a path of all processes that answer, and returns what it has got even after an error.
+// askAll requests path from every responding process. It returns partial results along with any error.
 func askAll[T any](ctx context.Context, r *request, a *app, path string, query url.Values) ([]T, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.console.partTimeout)
 	defer cancel()
@@ -87,7 +89,8 @@ func askAll[T any](ctx context.Context, r *request, a *app, path string, query u
 	return answers, portError(asking.Wait())
 }
 
-// survey returns the survey of an operator. The first request starts it, so a page that is not an update waits a little.
+// survey fetches an operator's series counts from all processes. The first request only starts the count, so the
+// initial page load retries briefly. Live updates don't retry.
 func (r *request) survey(ctx context.Context, a *app, operator string) (sum *rollupinfo.Survey, complete bool, err error) {
 	for attempt := 0; ; attempt++ {
 		parts, err := askAll[rollupinfo.Survey](ctx, r, a, status.SurveyPath, url.Values{"operator": {operator}})
@@ -96,7 +99,7 @@ func (r *request) survey(ctx context.Context, a *app, operator string) (sum *rol
 			if part.IsPlausible() {
 				sum.Add(&part)
 			} else {
-				err = errors.New("the answer of a process is too large or has invalid numbers")
+				err = errors.New("a process's response is too large or has invalid numbers")
 			}
 		}
 		if sum.Error != "" {
@@ -109,7 +112,7 @@ func (r *request) survey(ctx context.Context, a *app, operator string) (sum *rol
 	}
 }
 
-// add adds the survey of an operator. taken has the names of the rules that exist.
+// add merges an operator's survey into d. taken is the set of rule names already in use.
 func (d *surveyData) add(s *rollupinfo.Survey, taken map[string]bool) {
 	d.Live += s.Series
 	if s.Tasks > 0 {
@@ -125,7 +128,7 @@ func (d *surveyData) add(s *rollupinfo.Survey, taken map[string]bool) {
 	for _, sender := range s.Senders {
 		d.Senders = append(d.Senders, senderRow{sender, sender.Instances.Count()})
 	}
-	// Small differences must not reorder the rows with each update.
+	// Compare delays in 10-second buckets, so that the rows don't jump around on every update.
 	slices.SortFunc(d.Senders, func(a, b senderRow) int {
 		return cmp.Or(cmp.Compare(b.Delay/10_000, a.Delay/10_000), cmp.Compare(b.Series, a.Series), cmp.Compare(a.Job, b.Job), cmp.Compare(a.Tenant, b.Tenant))
 	})
@@ -192,9 +195,9 @@ func isCounter(s *rollupinfo.Survey, m *rollupinfo.SurveyedMetric) bool {
 	return false
 }
 
-// ruleText returns an item for the list of rules in the file of `leat rollup`, with a name that is not taken yet.
+// ruleText returns a YAML rule for a `leat rollup` file. It picks an unused rule name and adds the name to taken.
 func ruleText(metric string, without []string, taken map[string]bool) string {
-	// The escape sequences of Go are also those of YAML and of selectors.
+	// Go's escape sequences are also valid in YAML and in selectors.
 	quote := func(text string) string {
 		if plainName.MatchString(text) && !strings.Contains(text, ":") && !slices.Contains([]string{"null", "true", "false"}, strings.ToLower(text)) {
 			return text

@@ -47,7 +47,8 @@ func tasksPage(ctx context.Context, r *request) (any, error) {
 	return d, nil
 }
 
-// tasks returns what the process reports, or else what the group has assigned to it.
+// tasks returns the tasks that the process reports. If the process didn't respond, it falls back to the group
+// assignment.
 func (p processRow) tasks() (tasks []status.Task) {
 	if p.status != nil {
 		return p.status.Tasks

@@ -174,7 +174,7 @@ func TestOverviewAndSearchShowApps(t *testing.T) {
 	a.until("/apps/invoicing/tasks", "<small>Failed ")
 	a.until("/search?q=invoic", `"/apps/invoicing"`)
 	a.until("/search?q=invoic", `"/apps/invoicing/stores/invoices"`)
-	for text, want := range map[string]string{"{": "--plan=export", a.export(time.Hour): "a plan of app"} {
+	for text, want := range map[string]string{"{": "--plan=export", a.export(time.Hour): "plan belongs to app"} {
 		if status, body := a.post("/apps/invoicing/plan", "plan", text); status != http.StatusBadRequest || !strings.Contains(body, want) {
 			t.Errorf("plan %.20s: %d %s", text, status, body)
 		}
@@ -187,7 +187,7 @@ func TestOverviewAndSearchShowApps(t *testing.T) {
 	})
 	must(t, plantopic.WriteIntent(t.Context(), a.client, "invoicing", plantopic.Stopped, time.Now().Add(-apphealth.DeployTime)))
 	a.until("/", "App invoicing</a>: The app is not running and is 1 record behind")
-	if body := a.until("/apps/invoicing", "the plan that ran last"); !strings.Contains(body, "Store invoices") || strings.Contains(body, "/stores/") {
+	if body := a.until("/apps/invoicing", "the most recent plan"); !strings.Contains(body, "Store invoices") || strings.Contains(body, "/stores/") {
 		t.Errorf("the stopped app's topology lacks its store, or links to its rows: %s", body)
 	}
 	for _, page := range []string{"", "/operators", "/tasks", "/dead-letters", "/plan"} {

@@ -8,7 +8,7 @@ import (
 
 type appTopicsData struct {
 	appHead
-	// Own are the internal topics of the app, and Others those that it reads and writes.
+	// Own lists the app's internal topics, and Others lists its inputs and outputs.
 	Own    []topicRow `json:"own"`
 	Others []topicRow `json:"others"`
 }

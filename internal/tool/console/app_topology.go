@@ -18,7 +18,7 @@ type topologyData struct {
 	Sources   []sourceRow   `json:"sources"`
 	Stores    []storeRow    `json:"stores"`
 	Entities  []entityRow   `json:"entities"`
-	// Unfolded reports whether the picture has a box for every operator.
+	// Unfolded is set if the diagram shows a box for every operator.
 	Unfolded bool `json:"-"`
 }
 
@@ -33,7 +33,7 @@ type storeRow struct {
 	Link string `json:"-"`
 }
 
-// HitRate returns the share of the reads that the cache has answered.
+// HitRate returns the store's cache hit rate as a percentage.
 func (s storeRow) HitRate() string {
 	if s.CacheHits+s.CacheMisses <= 0 {
 		return unknown
@@ -41,7 +41,7 @@ func (s storeRow) HitRate() string {
 	return percent(float64(s.CacheHits) / float64(s.CacheHits+s.CacheMisses))
 }
 
-// percent formats a share from 0 to 1.
+// percent formats a fraction between 0 and 1 as a percentage.
 func percent(share float64) string {
 	if share > 0 && share < 0.001 {
 		return "<0.1%"
@@ -74,7 +74,8 @@ func topologyPage(ctx context.Context, r *request) (any, error) {
 	return d, nil
 }
 
-// fallBackToPlan takes the topology from the plan in the cluster if no process has described it. A rebalance is too short for that.
+// fallBackToPlan builds the topology from the stored plan if no process is responding. It does nothing during a
+// rebalance, because the processes will be back shortly.
 func (a *app) fallBackToPlan() {
 	if len(a.answering()) > 0 || a.facts.Rebalancing || !a.plan.IsRecorded() || partsOf(a.plan) > maxGraphParts {
 		return
@@ -84,12 +85,13 @@ func (a *app) fallBackToPlan() {
 	a.FromPlan = true
 }
 
-// ListedStores returns the stores without those of entities, whose pages show their contents, unless the picture is unfolded.
+// ListedStores returns the stores to list on the page. Entities have their own pages, so their stores are listed only
+// if the diagram is unfolded.
 func (d topologyData) ListedStores() []storeRow {
 	return slices.DeleteFunc(slices.Clone(d.Stores), func(s storeRow) bool { return !d.Unfolded && entityOfStore(d.EntityNames, s.Name) != "" })
 }
 
-// Dropping returns the operators that leave records out. Those that only filter come last.
+// Dropping returns the operators that have dropped records. Plain filters come last.
 func (d topologyData) Dropping() []operatorRow {
 	rows := slices.DeleteFunc(slices.Clone(d.Operators), func(o operatorRow) bool { return len(o.Reasons()) == 0 })
 	slices.SortStableFunc(rows, func(a, b operatorRow) int { return cmp.Compare(b.AllDropped(), a.AllDropped()) })
@@ -104,14 +106,14 @@ func (d topologyData) Hot() []operatorRow {
 // Waiting returns the operators whose results depend on their watermark.
 func (d topologyData) Waiting() []operatorRow { return waitingForTime(d.Operators) }
 
-// Bar returns the progress with the backlog. CatchUp must not be nil.
+// Bar returns the catch-up progress. CatchUp must not be nil.
 func (d topologyData) Bar() progressBar { return progressBar(*d.CatchUp) }
 
 // progressBar shows the progress of a backlog or a rebuild.
 type progressBar report.CatchUp
 
-// Processed returns the number of offsets that are processed.
+// Processed returns the number of offsets processed so far.
 func (b progressBar) Processed() int64 { return b.Total - b.Left }
 
-// TimeLeft returns the estimated time for the rest.
+// TimeLeft returns the estimated time remaining.
 func (b progressBar) TimeLeft() string { return duration(1000 * float64(b.SecondsLeft)) }

@@ -14,13 +14,14 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// appsPatience is how long the overview and the search wait for the apps. A process that does not answer must not delay them.
+// appsPatience is how long the overview and search pages wait for app data. It is short so that an unresponsive
+// process can't slow these pages down.
 const appsPatience = 150 * time.Millisecond
 
-// searchedStores and maxStoreName limit what a session keeps of each app for the search.
+// searchedStores and maxStoreName limit the number and length of store names that a session indexes per app.
 const searchedStores, maxStoreName = 100, 249
 
-// appRow is an app in a table. Its rates are those of the external topics.
+// appRow is a row in the table of apps. Its rates count only external topics.
 type appRow struct {
 	appHead
 	Processes int      `json:"processes"`
@@ -36,7 +37,7 @@ type appRow struct {
 	Problems     []problem       `json:"problems"`
 
 	parts []searchResult
-	// counts is the result of [shareCounts].
+	// counts holds the number of passed or matched records per operator.
 	counts map[string]plan.Count
 }
 
@@ -80,7 +81,7 @@ func (a *app) watermarkAge() (age *int64) {
 	return age
 }
 
-// appSurvey is the list of all apps of a session. It is loaded in the background.
+// appSurvey caches a session's list of apps, which is loaded in the background.
 type appSurvey struct {
 	mu    sync.Mutex
 	rows  []appRow
@@ -88,7 +89,8 @@ type appSurvey struct {
 	done  chan struct{} // closed at the end of the latest survey
 }
 
-// apps returns all apps. If ctx ends first, it returns those of the last survey.
+// apps returns all apps, refreshing the list if it is stale. If ctx is done before the refresh finishes, it returns
+// the previous list.
 func (s *session) apps(ctx context.Context, now *snapshot) []appRow {
 	v := &s.appSurvey
 	v.mu.Lock()
@@ -121,7 +123,7 @@ func (s *session) apps(ctx context.Context, now *snapshot) []appRow {
 	return rows
 }
 
-// loading is the state of an app that the console is still asking.
+// loading is the state shown for an app until its first query completes.
 const loading = "loading"
 
 func (s *session) surveyApps(now *snapshot) []appRow {

@@ -15,17 +15,17 @@ type point struct {
 
 // chart is the argument of the template "plot".
 type chart struct {
-	// Line contains the points of an SVG polyline in a square of 100 units. It is empty without two points.
+	// Line holds the points of an SVG polyline in a 100x100 viewBox. It is empty if there are fewer than two points.
 	Line        string
 	Top, Middle float64
-	// Unit follows each number. It is "" or begins with a space.
+	// Unit is appended to each number, and includes any leading space.
 	Unit              string
 	From, To, Summary string
 }
 
 func newChart(points []point) chart { return chartIn("", points) }
 
-// newDurationChart returns the chart of values in milliseconds, in a unit that fits the greatest one.
+// newDurationChart plots durations given in milliseconds, choosing a unit that suits the largest value.
 func newDurationChart(points []point) chart {
 	unit := " s"
 	ms := 1e3

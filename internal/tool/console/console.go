@@ -26,19 +26,20 @@ import (
 
 // Config configures a [Console].
 type Config struct {
-	// Visitor returns the sender of a request. It is required.
+	// Visitor identifies who sent a request. It is required.
 	Visitor func(*http.Request) Visitor
-	// ExcludeTopics are patterns of [path.Match] for topics that the console neither shows nor changes.
+	// ExcludeTopics lists [path.Match] patterns. The console won't show or change matching topics.
 	ExcludeTopics []string
-	// Apps gives access to the query ports of apps. Default: [status.CredentialsFrom] the environment.
+	// Apps holds the credentials for apps' query ports. By default they are read from the environment by
+	// [status.CredentialsFrom].
 	Apps status.Credentials
 	// DialApps connects to query ports without TLS. Default: TCP.
 	DialApps client.Dialer
-	// Schemas decodes and encodes keys and values that have a schema id. Default: they are shown as bytes.
+	// Schemas decodes and encodes keys and values that carry a schema ID. By default, such data is shown as raw bytes.
 	Schemas plan.SchemaConverter
-	// RollupApp is an app on whose metrics rollups the console opens. Default: it opens on the overview.
+	// RollupApp, if set, makes that app's Rollups page the home page instead of the overview.
 	RollupApp string
-	// Open lets visitors without a login in from other addresses than loopback.
+	// Open allows unauthenticated visitors from non-loopback addresses.
 	Open bool
 	// Logger logs the changes that visitors make.
 	Logger zerolog.Logger
@@ -46,9 +47,10 @@ type Config struct {
 
 // Visitor is the sender of a request.
 type Visitor struct {
-	// User is the authenticated principal. If it is "", the console answers only on loopback, unless Config.Open is set.
+	// User is the authenticated principal. If it is empty, the request is served only over loopback, unless Config.Open
+	// is set.
 	User string
-	// Cluster connects with the permissions of the visitor. Requests of one user from one host share a client.
+	// Cluster configures a client with the visitor's permissions. Requests from the same user and host share a client.
 	Cluster client.Config
 }
 
@@ -57,26 +59,30 @@ func Anonymous(cluster client.Config) func(*http.Request) Visitor {
 	return func(*http.Request) Visitor { return Visitor{Cluster: cluster} }
 }
 
-// AdminCaller is the [Config.Visitor] of a console that is the AdminHandler of a broker.
+// AdminCaller identifies the visitor by their login on a broker's admin port. Use it as [Config.Visitor] when the
+// console is the broker's AdminHandler.
 func AdminCaller(r *http.Request) Visitor {
 	c := httpguard.CallerOf(r.Context())
 	return Visitor{User: c.Principal, Cluster: client.Config{Bootstrap: []string{httpguard.CallerBootstrap}, Dialer: c.Dial}}
 }
 
-// Console is an [http.Handler]. Its server must check Host and Origin, as [Console.Serve] does. Before the first
-// request it has no goroutine, no connection and no parsed template. It is safe for concurrent use.
+// Console is an [http.Handler] that serves the web console. The enclosing server must check the Host and Origin
+// headers, as [Console.Serve] does. Until the first request, a Console starts no goroutines, opens no connections and
+// parses no templates. It is safe for concurrent use.
 type Console struct {
 	cfg    Config
-	secret string // from which the tokens for changes are derived
+	secret string // key for deriving CSRF tokens
 	mux    func() *http.ServeMux
-	ctx    context.Context // ends with Close
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 	ports  *status.Client
-	// refresh is the time between two updates of a page, and linger how long a session outlives its last request.
+	// refresh is the interval between live page updates. linger is how long a session is kept after its last request.
 	refresh, linger time.Duration
-	// pageScan is how long a browser waits for records. A longer search runs behind the page, and shows its progress.
+	// pageScan is how long the initial page load searches for records. A longer search runs as a live update, with a
+	// progress bar.
 	pageScan time.Duration
-	// partTimeout limits the wait for a part of a page, so that a broker or a process that hangs does not hide the others.
+	// partTimeout is the timeout for loading one part of a page, so that a single hung broker or process doesn't block
+	// the rest.
 	partTimeout  time.Duration
 	searchLimits searchLimits
 
@@ -126,10 +132,10 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Cache-Control", "no-store")
 	local := fmt.Sprint(r.Context().Value(http.LocalAddrContextKey))
 	if c.cfg.Visitor(r).User == "" && !c.cfg.Open && !(httpguard.IsLoopback(r.RemoteAddr) && httpguard.IsLoopback(local)) {
-		http.Error(w, "without a login the console answers only on loopback: use a tunnel, set up a login, or in a container use --console-open (docs/operations/console.md)", http.StatusForbidden)
+		http.Error(w, "without a login, the console answers only on loopback: use a tunnel, set up a login, or pass --console-open in a container (see docs/operations/console.md)", http.StatusForbidden)
 		return
 	}
-	// Another site cannot read a response, but it could start searches and learn something from their duration.
+	// Another site can't read our responses, but it could start searches and use their timing as a side channel.
 	if strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site") && r.Header.Get("Sec-Fetch-Dest") != "document" {
 		http.Error(w, "other sites cannot embed the console: use a link", http.StatusForbidden)
 		return
@@ -144,7 +150,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.mux().ServeHTTP(w, r.WithContext(ctx))
 }
 
-// token returns what a user must send with a change. Pages of other sites cannot read it.
+// token returns the CSRF token that a user must send with every change.
 func (c *Console) token(user string) string {
 	mac := hmac.New(sha256.New, []byte(c.secret))
 	mac.Write([]byte(user))

@@ -7,8 +7,8 @@ import (
 
 var errPanic = errors.New("the console has a bug: please report the panic in its log")
 
-// contain calls load, and turns a panic into an error. Goroutines that do not belong to a request must use it. They
-// handle data that any client can influence, and the console usually shares its process with a broker or an app.
+// contain calls load and converts a panic into an error. Every background goroutine must use it: they handle
+// untrusted data, and a crash would also take down the broker or app that hosts the console.
 func (c *Console) contain(load func() error) (err error) {
 	defer func() {
 		if v := recover(); v != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/statekey"
 )
 
-// This file turns the keys and values of records into text for people. It accepts any bytes.
+// This file renders record keys and values as readable text. It must cope with arbitrary bytes.
 
 // decodedValue is a decoded key or value.
 type decodedValue struct {
@@ -22,15 +22,16 @@ type decodedValue struct {
 	Format string `json:"format"`
 	// Text is valid UTF-8. It can contain control characters: see [makeVisible].
 	Text string `json:"text"`
-	// Note describes the window of a key, or the time of a row of a store.
+	// Note holds extra information, such as a key's window or a store row's timestamp.
 	Note string `json:"note,omitempty"`
 	// Size is the number of bytes before decoding.
 	Size      int  `json:"size"`
 	Truncated bool `json:"truncated,omitempty"`
 }
 
-// decodeBytes decodes b to a text of at most about limit bytes, which shares no memory with b. format is the name of a serde,
-// "hex", or a result of [declaredFormats]. It guesses if the format is empty or unknown, or if b does not have it.
+// decodeBytes decodes b into roughly limit bytes of text at most. The result doesn't alias b. format is a serde name,
+// "hex", or a format from [declaredFormats]. If format is empty, unknown or doesn't match the data, decodeBytes
+// guesses.
 func decodeBytes(format string, b []byte, limit int) decodedValue {
 	if b == nil {
 		return decodedValue{Format: "null"}
@@ -43,7 +44,8 @@ func decodeBytes(format string, b []byte, limit int) decodedValue {
 	return v
 }
 
-// maxFormat limits the recursion, because formats come from requests and from manifests.
+// maxFormat limits the length of a format, and therefore the recursion depth. Formats come from untrusted requests
+// and manifests.
 const maxFormat = 512
 
 func decodeAs(format string, b []byte, limit int) (v decodedValue, ok bool) {
@@ -77,7 +79,7 @@ func decodeAs(format string, b []byte, limit int) (v decodedValue, ok bool) {
 	return v, true
 }
 
-// decodeWrapped decodes the formats that add something to an inner format.
+// decodeWrapped decodes formats that wrap another format, such as windowed(string).
 func decodeWrapped(name, inner string, b []byte, limit int) (v decodedValue, ok bool) {
 	n := len(b)
 	note := ""
@@ -120,10 +122,10 @@ func decodeWrapped(name, inner string, b []byte, limit int) (v decodedValue, ok 
 	return v, true
 }
 
-// Eight bytes between these numbers of milliseconds are probably a time.
+// An int64 in this range is probably a Unix timestamp in milliseconds.
 const year2000, year2100 = 946684800e3, 4102444800e3
 
-// guessFormat returns a format that b has.
+// guessFormat returns the most plausible format for b, falling back to "hex".
 func guessFormat(b []byte) string {
 	n := len(b)
 	isTime := func(b []byte) bool { return int64At(b) >= year2000 && int64At(b) < year2100 }
@@ -163,8 +165,8 @@ func int64At(b []byte) int64 { return int64(binary.BigEndian.Uint64(b)) }
 
 func exactTimeText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339Nano) }
 
-// makeVisible replaces invalid bytes, and characters that are invisible or change the direction of text, by escapes such as
-// \x1b. It keeps line feeds and tabs.
+// makeVisible escapes invalid bytes, invisible characters and text direction controls, as in \x1b. It leaves newlines
+// and tabs alone.
 func makeVisible(text string) string {
 	var out strings.Builder
 	out.Grow(len(text))

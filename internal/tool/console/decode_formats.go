@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/deploy"
 )
 
-// recordFormats are the formats of the records of a topic, for [decodeBytes].
+// recordFormats holds a topic's key and value formats, as accepted by [decodeBytes].
 type recordFormats struct{ Key, Value string }
 
 // declaredFormats returns the formats of the topics that an app reads and writes, including its changelogs.

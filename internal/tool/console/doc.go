@@ -1,5 +1,5 @@
 // Package console serves the web console. It gets its data through the Kafka protocol, so it works with any
-// cluster, and the ACLs of the cluster apply to it. docs/operations/console.md describes it for users.
+// cluster, and the cluster's ACLs apply. docs/operations/console.md describes it for users.
 //
 // # Pages
 //
@@ -15,12 +15,12 @@
 //	|          | | chart, table or form                       | |  .card
 //	+----------+------------------------------------------------+
 //
-// On a phone the navigation is at the top, and cells of the class "wide" are hidden. static/console.css defines all
-// sizes and colors, and templates/layout.html the parts that pages share.
+// On a phone the navigation is at the top, and cells with the class "wide" are hidden. static/console.css defines all
+// sizes and colors, and templates/layout.html defines the parts that pages share.
 //
-// A page is a row in routes.go, a function that returns its data, and a file in templates that defines "title" and
+// Each page consists of a line in routes.go, a function that loads its data, and a template that defines "title" and
 // "content". The same data is served as HTML at /PATH, as JSON at /api/PATH, and as server-sent events at /events/PATH.
-// Events replace the elements that have an id and the attribute data-live.
+// Each event updates the elements that have both an id and a data-live attribute.
 //
-// The content security policy forbids inline scripts and styles. Use classes, SVG attributes and the element meter.
+// The content security policy forbids inline scripts and styles. Use classes, SVG attributes and <meter> elements instead.
 package console

@@ -11,11 +11,11 @@ import (
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-// downloadBuffer is the size at which a download sends its lines.
+// downloadBuffer is the number of bytes that a download buffers before flushing.
 const downloadBuffer = 1 << 20
 
-// download sends whole records in the format of `leat consume --json`: those of the parameters record, or else all of
-// the selection.
+// download sends complete records in the format of `leat consume --json`. It sends the records named by the "record"
+// query parameters, or the whole selection if there are none.
 func download(w http.ResponseWriter, r *request) error {
 	t, err := r.topic(r.Context(), r.name("topic"))
 	if err != nil {
@@ -34,7 +34,7 @@ func download(w http.ResponseWriter, r *request) error {
 		if r.Context().Err() == nil {
 			r.console.cfg.Logger.Warn().Err(err).Str("topic", t.Name).Msg("a download from the console is incomplete")
 		}
-		panic(http.ErrAbortHandler) // otherwise the browser would take the file for complete
+		panic(http.ErrAbortHandler) // abort, or the browser would treat the file as complete
 	}
 	return err
 }
@@ -48,10 +48,10 @@ type recordFile struct {
 }
 
 func (f *recordFile) add(partition int32, r *record.Record) {
-	f.lines, _ = inspect.AppendJSON(f.lines, f.topic.Name, partition, r) // numbers, strings and bytes have no errors
+	f.lines, _ = inspect.AppendJSON(f.lines, f.topic.Name, partition, r) // encoding these types can't fail
 }
 
-// flush sends the lines if they have at least this many bytes.
+// flush sends the buffered lines once they have reached the given size in bytes.
 func (f *recordFile) flush(least int) error {
 	if len(f.lines) < least {
 		return nil

@@ -16,9 +16,10 @@ import (
 )
 
 const (
-	// maxEntities limits the work for an app, whose members can report anything.
+	// maxEntities caps the number of entities shown per app, because the app's reports are untrusted.
 	maxEntities = 100
-	// latestEvents is the number of events on the page of an entity. They come from the last latestOffsets of each partition.
+	// latestEvents is the number of events shown on an entity's page. latestOffsets is how far back to look for them in
+	// each partition.
 	latestEvents, latestOffsets = 10, 64
 )
 
@@ -32,7 +33,7 @@ type entityRow struct {
 	Link     string  `json:"-"`
 }
 
-// findEntities returns the names of the entities of the app. If no process answers, they come from its plan.
+// findEntities returns the sorted names of the app's entities, from both the live graph and the plan.
 func (a *app) findEntities() (names []string) {
 	add := func(store, kind string) {
 		if name, ok := strings.CutSuffix(store, status.HistorySuffix); ok && kind == state.Events.String() && len(name) <= maxStoreName {
@@ -111,15 +112,15 @@ type entityData struct {
 	entityRow
 	Problems []problem `json:"problems"`
 	Types    []typeRow `json:"types"`
-	// Refusals are the results other than acceptance and the cancellation of a timeout, the most frequent first.
+	// Refusals counts every result except accepted messages and canceled timeouts, most frequent first.
 	Refusals []status.DecisionRate `json:"refusals"`
-	// ParkedKeys and CallingKeys have the first parked message or call of some keys.
+	// ParkedKeys and CallingKeys list a limited number of keys, each with its first parked message or pending call.
 	ParkedKeys  status.PendingList `json:"parked_keys"`
 	CallingKeys status.PendingList `json:"calling_keys"`
 	Latest      []status.Event     `json:"latest_events"`
 }
 
-// typeRow counts the messages of one type. Other is the number of those that were neither accepted nor rejected.
+// typeRow counts the messages of one type. Other counts the messages that were neither accepted nor rejected.
 type typeRow struct {
 	Kind         string  `json:"kind"`
 	Type         string  `json:"type"`
@@ -130,7 +131,7 @@ type typeRow struct {
 	Other        uint64  `json:"other"`
 }
 
-// entity returns the app and the entity that the path names.
+// entity returns the app and entity named in the request path.
 func (r *request) entity(ctx context.Context, load func(context.Context) (*app, error)) (a *app, name string, err error) {
 	if a, err = load(ctx); err == nil && !slices.Contains(a.EntityNames, r.name("entity")) {
 		err = a.lacks("entity", r.name("entity"))
@@ -159,12 +160,12 @@ func entityPage(ctx context.Context, r *request) (any, error) {
 	d.ParkedKeys = keys.Parked
 	d.CallingKeys = keys.Calls
 	if err != nil {
-		d.Problems = append(d.Problems, problem{Severity: warning, Title: "Rates, parked messages and calls can be missing", Action: quoted(errorText(err)) + "."})
+		d.Problems = append(d.Problems, problem{Severity: warning, Title: "Rates, parked messages and calls may be missing", Action: quoted(errorText(err)) + "."})
 	}
 	return d, nil
 }
 
-// byType adds up the decisions for each type, with commands first, and returns those that were refusals.
+// byType totals the decisions by message type, with commands first. It also returns the decisions that were refusals.
 func byType(decisions []status.DecisionRate) (types []typeRow, refusals []status.DecisionRate) {
 	types = []typeRow{}
 	refusals = []status.DecisionRate{}
@@ -194,7 +195,7 @@ func byType(decisions []status.DecisionRate) (types []typeRow, refusals []status
 	return types, refusals
 }
 
-// latestEvents returns the newest events of all keys, also after an error.
+// latestEvents returns an entity's newest events across all keys. It may return partial results along with an error.
 func (r *request) latestEvents(ctx context.Context, entity string) ([]status.Event, error) {
 	events := []status.Event{}
 	t, ranges, err := r.rangesOf(ctx, entity+status.EventsSuffix)
@@ -215,7 +216,7 @@ func (r *request) latestEvents(ctx context.Context, entity string) ([]status.Eve
 	return events, err
 }
 
-// askEntity asks a process about an entity. That process asks the others.
+// askEntity sends an entity query to one process, which forwards it to the others as needed.
 func (r *request) askEntity(ctx context.Context, a *app, name string, parameters url.Values) (answer status.EntityKey, err error) {
 	at := slices.IndexFunc(a.processes, func(p processRow) bool { return p.status != nil && p.status.Store(name+status.HistorySuffix) != nil })
 	if at < 0 {
@@ -235,9 +236,9 @@ type keyData struct {
 	Entity string `json:"entity"`
 	Key    string `json:"key"`
 	status.EntityKey
-	// Older is the parameter "before" for the next page of events, or 0.
+	// Older is the value of the "before" parameter for the next page of events, or 0 on the last page.
 	Older int64 `json:"older,omitempty"`
-	// Stopped is set in place of the fields of EntityKey if no process answers.
+	// Stopped is set if no process responded. EntityKey is then empty.
 	Stopped bool `json:"-"`
 }
 
@@ -248,7 +249,7 @@ func keyPage(ctx context.Context, r *request) (any, error) {
 	}
 	d := keyData{App: a.App, Entity: name, Key: r.FormValue("key")}
 	if d.Key == "" {
-		return nil, invalid("the key is missing: enter one on the page of the entity")
+		return nil, invalid("the key is missing: enter one on the entity's page")
 	}
 	d.EntityKey, err = r.askEntity(ctx, a, name, url.Values{"key": {d.Key}, "before": {r.FormValue("before")}})
 	d.Stopped = errors.Is(err, errNoProcess) && !wantsJSON(r.Request)
@@ -262,7 +263,7 @@ func keyPage(ctx context.Context, r *request) (any, error) {
 	return d, err
 }
 
-// portError gives the refusal of a query port its status.
+// portError maps an error from a query port to the matching HTTP status.
 func portError(err error) error {
 	switch refused, _ := errors.AsType[*status.Error](err); orZero(refused).Reason {
 	case "invalid":

@@ -22,7 +22,7 @@ type discardData struct {
 	status.Pending
 }
 
-// discardPage shows a parked message or a call, and asks whether to give it up.
+// discardPage shows a parked message or a call, and asks the visitor to confirm discarding it.
 func discardPage(ctx context.Context, r *request) (any, error) { return r.toDiscard(ctx) }
 
 func (r *request) toDiscard(ctx context.Context) (d discardData, err error) {
@@ -39,10 +39,11 @@ func (r *request) toDiscard(ctx context.Context) (d discardData, err error) {
 			return discardData{a.appHead, name, p}, nil
 		}
 	}
-	return d, notFound("this message or call does not wait any more, or is not among the first %d of its key: look at the key again", status.ListedPending)
+	return d, notFound("this message or call is no longer waiting, or is not among the first %d for its key: reload the key's page", status.ListedPending)
 }
 
-// discard asks the entity to give up a parked message or a call, with the permissions of the visitor, and waits for its reply.
+// discard asks the entity to discard a parked message or a call, and waits for the reply. It acts with the visitor's
+// permissions.
 func discard(ctx context.Context, r *request) (result any, next string, err error) {
 	d, err := r.toDiscard(ctx)
 	if err != nil {
@@ -56,7 +57,7 @@ func discard(ctx context.Context, r *request) (result any, next string, err erro
 	if err != nil {
 		return nil, "", err
 	}
-	value, _ := json.Marshal(map[string]string{"kind": "discard", "id": d.Message.ID}) // strings have no errors
+	value, _ := json.Marshal(map[string]string{"kind": "discard", "id": d.Message.ID}) // encoding strings can't fail
 	request := record.Record{Key: []byte(d.Key), Value: value, Headers: []record.Header{{Key: "leat.call", Value: []byte(rand.Text())}}}
 	if _, err := r.write(ctx, commands, client.PartitionOf(request.Key, int32(len(commands.Partitions))), request); err != nil {
 		return nil, "", err
@@ -64,14 +65,15 @@ func discard(ctx context.Context, r *request) (result any, next string, err erro
 	switch outcome, err := r.awaitReply(ctx, d.Entity, replies, request.Headers[0]); {
 	case err != nil:
 		r.console.cfg.Logger.Info().Str("user", r.User).Str("from", r.RemoteAddr).Str("path", r.URL.EscapedPath()).Msg("change requested in the console")
-		return nil, "", fmt.Errorf("the entity has not answered, and can still discard it: look at the key again later: %w", err)
+		return nil, "", fmt.Errorf("the entity has not answered, but may still discard the message or call: check the key again later: %w", err)
 	case outcome.Result != entityinfo.Accepted:
 		return nil, "", invalid("the entity has refused: %s", outcome.Reason)
 	}
 	return map[string]string{"discarded": d.Message.ID}, keyLink(d.App, d.Entity, d.Key) + "&discarded=1", nil
 }
 
-// awaitReply returns the reply with a header. before has the ranges of the replies from before the request.
+// awaitReply polls for the reply that carries the given call header. before holds the reply topic's offset ranges as
+// they were before the request was sent.
 func (r *request) awaitReply(ctx context.Context, entity string, before []client.Peek, call record.Header) (reply *status.Outcome, err error) {
 	read := map[int32]int64{}
 	for _, p := range before {

@@ -10,10 +10,11 @@ import (
 	"github.com/leatlog/leat/internal/engine/status"
 )
 
-// An entity consists of a source, a processor, four stores, and an output and a sink for its replies and for each entity to which it sends.
-// The picture has one box for all of them, and arrows for the topics that connect it with other entities and with streams.
+// An entity compiles to many operators: a source, a processor, four stores, and an output and sink for each
+// destination. The diagram shows them as a single box, with arrows for the topics that connect the entity to streams
+// and other entities.
 
-// entityParts returns the entity of each operator that is a part of one.
+// entityParts maps the name of each operator that belongs to an entity to the entity's name.
 func (d topologyData) entityParts(byName map[string]operatorRow) map[string]string {
 	parts := map[string]string{}
 	for _, name := range d.EntityNames {
@@ -36,7 +37,7 @@ func (d topologyData) entityParts(byName map[string]operatorRow) map[string]stri
 	return parts
 }
 
-// joinEntities replaces the parts of each entity by one operator.
+// joinEntities replaces each entity's operators with a single operator.
 func (d topologyData) joinEntities(byName map[string]operatorRow, arrows []arrow) (operators []operatorRow, _ []arrow) {
 	parts := d.entityParts(byName)
 	if len(parts) == 0 {
@@ -84,8 +85,9 @@ func (d topologyData) joinEntities(byName map[string]operatorRow, arrows []arrow
 	return operators, d.connect(kept, rates, parts)
 }
 
-// connect adds an arrow for each pair with a rate. Both directions between two entities share one, because each command has an outcome.
-// The layout needs a graph without circles, so an arrow that would close one points upwards.
+// connect adds an arrow for each pair of operators in rates. Commands and their outcomes flow in opposite directions,
+// so two entities share one two-headed arrow. The layout requires an acyclic graph, so an arrow that would form a
+// cycle is reversed and drawn pointing up.
 func (d topologyData) connect(arrows []arrow, rates map[[2]string]float64, parts map[string]string) []arrow {
 	below := map[string][]string{}
 	peers := map[string]int{}
@@ -97,7 +99,7 @@ func (d topologyData) connect(arrows []arrow, rates map[[2]string]float64, parts
 			peers[ends[0]]++
 		}
 	}
-	pairs := slices.SortedFunc(maps.Keys(rates), func(a, b [2]string) int { // a saga has the most peers, and comes above them
+	pairs := slices.SortedFunc(maps.Keys(rates), func(a, b [2]string) int { // puts a saga above the entities it coordinates
 		return cmp.Or(peers[b[0]]-peers[a[0]], slices.Compare(a[:], b[:]))
 	})
 	for _, ends := range pairs[:min(len(pairs), 5*maxEntities)] {

@@ -305,7 +305,7 @@ func TestLongHistories(t *testing.T) {
 	timeOf := s.importEvents("A-1", 3000, func(version int) string { return fmt.Sprint("saga-", version%100) })
 	stop := s.run("shop", shopTopology())
 	path := keyLink("shop", "seats", "A-1")
-	s.until(path, "has not computed it yet")
+	s.until(path, "has not computed this state yet")
 	first := get[keyData](s.fixture, path)
 	second := get[keyData](s.fixture, fmt.Sprint(path, "&before=", first.Older))
 	last := get[keyData](s.fixture, path+"&before=51")
@@ -318,7 +318,7 @@ func TestLongHistories(t *testing.T) {
 
 	// The search also works without the app. It finds every step in the time that it names, and its links lead to the others.
 	stop()
-	s.until(path, "No process of the app answers")
+	s.until(path, "no process is responding")
 	found := map[int64]bool{}
 	for _, next := range []func(sagaData) int64{func(d sagaData) int64 { return d.From }, func(d sagaData) int64 { return d.To }} {
 		for around := timeOf(1500); around != 0; {
@@ -339,13 +339,13 @@ func TestLongHistories(t *testing.T) {
 			around = next(d)
 		}
 	}
-	if page := s.text(sagaLink("shop", "saga-7", 0)); len(found) != 30 || !strings.Contains(page, "Steps can be missing") {
+	if page := s.text(sagaLink("shop", "saga-7", 0)); len(found) != 30 || !strings.Contains(page, "Steps may be missing") {
 		t.Errorf("found %d steps: %s", len(found), page)
 	}
 
 	// The stored state is not that of a program with other functions.
 	s.run("shop", shopTopology(eventsource.Version(2)))
-	s.until(path, "has not computed it yet")
+	s.until(path, "has not computed this state yet")
 }
 
 func TestBrowserFollowsASagaAndDiscardsAMessage(t *testing.T) {
@@ -372,6 +372,6 @@ func TestBrowserFollowsASagaAndDiscardsAMessage(t *testing.T) {
 	b.follow("#parked a", "Discard")
 	b.see("form", "no tax rate")
 	b.follow("button", "Discard")
-	b.see(".notice", "has discarded it")
+	b.see(".notice", "was discarded")
 	b.Await(`!document.querySelector("#parked")`)
 }

@@ -11,10 +11,11 @@ import (
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 )
 
-// field is a value in JSON with its path, such as "items.0.sku". The path is "" if the JSON is not an object or an array.
+// field is a JSON leaf value and its path, such as "items.0.sku". The path is empty for a top-level scalar.
 type field struct{ Name, Value string }
 
-// fields returns the first values in JSON, which may be cut off or invalid. If it leaves some out, the last one is "…".
+// fields flattens a JSON document, which may be truncated or invalid, into its leaf values. If there are more than
+// most, the rest are replaced by a single "…".
 func fields(most int, text string) (all []field) {
 	d := jsontext.NewDecoder(strings.NewReader(text), jsontext.AllowDuplicateNames(true))
 	for {
@@ -29,7 +30,7 @@ func fields(most int, text string) (all []field) {
 				all = append(all, field{Value: "…"})
 			}
 			return all
-		case err != nil: // show the beginning of a text that was cut
+		case err != nil: // show what there is of a truncated value
 			return append(all, field{pathOf(d), strings.TrimLeft(text[at:], `,:" `)})
 		case kind == '}' || kind == ']':
 			if before == 0 && d.StackDepth() > 0 {
@@ -54,7 +55,7 @@ func pathOf(d *jsontext.Decoder) string {
 	return lastRunes(strings.Join(parts, "."), 60)
 }
 
-// relative returns how far a time in milliseconds is from the clock, as in "in 5 min" or "3 s ago".
+// relative formats a Unix time in milliseconds relative to now, as in "in 5 min" or "3 s ago".
 func relative(ms int64) string {
 	switch ahead := time.Until(time.UnixMilli(ms)); {
 	case ahead.Abs() < 2*time.Second:
@@ -70,7 +71,8 @@ func keyLink(app, entity, key string) string {
 	return link("apps", app, "entities", entity, "key") + "?key=" + url.QueryEscape(key)
 }
 
-// sagaLink returns the address of the steps of a correlation id. The search begins at a time in milliseconds, or at the present for 0.
+// sagaLink returns the URL of the saga page for a correlation ID. around is the Unix time in milliseconds at which to
+// start searching, or 0 for now.
 func sagaLink(app, correlation string, around int64) string {
 	path := link("apps", app, "saga") + "?correlation=" + url.QueryEscape(correlation)
 	if around > 0 {
@@ -79,7 +81,7 @@ func sagaLink(app, correlation string, around int64) string {
 	return path
 }
 
-// messageTitle names a kind of message with its type, as in "Outcome of Hold".
+// messageTitle combines a message's kind and type into a title, such as "Outcome of Hold".
 func messageTitle(kind, name string) string {
 	switch kind {
 	case "command":
@@ -98,7 +100,7 @@ func messageTitle(kind, name string) string {
 	return fmt.Sprint(kind, " ", name)
 }
 
-// badge is a text with the class of its color.
+// badge is a label and the CSS class that colors it.
 type badge struct{ Class, Text string }
 
 // resultBadge returns the badge for the result of a decision or a call.

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// This file selects records by an expression:
+// This file implements record filter expressions:
 //
 //	or         = and {"or" and}
 //	and        = condition {"and" condition}
@@ -20,13 +20,13 @@ import (
 //	field      = ("key" | "value") {"." name | "[" index "]"} | "header." name | "partition" | "offset" | "timestamp"
 //	operator   = "==" | "!=" | "<" | "<=" | ">" | ">=" | "contains" | "matches"
 //
-// A text alone selects the records whose key, value or headers contain it. The time to evaluate an expression is linear in
-// the size of the record.
+// Bare text matches any record whose key, value or headers contain it. Evaluation takes time linear in the size of
+// the record.
 
-// These limit the depth of an expression, and its cost for each byte of a record.
+// maxFilterLength bounds an expression's nesting depth, and maxInstructions bounds its cost per byte of a record.
 const maxFilterLength, maxInstructions = 1000, 1000
 
-// recordFilter reports whether it selects a record.
+// recordFilter reports whether a record matches.
 type recordFilter func(*filterInput) bool
 
 // parseFilter compiles an expression. An empty one selects all records.
@@ -49,7 +49,8 @@ func parseFilter(expression string) (recordFilter, error) {
 	return f, nil
 }
 
-// filterParser keeps its first error. After that its results are not used.
+// filterParser is a recursive descent parser. It records only its first error, after which its results must be
+// ignored.
 type filterParser struct {
 	tokens []string
 	err    error
@@ -125,7 +126,7 @@ func (p *filterParser) condition() recordFilter {
 	return p.comparison(get, operator, want, quoted)
 }
 
-// literal consumes a word or a quoted text.
+// literal consumes a bare word or a quoted string.
 func (p *filterParser) literal() (text string, quoted bool) {
 	if len(p.tokens) == 0 {
 		p.fail("it ends too early: add a value or a condition")
@@ -217,7 +218,8 @@ func instructions(r *syntax.Regexp) int {
 	return 1 + n*max(1, r.Min, r.Max) // the parser limits the product of nested repetitions to 1,000
 }
 
-// comparer returns a function that compares a text with want. If want is a number, only numbers are comparable.
+// comparer returns a function that compares its argument with want. If want is an unquoted number, the comparison is
+// numeric, and ok is false for non-numbers.
 func comparer(want string, quoted bool) func(string) (order int, ok bool) {
 	number, err := strconv.ParseFloat(want, 64)
 	if quoted || err != nil {
@@ -226,7 +228,7 @@ func comparer(want string, quoted bool) func(string) (order int, ok bool) {
 	integer, notInteger := strconv.ParseInt(want, 10, 64)
 	return func(text string) (int, bool) {
 		if n, err := strconv.ParseInt(text, 10, 64); err == nil && notInteger == nil {
-			return cmp.Compare(n, integer), true // a float64 cannot tell large ids apart
+			return cmp.Compare(n, integer), true // float64 can't distinguish large IDs
 		}
 		f, err := strconv.ParseFloat(text, 64)
 		return cmp.Compare(f, number), err == nil && !math.IsNaN(f)

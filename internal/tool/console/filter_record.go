@@ -23,7 +23,7 @@ type filterInput struct {
 	key, value decodedValue
 }
 
-// maxHex limits the bytes that filters see as hex, which triples their size.
+// maxHex limits how many bytes of binary data a filter sees, because hex encoding triples their size.
 const maxHex = 1 << 20
 
 func decoded(v *decodedValue, format string, b []byte) *decodedValue {
@@ -38,7 +38,7 @@ func (r *filterInput) decodedValue() *decodedValue {
 	return decoded(&r.value, r.Formats.Value, r.Value)
 }
 
-// HasKey reports whether the bytes of the key, or the text that the console shows for it, are equal to key.
+// HasKey reports whether the record's key equals key, in either its raw or its displayed form.
 func (r *filterInput) HasKey(key string) bool {
 	return string(r.Key) == key || r.decodedKey().Text == key
 }
@@ -49,7 +49,8 @@ func (r *filterInput) contains(text string) bool {
 		strings.Contains(r.decodedKey().Text, text) || strings.Contains(r.decodedValue().Text, text)
 }
 
-// matches reports whether a text matches. For a long text that can take minutes, so it ends when the record is canceled.
+// matches reports whether text matches pattern. Matching a long text can take minutes, so it stops early if the
+// search is canceled.
 func (r *filterInput) matches(pattern *regexp.Regexp, text string) bool {
 	const long = 16 << 10
 	if len(text) < long || r.Canceled == nil {
@@ -74,7 +75,7 @@ func (t cancelableText) ReadRune() (r rune, size int, err error) {
 // filterField returns a part of a record. found is false if the part is missing or null.
 type filterField func(*filterInput) (text string, found bool)
 
-// fieldOf returns nil for an unknown name.
+// fieldOf returns the accessor for the named field, or nil if the name is unknown.
 func fieldOf(name string) filterField {
 	if header, ok := strings.CutPrefix(name, "header."); ok {
 		return func(r *filterInput) (string, bool) {
@@ -102,7 +103,8 @@ func fieldOf(name string) filterField {
 	return nil
 }
 
-// jsonAt follows names and indexes into JSON. It builds no tree, which could be many times larger than the record.
+// jsonAt returns the JSON value at a path of member names and array indexes. It streams through the document, because
+// a parsed tree could be many times larger than the record.
 func jsonAt(v *decodedValue, steps []string) (text string, found bool) {
 	if len(steps) == 0 {
 		return v.Text, v.Format != "null"
@@ -124,7 +126,7 @@ func jsonAt(v *decodedValue, steps []string) (text string, found bool) {
 	return text, err == nil
 }
 
-// enterJSON moves to a member or an element of the next value, and reports whether it exists.
+// enterJSON advances d to the given member or element of the next object or array, and reports whether it was found.
 func enterJSON(d *json.Decoder, step string) bool {
 	start, _ := d.Token() // nil after an error
 	if start != json.Delim('{') && start != json.Delim('[') {

@@ -13,14 +13,15 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// manifests caches what the manifests of apps say about topics.
+// manifests caches the topic information from all apps' manifests.
 type manifests struct {
 	mu    sync.Mutex
-	plans map[string]planVersion // that were read, by app
+	plans map[string]planVersion // the versions last read, by app
 	declarations
 }
 
-// declarations has the formats of topics, and the apps that own internal topics. Its maps do not change.
+// declarations maps topics to their record formats, and internal topics to the apps that own them. The maps are
+// immutable.
 type declarations struct {
 	formats map[string]recordFormats
 	owners  map[string]string
@@ -40,7 +41,8 @@ func (s *session) formatsOf(topic string) recordFormats {
 	return s.declared(now).formats[topic]
 }
 
-// declared reads the manifests if they have changed. It leaves out those that it cannot read.
+// declared returns the apps' topic declarations, rereading the manifests if any has changed. Unreadable manifests are
+// skipped.
 func (s *session) declared(now *snapshot) declarations {
 	plans := map[string]planVersion{}
 	for _, g := range now.groups {
@@ -71,7 +73,8 @@ func (s *session) declared(now *snapshot) declarations {
 	return f.declarations
 }
 
-// ownTopics returns the internal topics of an app. Any client can write a manifest, so it cannot claim topics with other names.
+// ownTopics returns an app's internal topics. Any client can write a manifest, so only topics prefixed with the app's
+// ID are accepted.
 func ownTopics(app string, m *deploy.Manifest) []string {
 	topics := append(m.OwnTopics(), plan.ManifestTopicName(app))
 	for _, t := range slices.Concat(m.Topics, m.Repartitions) {

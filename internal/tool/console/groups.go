@@ -49,11 +49,11 @@ type groupData struct {
 type offsetRow struct {
 	inspect.GroupOffset
 	Start *int64 `json:"start"`
-	// Stable is the offset at which the first open transaction begins, or the end.
+	// Stable is the last stable offset: the start of the oldest open transaction, or the end offset if none is open.
 	Stable   *int64   `json:"last_stable"`
 	Written  *float64 `json:"written_per_second"`
 	Consumed *float64 `json:"consumed_per_second"`
-	// Reader is the client id and the host of the member.
+	// Reader is the client ID and host of the member that reads the partition.
 	Reader string `json:"-"`
 	stuck  time.Duration
 }
@@ -62,10 +62,10 @@ func (o offsetRow) partition() client.Partition {
 	return client.Partition{Topic: o.Topic, Partition: o.Partition}
 }
 
-// Stored returns the largest lag that a partition without a commit can have.
+// Stored returns the number of offsets in the partition, which bounds the lag if nothing is committed.
 func (o offsetRow) Stored() int64 { return max(0, orZero(o.End)-orZero(o.Start)) }
 
-// Next returns the address of the records that the group reads next.
+// Next returns the URL of the records that the group will read next.
 func (o offsetRow) Next() string {
 	return fmt.Sprintf("%s?partition=%d&order=oldest&from=%d", link("topics", o.Topic), o.Partition, orZero(o.Committed))
 }

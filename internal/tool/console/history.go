@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// rateSpan is the time over which rates are averages. It covers several commits of a consumer.
+	// rateSpan is the period over which rates are averaged. It is long enough to cover several consumer commits.
 	rateSpan = 20 * time.Second
-	// historySpan and maxPoints limit a chart.
+	// historySpan and maxPoints limit a chart's time range and number of points.
 	historySpan = time.Hour
 	maxPoints   = 120
 )
@@ -25,7 +25,8 @@ type offsetSample struct {
 	committed map[string]map[client.Partition]client.Offset
 }
 
-// history is what a session keeps of earlier snapshots. It is safe for concurrent use.
+// history holds the data from a session's earlier snapshots that is needed for rates and charts. It is safe for
+// concurrent use.
 type history struct {
 	mu                sync.Mutex
 	recent            []offsetSample
@@ -34,7 +35,7 @@ type history struct {
 	apps              map[string]appHistory
 }
 
-// appHistory has the figures of an app over time, in the units of [appRow].
+// appHistory holds an app's statistics over time, in the same units as [appRow].
 type appHistory struct {
 	Input     []point `json:"in_history"`
 	Backlog   []point `json:"lag_history"`
@@ -43,7 +44,7 @@ type appHistory struct {
 	shares map[string]shareHistory
 }
 
-// base stores the present sample, and returns the earlier ones to compare it with.
+// base records the current sample, and returns the earlier samples to compute rates against.
 func (h *history) base(now offsetSample) []offsetSample {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -59,7 +60,7 @@ func (h *history) base(now offsetSample) []offsetSample {
 
 func (h *history) add(s *snapshot) {
 	if len(s.gaps) > 0 {
-		return // sums would be too low
+		return // totals from an incomplete snapshot would be too low
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -80,13 +81,13 @@ func (h *history) add(s *snapshot) {
 	})
 }
 
-// addApp adds the present figures of an app, and returns its history.
+// addApp records an app's current statistics and returns its history.
 func (h *history) addApp(now time.Time, row appRow) appHistory {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	a := h.apps[row.App]
 	at := now.UnixMilli()
-	if row.Access == seeTasks { // it can have changed
+	if row.Access == seeTasks { // access may have been revoked since the last point
 		a.Input = nil
 		a.Watermark = nil
 	}
@@ -99,7 +100,7 @@ func (h *history) addApp(now time.Time, row appRow) appHistory {
 	if row.WatermarkAge != nil {
 		a.Watermark = extend(a.Watermark, point{at, float64(*row.WatermarkAge)})
 	}
-	if len(row.counts) > 0 || row.Access == seeTasks { // the history outlasts a restart of the app
+	if len(row.counts) > 0 || row.Access == seeTasks { // keep the history while the app restarts
 		a.shares = extendShares(a.shares, at, row.counts)
 	}
 	if h.apps == nil {
@@ -109,14 +110,14 @@ func (h *history) addApp(now time.Time, row appRow) appHistory {
 	return appHistory{Input: append([]point{}, a.Input...), Backlog: append([]point{}, a.Backlog...), Watermark: append([]point{}, a.Watermark...)}
 }
 
-// hasApps reports whether a page has shown an app. Only then does the session keep asking the processes of apps.
+// hasApps reports whether the visitor has viewed any app. The session polls apps in the background only after that.
 func (h *history) hasApps() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.apps) > 0
 }
 
-// extend appends a point. If there are too many, it removes one where they are closest together.
+// extend appends p and drops expired points. If there are still too many, it removes a point from the densest region.
 func extend(points []point, p point) []point {
 	points = slices.DeleteFunc(append(points, p), func(old point) bool { return p.Time-old.Time > historySpan.Milliseconds() })
 	if len(points) <= maxPoints {

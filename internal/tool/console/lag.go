@@ -9,10 +9,12 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// commitSpan is the time in which a healthy consumer commits at least once. The default of Kafka's clients is 5 s.
+// commitSpan is the longest expected gap between a healthy consumer's commits. Kafka's clients commit every 5 s by
+// default.
 const commitSpan = 10 * time.Second
 
-// explainLag returns the most likely reason for the lag of a group. Its rates are averages over the time observed.
+// explainLag returns the most likely cause of a group's lag. observed is the period over which the group's rates were
+// measured.
 func (d *groupData) explainLag(observed time.Duration) []problem {
 	if orZero(d.Lag) > 0 && len(d.Members) == 0 && orZero(d.Consumed) == 0 { // consumers can also commit without joining
 		return []problem{{Severity: warning, Title: "The group has no members",
@@ -34,22 +36,22 @@ func (d *groupData) explainLag(observed time.Duration) []problem {
 	case d.State != "Stable" && d.State != "Empty":
 		p.Title = "The group is rebalancing"
 		p.Link = ""
-		p.Action = "If this lasts, look for a member that restarts, or needs more than `max.poll.interval.ms` for its records."
+		p.Action = "If this persists, look for a member that keeps restarting, or that takes longer than `max.poll.interval.ms` to process its records."
 	case worst.Member == "" && len(d.Members) > 0:
 		p.Title = "No member reads " + name
 		p.Action = "Check that the consumers still subscribe to this topic."
-	case worst.Committed != nil && orZero(worst.Stable) < orZero(worst.End) && uint64(orZero(worst.Stable)-*worst.Committed) <= 1: // or a marker lies between
+	case worst.Committed != nil && orZero(worst.Stable) < orZero(worst.End) && uint64(orZero(worst.Stable)-*worst.Committed) <= 1: // allow for one transaction marker
 		p.Title = "An open transaction blocks " + name
 		p.Link = ""
 		p.Action = "Consumers of committed records wait until it ends. Find it with `leat txn list`."
 	case worst.stuck >= commitSpan:
 		p.Title = fmt.Sprintf("Partition %s is stuck at offset %s", name, number(worst.Committed))
-		p.Action = fmt.Sprintf("The offset has not moved for at least %s. Read the log of %s, which may fail on the next record.", duration(worst.stuck), reader)
+		p.Action = fmt.Sprintf("The offset has not moved for at least %s. Check the log of %s, which may be failing on the next record.", duration(worst.stuck), reader)
 	case measured && gain > orZero(d.Written)/10:
 		p.Severity = info
 		p.Title = "The group is catching up"
 		p.Link = ""
-		p.Action = "At this rate it needs about " + duration(1000*float64(*d.Lag)/gain) + "."
+		p.Action = "At this rate, it will take about " + duration(1000*float64(*d.Lag)/gain) + "."
 	case len(d.Offsets) > 1 && *worst.Lag >= *d.Lag/4*3:
 		p.Title = fmt.Sprintf("Partition %s has %d%% of the lag", name, *worst.Lag*100 / *d.Lag)
 		p.Action = fmt.Sprintf("More consumers will not help. Look for a hot key, or for a record on which %s fails.", reader)
@@ -64,14 +66,14 @@ func (d *groupData) explainLag(observed time.Duration) []problem {
 		}
 	default:
 		p.Severity = info
-		p.Title = "Measuring the speed of the consumers"
+		p.Title = "Measuring the consumers' speed"
 		p.Link = ""
 		p.Action = "This takes " + duration(commitSpan) + " after their first commit."
 	}
 	return []problem{p}
 }
 
-// explainOffsets reports the partitions whose lag does not tell the whole truth.
+// explainOffsets reports partitions whose lag is misleading or unknown.
 func (d *groupData) explainOffsets() (problems []problem) {
 	report := func(severity, title, action string, applies func(offsetRow) bool) {
 		var partitions []client.Partition
@@ -84,11 +86,11 @@ func (d *groupData) explainOffsets() (problems []problem) {
 			problems = append(problems, problem{Severity: severity, Title: title + list(partitions), Action: action})
 		}
 	}
-	report(critical, "Records were deleted before the group read them in ", "Increase `retention.ms` of the topic, or consume faster.",
+	report(critical, "Records were deleted before the group read them in ", "Increase the topic's `retention.ms`, or consume faster.",
 		func(o offsetRow) bool { return o.Committed != nil && *o.Committed < orZero(o.Start) })
 	report(warning, "There is no leader for ", "Check that the topic exists, and start the brokers that store it.",
 		func(o offsetRow) bool { return o.End == nil })
-	report(info, "Nothing is committed for ", "The lag there depends on `auto.offset.reset` of the consumers. Check that they commit.",
+	report(info, "Nothing is committed for ", "The lag depends on the consumers' `auto.offset.reset` setting. Check that they commit their offsets.",
 		func(o offsetRow) bool { return o.End != nil && o.Lag == nil })
 	return problems
 }

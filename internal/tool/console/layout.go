@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// This file lays out a directed graph from top to bottom, after Sugiyama, Tagawa and Toda (1981). Equal graphs get
-// equal layouts.
+// This file lays out a directed graph from top to bottom, following Sugiyama, Tagawa and Toda (1981). The layout is
+// deterministic.
 
 // Sizes in pixels.
 const (
@@ -18,13 +18,13 @@ const (
 	layoutMargin      = 4
 )
 
-// maxPlaces limits the work for a graph.
+// maxPlaces is the size limit above which a graph isn't laid out.
 const maxPlaces = 2000
 
 // Point is a position in pixels.
 type Point struct{ X, Y int }
 
-// layoutEdge has the indexes of two nodes, and the width of its label.
+// layoutEdge connects two nodes, identified by index. LabelWidth is in pixels.
 type layoutEdge struct{ From, To, LabelWidth int }
 
 // Route is the line that an edge follows.
@@ -35,15 +35,15 @@ type Route struct {
 	Label Point
 }
 
-// Layout has the top left corners of the nodes and the routes of the edges, in the order of the arguments of [newLayout].
+// Layout holds each node's top left corner and each edge's route, in the order they were passed to [newLayout].
 type Layout struct {
-	// Left is the x at which the picture begins. It is negative if a label sticks out.
+	// Left is the x coordinate of the diagram's left edge. It is negative if a label sticks out.
 	Left, Width, Height int
 	Nodes               []Point
 	Routes              []Route
 }
 
-// vertex is a node, or the passage of a longer edge through a layer.
+// vertex is either a real node or a dummy node where a long edge crosses a layer.
 type vertex struct {
 	layer, height int
 	x, width      float64 // x is the center
@@ -106,7 +106,7 @@ func newLayout(heights []int, edges []layoutEdge) *Layout {
 	return l
 }
 
-// rankNodes returns the layer of each node, or nil.
+// rankNodes assigns each node to a layer. It returns nil if the graph has a cycle or is too large.
 func rankNodes(nodes int, edges []layoutEdge) []int {
 	if nodes+len(edges) > maxPlaces {
 		return nil
@@ -115,7 +115,7 @@ func rankNodes(nodes int, edges []layoutEdge) []int {
 	if !descend(ranks, edges) {
 		return nil
 	}
-	// A short branch, such as the table of a join, moves down to its reader.
+	// Move short branches, such as a join's table, down to just above the node that reads them.
 	for n := nodes - 1; n >= 0; n-- {
 		lowest := math.MaxInt
 		for _, e := range edges {
@@ -152,8 +152,8 @@ func descend(ranks []int, edges []layoutEdge) bool {
 	return false
 }
 
-// arrange moves each vertex to the middle of its neighbors, down and up in turns. That also removes most crossings. It returns the
-// width of the result.
+// arrange centers each vertex on its neighbors, in alternating downward and upward sweeps. This also removes most
+// edge crossings. It returns the total width.
 func arrange(layers [][]*vertex) int {
 	const sweeps = 9 // the last one goes down, which makes chains straight
 	for sweep := range sweeps {
@@ -182,8 +182,9 @@ func arrange(layers [][]*vertex) int {
 	return int(math.Round(right-left)) + 2*layoutMargin
 }
 
-// spread orders vertices by x, and moves them as little as possible until there is a gap between them. Places that touch form a block
-// whose shift is the mean of what they want (the algorithm "pool adjacent violators").
+// spread sorts vertices by x, and moves them as little as possible to leave a gap between neighbors. It uses the pool
+// adjacent violators algorithm: vertices that collide are merged into a block, which is placed at the mean of their
+// preferred positions.
 func spread(vertices []*vertex, gap float64) {
 	slices.SortStableFunc(vertices, func(a, b *vertex) int { return cmp.Compare(math.Round(a.x), math.Round(b.x)) })
 	type block struct{ sum, n float64 }
@@ -237,7 +238,8 @@ func routeEdges(edges []layoutEdge, ways [][]*vertex, tops []int) []Route {
 	return routes
 }
 
-// port returns the x at which the edge to one of the neighbors meets p. Each has its own part of the side.
+// port returns the x coordinate at which the edge to a given neighbor attaches to p. Edges are spaced evenly along
+// p's side.
 func (p *vertex) port(neighbors []*vertex, to *vertex) float64 {
 	before := 0.0
 	for _, other := range neighbors {

@@ -15,12 +15,12 @@ type listing struct {
 	Previous, Next string `json:"-"`
 }
 
-// paginate returns the rows that the parameter page selects. JSON has all rows.
+// paginate returns the rows selected by the "page" parameter. JSON responses aren't paginated.
 func paginate[T any](r *request, rows []T) ([]T, listing) {
 	if wantsJSON(r.Request) || len(rows) == 0 {
 		return append([]T{}, rows...), listing{}
 	}
-	page, _ := strconv.Atoi(r.FormValue("page")) // the default is the first one
+	page, _ := strconv.Atoi(r.FormValue("page")) // defaults to the first page
 	l := listing{Pages: (len(rows)-1)/rowsPerPage + 1}
 	l.Page = min(max(page, 1), l.Pages)
 	if l.Page > 1 {
@@ -32,14 +32,14 @@ func paginate[T any](r *request, rows []T) ([]T, listing) {
 	return rows[(l.Page-1)*rowsPerPage : min(len(rows), l.Page*rowsPerPage)], l
 }
 
-// sortRows orders rows by the column that the parameter sort names, the largest first.
+// sortRows sorts rows in descending order of the column named by the "sort" parameter.
 func sortRows[T any](r *request, rows []T, columns map[string]func(T) float64) {
 	if value := columns[r.FormValue("sort")]; value != nil {
 		slices.SortStableFunc(rows, func(a, b T) int { return cmp.Compare(value(b), value(a)) })
 	}
 }
 
-// asksFor reports whether a name contains the parameter q, in any case.
+// asksFor reports whether name contains the "q" parameter, ignoring case.
 func (r *request) asksFor(name string) bool {
 	return strings.Contains(strings.ToLower(name), strings.ToLower(strings.TrimSpace(r.FormValue("q"))))
 }

@@ -11,7 +11,7 @@ const overviewApps = 25
 
 type overviewData struct {
 	ClusterID string `json:"cluster_id"`
-	// Apps has those that need attention first. AllApps also counts those that it leaves out.
+	// Apps lists up to overviewApps apps, most urgent first. AllApps is the total number of apps.
 	Apps            []appRow    `json:"apps"`
 	AllApps         int         `json:"all_apps"`
 	Problems        []problem   `json:"problems"`
@@ -53,7 +53,7 @@ func overviewPage(ctx context.Context, r *request) (any, error) {
 	return d, nil
 }
 
-// urgency is least for the apps that need attention most.
+// urgency returns a sort key that puts the apps most in need of attention first.
 func (a appRow) urgency() int {
 	switch {
 	case len(a.Problems) > 0:

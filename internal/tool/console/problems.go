@@ -24,7 +24,8 @@ var severities = []string{critical, warning, unchecked, hint, info}
 // problem is something that is wrong, and what to do about it.
 type problem struct {
 	Severity string `json:"severity"`
-	// App is the app that has the problem, unless the page belongs to it. Kind and Subject come from a status.Problem. All can be "".
+	// App names the affected app, and is omitted on that app's own pages. Kind and Subject are copied from a
+	// status.Problem. All three are optional.
 	App     string `json:"app,omitempty"`
 	Kind    string `json:"kind,omitempty"`
 	Subject string `json:"subject,omitempty"`
@@ -33,7 +34,7 @@ type problem struct {
 	Detail string `json:"detail,omitempty"`
 	// Stack is the stack trace of a function that hangs, or "".
 	Stack string `json:"stack,omitempty"`
-	// Ending is set if the cause has gone a moment ago.
+	// Ending is set if the cause has recently gone away.
 	Ending bool `json:"ending,omitempty"`
 	// Action can contain commands between backquotes.
 	Action   string `json:"action"`
@@ -41,7 +42,7 @@ type problem struct {
 	LinkText string `json:"-"`
 }
 
-// bySeverity joins lists of problems, the worst first.
+// bySeverity merges lists of problems, most severe first.
 func bySeverity(lists ...[]problem) []problem {
 	all := append([]problem{}, slices.Concat(lists...)...)
 	slices.SortStableFunc(all, func(a, b problem) int {
@@ -51,10 +52,10 @@ func bySeverity(lists ...[]problem) []problem {
 }
 
 const (
-	// A lag is a problem if it is at least minLag, and more than what producers write in lagSpan.
+	// Lag counts as a problem if it is at least minLag records and exceeds lagSpan's worth of writes.
 	minLag  = 1000
 	lagSpan = 30 * time.Second
-	// maxLagging is the number of groups that the overview names.
+	// maxLagging is the number of lagging groups that the overview lists by name.
 	maxLagging = 3
 )
 
@@ -75,7 +76,7 @@ func clusterProblems(cluster *inspect.Cluster) (problems []problem) {
 	return problems
 }
 
-// lagging reports whether a lag is more than the records between two commits of a healthy consumer.
+// lagging reports whether lag is too large to be explained by a healthy consumer's commit interval.
 func lagging(lag *int64, written *float64) bool {
 	return orZero(lag) >= minLag && float64(*lag) > orZero(written)*lagSpan.Seconds()
 }

@@ -80,7 +80,7 @@ func (s *session) write(ctx context.Context, t *client.Topic, partition int32, r
 	return to.NextOffset(partition) - 1, err
 }
 
-// enteredRecord returns the record of the form. An empty key is null.
+// enteredRecord builds a record from the submitted form. An empty key becomes null.
 func (r *request) enteredRecord(ctx context.Context, topic string) (entered record.Record, err error) {
 	encodePart := func(part, text string) ([]byte, error) {
 		format := r.FormValue(part + "_format")
@@ -138,7 +138,7 @@ func encode(format, text string) (b []byte, err error) {
 		return nil, fmt.Errorf("unknown format %q: use one of %s", format, list(produceFormats))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%.40q does not have the format %s: correct it, or choose another format", text, format)
+		return nil, fmt.Errorf("%.40q is not valid %s: correct it, or choose another format", text, format)
 	}
 	return b, nil
 }

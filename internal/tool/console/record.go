@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// cellBytes and pageBytes limit the text of a key or a value in a table, and on the page of its record.
+	// cellBytes and pageBytes limit how much of a key or value is shown in a table cell and on the record's own page,
+	// respectively.
 	cellBytes, pageBytes = 300, 64 << 10
 	// maxHeaders and headerBytes limit the headers on the page of a record.
 	maxHeaders, headerBytes = 100, 4 << 10
@@ -38,7 +39,7 @@ func (s schemas) newRecordRow(p client.Partition, r *record.Record, formats reco
 	return recordRow{p.Partition, r.Offset, r.Timestamp, key, value, len(r.Headers), link("topics", p.Topic, "records", p.Partition, r.Offset)}
 }
 
-// readable returns a record of a coordinator with JSON as its value, and other records as they are.
+// readable converts the value of a coordinator record to JSON. Other records are returned unchanged.
 func readable(topic string, r *record.Record) *record.Record {
 	if !strings.HasPrefix(topic, "__") {
 		return r
@@ -59,7 +60,7 @@ type recordData struct {
 	Topic string `json:"topic"`
 	recordRow
 	Headers []headerRow `json:"headers"`
-	// Uncommitted reports whether the transaction of the record is open or aborted.
+	// Uncommitted is set if the record's transaction is open or aborted.
 	Uncommitted bool `json:"uncommitted"`
 }
 
@@ -68,7 +69,7 @@ type headerRow struct {
 	Value decodedValue `json:"value"`
 }
 
-// recordAt returns the range of one record.
+// recordAt parses a partition and offset into a range that covers one record.
 func recordAt(t *client.Topic, partition, offset string) (client.Peek, error) {
 	at, err := strconv.ParseUint(offset, 10, 62)
 	if err != nil {
@@ -78,7 +79,8 @@ func recordAt(t *client.Topic, partition, offset string) (client.Peek, error) {
 	return client.Peek{Topic: t, Partition: p, From: int64(at), To: int64(at) + 1}, err
 }
 
-// withRecord calls use with the record of a range from recordAt, or returns an error.
+// withRecord reads the single record in the given range and passes it to use. It returns an error if the record
+// doesn't exist.
 func (s *session) withRecord(ctx context.Context, at client.Peek, use func(*record.Record)) error {
 	found := false
 	_, err := s.peek(ctx, at, func(r *record.Record) bool {

@@ -8,10 +8,10 @@ import (
 )
 
 const (
-	// maxScan is the time after which a search returns what it has, with a cursor.
+	// maxScan is how long a search runs before returning partial results and a cursor.
 	maxScan          = time.Minute
 	progressInterval = 100 * time.Millisecond
-	// liveBacklog is the number of offsets before the end of each partition at which a live view begins.
+	// liveBacklog is how many offsets a live view initially looks back in each partition.
 	liveBacklog = 1000
 )
 

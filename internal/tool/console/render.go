@@ -13,7 +13,7 @@ import (
 //go:embed templates static
 var files embed.FS
 
-// templates holds the templates of the pages that have been shown, by name.
+// templates caches parsed page templates by name.
 var templates sync.Map
 
 func templateOf(name string) (*template.Template, error) {
@@ -52,8 +52,8 @@ func (v view) Section() string {
 	return ""
 }
 
-// With returns the query of the page, with "?", in which some pairs of name and value are replaced. It leaves out empty
-// values.
+// With returns the page's query string, including the "?", with the given name/value pairs replaced. Empty values are
+// omitted.
 func (v view) With(pairs ...string) template.URL {
 	query := url.Values{}
 	for name, values := range v.Query {
@@ -70,7 +70,8 @@ func (v view) With(pairs ...string) template.URL {
 	return template.URL("?" + query.Encode())
 }
 
-// render executes a part of a page. Clients choose most names on a page, so all of it is made visible.
+// render executes one part of a page's template. Most names on a page are chosen by untrusted clients, so invisible
+// characters are escaped throughout the output.
 func (c *Console) render(r *http.Request, name, part string, data any) (string, error) {
 	t, err := templateOf(name)
 	if err != nil {
@@ -82,7 +83,7 @@ func (c *Console) render(r *http.Request, name, part string, data any) (string, 
 	return makeVisible(html.String()), err
 }
 
-// respond writes data as JSON or as a page. After an error it has written nothing.
+// respond writes data as JSON or HTML. If it returns an error, nothing has been written.
 func (c *Console) respond(w http.ResponseWriter, r *http.Request, status int, name string, data any) error {
 	if wantsJSON(r) {
 		return writeJSON(w, status, data)
@@ -105,7 +106,7 @@ func writeJSON(w http.ResponseWriter, status int, data any) error {
 func writeAll(w http.ResponseWriter, status int, contentType string, body []byte) {
 	w.Header().Set("Content-Type", contentType)
 	w.WriteHeader(status)
-	_ = write(w, body) // the visitor has left
+	_ = write(w, body) // an error only means that the visitor has left
 }
 
 func (c *Console) writeError(w http.ResponseWriter, r *http.Request, err error) {

@@ -17,11 +17,11 @@ import (
 type request struct {
 	*http.Request
 	*session
-	// ports asks the processes of apps. It is released when the page has been sent.
+	// ports is used to query apps' processes. It is released once the page has been sent.
 	ports *status.Lease
-	// show sends data to the browser before the page has all of it. It is nil unless the request is for events.
+	// show pushes partial results to the browser. It is nil except in requests for server-sent events.
 	show func(data any) error
-	// final is set by a page whose data must not be loaded again for further events.
+	// final is set by pages that load only once and don't receive live updates.
 	final bool
 }
 
@@ -29,7 +29,7 @@ func (r *request) load(load loader) (any, error) {
 	if err := r.callRoll(); err != nil {
 		return nil, err
 	}
-	// A broker can begin to hang right after the roll call. Another roll call ends the requests that wait for it.
+	// A broker may hang just after the reachability check. Repeating the check cancels any requests stuck on that broker.
 	again := time.AfterFunc(r.console.partTimeout, func() { _ = r.callRoll() }) // load reports the errors
 	defer again.Stop()
 	ctx, cancel := context.WithTimeout(r.Context(), loadTimeout)
@@ -37,8 +37,8 @@ func (r *request) load(load loader) (any, error) {
 	return load(ctx, r)
 }
 
-// link returns the path that consists of these segments. Browsers and servers remove segments such as "..", which are
-// valid names of groups. They get a "~" in front, which [request.name] removes.
+// link joins segments into an escaped URL path. Names such as ".." are valid for groups, but browsers and servers
+// would strip them from a path. link therefore prefixes them with "~", which [request.name] removes.
 func link(segments ...any) string {
 	var path strings.Builder
 	for _, segment := range segments {
@@ -51,7 +51,7 @@ func link(segments ...any) string {
 	return path.String()
 }
 
-// name returns a segment of the path.
+// name returns the value of a path wildcard, without the "~" prefix that [link] may have added.
 func (r *request) name(wildcard string) string { return strings.TrimPrefix(r.PathValue(wildcard), "~") }
 
 // topic returns a topic that exists and is not excluded.
@@ -96,13 +96,13 @@ func statusOf(err error) int {
 	return http.StatusBadGateway
 }
 
-// errorText returns an error without the words that only programmers understand.
+// errorText formats an error for display, replacing Go jargon such as "context deadline exceeded".
 func errorText(err error) string {
 	return strings.NewReplacer("client: ", "", context.DeadlineExceeded.Error(), "the cluster did not answer in time").Replace(err.Error())
 }
 
-// mistake returns the text of an error in the fields of a form, which the page shows next to the form. It returns
-// other errors, and all errors of requests for JSON, as they are.
+// mistake converts a form validation error into a message to show next to the form. Other errors, and all errors in
+// JSON requests, are returned unchanged.
 func (r *request) mistake(err error) (string, error) {
 	if err != nil && statusOf(err) == http.StatusBadRequest && !wantsJSON(r.Request) {
 		return errorText(err), nil

@@ -15,7 +15,7 @@ import (
 type resetData struct {
 	Group string     `json:"group"`
 	Moves []resetRow `json:"moves"`
-	// Plan is what the change needs to commit exactly these moves.
+	// Plan is Moves encoded as JSON. The form posts it back, so that exactly the previewed offsets are committed.
 	Plan string `json:"plan,omitempty"`
 	// Refusal is the reason why the offsets cannot be changed now.
 	Refusal string `json:"refusal,omitempty"`
@@ -39,7 +39,7 @@ func (m resetRow) Effect() string {
 	return "No change"
 }
 
-// resetPage previews a reset with the parameters to, topic and partition.
+// resetPage previews an offset reset, based on the "to", "topic" and "partition" parameters.
 func resetPage(ctx context.Context, r *request) (any, error) {
 	d := &resetData{Group: r.name("group"), Moves: []resetRow{}}
 	g, err := r.client.DescribeGroup(ctx, d.Group)
@@ -101,12 +101,13 @@ func (d *resetData) preview(ctx context.Context, r *request, committed map[clien
 	return err
 }
 
-// reset commits the offsets of a preview. It does not compute them again, because "end" and "1h" have moved since.
+// reset commits the previewed offsets. It doesn't recompute them, because targets such as "end" and "1h" may have
+// moved since the preview.
 func reset(ctx context.Context, r *request) (result any, next string, err error) {
 	group := r.name("group")
 	var moves []inspect.Move
 	if json.Unmarshal([]byte(r.FormValue("plan")), &moves) != nil || len(moves) == 0 {
-		return nil, "", invalid("invalid plan: send the one of a preview")
+		return nil, "", invalid("invalid plan: preview the reset, and submit the plan that it returns")
 	}
 	committed, err := r.client.CommittedOffsets(ctx, group, nil)
 	if err != nil {
@@ -117,10 +118,10 @@ func reset(ctx context.Context, r *request) (result any, next string, err error)
 	}
 	for _, m := range moves {
 		if r.console.excludes(m.Topic) || m.To < 0 {
-			return nil, "", invalid("invalid plan: send the one of a preview")
+			return nil, "", invalid("invalid plan: preview the reset, and submit the plan that it returns")
 		}
 		if o, ok := committed[client.Partition{Topic: m.Topic, Partition: m.Partition}]; ok != (m.From >= 0) || (ok && o.Offset != m.From) {
-			return nil, "", statusError{http.StatusConflict, "the offsets of the group have changed since the preview: preview the reset again"}
+			return nil, "", statusError{http.StatusConflict, "the group's offsets have changed since the preview: preview the reset again"}
 		}
 	}
 	return map[string]any{"moves": moves}, link("groups", group), inspect.Reset(ctx, r.client, group, moves)

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// loadTimeout limits the time in which a page gets its data or makes a change.
+	// loadTimeout is the time limit for loading a page's data or making a change.
 	loadTimeout = 15 * time.Second
 	// transferTimeout limits how long a browser may take to send a form or to accept a part of a response.
 	transferTimeout = 30 * time.Second
@@ -30,7 +30,8 @@ type router struct {
 // loader returns the data of a page. ctx ends after loadTimeout.
 type loader func(ctx context.Context, r *request) (any, error)
 
-// handle registers a handler that needs the cluster. The handler returns an error only before it has written.
+// handle registers a handler that needs a cluster session. The handler may return an error only if it hasn't written
+// a response yet.
 func (m router) handle(pattern string, serve func(http.ResponseWriter, *request) error) {
 	m.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		s, err := m.console.enter(r)
@@ -46,7 +47,7 @@ func (m router) handle(pattern string, serve func(http.ResponseWriter, *request)
 	})
 }
 
-// transfer is handle for a request that counts towards maxTransfers.
+// transfer registers a handler for a form or download. A session may run at most maxTransfers of these at a time.
 func (m router) transfer(pattern string, serve func(http.ResponseWriter, *request) error) {
 	m.handle(pattern, func(w http.ResponseWriter, r *request) error {
 		select {
@@ -54,12 +55,12 @@ func (m router) transfer(pattern string, serve func(http.ResponseWriter, *reques
 			defer func() { <-r.transfers }()
 			return serve(w, r)
 		default:
-			return statusError{http.StatusTooManyRequests, "too many of your downloads and changes are in progress: wait until one has ended"}
+			return statusError{http.StatusTooManyRequests, "you have too many downloads and changes in progress: wait for one to finish"}
 		}
 	})
 }
 
-// page registers a page as HTML, JSON and events. name is that of its template.
+// page registers a page's HTML, JSON and server-sent event routes. name identifies the page's template.
 func (m router) page(path, name string, load loader) {
 	serve := func(w http.ResponseWriter, r *request) error {
 		data, err := r.load(load)
@@ -76,7 +77,8 @@ func (m router) page(path, name string, load loader) {
 	})
 }
 
-// change registers a form that changes something. Browsers continue at the address next, and /api returns result.
+// change registers a POST handler. On success, browsers are redirected to next, and /api clients receive result as
+// JSON.
 func (m router) change(path string, do func(ctx context.Context, r *request) (result any, next string, err error)) {
 	serve := func(w http.ResponseWriter, r *request) error {
 		if err := r.readForm(w); err != nil {
@@ -114,13 +116,13 @@ func (r *request) readForm(w http.ResponseWriter) error {
 	return nil
 }
 
-// serveEvents sends the content of a page whenever it has changed. The event "done" ends a page that will not change
-// again. After "problem", the browser keeps the last content and marks it as out of date.
+// serveEvents streams a page's content whenever it changes. A "done" event tells the browser that there will be no
+// more updates. A "problem" event tells it to keep the current content but mark it as out of date.
 func serveEvents(w http.ResponseWriter, r *request, name string, load loader) {
 	w.Header().Set("Content-Type", "text/event-stream")
 	var last [sha256.Size]byte
 	send := func(event, text string) error {
-		data, _ := json.Marshal(text) // a string has no errors
+		data, _ := json.Marshal(text) // encoding a string can't fail
 		message := fmt.Appendf(nil, "event: %s\ndata: %s\n\n", event, data)
 		sum := sha256.Sum256(message)
 		if sum == last {
@@ -155,7 +157,8 @@ func serveEvents(w http.ResponseWriter, r *request, name string, load loader) {
 	}
 }
 
-// write sends a part of a response. A browser that does not read cannot hold the request forever.
+// write sends and flushes part of a response. It sets a deadline, so that a stalled browser can't hold the request
+// open forever.
 func write(w http.ResponseWriter, b []byte) error {
 	control := http.NewResponseController(w)
 	_ = control.SetWriteDeadline(time.Now().Add(transferTimeout)) // not all writers have deadlines
@@ -168,7 +171,7 @@ func write(w http.ResponseWriter, b []byte) error {
 
 func wantsJSON(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, "/api/") }
 
-// sleep reports whether d has passed before ctx ended.
+// sleep waits for d. It returns false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):

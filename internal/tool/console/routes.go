@@ -2,7 +2,7 @@ package console
 
 import "net/http"
 
-// section is an entry of the navigation. Icon is an SVG path in a square of 16 units.
+// section is an entry in the navigation bar. Icon is an SVG path for a 16x16 viewBox.
 type section struct{ Name, Path, Icon string }
 
 var usualSections = []section{
@@ -13,7 +13,7 @@ var usualSections = []section{
 	{"Cluster", "/cluster", "M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h.5M4.5 11.25h.5"},
 }
 
-// sections returns the entries of the navigation. The console opens on the first.
+// sections returns the navigation entries. The first one is the home page.
 func (c *Console) sections() []section {
 	if c.cfg.RollupApp == "" {
 		return usualSections
@@ -23,7 +23,7 @@ func (c *Console) sections() []section {
 	return all
 }
 
-// routes returns all pages. docs/operations/console.md lists their JSON.
+// routes registers every page.
 func (c *Console) routes() *http.ServeMux {
 	m := router{c, http.NewServeMux()}
 	m.page("/{$}", "overview", overviewPage)
@@ -71,7 +71,7 @@ func (c *Console) routes() *http.ServeMux {
 	})
 	m.mux.Handle("GET /static/{file}", http.FileServerFS(files))
 	m.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		// Without a session, so that a probe of a wrong path starts no work.
+		// Don't open a session, so that probing unknown paths costs nothing.
 		c.writeError(w, r, notFound("there is no page at this address"))
 	})
 	return m.mux

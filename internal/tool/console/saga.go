@@ -14,42 +14,44 @@ import (
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-// askedKeys is the number of keys of a saga about which the console asks the app.
+// askedKeys limits how many of a saga's keys the console looks up in the app.
 const askedKeys = 20
 
 type sagaData struct {
 	appHead
 	Correlation string     `json:"correlation"`
 	Steps       []sagaStep `json:"steps"`
-	// Waiting has the timeouts, calls and parked messages with the correlation id.
+	// Waiting lists the pending timeouts, calls and parked messages that carry the correlation ID.
 	Waiting []waitingRow `json:"waiting"`
-	// Complete reports that the search has read all Records that the topics of the entities have. Otherwise it has read those between From and
-	// To, each of which is 0 if there is nothing beyond it. Gaps name what else is missing.
+	// Complete is set if the search read every record in the entities' topics. Records is the number it read. An
+	// incomplete search covered the time between From and To, where 0 means that it reached that end of the topics. Gaps
+	// describes anything else that is missing.
 	Complete bool     `json:"complete"`
 	Records  int      `json:"records"`
 	From     int64    `json:"from_ms,omitempty"`
 	To       int64    `json:"to_ms,omitempty"`
 	Gaps     []string `json:"gaps,omitempty"`
-	// CommandsDeleted reports that the cluster has deleted old commands, so that only their events are left.
+	// CommandsDeleted is set if the cluster has deleted old commands, leaving only their events.
 	CommandsDeleted bool   `json:"commands_deleted"`
 	Mistake         string `json:"-"`
 }
 
-// sagaStep is a message for a key, and what has become of it.
+// sagaStep is a message sent to an entity key, together with its outcome and events.
 type sagaStep struct {
 	Entity string `json:"entity"`
 	Key    string `json:"key"`
 	Time   int64  `json:"time_ms"`
-	// Message has only its ids if its record was not found. Its kind is then "timeout", or "" if it can be another one.
+	// Message contains only IDs if the search didn't find its record. Its Kind is then "timeout" if it must have been a
+	// timeout, and empty otherwise.
 	Message status.Message `json:"message"`
-	// Copies is the number of its records, which is more than 1 after a retry.
+	// Copies is the number of times that the message was written, including retries.
 	Copies int `json:"copies"`
 	// Outcome is nil if it is not known.
 	Outcome *status.Outcome `json:"outcome"`
 	Parked  bool            `json:"parked"`
 	Events  []status.Event  `json:"events"`
 
-	depth int // the number of steps that have led to it
+	depth int // length of the causal chain leading to this step
 }
 
 type waitingRow struct {
@@ -59,10 +61,10 @@ type waitingRow struct {
 	status.Pending
 }
 
-// After returns the time between the first step and another one.
+// After returns the time from the saga's first step to s.
 func (d sagaData) After(s sagaStep) string { return duration(s.Time - d.Steps[0].Time) }
 
-// Keys returns the number of keys with a step.
+// Keys returns the number of distinct keys involved in the saga.
 func (d sagaData) Keys() int { return len(placesOf(d.Steps)) }
 
 func placesOf(steps []sagaStep) (places []place) {
@@ -95,7 +97,7 @@ func sagaPage(ctx context.Context, r *request) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.console.partTimeout)
 	defer cancel()
 	if err := d.askKeys(ctx, r, a); err != nil {
-		d.Gaps = append(d.Gaps, "timeouts, calls, parked messages and rejections are not all known: "+errorText(err))
+		d.Gaps = append(d.Gaps, "some timeouts, calls, parked messages and rejections may be missing: "+errorText(err))
 	}
 	return d, nil
 }
@@ -106,10 +108,10 @@ func (r *request) searchSaga(ctx context.Context, a *app, correlation, around st
 	case len(a.EntityNames) == 0:
 		return nil, notFound("app %q has no event-sourced entities", a.App)
 	case correlation == "":
-		return nil, invalid("enter a correlation id. The page of a key has a link to that of each event")
+		return nil, invalid("enter a correlation ID, or follow the Saga link next to an event on a key's page")
 	case around == "":
 	case err != nil || at.Kind != inspect.ToTime || at.N <= 0:
-		return nil, invalid("invalid time %q: use a time such as `2026-01-31 15:04:05` (UTC), or a time ago such as `15m`", around)
+		return nil, invalid("invalid time %q: use a time such as `2026-01-31 15:04:05` (UTC), or a duration such as `15m` for 15 minutes ago", around)
 	default:
 		s.around = at.N
 	}
@@ -123,8 +125,9 @@ func (r *request) searchSaga(ctx context.Context, a *app, correlation, around st
 	return s, s.run(ctx)
 }
 
-// stepsOf puts messages and events together, in the order in which they have happened. If all messages are there, other events come from
-// timeouts, which have no record.
+// stepsOf matches events to the messages that caused them, and returns the steps in chronological order. Timeouts
+// have no message record. So if allMessages is set, an event with a generated command ID but no message is attributed
+// to a timeout.
 func stepsOf(messages []foundMessage, events []foundEvent, allMessages bool) []sagaStep {
 	type identity struct {
 		place
@@ -162,7 +165,7 @@ func stepsOf(messages []foundMessage, events []foundEvent, allMessages bool) []s
 			steps[command].Outcome = s.Message.Outcome
 		}
 	}
-	for i := range steps { // the limit ends a circle of causes
+	for i := range steps { // the depth limit guards against cycles
 		for cause, found := byID[steps[i].Message.Cause]; found && steps[i].depth < len(steps); cause, found = byID[steps[cause].Message.Cause] {
 			steps[i].depth++
 		}
@@ -171,7 +174,8 @@ func stepsOf(messages []foundMessage, events []foundEvent, allMessages bool) []s
 	return steps
 }
 
-// askKeys adds what only the stores of the app know: what waits, and the outcomes of steps without events.
+// askKeys adds the information that exists only in the app's stores: pending work, and the outcomes of steps that
+// produced no events.
 func (d *sagaData) askKeys(ctx context.Context, r *request, a *app) (err error) {
 	places := placesOf(d.Steps)
 	if len(places) > askedKeys {
@@ -189,7 +193,7 @@ func (d *sagaData) askKeys(ctx context.Context, r *request, a *app) (err error) 
 				}
 			}
 		}
-		if at.key == "" || strings.Contains(at.key, "\t") { // the entity has turned its messages away
+		if at.key == "" || strings.Contains(at.key, "\t") { // entities refuse messages for such keys
 			continue
 		}
 		key, failure := r.askEntity(ctx, a, at.entity, parameters)
@@ -197,7 +201,7 @@ func (d *sagaData) askKeys(ctx context.Context, r *request, a *app) (err error) 
 			return failure
 		}
 		if len(open) > status.ListedOutcomes || key.Parked.More || key.Calls.More || key.Timeouts.More {
-			err = cmp.Or(err, fmt.Errorf("key %q of %s has too many", at.key, at.entity))
+			err = cmp.Or(err, fmt.Errorf("key %q of %s has too many to list", at.key, at.entity))
 		}
 		for _, s := range open {
 			if outcome, found := key.Outcomes[s.Message.ID]; found {

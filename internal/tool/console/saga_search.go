@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-// searchLimits bound the cost of a search for a correlation id.
+// searchLimits bounds the cost of searching for a correlation ID.
 type searchLimits struct {
 	records, bytes, found int
 	time                  time.Duration
@@ -22,11 +22,12 @@ type searchLimits struct {
 
 var defaultSearchLimits = searchLimits{records: 200_000, bytes: 128 << 20, found: 1000, time: 5 * time.Second}
 
-// sagaSearch finds the messages and events with a correlation id.
+// sagaSearch finds the messages and events that carry a correlation ID.
 //
-// There is no index, because every command would pay for it. But the steps of a saga are close to each other in time. So the search reads all
-// partitions outwards from one time, and always continues in the one that has come least far. When it reaches a limit, it has seen all
-// records of one span of time, which the page names.
+// There is no index, because maintaining one would slow down every command. Instead, the search relies on a saga's
+// steps being close together in time. It reads all partitions outward from a starting time, always advancing the
+// partition that has covered the least time so far. If it hits a limit, it has still seen every record in one
+// contiguous time range, which the page displays.
 type sagaSearch struct {
 	*session
 	correlation string
@@ -36,7 +37,7 @@ type sagaSearch struct {
 	records, bytes int
 	messages       []foundMessage
 	events         []foundEvent
-	// gaps are the reasons for which records within the span are missing.
+	// gaps explains why any records within the searched time range are missing.
 	gaps []string
 	// deleted is set if the cluster has deleted the oldest commands of a partition.
 	deleted bool
@@ -53,20 +54,20 @@ type foundEvent struct {
 	status.Event
 }
 
-// place is a key of an entity.
+// place identifies one key of one entity.
 type place struct{ entity, key string }
 
-// front reads one partition in one direction. Its range has the offsets that it has not read yet.
+// front is a cursor that scans one partition in one direction. Its Peek range holds the unread offsets.
 type front struct {
 	client.Peek
 	entity          string
 	events, forward bool
 	step            int64
-	// distance is how many milliseconds around the start it has covered, or -1 before its first record.
+	// distance is how far the front has read from the starting time, in milliseconds, or -1 before its first record.
 	distance int64
 }
 
-// rangesOf returns the committed offsets of the partitions of a topic that have a leader.
+// rangesOf returns the range of offsets visible to read_committed consumers in each of a topic's available partitions.
 func (s *session) rangesOf(ctx context.Context, name string) (t *client.Topic, ranges []client.Peek, err error) {
 	if t, err = s.topic(ctx, name); err != nil {
 		return nil, nil, err
@@ -79,7 +80,7 @@ func (s *session) rangesOf(ctx context.Context, name string) (t *client.Topic, r
 	return t, ranges, err
 }
 
-// open adds the fronts for a topic of an entity.
+// open adds a forward and a backward front for each partition of one of an entity's topics.
 func (s *sagaSearch) open(ctx context.Context, entity, suffix string) error {
 	t, ranges, err := s.rangesOf(ctx, entity+suffix)
 	if err != nil {
@@ -111,7 +112,7 @@ func (s *sagaSearch) gap(reason string) {
 	}
 }
 
-// run reads until all fronts have ended or a limit is reached. ctx has the limit for the time.
+// run reads until all fronts are exhausted or a limit is reached. ctx carries the time limit.
 func (s *sagaSearch) run(ctx context.Context) error {
 	for {
 		s.fronts = slices.DeleteFunc(s.fronts, func(f *front) bool { return f.From >= f.To })
@@ -138,7 +139,7 @@ func (s *sagaSearch) exhausted() bool {
 	return s.records >= limits.records || s.bytes >= limits.bytes || len(s.messages)+len(s.events) >= limits.found
 }
 
-// advance reads one step of a front. The front moves only if it has read all of it.
+// advance reads a front's next chunk of offsets. The front moves only if the whole chunk was read.
 func (s *sagaSearch) advance(ctx context.Context, f *front) (err error) {
 	p := f.Peek
 	step := min(f.step, f.To-f.From)
@@ -177,7 +178,7 @@ func (s *sagaSearch) advance(ctx context.Context, f *front) (err error) {
 	if seen > 0 {
 		f.distance = max(f.distance, distance, 0)
 	}
-	// Steps grow, but one front must not use up the records of all others.
+	// Double the step, unless this front would then use too much of the shared record budget.
 	if 8*seen*len(s.fronts) < s.console.searchLimits.records {
 		f.step = 2 * min(step, math.MaxInt32)
 	}
@@ -197,7 +198,8 @@ func (s *sagaSearch) examine(f *front, r *record.Record) {
 	}
 }
 
-// span returns the times between which the search has seen all records. Each is 0 if it has read to that end of all partitions.
+// span returns the time range in which the search has seen every record. A bound is 0 if the search reached that end
+// of every partition.
 func (s *sagaSearch) span() (from, to int64) {
 	for _, f := range s.fronts {
 		switch distance := max(0, f.distance); {

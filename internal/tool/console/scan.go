@@ -11,18 +11,18 @@ import (
 
 const (
 	recordsPerPage = 50
-	// A lane first reads firstStep offsets. Its steps grow until one has maxStep records, because gaps from compaction and
-	// transactions can have any size.
+	// A lane starts by reading firstStep offsets at a time, and increases the step until one read yields maxStep records.
+	// The limit counts records rather than offsets, because compaction and transactions can leave arbitrarily large gaps.
 	firstStep, maxStep = 16, 16 << 10
 )
 
-// lane is the part of a selection in one partition.
+// lane tracks a selection's progress through one partition.
 type lane struct {
 	partition client.Partition
 	from, to  int64 // the offsets that are not read yet
 	step      int64
-	found     []recordRow // read and not taken, in the order of the selection
-	reached   *int64      // the timestamp up to which the lane is read, nil before the first record
+	found     []recordRow // matches not yet returned, in display order
+	reached   *int64      // furthest timestamp read; nil before the first record
 }
 
 // unread returns the number of offsets that are not read yet.
@@ -54,8 +54,9 @@ func (s *selection) first() (first *lane) {
 	return first
 }
 
-// take returns the next page. It merges the partitions by timestamp, and keeps the order of each. It calls progress
-// before each step. After an error it returns the records so far, and the cursor continues behind them.
+// take returns the next page of records. It merges the partitions by timestamp, preserving the order within each
+// partition, and calls progress before each read. On error it returns the records found so far, and the cursor points
+// just past them.
 func (s *selection) take(ctx context.Context, progress func([]recordRow) error) (rows []recordRow, err error) {
 	rows = []recordRow{}
 	for l := s.first(); l != nil && len(rows) < recordsPerPage && err == nil; l = s.first() {
@@ -86,7 +87,7 @@ func (s *selection) advance(ctx context.Context, l *lane, want int) (err error) 
 			furthest = r.Timestamp
 		}
 	}
-	// A log can only be read forwards, so the newest records of a step are known only at its end.
+	// A log can only be read forward, so finding a step's newest records means reading the whole step.
 	more := func() bool { return !s.forward || len(found) < want }
 	next := from
 	for next < to && more() {

@@ -11,24 +11,25 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// mayHaveSchema matches the formats of data that can begin with a schema id: unknown ones, and those of packages schema and debezium.
+// mayHaveSchema matches the formats whose data may start with a schema ID: unknown formats, raw bytes, and the serdes
+// in packages schema and debezium.
 var mayHaveSchema = regexp.MustCompile(`^$|^bytes$|^(pointer\()?(avro|protobuf|jsonschema|oneof|debezium)\(`)
 
-// schemas is the decoder of Config.Schemas. It can be nil.
+// schemas decodes data that carries a schema ID. It is nil if no registry is configured.
 type schemas plan.SchemaDecoder
 
 func (c *Console) schemas() schemas { return schemas(c.cfg.Schemas.Decode) }
 
-// plainRecord is a record whose key and value need no schema any more.
+// plainRecord is a record whose schema-encoded key and value have been converted to JSON.
 type plainRecord struct {
 	*record.Record
 	formats recordFormats
-	// keyErr and valueErr say why a part that has a schema id is unchanged.
+	// keyErr and valueErr are set if the key or value has a schema ID but couldn't be decoded.
 	keyErr, valueErr error
 }
 
-// plain replaces the key and the value of a record by JSON if they have schema ids, and if the console knows a registry. It does
-// not change r.
+// plain returns r with any schema-encoded key or value converted to JSON, provided that a registry is configured. It
+// doesn't modify r.
 func (s schemas) plain(topic string, r *record.Record, formats recordFormats) plainRecord {
 	p := plainRecord{Record: readable(topic, r), formats: formats}
 	if s == nil || strings.HasPrefix(topic, "__") {
@@ -53,7 +54,8 @@ func (p *plainRecord) unavailable() error {
 	return nil
 }
 
-// decodePart sets part and its format if data has a schema. A string loses its quotes, so that a search by key finds it.
+// decodePart decodes schema-encoded data into *part and updates *format. JSON strings are unquoted, so that searching
+// by key finds them.
 func (s schemas) decodePart(data []byte, part *[]byte, format *string) error {
 	if !mayHaveSchema.MatchString(*format) {
 		return nil
@@ -72,7 +74,7 @@ func (s schemas) decodePart(data []byte, part *[]byte, format *string) error {
 	return nil
 }
 
-// shown returns a key or value for a page. size is that of its bytes in the topic.
+// shown prepares a key or value for display. size is its encoded length in the topic.
 func shown(format string, data []byte, size int, err error, limit int) decodedValue {
 	v := decodeBytes(format, data, limit)
 	v.Size = size

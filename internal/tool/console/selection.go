@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-// selection is the records of a topic that the parameters of a request describe.
+// selection is a query over a topic's records, built from a request's parameters.
 type selection struct {
 	session  *session
 	topic    *client.Topic
@@ -31,7 +31,7 @@ type selection struct {
 	skipped []string
 }
 
-// selection reads the parameters partition, order, from, cursor, key, filter, key_format and value_format.
+// selection builds a record query from the request parameters partition, order, from, cursor, key, filter, key_format and value_format.
 func (r *request) selection(ctx context.Context, t *client.Topic) (_ *selection, err error) {
 	s := &selection{session: r.session, topic: t, formats: r.chosenFormats(t.Name), key: r.FormValue("key"), forward: r.FormValue("order") == "oldest"}
 	if order := r.FormValue("order"); !slices.Contains([]string{"", "newest", "oldest", "live"}, order) {
@@ -86,22 +86,23 @@ func parsePartition(t *client.Topic, text string) (int32, error) {
 	return int32(n), nil
 }
 
-// parseTarget also accepts offsets and times as the console shows them. Times without a zone are in UTC.
+// parseTarget parses an offset or a time, including the formats that the console itself displays. Times default to
+// UTC.
 func parseTarget(text string) (inspect.Target, error) {
 	return inspect.ParseTarget(strings.NewReplacer(" ", "T", ",", "").Replace(strings.TrimSpace(text)), time.Now().UTC())
 }
 
-// startAt leaves out the records that come before an offset or a time, in the order of the selection.
+// startAt positions every lane at the offset or time given by from.
 func (s *selection) startAt(ctx context.Context, led []client.Partition, from string) error {
 	if from == "" {
 		return nil
 	}
 	at, err := parseTarget(from)
 	if err != nil || at.Kind == inspect.ByRecords || at.N < 0 {
-		return invalid("invalid start %q: use an offset, a time such as 2026-01-31 15:04:05, or a time ago such as 15m", from)
+		return invalid("invalid start %q: use an offset, a time such as 2026-01-31 15:04:05, or a duration such as 15m for 15 minutes ago", from)
 	}
 	if !s.forward && at.N < math.MaxInt64 {
-		at.N++ // the end of a lane is not part of it
+		at.N++ // a lane's upper bound is exclusive
 	}
 	var offsets map[client.Partition]int64
 	if at.Kind == inspect.ToTime {
@@ -120,7 +121,8 @@ func (s *selection) startAt(ctx context.Context, led []client.Partition, from st
 	return err
 }
 
-// seek moves the side of a lane at which the selection reads.
+// seek moves a lane's read position to offset: its lower bound when reading forward, or its upper bound when reading
+// backward.
 func (s *selection) seek(l *lane, offset int64) {
 	offset = min(max(offset, l.from), l.to)
 	if s.forward {
@@ -130,7 +132,7 @@ func (s *selection) seek(l *lane, offset int64) {
 	}
 }
 
-// cursor returns the positions after the records that were taken, or "" if nothing is left.
+// cursor encodes the position at which the next page starts. It returns "" if there are no more records.
 func (s *selection) cursor() string {
 	if s.first() == nil {
 		return ""
@@ -156,7 +158,7 @@ func (s *selection) resume(cursor string) error {
 	for i, text := range positions {
 		at, err := strconv.ParseInt(text, 36, 64)
 		if err != nil || len(positions) != len(s.lanes) {
-			return invalid("the cursor does not fit the partitions of the topic: search again")
+			return invalid("the cursor does not match the topic's partitions: search again")
 		}
 		s.seek(s.lanes[i], at)
 	}
@@ -169,8 +171,8 @@ func (s *selection) skip(reason string) {
 	}
 }
 
-// read calls each with the selected records of one fetch until it returns false. It returns the next offset. seen gets the
-// records that are not selected, too.
+// read performs one fetch and returns the next offset to read. It passes every record to seen, and every matching
+// record to each. It stops early if each returns false.
 func (s *selection) read(ctx context.Context, partition int32, from, to int64, seen func(*record.Record), each func(*record.Record) bool) (int64, error) {
 	var candidate filterInput
 	canceled := func() bool { return ctx.Err() != nil }
@@ -191,8 +193,8 @@ func (s *selection) read(ctx context.Context, partition int32, from, to int64, s
 	return next, cmp.Or(unavailable, err)
 }
 
-// peek is [client.Client.Peek] with a limit on the reads that hold a batch at the same time. All records that the console shows, searches or
-// downloads pass here, so this is where it removes secrets.
+// peek fetches records, limiting the number of concurrent fetches per session. Every record that the console shows,
+// searches or downloads passes through peek, so secrets are redacted here.
 func (s *session) peek(ctx context.Context, p client.Peek, each func(*record.Record) bool) (int64, error) {
 	select {
 	case s.readers <- struct{}{}:

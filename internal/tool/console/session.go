@@ -15,18 +15,19 @@ import (
 
 const (
 	maxSessions = 64
-	// maxHosts limits the sessions of one user, who could otherwise lock out all others.
+	// maxHosts limits the sessions per user, so that one user can't lock everyone else out.
 	maxHosts = 8
-	// maxTransfers limits the forms and downloads of a session. Each holds megabytes while it waits for the visitor.
+	// maxTransfers limits a session's concurrent form submissions and downloads. Each can hold megabytes of memory while
+	// it waits for the browser.
 	maxTransfers = 4
-	// maxRequests limits the open requests of a session, including those for events.
+	// maxRequests limits a session's open requests, including event streams.
 	maxRequests = 64
 )
 
-// sessionKey contains all that ACLs can depend on. Sessions share no data.
+// sessionKey identifies a session by everything that ACLs can depend on. Sessions never share data.
 type sessionKey struct{ user, host string }
 
-// session is the connection of a visitor to the cluster, and what the console has seen through it.
+// session holds a visitor's cluster connection and the data cached from it.
 type session struct {
 	Visitor
 	console *Console
@@ -35,20 +36,20 @@ type session struct {
 	end     context.CancelFunc
 	// readers limits the fetches in progress, each of which can hold a large batch.
 	readers chan struct{}
-	// transfers has an element for each form and download in progress.
+	// transfers is a semaphore for form submissions and downloads.
 	transfers chan struct{}
 
 	rollCalls cached[struct{}]
 	snapshots cached[*snapshot]
 	manifests manifests
 	history   history
-	// isPlan says, by topic ID, whether a topic is an app's plan topic. It is only used while a snapshot is loaded.
+	// isPlan caches, by topic ID, whether a topic is an app's plan topic. It is accessed only while loading a snapshot.
 	isPlan map[[16]byte]bool
 
 	appSurvey    appSurvey
 	uploadedPlan atomic.Pointer[uploadedPlan]
 
-	// Under Console.mu.
+	// Guarded by Console.mu.
 	requests int
 	left     time.Time // when the last request ended
 }
@@ -56,7 +57,7 @@ type session struct {
 // enter returns the session of a request, and starts it if necessary. The caller must call leave.
 func (c *Console) enter(r *http.Request) (*session, error) {
 	visitor := c.cfg.Visitor(r)
-	host, _, _ := net.SplitHostPort(r.RemoteAddr) // the server has set it
+	host, _, _ := net.SplitHostPort(r.RemoteAddr) // net/http always sets a valid address
 	key := sessionKey{visitor.User, host}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -68,7 +69,7 @@ func (c *Console) enter(r *http.Request) (*session, error) {
 	case c.ctx.Err() != nil:
 		return nil, statusError{http.StatusServiceUnavailable, "the console is stopping"}
 	case s == nil && c.fullLocked(key.user), s != nil && s.requests >= maxRequests:
-		return nil, statusError{http.StatusTooManyRequests, "too many pages of the console are open: close some, or try again later"}
+		return nil, statusError{http.StatusTooManyRequests, "too many console pages are open: close some, or try again later"}
 	case s == nil:
 		visitor.Cluster.ClientID = "leat-console"
 		visitor.Cluster.RetryTimeout = c.partTimeout
@@ -115,11 +116,12 @@ func (c *Console) endIdleLocked(idle time.Duration) {
 	}
 }
 
-// run continues the history while no page is open, until the session ends.
+// run keeps sampling the cluster until the session ends, so that charts have data even for times when no page was
+// open.
 func (s *session) run() {
 	defer s.client.Close()
 	for c := s.console; sleep(s.ctx, 5*c.refresh); {
-		_ = c.contain(func() error { // the next page shows an error that lasts
+		_ = c.contain(func() error { // if the error persists, the next page load will show it
 			now, err := s.snapshot()
 			if err == nil && s.history.hasApps() {
 				s.apps(s.ctx, now)
@@ -150,7 +152,7 @@ type cached[T any] struct {
 	until time.Time
 }
 
-// get returns the last result of load if it is younger than age, and otherwise a new one.
+// get returns the cached result, calling load to refresh it if it is older than age.
 func (c *cached[T]) get(age time.Duration, load func() (T, error)) (T, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

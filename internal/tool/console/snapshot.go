@@ -21,24 +21,25 @@ import (
 
 const defaultPartTimeout = 3 * time.Second
 
-// snapshot is the cluster at one time, as a visitor may see it and without excluded topics. It is immutable.
+// snapshot is an immutable, point-in-time view of the cluster. It omits excluded topics and anything that the visitor
+// may not see.
 type snapshot struct {
 	offsetSample
-	// before has the samples since about rateSpan ago, oldest first. It is empty in the first snapshot.
+	// before holds the samples from roughly the last rateSpan, oldest first. It is empty in the first snapshot.
 	before []offsetSample
 
 	clusterID string
 	topics    map[string]*client.Topic
 	absent    []int32 // brokers that should be running, but don't answer
 	sizes     map[client.Partition]int64
-	copies    map[replica]int64 // sizes
+	copies    map[replica]int64 // size of each replica
 	brokers   []brokerRow
 	groups    []groupRow      // ordered by name
-	apps      []groupRow      // ordered by name, with rebuilds and with apps that have no group
-	quorum    *inspect.Quorum // nil if the cluster does not tell
+	apps      []groupRow      // ordered by name; includes rebuilds and apps without a group
+	quorum    *inspect.Quorum // nil if unknown
 	// written and consumed are records per second.
 	written, consumed *float64
-	// problems are those of the brokers, the quorum and the partitions.
+	// problems lists broker, quorum and partition problems.
 	problems []problem
 	// gaps are the parts that could not be loaded.
 	gaps []problem
@@ -49,13 +50,13 @@ type replica struct {
 	broker int32
 }
 
-// brokerRow is a broker in a table. Unknown values are nil, as in all data of pages.
+// brokerRow is a row in the table of brokers. As in all page data, unknown values are nil.
 type brokerRow struct {
 	*inspect.Broker
 	Controller bool     `json:"controller"`
 	Rate       *float64 `json:"records_per_second"`
 	Data       *int64   `json:"data_bytes"`
-	// DiskUsed belongs to the fullest directory.
+	// DiskUsed is the usage of the broker's fullest log directory.
 	DiskUsed *int64 `json:"disk_used_percent"`
 }
 
@@ -73,7 +74,7 @@ type groupRow struct {
 	Lagging bool `json:"lagging"`
 }
 
-// snapshot returns a recent snapshot. Requests share it, so it does not depend on the context of one.
+// snapshot returns a recent snapshot. It takes no context, because concurrent requests share the result.
 func (s *session) snapshot() (*snapshot, error) {
 	return s.snapshots.get(s.console.refresh/2, func() (*snapshot, error) {
 		now, err := s.survey()
@@ -87,7 +88,8 @@ func (s *session) snapshot() (*snapshot, error) {
 	})
 }
 
-// survey asks the cluster. The number of its requests does not depend on the number of topics and groups.
+// survey loads a new snapshot from the cluster. The number of requests doesn't grow with the number of topics or
+// groups.
 func (s *session) survey() (*snapshot, error) {
 	if err := s.callRoll(); err != nil {
 		return nil, err
@@ -121,7 +123,7 @@ func (s *session) survey() (*snapshot, error) {
 	gap := func(part string, err error) {
 		if err != nil && !errors.Is(err, client.ErrNotAuthorized) {
 			now.gaps = append(now.gaps, problem{Severity: warning, Title: "The console could not load " + part,
-				Action: "Numbers and problems may be missing. Check that all nodes run and can be reached: " + errorText(err)})
+				Action: "Numbers and problems may be missing. Check that all nodes are running and reachable: " + errorText(err)})
 		}
 	}
 	gap("all offsets", endsErr)
@@ -158,8 +160,9 @@ func (s *snapshot) loadGroups(ctx context.Context, c *client.Client) (err error)
 // maxDescribedGroups limits the requests of findAppsWithoutOffsets.
 const maxDescribedGroups = 20
 
-// findAppsWithoutOffsets asks for the protocol of running groups that have no other sign of an app. The visitor may not see
-// the plan topic, and an app loses its offsets if its input is deleted. It must not vanish from the console just when it is broken.
+// findAppsWithoutOffsets identifies running apps that have no committed offsets, by checking their group protocol. An
+// app loses its offsets if its input is deleted, and its plan topic may be hidden from the visitor. Without this
+// check, the app would vanish from the console just when it is broken.
 func (s *snapshot) findAppsWithoutOffsets(ctx context.Context, c *client.Client) {
 	asked := 0
 	for i := range s.groups {
@@ -195,7 +198,7 @@ func (s *snapshot) loadBrokers(ctx context.Context, c *client.Client) (err error
 	return err
 }
 
-// summarize computes the sums of brokers, of groups and of the cluster.
+// summarize computes the per-broker, per-group and cluster-wide totals.
 func (s *snapshot) summarize() {
 	if len(s.before) > 0 {
 		s.written = new(0.0)
@@ -240,7 +243,7 @@ func (s *snapshot) summarize() {
 	}
 }
 
-// writeRate returns the offsets per second by which a partition grows.
+// writeRate returns how fast a partition is growing, in offsets per second, or nil if unknown.
 func (s *snapshot) writeRate(p client.Partition) *float64 {
 	to, has := s.ends[p]
 	for _, then := range s.before {
@@ -251,7 +254,7 @@ func (s *snapshot) writeRate(p client.Partition) *float64 {
 	return nil
 }
 
-// consumeRate returns the offsets per second by which a group advances in a partition.
+// consumeRate returns how fast a group is consuming a partition, in offsets per second, or nil if unknown.
 func (s *snapshot) consumeRate(group string, p client.Partition) *float64 {
 	to, has := s.committed[group][p]
 	for _, then := range s.before {
@@ -269,8 +272,8 @@ func (s *snapshot) perSecond(change int64, since offsetSample) *float64 {
 	return new(float64(change) / s.at.Sub(since.at).Seconds())
 }
 
-// stuckFor returns for how long a group has at least been at an offset although there were records behind it. A single
-// offset does not count, because it can be the marker of a transaction.
+// stuckFor returns a lower bound on how long a group has stayed at offset while unread records were available. A lag
+// of one is ignored, because that offset may be a transaction marker.
 func (s *snapshot) stuckFor(group string, p client.Partition, offset int64) time.Duration {
 	for _, then := range s.before {
 		if o, had := then.committed[group][p]; had && o.Offset == offset && then.ends[p] > offset+1 {
@@ -280,7 +283,8 @@ func (s *snapshot) stuckFor(group string, p client.Partition, offset int64) time
 	return 0
 }
 
-// add adds to a sum, which is unknown until one of its terms is known.
+// add adds term to *sum, where nil means unknown. Unknown terms are skipped, so the sum stays nil until a term is
+// known.
 func add[N int64 | float64](sum **N, term *N) {
 	if term == nil {
 		return
@@ -298,7 +302,7 @@ func orZero[N any](n *N) (value N) {
 	return value
 }
 
-// lookUp returns nil if the map does not contain the key.
+// lookUp returns a pointer to a copy of m[key], or nil if the key is missing.
 func lookUp[K comparable, V any](m map[K]V, key K) *V {
 	if v, ok := m[key]; ok {
 		return &v

@@ -28,15 +28,15 @@ func numeric[N int64 | float64](n any, format func(N) string) string {
 	return unknown
 }
 
-// number returns a text such as "1,204".
+// number formats a count, as in "1,204".
 func number(n any) string { return numeric(n, humanize.Comma) }
 
-// size returns a text such as "1.5 GiB".
+// size formats a byte count, as in "1.5 GiB".
 func size(bytes any) string {
 	return numeric(bytes, func(n int64) string { return humanize.IBytes(uint64(n)) })
 }
 
-// rate is like number, with one decimal for small values.
+// rate formats a number, with one decimal place if it is below 10.
 func rate(n any) string {
 	return numeric(n, func(f float64) string {
 		if f > 0 && f < 10 {
@@ -69,7 +69,7 @@ func timeText(ms any) string {
 	return numeric(ms, func(n int64) string { return time.UnixMilli(n).UTC().Format("2006-01-02 15:04:05.000") })
 }
 
-// count returns a text such as "1 partition" or "1,204 partitions".
+// count formats a number and a noun, as in "1 partition" or "1,204 partitions".
 func count(n any, noun string) string {
 	if text := number(n); text != "1" {
 		return text + " " + noun + "s"
@@ -77,7 +77,7 @@ func count(n any, noun string) string {
 	return "1 " + noun
 }
 
-// prose returns a message as HTML. It begins with a capital, and text between backquotes is code.
+// prose renders a message as HTML, capitalizing the first letter and turning `backticks` into code elements.
 func prose(text string) template.HTML {
 	if first, n := utf8.DecodeRuneInString(text); unicode.IsLower(first) {
 		text = string(unicode.ToUpper(first)) + text[n:]
@@ -89,10 +89,10 @@ func prose(text string) template.HTML {
 	return template.HTML(strings.Join(parts, ""))
 }
 
-// span is a part of a text with its CSS class.
+// span is a run of text and its CSS class.
 type span struct{ Class, Text string }
 
-// highlight indents JSON, which may be cut off, and marks its names and values.
+// highlight indents and syntax-highlights JSON, which may be truncated.
 func highlight(text string) (spans []span) {
 	const maxIndent = 16 // otherwise the result grows with the square of the depth
 	depth := 0

@@ -15,7 +15,7 @@ import (
 type topicRow struct {
 	Topic    string `json:"topic"`
 	Internal bool   `json:"internal"`
-	// App is the app that owns the topic, in the list of topics.
+	// App is the app that owns the topic. It is set only on the Topics page.
 	App             string   `json:"app,omitempty"`
 	Count           int      `json:"partition_count"`
 	Replication     int      `json:"replication"`
@@ -23,7 +23,7 @@ type topicRow struct {
 	UnderReplicated int      `json:"under_replicated"`
 	Size            *int64   `json:"size_bytes"`
 	Rate            *float64 `json:"records_per_second"`
-	// Summed is the number of topics if the row is the sum of the internal topics of App.
+	// Summed, if not 0, means that this row totals App's internal topics, and says how many there are.
 	Summed int `json:"-"`
 }
 
@@ -82,7 +82,7 @@ func topicsPage(_ context.Context, r *request) (any, error) {
 	return d, nil
 }
 
-// sumByApp returns one row for the topics of each app.
+// sumByApp collapses each app's topics into a single row.
 func sumByApp(rows []topicRow) (sums []topicRow) {
 	slices.SortStableFunc(rows, func(a, b topicRow) int { return strings.Compare(a.App, b.App) })
 	for _, row := range rows {
@@ -156,7 +156,7 @@ type settingRow struct {
 	Changed bool `json:"changed"`
 }
 
-// Meaning returns a time or a size in a readable unit, or "".
+// Meaning formats a duration or size setting in readable units. It returns "" for other settings.
 func (s settingRow) Meaning() string {
 	n, _ := strconv.ParseInt(s.Value, 10, 64) // other values have no unit
 	switch {

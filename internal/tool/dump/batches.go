@@ -15,7 +15,7 @@ import (
 // maxBatch limits the size of a batch, and of its records after decompression, in bytes.
 const maxBatch = record.MaxRecordsBytes
 
-// syncPointSize is the size of the sync point that ends the file of a segment in use.
+// syncPointSize is the size of the sync point at the end of an active segment file.
 const syncPointSize = 40
 
 // batches prints the record batches of a file.
@@ -176,7 +176,7 @@ func (d *batches) headers(headers []record.Header) field {
 	return field{"headers", word(out)}
 }
 
-// control decodes the type of a control record and the epoch of the coordinator.
+// control decodes a control record's type and coordinator epoch.
 func control(r *record.Record) []field {
 	if len(r.Key) < 4 {
 		return []field{{"key", r.Key}, {"value", r.Value}}

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// Key versions of the records of groups with the consumer protocol (KIP-848).
+// Key versions of the records stored for groups that use the consumer protocol (KIP-848).
 const (
 	groupEpochKind       = 3
 	memberKind           = 5
@@ -20,11 +20,11 @@ const (
 	regexKind            = 16
 )
 
-// memberStates maps the number in a record to the state of a member.
+// memberStates lists the member state names, indexed by their encoded value.
 var memberStates = []string{"stable", "unrevoked partitions", "unreleased partitions"}
 
-// decodeConsumerGroup decodes a record of a group with the consumer protocol. It ignores tagged fields of later
-// versions.
+// decodeConsumerGroup decodes a record for a group that uses the consumer protocol. It ignores tagged fields added by
+// later versions.
 func decodeConsumerGroup(kind uint16, r *record.Record) ([]field, error) {
 	key := kbin.Reader{Src: r.Key[2:]}
 	fields := []field{{"consumer group", key.String()}}
@@ -71,7 +71,7 @@ func decodeConsumerGroup(kind uint16, r *record.Record) ([]field, error) {
 	return fields, nil
 }
 
-// texts reads an array of strings. It does not allocate for the claimed length.
+// texts reads an array of strings. It doesn't preallocate, because the encoded length can't be trusted.
 func texts(v *kbin.Reader) []string {
 	list := []string{}
 	for n := v.CompactArrayLen(); n > 0 && v.Ok(); n-- {
@@ -80,7 +80,7 @@ func texts(v *kbin.Reader) []string {
 	return list
 }
 
-// partitionsOf reads an assignment, which has the partitions by topic id.
+// partitionsOf reads an assignment, which is a list of partitions per topic ID, and formats it as text.
 func partitionsOf(v *kbin.Reader) string {
 	var list []string
 	for n := v.CompactArrayLen(); n > 0 && v.Ok(); n-- {

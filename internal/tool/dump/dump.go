@@ -1,17 +1,17 @@
-// Package dump prints the files of a data directory as text or JSON. Apart from package record, it shares no code
-// with the packages that write them, so it is an independent check of their content.
+// Package dump prints the files in a broker's data directory as text or JSON. It doesn't use the storage code that
+// writes these files, so it serves as an independent check of their contents.
 //
-// The extension of a file name selects the format:
+// The file extension selects the format:
 //
 //	.log, .checkpoint            record batches
 //	.index                       offset index: relative offset int32, position int32
 //	.timeindex                   time index: timestamp int64, relative offset int32
-//	.txnindex                    aborted transactions, 34 bytes each, and in Leat a CRC-32C
-//	.snapshot                    producer state, 46 bytes each after a header of 10 bytes
+//	.txnindex                    aborted transactions, 34 bytes each; Leat appends a CRC-32C
+//	.snapshot                    producer state: a 10-byte header, then 46 bytes per producer
 //
-// Other files are printed as text. The formats are those of Apache Kafka, with big-endian numbers. The name of the
-// directory is the topic. It selects the decoder for the records of `__consumer_offsets`, `__transaction_state` and
-// `__cluster_metadata`.
+// These are Apache Kafka's formats, and all numbers are big-endian. Other files are printed as text. If the directory
+// name shows that a file belongs to `__consumer_offsets`, `__transaction_state` or `__cluster_metadata`, the records
+// are decoded too.
 package dump
 
 import (
@@ -23,10 +23,10 @@ import (
 	"strings"
 )
 
-// ErrDamaged reports invalid data in a file. Everything before it was printed.
+// ErrDamaged means that a file contains invalid data. Everything before the damage has been printed.
 var ErrDamaged = errors.New("file is damaged")
 
-// Options change the output.
+// Options controls the output format.
 type Options struct {
 	// JSON prints one JSON object per line.
 	JSON bool
@@ -34,8 +34,8 @@ type Options struct {
 	HeadersOnly bool
 }
 
-// File decodes the file of that path, which has size bytes, and prints its content. Memory is bounded by the
-// largest batch.
+// File decodes size bytes from file and prints them to w. path determines the format. Segments are read one batch at
+// a time.
 func File(w io.Writer, path string, file io.ReaderAt, size int64, options Options) error {
 	path, err := filepath.Abs(path)
 	if err != nil {

@@ -7,8 +7,8 @@ import (
 	"io"
 )
 
-// entries prints a file with entries of equal size. It ends at an entry of zeros, because an index in use has
-// preallocated space.
+// entries prints a file of fixed-size entries. It stops at the first all-zero entry, where an active index's
+// preallocated space begins.
 func entries(p *printer, file io.ReaderAt, size int64, width int, base int64, decode func([]byte, int64) []field) error {
 	entry := make([]byte, width)
 	for i := int64(0); p.err == nil && (i+1)*int64(width) <= size; i++ {
@@ -34,7 +34,7 @@ func timeEntry(b []byte, base int64) []field {
 	return []field{{"timestamp", timestamp(binary.BigEndian.Uint64(b))}, {"offset", base + int64(binary.BigEndian.Uint32(b[8:]))}}
 }
 
-// abortedEntries prints a transaction index. Leat's end with a checksum, and Kafka's do not.
+// abortedEntries prints a transaction index. Leat appends a checksum to these files, but Kafka doesn't.
 func abortedEntries(p *printer, file io.ReaderAt, size int64) error {
 	const width = 34
 	if size%width != crc32.Size {

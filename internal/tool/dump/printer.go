@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 )
 
-// field is a named value of a line.
+// field is a name and value in an output line.
 type field struct {
 	name  string
 	value any
@@ -26,7 +26,7 @@ type printer struct {
 	err  error
 }
 
-// print prints a line with its type and its fields. depth indents text.
+// print writes one line with the given kind and fields. depth is the indentation level in text output.
 func (p *printer) print(depth int, kind string, fields ...field) {
 	if p.err != nil {
 		return

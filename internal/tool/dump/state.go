@@ -17,7 +17,7 @@ import (
 type state int
 
 const (
-	noState       state = iota // records of clients
+	noState       state = iota // ordinary topics
 	offsetsState               // __consumer_offsets
 	transactState              // __transaction_state
 	metadataState              // __cluster_metadata
@@ -92,7 +92,7 @@ func decodeOffset(r *record.Record) ([]field, error) {
 	return append(fields, field{"metadata", value.Metadata}), nil
 }
 
-// decode lets kmsg decode a value after checking all lengths in it.
+// decode validates the length fields in value, and then decodes it into v.
 func decode(l *wire.Layout, v interface{ ReadFrom([]byte) error }, value []byte) error {
 	if err := l.Check(value); err != nil {
 		return err
@@ -121,7 +121,7 @@ func decodeGroup(r *record.Record) ([]field, error) {
 		field{"leader", value.Leader}, field{"members", members}), nil
 }
 
-// transactionStates maps the number in a record to the state of a transaction.
+// transactionStates lists the transaction state names, indexed by their encoded value.
 var transactionStates = []string{"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence"}
 
 func decodeTransaction(r *record.Record) ([]field, error) {

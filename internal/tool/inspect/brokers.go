@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/logcheck"
 )
 
-// Broker is a broker with its load.
+// Broker describes a broker's state, replica counts and disk usage.
 type Broker struct {
 	ID          int32    `json:"id"`
 	Address     string   `json:"address"`
@@ -36,7 +36,7 @@ const (
 	stateUnreachable = "unreachable" // the metadata lists the broker as running, but it doesn't answer
 )
 
-// LogDir is a log directory, without the sizes that are not known.
+// LogDir describes a log directory. Unknown sizes are nil.
 type LogDir struct {
 	Path  string `json:"path"`
 	Error string `json:"error,omitempty"`
@@ -45,7 +45,7 @@ type LogDir struct {
 	Disk  *int64 `json:"disk_bytes,omitempty"`
 }
 
-// Brokers adds the replicas and the log directories to brokers.
+// Brokers combines broker metadata with each broker's replica counts and log directories.
 func Brokers(brokers []client.BrokerInfo, topics map[string]*client.Topic, dirs []kadm.DescribedLogDir) []*Broker {
 	views := []*Broker{}
 	byID := make(map[int32]*Broker)
@@ -101,7 +101,7 @@ func (v *Broker) add(d kadm.DescribedLogDir) {
 	v.Directories = append(v.Directories, dir)
 }
 
-// Sizes returns the sums over all directories. A sum is nil if no directory has the value.
+// Sizes returns the broker's totals across all log directories. A total is nil if no directory reports that value.
 func (v *Broker) Sizes() (data, free, disk *int64) {
 	add := func(sum, n *int64) *int64 {
 		if sum == nil || n == nil {
@@ -137,11 +137,11 @@ func (v *Broker) UsedPercent() (percent *int64) {
 
 func (v *Broker) diskFull() bool { return v.health != nil && v.health.DiskFull }
 
-// sizesTimeout bounds the wait for the sizes of logs, which are shown beside other data.
+// sizesTimeout limits the wait for log sizes, which are optional and shouldn't hold up the rest of the output.
 const sizesTimeout = 3 * time.Second
 
-// LogDirs returns the log directories of the brokers, with the replicas of these partitions, or of all. It leaves
-// out brokers that do not answer, do not support the request or do not allow it.
+// LogDirs returns the brokers' log directories, with replica sizes for the given partitions, or for all partitions if
+// none are given. Brokers that don't respond or that refuse the request are omitted.
 func LogDirs(ctx context.Context, c *client.Client, partitions []client.Partition) []kadm.DescribedLogDir {
 	ctx, cancel := context.WithTimeout(ctx, sizesTimeout)
 	defer cancel()

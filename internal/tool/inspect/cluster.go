@@ -10,12 +10,12 @@ import (
 	"github.com/leatlog/leat/internal/kafka/logcheck"
 )
 
-// Cluster is what the brokers that answer know about their cluster.
+// Cluster describes a cluster, as reported by its reachable brokers.
 type Cluster struct {
 	Topics  map[string]*client.Topic
 	Brokers []*Broker
 	Dirs    []kadm.DescribedLogDir
-	// Quorum is nil if the cluster doesn't describe it. QuorumErr is set if an outage is the reason.
+	// Quorum is nil if the quorum couldn't be described. QuorumErr is set only if the cause was an outage.
 	Quorum    *Quorum
 	QuorumErr error
 }
@@ -34,7 +34,8 @@ func DescribeCluster(ctx context.Context, c *client.Client, topics map[string]*c
 	cluster.Dirs = LogDirs(ctx, c, nil)
 	cluster.Brokers = Brokers(brokers, topics, cluster.Dirs)
 	addReports(ctx, c, cluster.Brokers)
-	// The quorum comes last. During an election its answer takes seconds, and would delay other answers on its connection.
+	// Describe the quorum last. During an election this request takes seconds, and would block other requests on the same
+	// connection.
 	cluster.Quorum, err = DescribeQuorum(ctx, c)
 	if client.IsOutage(err) {
 		cluster.QuorumErr = err
@@ -42,7 +43,7 @@ func DescribeCluster(ctx context.Context, c *client.Client, topics map[string]*c
 	return cluster, nil
 }
 
-// addReports asks the running brokers for their own assessment.
+// addReports fetches each running broker's health report.
 func addReports(ctx context.Context, c *client.Client, brokers []*Broker) {
 	ctx, cancel := context.WithTimeout(ctx, sizesTimeout)
 	defer cancel()

@@ -1,3 +1,3 @@
-// Package inspect describes brokers, groups, the quorum and records, and plans resets of offsets. The leat command and
-// the console share it. The JSON of its types is part of their documented output.
+// Package inspect describes brokers, groups, the quorum and records, and plans offset resets. It is shared by the
+// leat command and the console. Its types' JSON encodings are part of the documented output of both.
 package inspect

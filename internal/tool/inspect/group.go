@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// Group is a described group.
+// Group describes a consumer group's members and offsets.
 type Group struct {
 	Group       string        `json:"group"`
 	State       string        `json:"state"`
@@ -30,7 +30,7 @@ type Member struct {
 	Partitions []string `json:"partitions"`
 }
 
-// GroupOffset is a partition that a group reads or has read. Unknown values are null.
+// GroupOffset is a group's position in one partition. Unknown values are nil.
 type GroupOffset struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
@@ -60,7 +60,7 @@ func DescribeGroup(ctx context.Context, c *client.Client, name string) (*Group, 
 	return view, err
 }
 
-// groupOffsets returns the progress of a group in all partitions that have a committed offset or a reader.
+// groupOffsets returns a group's position in every partition that has a committed offset or is assigned to a member.
 func groupOffsets(ctx context.Context, c *client.Client, group *client.GroupDescription, reader map[client.Partition]string) ([]GroupOffset, error) {
 	rows := []GroupOffset{}
 	committed, err := c.CommittedSoFar(ctx, group.Group, nil)
@@ -82,7 +82,7 @@ func groupOffsets(ctx context.Context, c *client.Client, group *client.GroupDesc
 	if err != nil {
 		return nil, err
 	}
-	var there []client.Partition // without those that were deleted or have no leader
+	var there []client.Partition // partitions that still exist and have a reachable leader
 	for p := range all {
 		if t, ok := exist[p.Topic]; ok && int(p.Partition) < len(t.Partitions) && c.Reachable(t.Partitions[p.Partition].Leader) {
 			there = append(there, p)
@@ -121,7 +121,7 @@ func groupOffsets(ctx context.Context, c *client.Client, group *client.GroupDesc
 	return rows, nil
 }
 
-// Bounds returns the first offsets of partitions and their ends: with committed, the ends of what is committed.
+// Bounds returns the partitions' start and end offsets. If committed is true, the end is the last stable offset.
 func Bounds(ctx context.Context, c *client.Client, partitions []client.Partition, committed bool) (starts, ends map[client.Partition]int64, err error) {
 	if starts, err = c.ListOffsets(ctx, partitions, client.EarliestOffset, false); err == nil {
 		ends, err = c.ListOffsets(ctx, partitions, client.LatestOffset, committed)
@@ -129,7 +129,8 @@ func Bounds(ctx context.Context, c *client.Client, partitions []client.Partition
 	return starts, ends, err
 }
 
-// KnownBounds is like [Bounds], but partitions that an outage makes unavailable are missing from ends, and are no error.
+// KnownBounds returns the start and end offsets of the available partitions. Unlike [Bounds], it tolerates an outage,
+// and omits unavailable partitions from ends.
 func KnownBounds(ctx context.Context, c *client.Client, partitions []client.Partition, committed bool) (starts, ends map[client.Partition]int64, err error) {
 	starts, err = c.ListOffsets(ctx, partitions, client.EarliestOffset, false)
 	if err == nil || client.IsOutage(err) {
@@ -141,7 +142,7 @@ func KnownBounds(ctx context.Context, c *client.Client, partitions []client.Part
 	return starts, ends, err
 }
 
-// Available returns the partitions that have a reachable leader. Requests about the others would wait in vain.
+// Available returns the partitions that have a reachable leader. Requests for the others would time out.
 func Available(c *client.Client, t *client.Topic) []client.Partition {
 	return slices.DeleteFunc(t.All(), func(p client.Partition) bool { return !c.Reachable(t.Partitions[p.Partition].Leader) })
 }

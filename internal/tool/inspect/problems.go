@@ -21,8 +21,8 @@ type Problem struct {
 	Severity string // status.Critical or status.Warning
 	Title    string
 	Detail   string // may be empty
-	Action   string // has commands between backquotes
-	// Cause says which other view helps to understand the problem.
+	Action   string // may contain commands in backticks
+	// Cause classifies the problem, so that the console can link to a relevant page.
 	Cause Cause
 }
 
@@ -36,11 +36,11 @@ const (
 )
 
 const (
-	// A disk is a problem from diskWarning percent on, as in the rule LeatDiskFilling.
+	// Disk usage thresholds, in percent. diskWarning matches the LeatDiskFilling alert.
 	diskWarning, diskCritical = 90, 97
-	// silentVoter is the time without a message after which a voter is a problem.
+	// silentVoter is how long a voter may be silent before it is reported.
 	silentVoter = 10 * time.Second
-	// namedTopics is the number of topics that a problem names.
+	// namedTopics is the maximum number of topics listed in a problem.
 	namedTopics = 10
 )
 
@@ -76,10 +76,10 @@ func (c *Cluster) quorumProblems() (problems []Problem) {
 	return problems
 }
 
-// NoController is the problem of a quorum without a leader.
+// NoController is the problem reported when the quorum has no leader.
 var NoController = Problem{Severity: status.Critical, Title: "The cluster has no controller",
 	Action: "Failed leaders aren't replaced, and the leaders and replicas shown are the last known ones. Start a majority of the voters. " +
-		"Only if their disks are lost for good, use `leat cluster quorum recover`."}
+		"Use `leat cluster quorum recover` only if their disks are lost for good."}
 
 func (v *Broker) problems() (problems []Problem) {
 	report := func(severity, title, action string) {
@@ -116,15 +116,16 @@ func (v *Broker) problems() (problems []Problem) {
 	return append(problems, disk)
 }
 
-// truncationProblems also counts records of topics that aren't in c.Topics, because a recovered quorum may have forgotten
-// them. It doesn't name those topics, which could also be hidden from the user.
+// truncationProblems reports the records that a broker has truncated and set aside. It counts topics missing from
+// c.Topics too, because a quorum recovery may have lost their metadata. It doesn't name such topics, in case they are
+// missing because the user isn't allowed to see them.
 func (c *Cluster) truncationProblems(b *Broker) []Problem {
 	if len(b.truncated) == 0 {
 		return nil
 	}
 	p := Problem{Severity: status.Critical,
 		Title:  fmt.Sprintf("Broker %d has set aside records of %s", b.ID, english.Plural(len(b.truncated), "partition", "")),
-		Detail: "The cluster lacks these records, although they may have been committed."}
+		Detail: "These records may have been committed, but are missing from the cluster."}
 	dir := "DIR/truncated/TIME/TOPIC-PARTITION"
 	restorable := func(t logcheck.Truncated) bool { return c.Topics[t.Topic] != nil && !metadata.IsInternal(t.Topic) }
 	if i := slices.IndexFunc(b.truncated, restorable); i >= 0 {
@@ -134,7 +135,7 @@ func (c *Cluster) truncationProblems(b *Broker) []Problem {
 	return []Problem{p}
 }
 
-// replicationProblems returns the problems that the metadata of any Kafka cluster shows.
+// replicationProblems returns the problems that can be detected from standard Kafka metadata.
 func (c *Cluster) replicationProblems() []Problem {
 	unreachable := map[int32]bool{}
 	for _, b := range c.Brokers {
@@ -167,7 +168,7 @@ func (c *Cluster) replicationProblems() []Problem {
 			Action: "Clients can neither read nor write them until that broker returns or a controller elects another leader."}),
 		c.ifAny(under, Problem{Severity: status.Warning, Title: "%d under-replicated %s", Cause: Replication,
 			Action: "Check the process, the disk and the network of broker " + strings.Join(slices.Sorted(maps.Keys(behind)), ", ") +
-				". Stop no other broker until the replicas are in sync."}))
+				". Don't stop any other broker until the replicas are in sync."}))
 }
 
 // OutOfSync returns the brokers whose replicas are not in sync.
@@ -210,8 +211,8 @@ func (c *Cluster) reportedProblems() (problems []Problem) {
 			Action: fmt.Sprintf("Add replicas with `leat topic alter TOPIC --replication-factor %d`.", cluster.DefaultReplicas)}))
 }
 
-// ifAny returns the problem if it affects partitions of c.Topics, and names those topics. The problem's title is a format for
-// the number of partitions and the word "partition" or "partitions".
+// ifAny returns p, with the affected topics listed in its Detail, or nil if no topic in c.Topics is affected. p.Title
+// must be a format string that takes a count and the word "partition" or "partitions".
 func (c *Cluster) ifAny(affected health.Partitions, p Problem) []Problem {
 	visible := maps.Clone(affected)
 	maps.DeleteFunc(visible, func(topic string, _ int) bool { return c.Topics[topic] == nil })

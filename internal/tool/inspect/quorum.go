@@ -36,10 +36,10 @@ type Quorum struct {
 	Members       []QuorumMember `json:"members"`
 }
 
-// HasLeader reports whether the cluster has a controller. If it doesn't, q is what one broker last knew.
+// HasLeader reports whether the cluster has a controller. If it doesn't, q holds one broker's last known state.
 func (q *Quorum) HasLeader() bool { return q.Leader >= 0 }
 
-// DescribeQuorum asks the leader of the quorum, or any broker if there is no leader.
+// DescribeQuorum fetches the quorum's state from its leader, or from any broker if there is no leader.
 func DescribeQuorum(ctx context.Context, c *client.Client) (*Quorum, error) {
 	request := kmsg.NewPtrDescribeQuorumRequest()
 	request.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: metadata.ClusterTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
@@ -93,7 +93,8 @@ func DescribeQuorum(ctx context.Context, c *client.Client) (*Quorum, error) {
 	return d, nil
 }
 
-// AnswerError returns the error in a response, with the broker's message, or nil.
+// AnswerError converts a response's error code and message into an error prefixed with action. It returns nil if code
+// is 0.
 func AnswerError(action string, code int16, message *string) error {
 	err := kerr.ErrorForCode(code)
 	if err == nil {

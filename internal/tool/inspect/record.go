@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// Record is a record in the JSON of `leat consume` and `leat produce`.
-// Bytes that are not valid UTF-8 are in a separate field, as base64.
+// Record is the JSON form of a record, as used by `leat consume` and `leat produce`. A key or value that isn't valid
+// UTF-8 is stored in the corresponding Base64 field instead.
 type Record struct {
 	Topic       string   `json:"topic"`
 	Partition   int32    `json:"partition"`
@@ -22,7 +22,7 @@ type Record struct {
 	Value       *string  `json:"value"`
 	ValueBase64 []byte   `json:"value_base64,omitempty"`
 	Headers     []Header `json:"headers,omitempty"`
-	// DecodedKey and DecodedValue are the JSON for bytes that have a schema. [ParseJSON] ignores them.
+	// DecodedKey and DecodedValue hold the JSON form of schema-encoded data. [ParseJSON] ignores them.
 	DecodedKey   json.RawMessage `json:"decoded_key,omitempty"`
 	DecodedValue json.RawMessage `json:"decoded_value,omitempty"`
 }
@@ -39,7 +39,7 @@ func AppendJSON(dst []byte, topic string, partition int32, r *plan.Record) ([]by
 	return AppendDecodedJSON(dst, topic, partition, r, nil, nil)
 }
 
-// AppendDecodedJSON is [AppendJSON] with the JSON for the key and the value, each of which can be nil.
+// AppendDecodedJSON appends a [Record] as one line, including the decoded key and value. Either may be nil.
 func AppendDecodedJSON(dst []byte, topic string, partition int32, r *plan.Record, key, value []byte) ([]byte, error) {
 	v := Record{Topic: topic, Partition: partition, Offset: r.Offset, Timestamp: r.Timestamp, DecodedKey: key, DecodedValue: value}
 	v.Key, v.KeyBase64 = textOrBytes(r.Key)
@@ -63,7 +63,7 @@ func textOrBytes(b []byte) (*string, []byte) {
 	return &s, nil
 }
 
-// recordLine is a Record in the input. Fields that may be missing are pointers.
+// recordLine is used for parsing a Record. It shadows the fields whose absence must be detected.
 type recordLine struct {
 	Record
 	Partition *int32    `json:"partition"`
@@ -84,8 +84,8 @@ func (v *valueJSON) UnmarshalJSON(b []byte) error {
 	return json.Unmarshal(b, &v.text)
 }
 
-// ParseJSON reads a line that AppendJSON has written. The partition is -1 if the line has none. A record
-// without a timestamp gets the time now.
+// ParseJSON parses a line written by AppendJSON. If the line omits them, the partition defaults to -1 and the
+// timestamp to now.
 func ParseJSON(line []byte, now int64) (r plan.Record, partition int32, err error) {
 	var v recordLine
 	d := json.NewDecoder(bytes.NewReader(line))
@@ -113,7 +113,7 @@ func ParseJSON(line []byte, now int64) (r plan.Record, partition int32, err erro
 	return r, partition, nil
 }
 
-// bytesOf reverses textOrBytes.
+// bytesOf returns text as bytes if it is set, and otherwise returns encoded.
 func bytesOf(text *string, encoded []byte) []byte {
 	if text != nil {
 		return []byte(*text)

@@ -29,7 +29,8 @@ const (
 	ByRecords
 )
 
-// ParseTarget reads a position as users write it. A time without a zone is in that of now.
+// ParseTarget parses a position such as "start", "42", "-10", "1h" or "2026-01-31". A time without a zone is
+// interpreted in now.Location().
 func ParseTarget(to string, now time.Time) (Target, error) {
 	switch to {
 	case "start":
@@ -51,10 +52,10 @@ func ParseTarget(to string, now time.Time) (Target, error) {
 			return Target{ToTime, at.UnixMilli()}, nil
 		}
 	}
-	return Target{}, fmt.Errorf("invalid position %q: use start, end, an offset, +N, -N, a time such as 2026-01-31T15:04:05Z, or a time ago such as 1h30m", to)
+	return Target{}, fmt.Errorf("invalid position %q: use start, end, an offset, +N, -N, a time such as 2026-01-31T15:04:05Z, or a duration such as 1h30m for 90 minutes ago", to)
 }
 
-// Move is a change of one committed offset. From is -1 if there was none.
+// Move is a change to one committed offset. From is -1 if no offset was committed.
 type Move struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
@@ -62,7 +63,8 @@ type Move struct {
 	To        int64  `json:"to"`
 }
 
-// PlanReset returns what a reset of partitions with these committed offsets changes. It sorts partitions.
+// PlanReset computes the moves that would take a group from its committed offsets to the target. It sorts partitions
+// in place.
 func PlanReset(ctx context.Context, c *client.Client, group string, committed map[client.Partition]client.Offset, partitions []client.Partition, to Target) ([]Move, error) {
 	slices.SortFunc(partitions, client.Partition.Compare)
 	starts, ends, err := Bounds(ctx, c, partitions, false)
@@ -97,7 +99,7 @@ func PlanReset(ctx context.Context, c *client.Client, group string, committed ma
 	return moves, nil
 }
 
-// Reset commits the offsets of a plan.
+// Reset commits the offsets computed by [PlanReset].
 func Reset(ctx context.Context, c *client.Client, group string, moves []Move) error {
 	offsets := make(map[client.Partition]client.Offset)
 	for _, m := range moves {
@@ -106,8 +108,8 @@ func Reset(ctx context.Context, c *client.Client, group string, moves []Move) er
 	return c.CommitOffsets(ctx, group, offsets)
 }
 
-// RefuseMove returns an error if a group belongs to a stream app. With other offsets the app would
-// count records twice or leave some out.
+// RefuseMove returns an error if a group belongs to a stream app. Moving an app's offsets would make it skip records
+// or count them twice.
 func RefuseMove(ctx context.Context, c *client.Client, group string) error {
 	is, err := plantopic.IsApp(ctx, c, group)
 	if err == nil && is {

@@ -26,29 +26,30 @@ import (
 
 const (
 	defaultMaxBytes = 10 << 30
-	// A broker frees only whole segments, and never the last one of a partition. smallestSegment has room for any batch.
+	// Bounds for the segment size. Segments should be small, because a broker frees only whole segments, and never a
+	// partition's active one. smallestSegment is large enough for any batch.
 	smallestSegment, largestSegment = 2 << 20, 64 << 20
 	measureInterval                 = time.Second
 )
 
-// queue is a topic in which samples or results wait.
+// queue is a topic that buffers samples or results.
 type queue struct {
-	// readers are the apps that have to read it.
+	// readers lists the apps that must read a record before it can be deleted.
 	readers []string
-	// keep is how long the records stay that all of them have read.
+	// keep is the retention time for records that every reader has read.
 	keep time.Duration
-	// ofSink is set if an app creates the topic and sets its retention.
+	// ofSink is set for a sink's topic. The app creates such topics and manages their retention settings.
 	ofSink bool
 }
 
-// queues returns the queues by their topics.
+// queues returns the queues, keyed by topic name.
 func (f *File) queues() map[string]queue {
 	apps := []string{f.name}
 	for _, rule := range f.backfill {
 		apps = append(apps, f.name+"."+rule)
 	}
 	queues := map[string]queue{f.samples().Name: {readers: apps, keep: f.retention}}
-	for _, to := range f.remotes { // nothing reads these samples again
+	for _, to := range f.remotes { // pass-through samples are never reread, so keep them only briefly
 		keep := min(f.retention, time.Minute)
 		queues[f.passing().Name] = queue{readers: apps[:1], keep: keep}
 		queues[plan.SinkTopic(f.name, to.passName())] = queue{apps[:1], keep, true}
@@ -64,24 +65,27 @@ func (f *File) queues() map[string]queue {
 	return queues
 }
 
-// leastMaxBytes is the limit of which the last segments of all partitions take half.
+// leastMaxBytes returns the lowest allowed samples.max_bytes: twice the space needed for every partition's active
+// segment.
 func (f *File) leastMaxBytes() int64 {
 	return 2 * smallestSegment * int64(f.partitions*len(f.queues()))
 }
 
-// disk deletes the old records of the queues, and stops the senders when the queues are full. The retention of the brokers cannot do
-// that, because it also deletes records that are still waiting. All processes do the same, and need not know of each other.
+// disk enforces the queues' retention and size limit. It deletes old records, and rejects new samples when the queues
+// are full. Broker retention isn't suitable, because it would also delete unprocessed records. Every process runs
+// this logic independently, without coordination.
 type disk struct {
 	file   atomic.Pointer[File]
 	client *client.Client
 	log    zerolog.Logger
-	// full has the answer for senders while there is no room, and is nil otherwise.
+	// full holds the error to return to senders while the queues are full, and is nil otherwise.
 	full        atomic.Pointer[error]
 	used, limit prometheus.Gauge
-	// nearlyFull is set while the queues have more than 90% of their limit.
+	// nearlyFull is set while the queues exceed 90% of their size limit.
 	nearlyFull atomic.Bool
 
-	// settings has what the topics have been given. expired is when old records were last deleted, and logged when a message was.
+	// settings holds the configuration last applied to each topic. expired is when old records were last deleted. logged
+	// records when each rate-limited message was last logged.
 	settings map[string]map[string]string
 	expired  time.Time
 	logged   map[string]time.Time
@@ -89,8 +93,8 @@ type disk struct {
 
 func newDisk(config stream.Config, f *File) (d *disk, err error) {
 	d = &disk{log: config.Logger, settings: map[string]map[string]string{}, logged: map[string]time.Time{},
-		used:  prometheus.NewGauge(prometheus.GaugeOpts{Name: "leat_rollup_disk_bytes", Help: "Size of the topics in which samples and results wait, without replicas."}),
-		limit: prometheus.NewGauge(prometheus.GaugeOpts{Name: "leat_rollup_disk_limit_bytes", Help: "Size of these topics at which senders get the status 503."})}
+		used:  prometheus.NewGauge(prometheus.GaugeOpts{Name: "leat_rollup_disk_bytes", Help: "Size of the topics that buffer samples and results, counting one replica per partition."}),
+		limit: prometheus.NewGauge(prometheus.GaugeOpts{Name: "leat_rollup_disk_limit_bytes", Help: "Size limit for the topics that buffer samples and results. At the limit, senders receive HTTP 503."})}
 	d.file.Store(f)
 	if err := errors.Join(config.Metrics.Register(d.used), config.Metrics.Register(d.limit)); err != nil {
 		return nil, err
@@ -105,7 +109,7 @@ func (d *disk) run(ctx context.Context) {
 	for tick := time.Tick(measureInterval); ; {
 		limited, cancel := context.WithTimeout(ctx, time.Minute)
 		if err := d.tidy(limited, d.file.Load()); err != nil && ctx.Err() == nil {
-			d.seldom(d.log.Warn().Err(err), "old samples may not be deleted, and the topics can grow beyond samples.max_bytes")
+			d.seldom(d.log.Warn().Err(err), "could not delete old samples, so the topics may grow beyond samples.max_bytes")
 		}
 		cancel()
 		select {
@@ -124,10 +128,10 @@ func (d *disk) seldom(e *zerolog.Event, message string) {
 	}
 }
 
-// extent has the offsets of a partition. All readers have read the records before read.
+// extent holds a partition's start and end offsets. read is the offset that the slowest reader has reached.
 type extent struct{ start, read, end int64 }
 
-// tidy deletes what it may, and decides whether there is room for more samples.
+// tidy deletes the records that are no longer needed, and decides whether there is room for more samples.
 func (d *disk) tidy(ctx context.Context, f *File) error {
 	queues := f.queues()
 	topics, err := d.client.Topics(ctx, slices.Collect(maps.Keys(queues))...) // an app may not have created its topics yet
@@ -154,7 +158,8 @@ func (d *disk) tidy(ctx context.Context, f *File) error {
 	return errors.Join(append(failed, d.makeRoom(ctx, f.maxBytes, queues, partitions))...)
 }
 
-// configure turns off the retention of the brokers for a topic, and gives it segments that can be deleted in time.
+// configure disables broker retention for a topic, and makes its segments small enough that deleting records frees
+// space promptly.
 func (d *disk) configure(ctx context.Context, topic string, q queue, segmentBytes int64) error {
 	set := map[string]string{"segment.bytes": strconv.FormatInt(min(max(segmentBytes, smallestSegment), largestSegment), 10)}
 	if !q.ofSink {
@@ -166,8 +171,8 @@ func (d *disk) configure(ctx context.Context, topic string, q queue, segmentByte
 		return nil
 	}
 	err := d.client.AlterConfigs(ctx, client.TopicResource(topic), set)
-	if errors.Is(err, client.ErrInvalidConfig) { // managed clusters have lower bounds for segments
-		d.log.Warn().Err(err).Str("topic", topic).Msg("the cluster does not allow small segments, so deleted samples stay longer on its disks")
+	if errors.Is(err, client.ErrInvalidConfig) { // managed clusters enforce minimum segment settings
+		d.log.Warn().Err(err).Str("topic", topic).Msg("the cluster does not allow small segments, so deleted samples will stay on disk longer")
 		err = d.client.AlterConfigs(ctx, client.TopicResource(topic), map[string]string{"retention.ms": "-1", "retention.bytes": "-1"})
 	}
 	if err != nil {
@@ -205,7 +210,7 @@ func (d *disk) extents(ctx context.Context, queues map[string]queue, partitions 
 	return extents, nil
 }
 
-// expire deletes the records that are read and old enough.
+// expire deletes the records that have been read and are past their retention time.
 func (d *disk) expire(ctx context.Context, queues map[string]queue, partitions []client.Partition) error {
 	extents, err := d.extents(ctx, queues, partitions)
 	if err != nil {
@@ -235,14 +240,14 @@ func (d *disk) expire(ctx context.Context, queues map[string]queue, partitions [
 	return d.client.DeleteRecords(ctx, before)
 }
 
-// makeRoom deletes records that are read, the oldest first, while the queues have more than three quarters of their limit.
+// makeRoom deletes records that have already been read, oldest first, until the queues are below 75% of their limit.
 func (d *disk) makeRoom(ctx context.Context, limit int64, queues map[string]queue, partitions []client.Partition) error {
 	var extents map[client.Partition]extent
 	var failed error
-	for part := int64(4); ; part /= 2 { // a quarter, half of the rest, and then all
+	for part := int64(4); ; part /= 2 { // delete a quarter, then half of the rest, then everything
 		sizes, used := d.sizes(ctx, partitions)
 		if len(sizes) == 0 {
-			return errors.New("the brokers do not tell the sizes of the topics: allow the operation Describe on the cluster")
+			return errors.New("the brokers did not report topic sizes: allow the Describe operation on the cluster")
 		}
 		d.used.Set(float64(used))
 		d.limit.Set(float64(limit))
@@ -267,7 +272,7 @@ func (d *disk) makeRoom(ctx context.Context, limit int64, queues map[string]queu
 	}
 }
 
-// sizes returns the bytes of the largest replica of each partition, and their sum.
+// sizes returns the size in bytes of each partition's largest replica, and the total.
 func (d *disk) sizes(ctx context.Context, partitions []client.Partition) (sizes map[client.Partition]int64, sum int64) {
 	sizes = map[client.Partition]int64{}
 	for _, dir := range inspect.LogDirs(ctx, d.client, partitions) {
@@ -280,8 +285,9 @@ func (d *disk) sizes(ctx context.Context, partitions []client.Partition) (sizes 
 	return sizes, sum
 }
 
-// decide sets full. Only a backlog stops the senders, because it can shrink. The last segment of a partition, which can be large if it is
-// from before the limit, is freed only after further records have come.
+// decide updates d.full. Senders are rejected only if partitions with unread records account for at least half of the
+// limit, because a backlog will drain by itself. Otherwise, rejecting them could deadlock: a large active segment,
+// perhaps created before the limit was set, can't be freed until more records arrive.
 func (d *disk) decide(used, limit int64, sizes map[client.Partition]int64, extents map[client.Partition]extent) {
 	waiting := int64(0)
 	byTopic := map[string]int64{}
@@ -301,10 +307,10 @@ func (d *disk) decide(used, limit int64, sizes map[client.Partition]int64, exten
 		}
 		return
 	}
-	err := fmt.Errorf("the topics have reached their limit of %s, mostly with records that wait in %s: check the targets and the rules, or raise samples.max_bytes",
+	err := fmt.Errorf("the topics have reached their limit of %s, mostly because of the backlog in %s: check the targets and the rules, or raise samples.max_bytes",
 		humanize.IBytes(uint64(limit)), largest)
 	if d.full.Swap(&err) == nil {
-		d.log.Error().Err(err).Msg("senders get the status 503 and have to keep their samples")
+		d.log.Error().Err(err).Msg("refusing samples with status 503; senders must retry later")
 	}
 }
 

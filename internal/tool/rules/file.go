@@ -1,4 +1,5 @@
-// Package rules reads the file of `leat rollup`, and runs what it describes. docs/guides/metrics.md explains the file.
+// Package rules implements `leat rollup`: it parses a rules file and builds the program that runs it. See
+// docs/guides/metrics.md for a guide to the file.
 package rules
 
 import (
@@ -19,11 +20,11 @@ import (
 	"github.com/leatlog/leat/topology/rollup"
 )
 
-// File is a valid file of rules.
+// File is a parsed and validated rules file.
 type File struct {
 	path   string
 	getenv func(string) string
-	// name is that of the app, and begins the names of its topics.
+	// name is the app ID, which is also the prefix of the app's topic names.
 	name       string
 	listen     string
 	receiver   metrics.Config
@@ -31,17 +32,18 @@ type File struct {
 	retention  time.Duration
 	maxBytes   int64
 	rollup     rollup.Config
-	// backfill has the names of the rules that run in an app of their own.
+	// backfill names the rules that have backfill enabled. Each runs in a separate app.
 	backfill []string
 
 	remotes     []remote
 	page, topic bool
 	files       string
-	// dropped has the names of removed servers whose waiting results may be lost.
+	// dropped names the removed servers whose unsent results may be discarded.
 	dropped []string
 }
 
-// Load reads a file. Its error has a line for each mistake. getenv returns the values for ${NAME}.
+// Load reads and validates a rules file. The error lists every mistake, one per line. getenv supplies the values for
+// ${NAME} references.
 func Load(path string, getenv func(string) string) (*File, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -104,7 +106,7 @@ func parse(path string, text []byte, getenv func(string) string) (*File, error) 
 		if m.Rule >= 0 {
 			in = rules[m.Rule]
 		}
-		// A value that could not be read, or a misspelled key, has been reported already.
+		// Skip mistakes that follow from an unparsable value or a misspelled key, which have already been reported.
 		at := in.values[key]
 		unreported := (at != nil && !r.failed[at]) || (at == nil && !in.faulty)
 		if unreported {
@@ -143,7 +145,7 @@ func (f *File) readRule(r *reader, n node) section {
 			name := r.text(item)
 			names = append(names, name)
 			if strings.ContainsAny(name, ", ()") {
-				r.complain(item, "%q is not the name of a label: write the labels in square brackets, like [job, status]", name)
+				r.complain(item, "%q is not a label name: write the labels in square brackets, like [job, status]", name)
 			}
 		}
 		return names
@@ -172,10 +174,10 @@ func (f *File) readRule(r *reader, n node) section {
 		f.backfill = append(f.backfill, rule.Name)
 	}
 	if keepInput && rule.As == "{metric}" && len(rule.RelabelResults) == 0 {
-		r.complain(s.values["keep_input"], "the input and the results would have the same name, so each sum would be twice as high: remove keep_input, or choose another name")
+		r.complain(s.values["keep_input"], "the input and the results would have the same name, so each sum would be doubled: remove keep_input, or choose another name")
 	}
 	if backfill && rule.As == "{metric}" && len(rule.RelabelResults) == 0 {
-		r.complain(s.values["backfill"], "a server already has this metric for the past, and the results would be mixed with it: remove backfill, or choose another name")
+		r.complain(s.values["backfill"], "the server already has past samples of this metric, and the results would be mixed with them: remove backfill, or choose another name")
 	}
 	if keepInput {
 		f.receiver.Pass.Rules = append(f.receiver.Pass.Rules, rule.Name)
@@ -183,7 +185,7 @@ func (f *File) readRule(r *reader, n node) section {
 	return s
 }
 
-// readRelabel reads a relabel_config of Prometheus, in which a text can be empty.
+// readRelabel reads a Prometheus relabel_config. Unlike elsewhere in the file, some values may be empty.
 func readRelabel(r *reader, n node) (step rollup.Relabel) {
 	text := func(n node) string {
 		if n.Kind == yaml.ScalarNode && n.Value == "" {
@@ -203,7 +205,7 @@ func readRelabel(r *reader, n node) (step rollup.Relabel) {
 	return step
 }
 
-// keyOfField turns the name of a field of rollup.Config or rollup.Rule into its key.
+// keyOfField adds the underscores needed to turn a rollup.Config or rollup.Rule field name into its YAML key.
 var keyOfField = strings.NewReplacer("MaxDelay", "max_delay", "Relabel", "relabel_")
 
 var outputs = []string{string(rollup.Sum), string(rollup.Count), string(rollup.Min), string(rollup.Max), string(rollup.Avg), string(rollup.Last),
@@ -223,16 +225,17 @@ func (f *File) readSend(r *reader, n node) {
 	}
 }
 
-// name reads a name that becomes a part of the names of topics.
+// name reads a name that will be used in topic names.
 func (r *reader) name(n node) string {
 	name := r.text(n)
 	if (!plan.ValidName(name) || len(name) > 60) && !r.failed[n] {
-		r.complain(n, "%q cannot be a part of the name of a topic: use up to 60 letters, digits, '.', '_' and '-'", name)
+		r.complain(n, "%q cannot be used in a topic name: use up to 60 letters, digits, '.', '_' and '-'", name)
 	}
 	return name
 }
 
-// err returns the mistakes in the order of their lines, or nil. It does not quote the lines, which can have secrets.
+// err returns the mistakes sorted by line number, or nil. It doesn't quote the lines, because they may contain
+// secrets.
 func (r *reader) err(path string) error {
 	if len(r.mistakes) == 0 {
 		return nil

@@ -14,26 +14,27 @@ import (
 	"github.com/leatlog/leat/topology/rollup"
 )
 
-// This file remembers across restarts which series have passed through.
+// This file remembers across restarts which series were being passed through.
 //
-// Suppose that a new rule adds up a gauge under its own name. The server shows the series of the pods for five more minutes, next to
-// their sum, unless they get stale markers. After a reload, the former receiver knows which series these are. After a restart there is
-// none, so each process notes its settings in the plan topic of the app.
+// Suppose that a new rule sums a per-pod gauge and keeps the gauge's name. Unless the per-pod series are ended with
+// stale markers, the server will show them next to their sum for five more minutes. After a reload, the previous
+// receiver knows which series need markers. After a restart there is no previous receiver, so each process records
+// its pass-through settings in the app's plan topic.
 
-// passSettings say which series pass through.
+// passSettings determines which series pass through.
 type passSettings struct {
-	// Matches has the selectors of the rules by their names. The other fields are those of metrics.PassThrough.
+	// Matches maps rule names to their selectors. The other fields mirror metrics.PassThrough.
 	Matches    map[string]string
 	Unselected bool
 	Rules      []string
 }
 
-// longestDeploy is the time for which other processes can still have settings that were replaced.
+// longestDeploy is how long other processes may keep running with the previous settings during a rolling deploy.
 const longestDeploy = 30 * time.Minute
 
 func (f *File) passingKey() string { return f.name + "/passing" }
 
-// encodePassing returns the settings of the file, or nil if nothing passes.
+// encodePassing encodes the file's pass-through settings. It returns nil if nothing passes through.
 func (f *File) encodePassing() []byte {
 	if !f.passes() {
 		return nil
@@ -42,11 +43,12 @@ func (f *File) encodePassing() []byte {
 	for _, r := range f.rollup.Rules {
 		p.Matches[r.Name] = r.Match
 	}
-	encoded, _ := json.Marshal(p) // it has only texts
+	encoded, _ := json.Marshal(p) // encoding these types can't fail
 	return encoded
 }
 
-// recentPassing returns the settings that a process may have had lately, the newest last. There is always one, which can be nil.
+// recentPassing returns the pass-through settings that may have been in use recently, oldest first. The list is never
+// empty. A nil entry means that nothing passed through.
 func (f *File) recentPassing(ctx context.Context, c *client.Client) ([][]byte, error) {
 	recent := [][]byte{nil}
 	topic := plan.ManifestTopicName(f.name)
@@ -66,7 +68,7 @@ func (f *File) recentPassing(ctx context.Context, c *client.Client) ([][]byte, e
 	return recent, err
 }
 
-// notePassing records the settings of the file, unless they are the last ones.
+// notePassing writes the file's pass-through settings to the plan topic if they have changed.
 func (f *File) notePassing(ctx context.Context, c *client.Client) error {
 	recent, err := f.recentPassing(ctx, c)
 	if err != nil || bytes.Equal(recent[len(recent)-1], f.encodePassing()) {
@@ -75,7 +77,8 @@ func (f *File) notePassing(ctx context.Context, c *client.Client) error {
 	return plantopic.Write(ctx, c, f.name, f.passingKey(), f.encodePassing(), time.Now())
 }
 
-// predecessor returns a receiver that stands for the recent settings other than those of the file, or nil if there are none.
+// predecessor reconstructs the previous receiver from recently recorded settings. It returns nil if none of them
+// differ from f's.
 func (p *port) predecessor(ctx context.Context, c *client.Client, f *File) (last *metrics.Receiver, err error) {
 	recent, err := f.recentPassing(ctx, c)
 	if err != nil {

@@ -16,21 +16,22 @@ import (
 	"github.com/leatlog/leat/stream/program"
 )
 
-// port serves the senders. It has connections to the cluster of its own, so a reload interrupts no request.
+// port is the endpoint that receives samples. It has its own cluster connections, so reloading the rules doesn't
+// interrupt requests.
 type port struct {
 	changes          chan *setup
 	handler          atomic.Pointer[http.ServeMux]
 	samples, passing metrics.Writer
 	receiver         *metrics.Receiver
-	// hasPassed is set if samples have passed through, also before the start.
+	// hasPassed is set if pass-through has been enabled at some point, including shortly before this process started.
 	hasPassed bool
-	// retire ends the work of the present receiver in the background.
+	// retire stops the current receiver's background work.
 	retire func()
 	// disk is nil until serve has started.
 	disk atomic.Pointer[disk]
 }
 
-// setup is a file with the page of its results.
+// setup pairs a rules file with the scrape page that serves its results.
 type setup struct {
 	*File
 	latest metrics.Page
@@ -38,7 +39,8 @@ type setup struct {
 
 func newPort() *port { return &port{changes: make(chan *setup), retire: func() {}} }
 
-// changeWhenReady makes the port follow a file as soon as its rules run. If they are refused, the senders notice nothing of it.
+// changeWhenReady switches the port to a new rules file once the rules are running. If the deploy is refused, the
+// port keeps the previous file and senders are unaffected.
 func (p *port) changeWhenReady(ctx context.Context, r *program.Running, s *setup) error {
 	status.AddCheck(r.App, p.problems)
 	if err := r.AwaitReady(ctx); err != nil {
@@ -60,7 +62,7 @@ func (p *port) problems() []status.Problem {
 	return nil
 }
 
-// serve serves the port until ctx ends. current is the file at the start.
+// serve accepts samples until ctx is done. current is the initial configuration.
 func (p *port) serve(ctx context.Context, r *program.Running, current *setup) error {
 	writer, err := stream.NewWriter(r.Config, current.samples())
 	if err != nil {
@@ -84,14 +86,15 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 	watching.Go(func() { disk.run(ctx) })
 	p.samples = limited{writer, disk}
 	p.passing = limited{passing, disk}
-	// This receiver only has the connections. The first one would keep its series in memory for ever.
+	// Use a separate receiver just to serve the connections. If the first real receiver served them, its series would
+	// stay in memory after a reload.
 	server, err := metrics.NewReceiver(p.samples, metrics.Config{KeyStore: current.receiver.KeyStore, Logger: r.Config.Logger})
 	if err != nil {
 		return err
 	}
 	warn := func(err error) {
 		if err != nil && ctx.Err() == nil {
-			r.Config.Logger.Warn().Err(err).Msg("series that stop passing through with a restart may get no stale markers, so queries can see them for five more minutes")
+			r.Config.Logger.Warn().Err(err).Msg("series that stop passing through after a restart may not receive stale markers, so they may appear in queries for five more minutes")
 		}
 	}
 	p.receiver, err = p.predecessor(ctx, disk.client, current.File)
@@ -127,7 +130,7 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 	}
 }
 
-// follow passes the next requests to a new receiver for a file.
+// follow creates a receiver for s and routes all further requests to it.
 func (p *port) follow(ctx context.Context, r *program.Running, s *setup, address net.Addr) error {
 	config := s.receiver
 	config.Rollup = s.rollup
@@ -166,12 +169,12 @@ func (p *port) follow(ctx context.Context, r *program.Running, s *setup, address
 		}
 	}
 	if tcp, ok := address.(*net.TCPAddr); ok && !tcp.IP.IsLoopback() && config.Token == "" {
-		config.Logger.Warn().Stringer("address", address).Msg("every host that reaches this port can send samples: set receive.token")
+		config.Logger.Warn().Stringer("address", address).Msg("any host that can reach this port can send samples: set receive.token")
 	}
 	return nil
 }
 
-// replacing registers metrics in the place of those with the same names.
+// replacing is a Registerer that replaces any existing metrics with the same names.
 type replacing struct{ prometheus.Registerer }
 
 func (r replacing) Register(c prometheus.Collector) error {

@@ -20,11 +20,11 @@ import (
 
 type node = *yaml.Node
 
-// reader reads the nodes of a YAML document, and collects all mistakes with their lines. Its methods return a zero value after one.
+// reader walks a YAML document, collecting every mistake and its line number instead of stopping at the first.
 type reader struct {
 	getenv   func(string) string
 	mistakes []mistake
-	// failed has the nodes with a mistake in them.
+	// failed marks the nodes that contain a mistake.
 	failed map[node]bool
 }
 
@@ -38,7 +38,7 @@ func (r *reader) complain(n node, format string, arguments ...any) {
 	r.failed[n] = true
 }
 
-// document returns the root of the only document in a text.
+// document parses text, which must contain exactly one YAML document, and returns its root node.
 func (r *reader) document(text []byte) (node, error) {
 	r.failed = map[node]bool{}
 	var document yaml.Node
@@ -61,10 +61,10 @@ func resolved(n node) node {
 	return n
 }
 
-// fields has the function that reads the value of each key.
+// fields maps each allowed key to the function that reads its value.
 type fields map[string]func(node)
 
-// section is a mapping that has been read. faulty is set if that has found a mistake.
+// section is a parsed YAML mapping. faulty is set if it contains a mistake.
 type section struct {
 	node   node
 	values map[string]node
@@ -79,7 +79,7 @@ func (r *reader) section(n node, known fields) section {
 		case read == nil:
 			r.complain(key, "unknown key %q: %s", key.Value, suggest(key.Value, slices.Sorted(maps.Keys(known))))
 		case s.values[key.Value] != nil:
-			r.complain(key, "the key %s is there twice: remove one", key.Value)
+			r.complain(key, "the key %s appears twice: remove one", key.Value)
 		default:
 			found := len(r.mistakes)
 			read(value)
@@ -126,7 +126,7 @@ func (r *reader) each(read func(node)) func(node) {
 func (r *reader) text(n node) string {
 	switch {
 	case n.Kind == yaml.MappingNode && n.Style == yaml.FlowStyle:
-		r.complain(n, "YAML takes a value that begins with { for a mapping: put it in single quotes")
+		r.complain(n, "YAML treats a value that begins with { as a mapping: put it in single quotes")
 	case n.Kind != yaml.ScalarNode:
 		r.complain(n, "expected a single value here")
 	case n.Tag == "!!null" || n.Value == "":
@@ -137,14 +137,16 @@ func (r *reader) text(n node) string {
 
 var (
 	variable = regexp.MustCompile(`\$\{\w+\}`)
-	// otherVariable matches the notations of shells and of Kubernetes. Taken as it is, one would be a token that everybody can guess.
+	// otherVariable matches unsupported variable syntax from shells and Kubernetes, such as $TOKEN and $(TOKEN). If taken
+	// literally, such a value would become an easily guessed token.
 	otherVariable = regexp.MustCompile(`^\$(?:([A-Z_][A-Z0-9_]*)|\((\w+)\)|\{(\w+):.*\})$`)
 )
 
-// expanded is text with the values of environment variables. An empty one is a mistake, because a port would be left without its token.
+// expanded reads a string and substitutes environment variables. An empty variable is a mistake, because it could
+// silently leave a port without a token.
 func (r *reader) expanded(n node) string {
 	if found := otherVariable.FindStringSubmatch(n.Value); found != nil {
-		r.complain(n, "this is not the notation for an environment variable: write ${%s}", strings.Join(found[1:], ""))
+		r.complain(n, "unsupported syntax for an environment variable: write ${%s}", strings.Join(found[1:], ""))
 	}
 	return variable.ReplaceAllStringFunc(r.text(n), func(reference string) string {
 		name := reference[2 : len(reference)-1]
@@ -155,7 +157,8 @@ func (r *reader) expanded(n node) string {
 	})
 }
 
-// scalar reads a value with a function that reports whether it is valid. want describes valid values.
+// scalar reads a value using parse, which reports whether the text is valid. want describes the valid values for the
+// error message.
 func scalar[T any](r *reader, n node, want string, parse func(string) (T, bool)) T {
 	value, valid := parse(r.text(n))
 	if !valid && !r.failed[n] {
@@ -196,7 +199,7 @@ func (r *reader) duration(n node) time.Duration {
 	})
 }
 
-// choice reads one of several words.
+// choice reads a value that must be one of choices.
 func (r *reader) choice(n node, what string, choices []string) string {
 	word := r.text(n)
 	if !slices.Contains(choices, word) && !r.failed[n] {
@@ -205,7 +208,7 @@ func (r *reader) choice(n node, what string, choices []string) string {
 	return word
 }
 
-// synonyms has the words that users know from other tools.
+// synonyms maps terms that users know from other tools to their equivalents here.
 var synonyms = map[string]string{
 	"interval": "every", "intervals": "every", "window": "every", "expr": "match", "record": "name", "group_by": "by", "groups": "rules",
 	"average": "avg", "mean": "avg", "sum_samples": "sum", "count_samples": "count", "count_series": "series", "rate_sum": "rate",
@@ -228,7 +231,7 @@ func suggest(word string, choices []string) string {
 
 var percentile = regexp.MustCompile(`^(p\d+|quantile.*|median)$`)
 
-// distance returns the number of letters to insert, delete or replace to turn one word into another (Levenshtein).
+// distance returns the Levenshtein distance between a and b.
 func distance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/stream/metrics"
 )
 
-// remote is a server that gets the results by remote write.
+// remote is a server that receives the results through Prometheus remote write.
 type remote struct {
 	name, url string
 	options   []metrics.RemoteWriteOption
@@ -69,11 +69,11 @@ func (f *File) readRemote(r *reader, n node) {
 	case err != nil:
 		r.complain(cmp.Or(s.values["url"], n), "%v", err)
 	case logins > 1:
-		r.complain(n, "the server has several ways to log in: keep one of token, basic_auth, authorization, oauth2 and the header Authorization")
+		r.complain(n, "the server has several authentication methods: keep only one of token, basic_auth, authorization, oauth2 and the Authorization header")
 	case slices.ContainsFunc(f.remotes, func(other remote) bool {
 		return other.name == to.name || other.passName() == to.name || other.name == to.passName()
 	}):
-		r.complain(n, "an earlier server is called %q too: give each a name, which identifies the results that wait for it", to.name)
+		r.complain(n, "an earlier server is also called %q: give each server a unique name, which identifies its queue of unsent results", to.name)
 	default:
 		if err := to.connect(client); err != nil {
 			r.complain(n, "%v", err)
@@ -82,7 +82,7 @@ func (f *File) readRemote(r *reader, n node) {
 	f.remotes = append(f.remotes, to)
 }
 
-// connect gives the server its HTTP client, which reads the files with passwords and certificates again when they change.
+// connect creates the server's HTTP client. The client reloads password and certificate files when they change.
 func (to *remote) connect(c config.HTTPClientConfig) error {
 	if err := c.Validate(); err != nil {
 		return err
@@ -99,8 +99,8 @@ func validateRemote(url string, options ...metrics.RemoteWriteOption) error {
 	return metrics.RemoteWrite(url, options...).(interface{ Validate() error }).Validate()
 }
 
-// into reads a value in the configuration of Prometheus. Unlike the decoder of YAML, it replaces environment variables, finds all
-// unknown keys, and never quotes a value.
+// into decodes n into one of Prometheus's configuration types. Unlike the standard YAML decoder, it expands
+// environment variables, reports every unknown key, and keeps values, which may be secret, out of its error messages.
 func (r *reader) into(n node, v reflect.Value) {
 	if v.Kind() == reflect.Pointer {
 		v.Set(reflect.New(v.Type().Elem()))
@@ -111,11 +111,11 @@ func (r *reader) into(n node, v reflect.Value) {
 		r.addFields(known, v)
 		r.section(n, known)
 	} else if r.withVariables(n).Decode(v.Addr().Interface()) != nil && !r.failed[n] {
-		r.complain(n, "the value does not fit this key: write it as in the configuration of Prometheus")
+		r.complain(n, "invalid value for this key: use the same format as in a Prometheus configuration")
 	}
 }
 
-// addFields adds the keys of a struct. Those that end with _ref need a manager of secrets.
+// addFields adds a struct's YAML keys to known. It skips keys ending in _ref, which require a secret manager.
 func (r *reader) addFields(known fields, v reflect.Value) {
 	for field, value := range v.Fields() {
 		switch key, options, _ := strings.Cut(field.Tag.Get("yaml"), ","); {
@@ -127,7 +127,7 @@ func (r *reader) addFields(known fields, v reflect.Value) {
 	}
 }
 
-// withVariables returns a copy of a node with the values of environment variables.
+// withVariables returns a copy of n with environment variables expanded.
 func (r *reader) withVariables(n node) node {
 	out := *n
 	out.Content = nil
@@ -135,7 +135,7 @@ func (r *reader) withVariables(n node) node {
 		out.Value = r.expanded(n)
 	}
 	for _, inner := range n.Content {
-		if inner.Kind == yaml.AliasNode && inner.Alias.Kind != yaml.ScalarNode { // it could contain itself
+		if inner.Kind == yaml.AliasNode && inner.Alias.Kind != yaml.ScalarNode { // the alias could be recursive
 			r.complain(inner, "only a single value can be an alias here: write it out")
 			continue
 		}

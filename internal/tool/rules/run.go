@@ -22,10 +22,10 @@ import (
 )
 
 func (f *File) samples() topology.Topic[string, rollup.Batch] {
-	return rollup.NewTopic(f.name+"-samples", topology.Partitions(int32(f.partitions)), topology.Retention(math.MaxInt64)) // disk deletes them
+	return rollup.NewTopic(f.name+"-samples", topology.Partitions(int32(f.partitions)), topology.Retention(math.MaxInt64)) // disk.tidy deletes old samples
 }
 
-// passing is the topic of the samples that pass through.
+// passing returns the topic for pass-through samples.
 func (f *File) passing() topology.Topic[string, rollup.Batch] {
 	return rollup.NewTopic(f.name+"-pass", topology.Partitions(int32(f.partitions)), topology.Retention(math.MaxInt64))
 }
@@ -34,8 +34,9 @@ func (f *File) results() topology.Topic[string, rollup.Sample] {
 	return topology.NewTopic(f.name+"-results", serde.String, serde.JSON[rollup.Sample](), topology.Retention(f.retention))
 }
 
-// TopicsOf returns the topics that the command uses outside its topology, if m is the plan of its main app. It writes samples to the queues,
-// changes their settings and deletes their records. It reads the results for its page. Both are empty for the plan of another program.
+// TopicsOf returns the topics that `leat rollup` uses outside its topology, given the plan of its main app. The
+// command writes to, configures and trims the queues, and reads the results to serve its scrape page. Both lists are
+// empty if m belongs to any other program.
 func TopicsOf(m *deploy.Manifest) (queues, results []string) {
 	f := &File{name: m.App}
 	has := func(topic string, is func(deploy.ManifestTopic) bool) bool {
@@ -55,7 +56,7 @@ func TopicsOf(m *deploy.Manifest) (queues, results []string) {
 	return queues, results
 }
 
-// topology returns the topology of an app with some of the rules.
+// topology builds the topology for an app that runs the given rules.
 func (f *File) topology(app string, rules []rollup.Rule) *topology.Topology {
 	t := topology.New()
 	config := f.rollup
@@ -64,7 +65,7 @@ func (f *File) topology(app string, rules []rollup.Rule) *topology.Topology {
 	for _, to := range f.remotes {
 		results.ToSink(to.name, metrics.RemoteWrite(to.url, to.options...), topology.OnError(topology.Skip()))
 	}
-	if app == f.name && len(f.remotes) > 0 { // also if nothing passes now, because samples can be waiting from an earlier file
+	if app == f.name && len(f.remotes) > 0 { // even if pass-through is off: samples may still be queued from an earlier configuration
 		passing := t.From(f.passing())
 		for _, to := range f.remotes {
 			options := append(slices.Clip(to.options), metrics.AwaitResults(config))
@@ -86,12 +87,13 @@ func (f *File) topology(app string, rules []rollup.Rule) *topology.Topology {
 
 // Program returns the program that receives the samples and runs the rules.
 //
-// The rules share one app, which reads each sample once. A rule that is added to it has missed the samples before the offsets of the
-// app. So a rule with backfill gets an app of its own, which starts at the oldest sample, and then simply keeps running. A temporary
-// app would have to hand its running totals and the order of its results over to the other one.
+// Most rules share one app, so each sample is read only once. A rule added later starts at that app's current offsets
+// and never sees older samples. A rule with backfill therefore runs in a separate app, which starts at the oldest
+// sample. That app keeps running after it has caught up. Merging it into the main app would mean handing over its
+// running totals while keeping its results in order.
 func (f *File) Program() *program.Program { return f.program(newPort()) }
 
-// Reloading is like Program, but reads the file again at each signal.
+// Reloading returns a program that runs the rules, and reloads the file whenever a signal arrives.
 func (f *File) Reloading(signals <-chan os.Signal) *program.Program {
 	port := newPort()
 	return f.program(port, program.Reload(signals, func() (*program.Program, error) {
@@ -126,10 +128,10 @@ func (f *File) program(port *port, parts ...program.Part) *program.Program {
 	return p
 }
 
-// backfillMemory is the budget for the buffers of each further app. The budgets of the apps in a process add up.
+// backfillMemory is the memory budget of each backfill app, on top of the main app's budget.
 const backfillMemory = 256 << 20
 
-// runAlone runs the app of a rule with backfill. config is that of the main app.
+// runAlone runs a backfill rule in a separate app. config is the main app's configuration.
 func (f *File) runAlone(ctx context.Context, config stream.Config, rule rollup.Rule) error {
 	config.AppID = f.name + "." + rule.Name
 	config.StateDir = config.StateDir + "." + rule.Name
@@ -151,8 +153,8 @@ func (f *File) runAlone(ctx context.Context, config stream.Config, rule rollup.R
 	return nil
 }
 
-// CheckOptions returns an error for the options of the command that would leave out the apps of the rules with backfill. It writes
-// to warnings what the user has to know about the others.
+// CheckOptions checks for command-line options that apply only to the main app and would miss the backfill rules. It
+// returns an error for --rescale, --save and --restore, and prints a warning for --plan and --reset.
 func (f *File) CheckOptions(arguments []string, warnings io.Writer) error {
 	for _, argument := range arguments {
 		if !strings.HasPrefix(argument, "-") {
@@ -160,11 +162,11 @@ func (f *File) CheckOptions(arguments []string, warnings io.Writer) error {
 		}
 		option, _, _ := strings.Cut(strings.TrimLeft(argument, "-"), "=")
 		if len(f.backfill) > 0 && slices.Contains([]string{"rescale", "save", "restore"}, option) {
-			return fmt.Errorf("--%s does not reach rule %s, which has an app of its own: first run the file without the key backfill, "+
-				"which makes it a new rule of the main app", option, f.backfill[0])
+			return fmt.Errorf("--%s does not apply to rule %s, which runs in a separate app: first remove its backfill key and run the file, "+
+				"which adds it to the main app as a new rule", option, f.backfill[0])
 		}
 		if len(f.backfill) > 0 && (option == "plan" || option == "reset") {
-			fmt.Fprintf(warnings, "--%s leaves out the rules with backfill, which have apps of their own: %s\n", option, strings.Join(f.backfill, ", "))
+			fmt.Fprintf(warnings, "--%s does not apply to rules with backfill, which run in separate apps: %s\n", option, strings.Join(f.backfill, ", "))
 		}
 	}
 	return nil

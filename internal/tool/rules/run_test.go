@@ -284,20 +284,20 @@ rules: {name: r, match: x, by: [group], every: [1m, 2m], outputs: [total, count,
 
 func TestWhatWouldGiveWrongResultsIsRefused(t *testing.T) {
 	const rule = "send: {remote_write: {url: 'http://localhost/'}}\nrules: {name: r, match: x, by: [], every: 1m, outputs: total, "
-	if _, err := parse("rules.yaml", []byte(rule+"as: '{metric}', keep_input: true}"), nil); !strings.Contains(fmt.Sprint(err), "twice as high") {
+	if _, err := parse("rules.yaml", []byte(rule+"as: '{metric}', keep_input: true}"), nil); !strings.Contains(fmt.Sprint(err), "would be doubled") {
 		t.Errorf("the error is %v", err)
 	}
 	f, err := parse("rules.yaml", []byte(rule+"backfill: true}"), nil)
 	must(t, err)
 	var warnings strings.Builder
 	must(t, f.CheckOptions([]string{"--data-dir", "save", "--reset"}, &warnings))
-	if !strings.Contains(warnings.String(), "leaves out the rules with backfill") {
+	if !strings.Contains(warnings.String(), "does not apply to rules with backfill") {
 		t.Errorf("the warnings are %q", &warnings)
 	}
-	if err := f.CheckOptions([]string{"--rescale=8"}, &warnings); !strings.Contains(fmt.Sprint(err), "without the key backfill") {
+	if err := f.CheckOptions([]string{"--rescale=8"}, &warnings); !strings.Contains(fmt.Sprint(err), "remove its backfill key") {
 		t.Errorf("the error is %v", err)
 	}
-	if _, err := parse("rules.yaml", []byte(rule+"as: '{metric}', backfill: true}"), nil); !strings.Contains(fmt.Sprint(err), "mixed with it") {
+	if _, err := parse("rules.yaml", []byte(rule+"as: '{metric}', backfill: true}"), nil); !strings.Contains(fmt.Sprint(err), "mixed with them") {
 		t.Errorf("the error is %v", err)
 	}
 }

@@ -2,7 +2,7 @@
 const byId = id => document.getElementById(id);
 const parse = html => new DOMParser().parseFromString(html, "text/html");
 
-// morph makes a node equal to another one. It keeps the nodes that it can, and with them focus and scroll positions.
+// morph updates node to match next. It reuses existing nodes where possible, to preserve focus and scroll positions.
 function morph(node, next) {
   if (node.isEqualNode(next)) return;
   if (node.nodeType !== Node.ELEMENT_NODE || node.nodeName !== next.nodeName || node.id !== next.id) {
@@ -20,7 +20,7 @@ function morph(node, next) {
   have.slice(want.length).forEach(child => child.remove());
 }
 
-// Live parts.
+// Live updates.
 const pause = byId("pause");
 let events, paused = false;
 
@@ -29,8 +29,8 @@ function warn(text) {
   byId("stale").textContent = text && `This page is out of date: ${text}.`;
 }
 
-// Hidden tabs do not listen, because a browser opens only six connections to a server. A search continues there,
-// because it would have to start again.
+// Hidden tabs disconnect, because browsers allow only six connections per server. A running search stays connected,
+// since it would otherwise have to start over.
 function listen() {
   const live = document.querySelector("[data-live]");
   pause.hidden = !live;
@@ -48,7 +48,7 @@ function listen() {
   });
   events.addEventListener("problem", event => warn(JSON.parse(event.data)));
   events.addEventListener("error", ({target}) => {
-    warn(target.readyState === EventSource.CLOSED ? "the console has refused to update it, so reload it" : "the console does not answer");
+    warn(target.readyState === EventSource.CLOSED ? "live updates were refused, so please reload" : "the console is not responding");
   });
   events.addEventListener("done", () => {
     for (const part of document.querySelectorAll("[data-live]")) delete part.dataset.live;
@@ -64,7 +64,7 @@ pause.addEventListener("click", () => {
 document.addEventListener("visibilitychange", listen);
 listen();
 
-// Changes. A form that fails stays on the screen with its input.
+// Forms are submitted with fetch, so that the user's input stays on screen if the change fails.
 document.addEventListener("submit", async event => {
   const form = event.target;
   if (form.method !== "post") return;
@@ -90,12 +90,12 @@ document.addEventListener("change", () => {
   if (download) download.disabled = !document.querySelector("[name=record]:checked");
 });
 
-// The whole row of a record leads to it, unless the user selects text.
+// Clicking anywhere in a record's row opens the record, unless the user is selecting text.
 document.addEventListener("click", ({target}) => {
   if (!target.closest("a, button, input, .pick") && getSelection().isCollapsed) target.closest(".records tr")?.querySelector("a")?.click();
 });
 
-// A button copies the text before it. If the browser does not allow that, it selects the text.
+// A copy button copies the code block above it, or selects the block if the browser denies clipboard access.
 document.addEventListener("click", async ({target}) => {
   if (!target.matches("[data-copy]")) return;
   const text = target.closest(".stack").querySelector("pre");
@@ -119,9 +119,9 @@ async function search() {
     const response = await fetch(`${location.origin}/search?q=${encodeURIComponent(text)}`);
     found = parse(await response.text()).querySelector(".results, [role=alert]");
   } catch {
-    // The notice below says it.
+    // Fall through to the notice below.
   }
-  found ??= Object.assign(document.createElement("p"), {className: "empty", textContent: "The console does not answer."});
+  found ??= Object.assign(document.createElement("p"), {className: "empty", textContent: "The console is not responding."});
   if (text === query.value) results.replaceChildren(found);
 }
 

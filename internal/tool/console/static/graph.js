@@ -1,6 +1,6 @@
-// Zooms the picture of a topology. Without a zoom, the style sheet fits the picture to the screen.
+// Zooms the topology diagram. When it isn't zoomed, the style sheet fits the diagram to the screen.
 //
-// Live updates replace the attributes of the picture, so its width is kept in a variable of the root element.
+// Live updates overwrite the diagram's attributes, so its width is kept in a CSS variable on the root element.
 const root = document.documentElement;
 const largest = 2;
 let fitted; // the scale before the zoom began
@@ -9,7 +9,7 @@ function fit() {
   root.classList.remove("zoomed");
 }
 
-// zoom changes the scale by a factor. A point of the screen keeps its place in the picture, by default the center.
+// zoom scales the diagram by factor around a point on the screen, which defaults to the center.
 function zoom(factor, point) {
   const canvas = document.querySelector(".canvas"), graph = canvas?.querySelector(".graph");
   if (!graph) return;
@@ -31,7 +31,7 @@ document.addEventListener("click", ({target}) => {
   else if (factor) zoom(Number(factor));
 });
 
-// A touchpad reports a pinch as a wheel with the control key.
+// A touchpad reports a pinch as a wheel event with ctrlKey set.
 document.addEventListener("wheel", event => {
   if (!event.ctrlKey || !event.target.closest(".canvas")) return;
   event.preventDefault();
