@@ -18,65 +18,67 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Count counts the records of each key. name is the name of the store, whose changelog is <app>-<name>-changelog.
-// Behind [Stream.GroupBy], each task counts its own records before the
-// repartition, see [Merger].
+// Count counts the records for each key. The counts are kept in a store with the given name, which is backed by the
+// topic <app>-<name>-changelog.
 //
 //	views := byPage.Count("page-views")
+//
+// After [Stream.GroupBy], each task counts its own records and repartitions only the partial counts. See [Merger].
 func (g *Grouped[K, V]) Count[_ onUse](name string, opts ...TableOption) *Table[K, int64] {
 	return &Table[K, int64]{aggregateByKey(g.out, name, counting[K, V](), collect(opts))}
 }
 
-// Reduce combines the values of each key, in the order of time. The first value is taken as it is. name is the
-// name of the store.
+// Reduce combines each key's values in time order, and keeps the results in a store with the given name. A key's
+// first value becomes its initial result. For each later value, f receives the current result and that value.
 //
-// f must return a new value and must not change its arguments, because other operators may use the
-// same value. Use [Grouped.Aggregate] to change a value in place.
+// f must not modify its arguments, because other operators may share them. To update a result in place, use
+// [Grouped.Aggregate].
 func (g *Grouped[K, V]) Reduce[_ onUse](name string, f func(V, V) V, opts ...AggregateOption) *Table[K, V] {
 	return &Table[K, V]{aggregateByKey(g.out, name, reducing[K](g.out, f), collect(opts))}
 }
 
-// Aggregate combines the values of each key into an aggregate, in the order of time. The first aggregate is the
-// zero value. A nil aggregate removes the key. name is the name of the store.
+// Aggregate folds each key's values into an aggregate in time order, and keeps the aggregates in a store with the
+// given name. An aggregate starts as the zero value of A. If f returns nil, the key is deleted.
 //
 //	stats := byRoute.Aggregate("route-stats", Stats.Add)
 //
-// The aggregate belongs to the operator, which keeps it in a cache between commits. So a pointer
-// such as *Sketch is neither copied nor encoded for each record. f can change the aggregate in
-// place and return it. It must not keep it elsewhere. The following operators get the same value:
-// they can read it during the call, but must not keep or change it. If f fails and [OnError] drops
-// the record, f must leave the aggregate unchanged.
+// Aggregates are cached between commits, so a large one such as a *Sketch isn't copied or encoded for every record. f
+// may modify the aggregate in place and return it, but must not retain it. Downstream functions receive the same
+// value, and must neither retain nor modify it. If your [OnError] policy drops failed records, f must leave the
+// aggregate unchanged when it fails.
 func (g *Grouped[K, V]) Aggregate[A any](name string, f func(A, V) A, opts ...AggregateOption) *Table[K, A] {
 	return g.AggregateRecord(name, ofAggregate[K](f), opts...)
 }
 
-// AggregateRecord is [Grouped.Aggregate] for a function of the record that can fail.
+// AggregateRecord is like [Grouped.Aggregate], but f receives the whole record and can return an error.
 func (g *Grouped[K, V]) AggregateRecord[A any](name string, f func(A, *Record[K, V]) (A, error), opts ...AggregateOption) *Table[K, A] {
 	return &Table[K, A]{aggregateByKey(g.out, name, aggregating(g.out, f), collect(opts))}
 }
 
-// Count is [Grouped.Count] for each key and window.
+// Count counts the records for each key and window. See [Grouped.Count].
 func (g *WindowedGroup[K, V]) Count[_ onUse](name string, opts ...WindowOption) *WindowedTable[K, int64] {
 	return &WindowedTable[K, int64]{g.aggregate(name, inWindows(counting[K, V]()), collect(opts))}
 }
 
-// Reduce is [Grouped.Reduce] for each key and window. f also combines the sessions that a record joins.
+// Reduce combines the values for each key and window, following the rules of [Grouped.Reduce]. If a record bridges
+// two sessions, f also merges their results.
 func (g *WindowedGroup[K, V]) Reduce[_ onUse](name string, f func(V, V) V, opts ...WindowOption) *WindowedTable[K, V] {
 	return &WindowedTable[K, V]{g.aggregate(name, inWindows(reducing[K](g.out, f)), collect(opts))}
 }
 
-// Aggregate is [Grouped.Aggregate] for each key and window. For sessions it needs a [Merger].
+// Aggregate folds the values for each key and window into an aggregate, following the rules of [Grouped.Aggregate].
+// Session windows require a [Merger].
 func (g *WindowedGroup[K, V]) Aggregate[A any](name string, f func(A, V) A, opts ...WindowOption) *WindowedTable[K, A] {
 	return g.AggregateRecord(name, ofAggregate[K](f), opts...)
 }
 
-// AggregateRecord is [WindowedGroup.Aggregate] for a function of the record that can fail.
+// AggregateRecord is like [WindowedGroup.Aggregate], but f receives the whole record and can return an error.
 func (g *WindowedGroup[K, V]) AggregateRecord[A any](name string, f func(A, *Record[K, V]) (A, error), opts ...WindowOption) *WindowedTable[K, A] {
 	return &WindowedTable[K, A]{g.aggregate(name, inWindows(aggregating(g.out, f)), collect(opts))}
 }
 
-// ofAggregate returns the Record form of a function of an aggregate and a value. It returns nil for nil, which is a mistake
-// that the operator reports.
+// ofAggregate adapts f to the signature that AggregateRecord takes. If f is nil, it returns nil so that the operator
+// can report the mistake.
 //
 //go:noinline
 func ofAggregate[K, V, A any](f func(A, V) A) func(A, *Record[K, V]) (A, error) {
@@ -89,23 +91,25 @@ func ofAggregate[K, V, A any](f func(A, V) A) func(A, *Record[K, V]) (A, error) 
 // aggregator describes how an aggregation computes aggregates of type A, with or without windows.
 type aggregator[K, V, A any] struct {
 	traits
-	// serde is the default one for the aggregates.
+	// serde is the default serde for the aggregates.
 	serde Serde[A]
-	// It has either step or stepIn, see aggregate.Aggregation.
+	// Exactly one of step and stepIn is set. See aggregate.Aggregation.
 	step   aggregate.Step[K, V, A]
 	stepIn func(*run.Instance) aggregate.Step[K, V, A]
-	// merge combines two sessions, and partial aggregates if ready is set. It is nil if the user has to provide that.
+	// merge combines two sessions. For built-in aggregations, it also combines partial aggregates. It is nil if the user
+	// must provide a Merger.
 	merge aggregate.Merger[K, V, A]
 }
 
 // traits is the part of an [aggregator] that does not depend on its types.
 type traits struct {
 	kind graph.Kind
-	// given is false if a function of the user is nil.
+	// given is false if the user passed a nil function.
 	given bool
-	// ready is set for Count, Sum and the like, whose results depend neither on the order of the records nor on how they are divided.
+	// ready marks built-in aggregations such as Count and Sum, whose results don't depend on how the records are ordered
+	// or split up.
 	ready bool
-	// failsByOrder is set if the order decides on which record a ready aggregate fails.
+	// failsByOrder is set if the input order determines which record fails, as when an integer sum overflows.
 	failsByOrder bool
 }
 
@@ -161,7 +165,8 @@ func aggregateByKey[K, V, A any](s flow, name string, a aggregator[K, V, A], o *
 	return table{out: rows, hasStore: true}
 }
 
-// valueRows is the layout of a store with one value for each key, so that a deploy can replace a Reduce by an Aggregate or a table.
+// valueRows is the layout of a store with one value per key. Reduce, Aggregate and ToTable share it, so a deploy can
+// replace one with another.
 const valueRows = "values"
 
 // aggregation returns an operator that aggregates s, and the serdes of its store.
@@ -196,14 +201,14 @@ func (s flow) aggregation(name string, a traits, aggregates run.Format, o *optio
 	return op, rows
 }
 
-// inWindows returns the aggregation whose results are the aggregates of a.
+// inWindows turns an aggregator into a windowed aggregation that emits its aggregates unchanged.
 //
 //go:noinline
 func inWindows[K, V, A any](a aggregator[K, V, A]) windowedAggregation {
 	return func(g *windowedFlow, name string, o *options) table { return aggregateByWindow(g, name, a, o) }
 }
 
-// aggregateByWindow adds an aggregation in windows.
+// aggregateByWindow adds a windowed aggregation.
 //
 //go:noinline
 func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K, V, A], o *options) table {
@@ -245,18 +250,19 @@ func mergerOf[K, V, A any](t *Topology, name string, a aggregator[K, V, A], w Wi
 func (t *Topology) checkMerger(name string, a traits, w Windows, o *options, fits bool, aggregates reflect.Type) {
 	switch merger := o.merger; {
 	case merger == nil && a.kind == "aggregate" && w.kind == sessionWindows:
-		t.mistake(name, "a record can join two sessions: set the function that combines their aggregates, %s, with Merger", aggregates)
+		t.mistake(name, "a record can join two sessions: add a Merger that combines two aggregates of type %s", aggregates)
 	case merger == nil:
 	case a.ready:
 		t.mistake(name, "%s needs no Merger: remove it", strings.ToUpper(string(a.kind[:1]))+string(a.kind[1:]))
 	case w.kind == slidingWindows && !o.onClose:
 		t.mistake(name, "sliding windows use a Merger only with OnWindowClose: add that option, or remove the Merger")
 	case !fits:
-		t.mistake(name, "Merger has a %T, but the aggregates are %s: give it a func(%[2]s, %[2]s) %[2]s that is not nil", merger, aggregates)
+		t.mistake(name, "Merger was given a %T, but the aggregates are %s: pass a non-nil func(%[2]s, %[2]s) %[2]s", merger, aggregates)
 	}
 }
 
-// aggregation is [flow.aggregation] in windows. It also returns them for the runtime.
+// aggregation returns an operator that aggregates g by window, the serdes of its store, and the window settings for
+// the runtime.
 func (g *windowedFlow) aggregation(name string, a traits, aggregates run.Format, o *options) (*operator, flow, aggregate.Windows) {
 	t := g.out.t
 	w := g.windows

@@ -11,36 +11,36 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/backlog"
 )
 
-// defaultCallsPerTask applies without [Concurrency].
+// defaultCallsPerTask limits each task's concurrent calls if [Concurrency] isn't set.
 const defaultCallsPerTask = 16
 
-// Concurrency sets how many calls a process makes at the same time. All of the operator's tasks in the
-// process share the limit, and waiting for a free slot uses up no [CallTimeout]. Without this option
-// there is no shared limit, and each task makes up to 16 calls.
+// Concurrency limits how many calls [Stream.MapValuesAsync] has in flight in each process. The operator's tasks share
+// the limit. Time spent waiting for a free slot doesn't count toward the [CallTimeout]. By default there is no shared
+// limit, and each task makes up to 16 concurrent calls.
 func Concurrency(calls int) AsyncOption {
 	return option(func(o *options) { o.concurrency = &calls })
 }
 
-// CallTimeout sets the time after which the context of a call ends. It applies to each attempt, and
-// may be longer than the transaction timeout. The default is 30 seconds.
+// CallTimeout sets how long a call in [Stream.MapValuesAsync] may take before its context is canceled. It applies to
+// each attempt separately, and may exceed the transaction timeout. The default is 30 seconds.
 func CallTimeout(d time.Duration) AsyncOption {
 	return option(func(o *options) { o.callTimeout = d })
 }
 
-// MapValuesAsync is [Stream.MapValuesRecord] for a function that waits, such as a call to a service. The
-// task continues and commits while f runs on other goroutines.
+// MapValuesAsync transforms each value with a function that may block, such as a call to a remote service. f runs on
+// separate goroutines while the task keeps processing and committing.
 //
 //	scored := payments.MapValuesAsync("scoring", score, topology.Concurrency(64),
 //		topology.OnError(topology.Retry(5, time.Second).Then(topology.DeadLetter("unscored"))))
 //
-// A task calls f for the records of a key one after the other, so their results keep their order.
-// Records with different keys, or without a key, overtake each other. f must be safe for concurrent
-// use and return when its context ends. With exactly-once each record has one result, but f is
-// called again if the task stops before that result is committed.
+// A task handles records with the same key one at a time, so their results stay in order. Records with different keys
+// or no key may overtake each other. f must be safe for concurrent use, and must return when its context is canceled.
+// Each record's result is emitted exactly once, but f is called again if the task stops before that result is
+// committed.
 //
-// [Retry] repeats only the failed call, and its own task doesn't use that call's slot during the pause. The
-// task stops reading while 16 times as many records as the concurrency have no result. name is the
-// name of the store for these records, whose changelog is <app>-<name>-changelog.
+// [Retry] repeats only the failed call, which keeps occupying one of its task's slots during the backoff. Pending
+// records wait in a store with the given name, which is backed by the topic <app>-<name>-changelog. A task pauses its
+// input while it has 16 pending records per slot. See [Concurrency].
 func (s *Stream[K, V]) MapValuesAsync[R any](name string, f func(context.Context, *Record[K, V]) (R, error), opts ...AsyncOption) *Stream[K, R] {
 	t, o := s.out.t, collect(append([]AsyncOption{CallTimeout(30 * time.Second)}, opts...))
 	concurrency := defaultCallsPerTask

@@ -42,9 +42,10 @@ func extend(in flow, e run.Extension) flow {
 	n := graph.Node{Name: e.Name, Kind: e.Kind, Properties: e.Properties, Routing: e.Routing, Detail: e.Detail, Rules: e.Rules}
 	op := in.stateful(n, &options{}, state.Spec{KeyFormat: e.Format, ValueFormat: e.Format})
 	id := op.add(e.Compile)
-	// The compiler takes the results of an operator by key to be in the partitions of their keys. These have new keys.
+	// The compiler assumes that a keyed operator's results are still partitioned by key. An extension emits new keys, so add a
+	// node that declares this.
 	out := in.t.forward(id, "results", pureStep("results", prop.NewKeys, prop.Records), e.Forward)
-	in.t.graph.Nodes[out].Optional = true // like the results of all operators with a store
+	in.t.graph.Nodes[out].Optional = true // a stateful operator's results may go unused
 	return flow{in.t, out, e.Key, e.Value}
 }
 

@@ -7,25 +7,28 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// Days returns one window for each day in a time zone, from midnight to midnight. A day on which the clocks
-// change is shorter or longer than 24 hours. Use serde.Calendar for the keys of a topic with the results.
+// Days returns one window per calendar day in a time zone, from midnight to midnight. When daylight saving time
+// starts or ends, the window is shorter or longer than 24 hours. To write the results to a topic, use
+// [serde.Calendar] for its keys.
 //
-// All processes of an app need the same rules for the zone, so zone must not be [time.Local].
+// All of an app's processes must agree on the time zone, so zone must not be [time.Local].
 func Days(zone *time.Location) Windows {
 	return calendarWindows(plan.Calendar{Unit: plan.Days, Zone: zone}, 1)
 }
 
-// Weeks is [Days] for weeks that begin on the day first.
+// Weeks returns one window per calendar week, starting at midnight on the given weekday. See [Days] for the rules on
+// time zones.
 func Weeks(zone *time.Location, first time.Weekday) Windows {
 	return calendarWindows(plan.Calendar{Unit: plan.Weeks, Zone: zone, First: first}, 7)
 }
 
-// Months is [Days] for months.
+// Months returns one window per calendar month. See [Days] for the rules on time zones.
 func Months(zone *time.Location) Windows {
 	return calendarWindows(plan.Calendar{Unit: plan.Months, Zone: zone}, 31)
 }
 
-// calendarWindows returns windows of at most so many days. Their size has another day for changes of the clocks.
+// calendarWindows returns windows that last at most the given number of days. Their nominal size is one day longer,
+// to allow for clock changes.
 func calendarWindows(c plan.Calendar, days int) Windows {
 	w := Tumbling(time.Duration(days+1) * 24 * time.Hour)
 	w.calendar = &c

@@ -6,26 +6,26 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// Cogrouped combines groups with different types of values into one aggregate of type A for each key. The topics of all
-// groups must have the same number of partitions, which the app checks at its start.
+// Cogrouped combines several grouped streams, which may have different value types, into one aggregate of type A per
+// key. Their topics must all have the same number of partitions, which the app checks at startup.
 //
 //	carts := added.GroupByKey().Cogroup(Cart.Add).
 //		Cogroup(removed.GroupByKey(), Cart.Remove).
 //		Aggregate("carts")
 type Cogrouped[K, A any] struct {
-	// parts have values of the type update[A].
+	// parts holds one flow of update[A] values per input.
 	parts []flow
 }
 
-// update changes an aggregate for one record. It is valid during the call that gets it.
+// update applies one record to an aggregate. The receiving operator must not retain it.
 type update[A any] struct{ apply func(A) A }
 
-// Cogroup begins a [Cogrouped] with this group. f adds a value to the aggregate, as in [Grouped.Aggregate].
+// Cogroup returns a [Cogrouped] with g as its first input. f adds a value to the aggregate, as in [Grouped.Aggregate].
 func (g *Grouped[K, V]) Cogroup[A any](f func(A, V) A) *Cogrouped[K, A] {
 	return new(Cogrouped[K, A]).Cogroup(g, f)
 }
 
-// Cogroup adds another group, whose values f adds to the aggregate.
+// Cogroup adds g as another input. f adds one of g's values to the aggregate.
 func (c *Cogrouped[K, A]) Cogroup[V any](g *Grouped[K, V], f func(A, V) A) *Cogrouped[K, A] {
 	op := g.out.stateless(pureStep("into", prop.ByKey, prop.OneEach), f != nil, nil)
 	encodable[K, V](g.out)
@@ -48,13 +48,15 @@ func (c *Cogrouped[K, A]) merged() flow {
 
 func applyUpdate[K, A any](a A, r *Record[K, update[A]]) (A, error) { return r.Value.apply(a), nil }
 
-// Aggregate combines the records of all groups, in the order of time. Otherwise it works like [Grouped.Aggregate].
+// Aggregate folds the records from all inputs into one aggregate per key, in time order. It follows the rules of
+// [Grouped.Aggregate].
 func (c *Cogrouped[K, A]) Aggregate(name string, opts ...TableOption) *Table[K, A] {
 	s := c.merged()
 	return &Table[K, A]{aggregateByKey(s, name, aggregating(s, applyUpdate[K, A]), collect(opts))}
 }
 
-// AggregateIn is [Cogrouped.Aggregate] for each key and window. For sessions it needs a [Merger].
+// AggregateIn folds the records from all inputs into one aggregate per key and window. Session windows require a
+// [Merger].
 func (c *Cogrouped[K, A]) AggregateIn(name string, w Windows, opts ...WindowOption) *WindowedTable[K, A] {
 	g := &windowedFlow{out: c.merged(), windows: w}
 	return &WindowedTable[K, A]{g.aggregate(name, inWindows(aggregating(g.out, applyUpdate[K, A])), collect(opts))}

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// plan returns the physical plan of a graph that the passes have compiled.
+// plan converts a compiled graph into a physical plan.
 func (t *Topology) plan(g *graph.Graph) *plan.Physical {
 	p := &plan.Physical{Globals: slices.Clone(t.globalTopics), Declared: maps.Clone(t.declared), Entities: slices.Clone(t.entities),
 		Schemas: slices.Clone(t.schemas), Recoders: maps.Clone(t.recoders), Exceptions: exceptionsOf(g), Dropped: t.droppedNames()}
@@ -31,8 +31,8 @@ func (t *Topology) plan(g *graph.Graph) *plan.Physical {
 	return p
 }
 
-// checkKeySerdes reports inputs and repartition topics whose keys have to meet those of another topic, but have another serde. The
-// bytes of a key decide its partition, so a join would find its partners with one partition, and miss most with several.
+// checkKeySerdes reports co-partitioned topics that use different key serdes. A key's bytes determine its partition,
+// so a join of such topics would work with one partition, but miss most matches with several.
 func (t *Topology) checkKeySerdes(g *graph.Graph) (problems []pass.Problem) {
 	for _, part := range g.SubTopologies {
 		for _, group := range part.Copartitioned {
@@ -47,7 +47,7 @@ func (t *Topology) checkKeySerdes(g *graph.Graph) (problems []pass.Problem) {
 					continue
 				}
 				partner := g.Nodes[part.Sources[group[k]]]
-				remedy := "repartition with KeySerde and the key serde of that topic"
+				remedy := "repartition with KeySerde, passing that topic's key serde"
 				if own.Role != prop.Repartition {
 					if partner.Role == prop.Repartition || group[k] > j { // the partner reports it
 						continue
@@ -56,7 +56,7 @@ func (t *Topology) checkKeySerdes(g *graph.Graph) (problems []pass.Problem) {
 				}
 				other := t.topicOf(g, partner)
 				problems = append(problems, pass.At(g.Nodes[own.Origin], fmt.Sprintf(
-					"its keys have to meet those of topic %q, but are encoded as %s and not as %s, so they would be in other partitions: %s",
+					"its keys must match those of topic %q, but are encoded as %s and not as %s, so equal keys would land in different partitions: %s",
 					other.Name, t.topicOf(g, own).KeyFormat, other.KeyFormat, remedy)))
 			}
 		}
@@ -122,7 +122,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	}
 	s.Expectations = t.expectationsOf(g, id)
 	s.Routings = t.routings(g, part)
-	code := t.code[:len(t.code):len(t.code)] // without operators that are added later
+	code := t.code[:len(t.code):len(t.code)] // exclude operators that are added later
 	s.NewUsing = func(ctx plan.Context, registry *serde.Registry) (plan.Processor, error) {
 		return run.New(ctx, g, part, code, sinks, deadLetters, registry)
 	}
@@ -130,7 +130,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	return s
 }
 
-// feedsOf returns plan.Sink.Feeds for a node that writes a topic.
+// feedsOf returns the indexes of the sources upstream of a sink node, or nil if the sink doesn't track event time.
 func feedsOf(g *graph.Graph, part *graph.SubTopology, sink *graph.Node) (feeds []int) {
 	if !sink.Timed {
 		return nil
@@ -177,8 +177,8 @@ func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {
 	return topic
 }
 
-// describe returns the description of an operator in sub-topology id. A repartition is an operator
-// of two sub-topologies: one writes its topic, the other one reads it.
+// describe describes an operator as it appears in sub-topology id. A repartition appears in two sub-topologies: one
+// writes its topic, and the other reads it.
 func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator {
 	o := plan.Operator{Name: n.Name, KindLabel: string(n.Kind), Topic: n.Topic, Detail: n.Detail, Windows: n.Windows, TTL: n.TTL, Formerly: n.Formerly, Chain: g.Nodes[n.Chain].Name}
 	o.Properties = n.Properties

@@ -13,15 +13,14 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// Distinct passes on the first record of each key at once. It drops and counts other records with
-// that key until the time of the input partitions has advanced by within. Duplicates do not extend
-// this time, and no record is late.
+// Distinct removes duplicates. It emits the first record for each key immediately, and then drops and counts further
+// records with that key until event time has advanced by the given duration. Duplicates don't extend that period, and
+// no record is ever considered late.
 //
 //	unique := payments.Distinct("seen-payments", 24*time.Hour)
 //
-// name is the name of the store for the keys, whose changelog is <app>-<name>-changelog. Records
-// without a key or a value always pass. If the id of a record is in its value, use [Stream.SelectKey] and
-// [Stream.Repartition] first.
+// The keys are kept in a store with the given name. Records with a null key or value always pass through. To
+// deduplicate by an ID inside the value, re-key the stream with [Stream.SelectKey] and [Stream.Repartition] first.
 func (s *Stream[K, V]) Distinct[_ onUse](name string, within time.Duration, opts ...StoreOption) *Stream[K, V] {
 	op := s.out.distinct(name, within, collect(opts))
 	encodable[K, V](s.out)
@@ -33,7 +32,7 @@ func (s flow) distinct(name string, within time.Duration, o *options) *operator 
 	t.settleSerdes(name, o, &s.key)
 	if complaint := millisecondsComplaint("time range", within); complaint != "" {
 		t.complain(name, complaint)
-		within = time.Millisecond // the store would report it again
+		within = time.Millisecond // avoid a second error about the store
 	}
 	return s.stateful(graph.Node{
 		Name: name, Kind: "distinct", Types: []plan.StoredType{stores.KeyType("keys", s.key)}, Routing: routedBy(stores.TableOwner(state.Window), s.key),
@@ -45,7 +44,7 @@ func (s flow) distinct(name string, within time.Duration, o *options) *operator 
 	}, o, state.Spec{Kind: state.Window, WindowSize: within, Retention: run.Total(within, within), KeyFormat: s.key.Name(), ValueFormat: "seen"})
 }
 
-// millisecondsComplaint returns what is wrong with a span of event time, or "".
+// millisecondsComplaint returns an error message unless d is a positive, whole number of milliseconds.
 func millisecondsComplaint(what string, d time.Duration) string {
 	if d >= time.Millisecond && d%time.Millisecond == 0 {
 		return ""

@@ -9,20 +9,22 @@ import (
 	"github.com/leatlog/leat/topology/internal/pass"
 )
 
-// Dropped declares that you have removed a store on purpose, and give up its contents. Without the declaration, a
-// deploy is refused if Leat couldn't rebuild the store, or if records still wait in it. You can also name a removed sink
-// or repartition whose records you can't drain.
-// The results of the waiting records will never be written, and the app logs a warning about that.
+// Dropped declares that you have removed a store on purpose and accept losing its contents. Without this declaration,
+// a deploy that removes a store is refused if the store couldn't be rebuilt later, or if records are still waiting in
+// it.
 //
-// If you replace a source by one that has different input, name the old source. Otherwise the deploy is refused as a rename.
+// You can also name a removed sink or repartition that you can't drain. Its waiting records are never processed, and
+// the app logs a warning. If you replace a source with one that reads different input, name the old source. Otherwise
+// Leat takes the change for a rename and refuses the deploy.
 //
-// A store has its operator's name, or the name in the operator's [Formerly] option. The declaration has no effect once
-// the store is gone, so you can leave it in the program. The store's changelog stays until you run `leat app prune`.
+// Pass the operator's name, or the name in its [Formerly] option if it had one. Once the store is gone, the
+// declaration has no effect, so you can leave it in the program. The store's changelog remains until you run `leat
+// app prune`.
 func (t *Topology) Dropped(store string) {
 	t.dropped = append(t.dropped, droppedStore{name: store, site: callSite()})
 }
 
-// droppedStore is a call of [Topology.Dropped].
+// droppedStore records a call to [Topology.Dropped].
 type droppedStore struct{ name, site string }
 
 // droppedNames returns the names of the dropped stores, sorted and without duplicates.

@@ -22,7 +22,8 @@ func priceOf(r Receipt) float64      { return r.Price }
 
 var receipts = topology.NewTopic("receipts", serde.String, serde.JSON[Receipt]())
 
-// printRows sends three receipts of one shop, of which the second is the latest, and prints the last row of each topic.
+// printRows sends three receipts from one shop, and prints each topic's last row. The second receipt has the latest
+// timestamp.
 func printRows[K, V any](t *topology.Topology, topics ...topology.Topic[K, V]) {
 	d := streamtest.New(new(testing.T), t)
 	noon := time.Date(2026, time.March, 2, 12, 0, 0, 0, time.UTC)
@@ -35,7 +36,7 @@ func printRows[K, V any](t *topology.Topology, topics ...topology.Topic[K, V]) {
 	}
 }
 
-// With the operator +, the sum of these prices would be 0.6 or 0.6000000000000001, depending on their order.
+// Adding these prices with + would give 0.6 or 0.6000000000000001, depending on their order. Sum always gives 0.6.
 func ExampleGrouped_Sum() {
 	revenue := topology.NewTopic("revenue", serde.String, serde.Float64)
 
@@ -71,7 +72,7 @@ func ExampleWindowedGroup_Mean() {
 	// Output: means 2.3333333333333335
 }
 
-// The last sale of each shop and day is the one with the latest time, and not the one that arrives last.
+// Last picks each shop's final sale of the day by event time, regardless of which sale arrives last.
 func ExampleWindowedGroup_Last() {
 	cups := topology.NewTopic("cups", serde.String, serde.Int64)
 	lastSales := topology.NewTopic("last-sales", serde.Calendar(serde.String), serde.JSON[Receipt]())

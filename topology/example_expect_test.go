@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// This app alerts if its producer dies, if the keys of its topics stop fitting, or if many clicks are late.
+// This app raises an alert if its producer dies, if too few clicks match a user, or if too many clicks are late.
 func ExampleStream_Expect() {
 	clicks := topology.NewTopic("clicks", serde.String, serde.String)
 	users := topology.NewTopic("users", serde.String, serde.String)

@@ -20,13 +20,12 @@ func (r HTTPRequest) RouteName() string { return r.Route }
 
 type RouteStats struct{ Requests, Bytes int64 }
 
-// Add is a method expression away from being an aggregator: RouteStats.Add.
+// Add returns the statistics with one more request. The method expression RouteStats.Add can be passed to Aggregate.
 func (s RouteStats) Add(r HTTPRequest) RouteStats {
 	return RouteStats{s.Requests + 1, s.Bytes + r.Bytes}
 }
 
-// Requests per route and minute, each minute reported once, ten seconds after its
-// end.
+// This topology counts requests per route and minute. It reports each minute once, after a ten-second grace period.
 func Example() {
 	httpRequests := topology.NewTopic("http-requests", serde.String, serde.JSON[HTTPRequest]())
 	rollups := topology.NewTopic("rollups", serde.Windowed(serde.String, time.Minute), serde.JSON[RouteStats]())
@@ -52,12 +51,11 @@ func Example() {
 	//     to         route-stats.stream.to.rollups  <- route-stats.stream; topic rollups
 	//
 	// two runs over the same input can differ only by
-	//   records that are counted because they miss their turn: http-requests
+	//   delayed or redriven records, which the app counts: http-requests
 	//  <nil>
 }
 
-// Words are counted: each becomes a record of its own, and meets its like through
-// a repartition topic.
+// This topology counts words. A repartition topic brings all occurrences of a word to the same task.
 func ExampleGrouped_Count() {
 	lines := topology.NewTopic("lines", serde.Bytes, serde.String)
 	counts := topology.NewTopic("counts", serde.String, serde.Int64)
@@ -86,10 +84,10 @@ func ExampleGrouped_Count() {
 	//     to         word-counts.stream.to.counts  <- word-counts.stream; topic counts
 	//
 	// two runs over the same input can differ only by
-	//   intermediate updates of the tables that are written to: counts
+	//   intermediate table updates in these topics: counts
 }
 
-// Records that a function cannot handle go to a topic of their own.
+// Readings that can't be parsed are written to a dead-letter topic.
 func ExampleOnError() {
 	readings := topology.NewTopic("readings", serde.String, serde.String)
 	seconds := topology.NewTopic("seconds", serde.String, serde.Float64)
@@ -110,10 +108,10 @@ func ExampleOnError() {
 	//     to          parse.to.seconds  <- parse; topic seconds
 	//
 	// two runs over the same input can differ only by
-	//   records that are counted because they miss their turn: parse
+	//   delayed or redriven records, which the app counts: parse
 }
 
-// Orders with the names of their customers.
+// This topology adds the customer's name to each order. Both topics are keyed by customer ID.
 func ExampleStream_JoinTable() {
 	orders := topology.NewTopic("orders", serde.String, serde.String)
 	customers := topology.NewTopic("customers", serde.String, serde.String)
@@ -138,11 +136,10 @@ func ExampleStream_JoinTable() {
 	//     to        orders.join-table.to.named-orders  <- orders.join-table; topic named-orders
 	//
 	// two runs over the same input can differ only by
-	//   records that are counted because they miss their turn: customers, orders
+	//   delayed or redriven records, which the app counts: customers, orders
 }
 
-// Orders at the price that counted when they were made, however late the price, or the order,
-// comes.
+// Each order is joined with the price that was valid when it was placed, even if the price has changed since.
 func ExampleStream_ToVersionedTable() {
 	prices := topology.NewTopic("prices", serde.String, serde.Float64)
 	orders := topology.NewTopic("orders", serde.String, serde.Float64)
@@ -167,10 +164,11 @@ func ExampleStream_ToVersionedTable() {
 	//     to                orders.join-table.to.amounts  <- orders.join-table; topic amounts
 	//
 	// two runs over the same input can differ only by
-	//   records that are counted because they miss their turn: prices, orders
+	//   delayed or redriven records, which the app counts: prices, orders
 }
 
-// Clicks on what was shown at most a minute before, and what nobody clicked on.
+// This topology pairs each impression with the clicks that follow within a minute, and also reports impressions
+// without a click.
 func ExampleStream_LeftJoin() {
 	shown := topology.NewTopic("impressions", serde.String, serde.String)
 	clicked := topology.NewTopic("clicks", serde.String, serde.Int64)
@@ -195,10 +193,10 @@ func ExampleStream_LeftJoin() {
 	//     to               shown-and-clicked.to.outcomes  <- shown-and-clicked; topic outcomes
 	//
 	// two runs over the same input can differ only by
-	//   records that are counted because they miss their turn: impressions, clicks
+	//   delayed or redriven records, which the app counts: impressions, clicks
 }
 
-// How many employees each office has, whoever moves.
+// This topology counts the employees in each office. When someone moves, both offices' counts are updated.
 func ExampleTable_GroupBy() {
 	employees := topology.NewTopic("employees", serde.String, serde.String)
 	headcounts := topology.NewTopic("headcounts", serde.String, serde.Int64)
@@ -228,13 +226,14 @@ func ExampleTable_GroupBy() {
 	//     to         headcount.stream.to.headcounts  <- headcount.stream; topic headcounts
 	//
 	// two runs over the same input can differ only by
-	//   records that are counted because they miss their turn: employees
-	//   intermediate updates of the tables that are written to: headcounts
+	//   delayed or redriven records, which the app counts: employees
+	//   intermediate table updates in these topics: headcounts
 }
 
-// Orders with the names of their customers, where both may change.
+// This topology looks up the customer's name for each order, and updates the result when the order or the customer
+// changes.
 func ExampleTable_JoinForeign() {
-	orders := topology.NewTopic("orders", serde.String, serde.String) // the customer of each
+	orders := topology.NewTopic("orders", serde.String, serde.String) // order ID -> customer ID
 	customers := topology.NewTopic("customers", serde.String, serde.String)
 	named := topology.NewTopic("orders-of", serde.String, serde.String)
 
@@ -260,7 +259,7 @@ func ExampleTable_JoinForeign() {
 	// sub-topology 2: reads order-names-responses (repartition); writes orders-of
 }
 
-// How long visits are, in pages, told once when a visitor has been away for half an hour.
+// This topology reports the number of pages in each visit, once the visitor has been inactive for half an hour.
 func ExampleSession() {
 	pages := topology.NewTopic("pages", serde.String, serde.String) // by visitor
 	visits := topology.NewTopic("visits", serde.Session(serde.String), serde.Int64)
@@ -283,10 +282,10 @@ func ExampleSession() {
 	//     to            visit-pages.stream.to.visits  <- visit-pages.stream; topic visits
 	//
 	// two runs over the same input can differ only by
-	//   records that are counted because they miss their turn: pages
+	//   delayed or redriven records, which the app counts: pages
 }
 
-// The price of each share, at most every ten seconds of event time.
+// This topology publishes each share's price at most once every ten seconds of event time.
 func ExampleTable_Suppress() {
 	prices := topology.NewTopic("prices", serde.String, serde.Float64)
 	ticker := topology.NewTopic("ticker", serde.String, serde.Float64)
@@ -310,6 +309,6 @@ func ExampleTable_Suppress() {
 	//     to      calm.stream.to.ticker  <- calm.stream; topic ticker
 	//
 	// two runs over the same input can differ only by
-	//   records that are counted because they miss their turn: prices
-	//   what the program asks for: calm (EmitEarly)
+	//   delayed or redriven records, which the app counts: prices
+	//   nondeterministic features that the program uses: calm (EmitEarly)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Orders of each shop and day in Berlin.
+// This topology counts each shop's orders per day, in Berlin time.
 func ExampleDays() {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	if err != nil {
@@ -32,12 +32,13 @@ func ExampleDays() {
 	//     to            daily.stream.to.report  <- daily.stream; topic report
 	//
 	// two runs over the same input can differ only by
-	//   records that are counted because they miss their turn: orders
-	//   intermediate updates of the tables that are written to: report
+	//   delayed or redriven records, which the app counts: orders
+	//   intermediate table updates in these topics: report
 	//  <nil>
 }
 
-// The last minute of the evening is reported 30 seconds after its end, and not with the first order of the morning.
+// The evening's last minute is reported 30 seconds after it ends, instead of waiting for the next morning's first
+// order.
 func ExampleOnWindowCloseOrIdle() {
 	t := topology.New()
 	orders := t.From(topology.NewTopic("orders", serde.String, serde.String))
@@ -54,12 +55,12 @@ func ExampleOnWindowCloseOrIdle() {
 	//     to            counts.stream.to.report  <- counts.stream; topic report
 	//
 	// two runs over the same input can differ only by
-	//   records that are counted because they miss their turn: orders
-	//   what the program asks for: counts (the clock)
+	//   delayed or redriven records, which the app counts: orders
+	//   nondeterministic features that the program uses: counts (the clock)
 	//  <nil>
 }
 
-// The topic "status" gets null for a device that has sent no heartbeat for a minute.
+// When a device has sent no heartbeat for a minute, a tombstone is written to the "status" topic.
 func ExampleWallTTL() {
 	t := topology.New()
 	heartbeats := t.From(topology.NewTopic("heartbeats", serde.String, serde.String))
@@ -74,13 +75,14 @@ func ExampleWallTTL() {
 	//     to      online.stream.to.status  <- online.stream; topic status
 	//
 	// two runs over the same input can differ only by
-	//   records that are counted because they miss their turn: heartbeats
-	//   what the program asks for: online (the clock)
-	//   intermediate updates of the tables that are written to: status
+	//   delayed or redriven records, which the app counts: heartbeats
+	//   nondeterministic features that the program uses: online (the clock)
+	//   intermediate table updates in these topics: status
 	//  <nil>
 }
 
-// Page views by minute, hour and day. A view that is late for its minute still counts in its hour and its day while those are open.
+// This topology counts page views by minute, hour and day. A view that is too late for its minute still counts toward
+// its hour and day, as long as those windows are open.
 func ExampleWindowedTable_RollUp() {
 	views := topology.NewTopic("views", serde.String, serde.String) // by page
 
@@ -107,7 +109,8 @@ func ExampleWindowedTable_RollUp() {
 	// days; days in UTC, grace 1h0m0s, emits on close
 }
 
-// The two most viewed pages of each minute, and the views of each page in each hour. Only the ranking needs a repartition.
+// This topology finds each minute's two most viewed pages, and also counts each page's hourly views. Only the ranking
+// needs a repartition.
 func ExampleWindowedTable_Top() {
 	views := topology.NewTopic("views", serde.String, serde.String) // by page
 	popular := topology.NewTopic("popular", serde.JSON[topology.Window](), serde.JSON[[]topology.KeyValue[string, int64]]())
@@ -132,7 +135,8 @@ func ExampleWindowedTable_Top() {
 	// sub-topology 1: reads popular-candidates (repartition); writes popular
 }
 
-// The producers of prices can overtake each other by two seconds. An order still finds the price of its time.
+// Prices can be up to two seconds out of order. Each amount is still joined with the price that was valid at its
+// timestamp.
 func ExampleDisorder() {
 	t := topology.New()
 	prices := t.From(topology.NewTopic("prices", serde.String, serde.Int64), topology.Disorder(2*time.Second))
@@ -144,7 +148,7 @@ func ExampleDisorder() {
 	// Output: <nil>
 }
 
-// Only a search engine reads the topic, so its records need no times for other apps.
+// Only a search engine reads this topic, so its records don't need the header that helps downstream Leat apps.
 func ExampleWithoutTimeHeader() {
 	t := topology.New()
 	index := topology.NewTopic("index", serde.String, serde.String, topology.WithoutTimeHeader())

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// A payment that is sent again within a day counts once. Its id is the key.
+// A payment that is sent again within a day counts only once. The key is the payment's ID.
 func ExampleStream_Distinct() {
 	t := topology.New()
 	payments := t.From(topology.NewTopic("payments", serde.String, serde.Int64))
@@ -23,11 +23,11 @@ func ExampleStream_Distinct() {
 	//     to      seen.to.unique  <- seen; topic unique
 	//
 	// two runs over the same input can differ only by
-	//   records that are counted because they miss their turn: payments
+	//   delayed or redriven records, which the app counts: payments
 	//  <nil>
 }
 
-// Orders wait up to a minute for the address of their customer, who is the key of both topics.
+// Each order waits up to a minute for the customer's address. Both topics are keyed by customer ID.
 func ExampleStream_JoinTableWithin() {
 	t := topology.New()
 	orders := t.From(topology.NewTopic("orders", serde.String, serde.String))
@@ -48,8 +48,8 @@ func ExampleStream_JoinTableWithin() {
 	//     to               waiting.unmatched.to.unknown  <- waiting.unmatched; topic unknown
 	//
 	// two runs over the same input can differ only by
-	//   records that are counted because they miss their turn: orders, moves
-	//   what the program asks for: waiting (the clock)
+	//   delayed or redriven records, which the app counts: orders, moves
+	//   nondeterministic features that the program uses: waiting (the clock)
 	//  <nil>
 }
 
@@ -87,11 +87,11 @@ func ExampleStream_ProcessPair() {
 	//     to          watch.alarms.to.alarms  <- watch.alarms; topic alarms
 	//
 	// two runs over the same input can differ only by
-	//   records that are counted because they miss their turn: switches, readings
+	//   delayed or redriven records, which the app counts: switches, readings
 	//  <nil>
 }
 
-// Each task looks up 64 host names at a time.
+// Each process resolves up to 64 host names at a time.
 func ExampleStream_MapValuesAsync() {
 	resolve := func(ctx context.Context, r *topology.Record[string, string]) ([]string, error) {
 		return net.DefaultResolver.LookupHost(ctx, r.Value)
@@ -109,7 +109,7 @@ func ExampleStream_MapValuesAsync() {
 	//     to              resolve.to.addresses  <- resolve; topic addresses
 	//
 	// two runs over the same input can differ only by
-	//   records that are counted because they miss their turn: resolve
-	//   what the program asks for: resolve (answers of calls)
+	//   delayed or redriven records, which the app counts: resolve
+	//   nondeterministic features that the program uses: resolve (results of external calls)
 	//  <nil>
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/topology/internal/pass"
 )
 
-// exceptionsOf returns the ways in which two runs of a compiled program can differ. docs/concepts/time.md has the same four, in the
-// same order. Those that concern no operator are left out.
+// exceptionsOf lists the reasons why two runs of a compiled program can produce different results. It follows the
+// four exceptions in docs/concepts/time.md, and omits those that apply to no operator.
 func exceptionsOf(g *graph.Graph) (exceptions []string) {
 	var counted, asked, skipped, trusted []string
 	for _, id := range g.Order() {
@@ -38,14 +38,14 @@ func exceptionsOf(g *graph.Graph) (exceptions []string) {
 			exceptions = append(exceptions, exception+": "+strings.Join(slices.Compact(names), ", "))
 		}
 	}
-	add("records that are counted because they miss their turn", counted)
-	add("what the program asks for", asked)
-	add("intermediate updates of the tables that are written to", skipped)
+	add("delayed or redriven records, which the app counts", counted)
+	add("nondeterministic features that the program uses", asked)
+	add("intermediate table updates in these topics", skipped)
 	add("a Merger that depends on order", trusted)
 	return exceptions
 }
 
-// optionsOutsideOfModel returns what an operator uses although the input does not determine it.
+// optionsOutsideOfModel lists the features that make an operator's results depend on more than its input.
 func optionsOutsideOfModel(n *graph.Node) []string {
 	options := slices.Clone(n.OutsideOfModel)
 	add := func(applies bool, option string) {
@@ -54,7 +54,7 @@ func optionsOutsideOfModel(n *graph.Node) []string {
 		}
 	}
 	add((n.Clock != prop.NoClock && n.Role != prop.Store) || n.TTL.Wall, "the clock")
-	add(n.Calls == prop.ForAnswers, "answers of calls")
+	add(n.Calls == prop.ForAnswers, "results of external calls")
 	add(n.Calls == prop.GlobalLookup, "a global table")
 	add(n.LoadFirst, "LoadFirst")
 	add(n.Latest, "StartLatest")

@@ -11,12 +11,13 @@ import (
 	"github.com/leatlog/leat/topology/internal/pass"
 )
 
-// Expectation describes the records of a healthy app. Create one with [RecordsEvery], [PassedAtLeast], [MatchedAtLeast] or
-// [LateAtMost], and pass it to [Stream.Expect]. While an expectation isn't met, the app reports the problem
-// "unmet-expectation", which fires an alert.
+// Expectation describes how records flow through a healthy app. Create one with [RecordsEvery], [PassedAtLeast],
+// [MatchedAtLeast] or [LateAtMost], and pass it to [Stream.Expect]. While an expectation isn't met, the app reports
+// the problem "unmet-expectation", which fires an alert.
 //
-// An expectation applies to all partitions and processes together, and its measurements survive restarts. It never changes a
-// result, so you can add, change or remove one in any deploy. docs/reference/expectations.md has the exact rules.
+// An expectation is measured across all partitions and processes, and its measurements survive restarts. It never
+// changes a result, so you can add, change or remove one in any deploy. See docs/reference/expectations.md for the
+// exact rules.
 type Expectation struct {
 	measure plan.Measure
 	share   float64
@@ -24,36 +25,38 @@ type Expectation struct {
 	over    *time.Duration // nil for the default
 }
 
-// RecordsEvery expects at least one record in every span of d, which is wall time and must be at least a second. On an
-// input, it detects a dead producer or a wrong topic name. Choose d longer than your longest normal pause, including nights.
-// If the app is behind, it first processes its backlog to see whether that has such a record.
+// RecordsEvery expects at least one record in every wall-clock interval of length d, which must be at least a second.
+// On an input, it detects a dead producer or a wrong topic name. Choose an interval longer than your longest normal
+// lull, including nights. If the app is lagging, it works through its backlog before deciding that records are
+// missing.
 func RecordsEvery(d time.Duration) Expectation {
 	return Expectation{measure: plan.RecordsEvery, every: d}
 }
 
-// PassedAtLeast expects the operator that produces a stream to emit at least share results for each record that it receives.
-// share must be above 0 and at most 1. Use it directly after a filter, Distinct, a branch or a processor. Unlike [RecordsEvery],
-// it doesn't alert when there is no input.
+// PassedAtLeast expects the preceding operator to pass on at least the given share of its input, such as 0.5 for one
+// result per two records. share must be above 0 and at most 1. Use it directly after a filter, Distinct, a branch or
+// a processor. Unlike [RecordsEvery], it doesn't alert when there is no input.
 func PassedAtLeast(share float64) Expectation {
 	return Expectation{measure: plan.PassedAtLeast, share: share}
 }
 
-// MatchedAtLeast expects a join to find a match for at least a share of its records, such as 0.9 for 90%. share must be above 0
-// and at most 1. Use it after a join of a stream with a table, a global table or another stream. A join of two streams counts
-// each pair as a match, and each record of either stream that has found no partner as a miss.
+// MatchedAtLeast expects a join to find a match for at least the given share of its records, such as 0.9 for 90%.
+// share must be above 0 and at most 1. Use it after joining a stream with a table, a global table or another stream.
+// A stream-stream join counts each pair as a match, and each unpaired record from either stream as a miss.
 func MatchedAtLeast(share float64) Expectation {
 	return Expectation{measure: plan.MatchedAtLeast, share: share}
 }
 
-// LateAtMost expects at most a share of the records to be late, such as 0.01 for 1%. share must be at least 0 and below 1. Use it after an
-// aggregation in windows, a join of two streams or a versioned table. Records that [WindowedGroup.Late] returns count as late too.
+// LateAtMost expects at most the given share of records to be late, such as 0.01 for 1%. share must be at least 0 and
+// below 1. Use it after a windowed aggregation, a stream-stream join or a versioned table. Records count as late even
+// if you handle them with [WindowedGroup.Late].
 func LateAtMost(share float64) Expectation {
 	return Expectation{measure: plan.LateAtMost, share: share}
 }
 
-// Over sets the wall time over which a share is measured, which must be at least a second. The default is five minutes. For
-// the matches in a join of two streams, it is at least five times the window plus grace. If the period has fewer than 20
-// records, the measurement also includes earlier ones. [Topology.Build] refuses Over for [RecordsEvery].
+// Over sets the wall-clock period over which a share is measured, which must be at least a second. The default is
+// five minutes. For matches in a stream-stream join, the default is raised to at least 5 × (window + grace). If the
+// period contains fewer than 20 records, earlier records are included too. Over can't be used with [RecordsEvery].
 func (e Expectation) Over(period time.Duration) Expectation {
 	e.over = &period
 	return e
@@ -87,12 +90,13 @@ func (t table) expect(expectations []Expectation) {
 	t.out.t.expect(expected{node: t.out.node, onTable: true}, expectations)
 }
 
-// expected is an expectation at the place where the user has declared it. It isn't part of the graph, so no pass can depend on it.
+// expected is an expectation together with the node that it applies to. It is kept out of the graph so that it can't
+// influence a compiler pass.
 type expected struct {
 	Expectation
 	node    int
 	onTable bool
-	// message is [plan.Expectation.Message].
+	// message restricts an entity's expectation to one message type. It is empty for other operators.
 	message string
 }
 
@@ -134,7 +138,7 @@ func joinsStreams(n *graph.Node) bool {
 // complaint returns why the expectation is invalid or doesn't fit its operator, or "".
 func (e expected) complaint(n *graph.Node) string {
 	if period := e.period(n); period < time.Second {
-		return fmt.Sprintf("%s has the period %v: it must be at least 1s", e.measure, period)
+		return fmt.Sprintf("the period for %s is %v: it must be at least 1s", e.measure, period)
 	}
 	switch e.measure {
 	case plan.RecordsEvery:
@@ -161,7 +165,7 @@ func (e expected) complaint(n *graph.Node) string {
 	if good := e.planned(n).GoodShare(); good > 0 && good <= 1 {
 		return ""
 	}
-	return fmt.Sprintf("%s has the share %v: give it a number between 0 and 1, such as 0.25 for 25%%", e.measure, e.share)
+	return fmt.Sprintf("the share for %s is %v: use a number between 0 and 1, such as 0.25 for 25%%", e.measure, e.share)
 }
 
 func (e expected) period(n *graph.Node) time.Duration {
@@ -200,7 +204,8 @@ func (t *Topology) expectationsOf(g *graph.Graph, sub int) (planned []plan.Expec
 	return planned
 }
 
-// mostShares limits the expected shares in a sub-topology, because each takes up to about 180 bytes in its tasks' checkpoints.
+// mostShares limits the number of share-based expectations in a sub-topology, because each adds up to about 180 bytes
+// to every task's checkpoint.
 const mostShares = 16
 
 func (t *Topology) checkExpectations(g *graph.Graph) (problems []pass.Problem) {
@@ -208,7 +213,7 @@ func (t *Topology) checkExpectations(g *graph.Graph) (problems []pass.Problem) {
 		shares := slices.DeleteFunc(t.expectationsOf(g, sub), func(e plan.Expectation) bool { return !e.IsShare() })
 		if len(shares) > mostShares {
 			problems = append(problems, pass.Problem{Operator: shares[mostShares].Operator,
-				Message: fmt.Sprintf("its sub-topology expects %d shares, but a task can measure only %d: remove some", len(shares), mostShares)})
+				Message: fmt.Sprintf("its sub-topology has %d share-based expectations, but a task can measure only %d: remove some", len(shares), mostShares)})
 		}
 	}
 	return problems

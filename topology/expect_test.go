@@ -15,15 +15,15 @@ import (
 
 func TestBuildRefusesExpectationsThatDoNotFit(t *testing.T) {
 	for want, e := range map[string]topology.Expectation{
-		"MatchedAtLeast doesn't apply": topology.MatchedAtLeast(0.9),
-		"LateAtMost doesn't apply":     topology.LateAtMost(0.1),
-		"the share 90":                 topology.PassedAtLeast(90),
-		"the share 0":                  topology.PassedAtLeast(0),
-		"the share NaN":                topology.PassedAtLeast(math.NaN()),
-		"the period 0s":                topology.PassedAtLeast(1).Over(0),
-		"the period 300ns":             topology.RecordsEvery(300 * time.Nanosecond),
-		"remove Over":                  topology.RecordsEvery(time.Hour).Over(time.Hour),
-		"is empty":                     {},
+		"MatchedAtLeast doesn't apply":         topology.MatchedAtLeast(0.9),
+		"LateAtMost doesn't apply":             topology.LateAtMost(0.1),
+		"the share for PassedAtLeast is 90":    topology.PassedAtLeast(90),
+		"the share for PassedAtLeast is 0":     topology.PassedAtLeast(0),
+		"the share for PassedAtLeast is NaN":   topology.PassedAtLeast(math.NaN()),
+		"the period for PassedAtLeast is 0s":   topology.PassedAtLeast(1).Over(0),
+		"the period for RecordsEvery is 300ns": topology.RecordsEvery(300 * time.Nanosecond),
+		"remove Over":                          topology.RecordsEvery(time.Hour).Over(time.Hour),
+		"is empty":                             {},
 	} {
 		top := topology.New()
 		top.From(topology.NewTopic("in", serde.String, serde.String)).Filter(func(string) bool { return true }).Expect(e)

@@ -11,20 +11,23 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// JoinForeign joins each row with the row of the other table whose key foreignKey returns, such as each order with its
-// customer. The result has the keys of t. It changes when either row changes. The tables can have different numbers of
-// partitions. A row whose foreign key is null has no result.
+// JoinForeign joins each row of t with the row that it refers to in the other table, such as an order with its
+// customer. foreignKey extracts the other table's key from a value. The result is keyed like t, and is updated when
+// either row changes. Rows with a null foreign key produce no result. The tables may have different numbers of
+// partitions.
 //
 //	named := orders.JoinForeign("order-names", customers, Order.CustomerID, Order.WithCustomer)
 //
-// The rows of t pass the internal topic <app>-<name>-subscriptions-repartition to the tasks of their foreign keys, and the results
-// return through <app>-<name>-responses-repartition. The store <name> has the results, <name>-subscriptions the rows of t,
-// <name>-foreign-keys the foreign key of each row, and <name>-origins that of each result.
+// Rows travel to the other table's tasks through the topic <app>-<name>-subscriptions-repartition, and results return
+// through <app>-<name>-responses-repartition. The results are kept in the store <name>. The join also creates the
+// stores <name>-subscriptions, which holds a copy of t, and <name>-foreign-keys and <name>-origins, which track the
+// foreign keys.
 func (t *Table[K, V]) JoinForeign[FK, B, R any](name string, other *Table[FK, B], foreignKey func(V) FK, f func(V, B) R, opts ...StoreOption) *Table[K, R] {
 	return joinForeign[K](name, "join-foreign", t.table, other.table, foreignKey, f != nil, func(v V, b B, _ bool) R { return f(v, b) }, opts)
 }
 
-// LeftJoinForeign is [Table.JoinForeign] that keeps all rows of t. found reports whether other has the foreign key.
+// LeftJoinForeign is like [Table.JoinForeign], but produces a result for every row of t. found reports whether the
+// other table contains the foreign key.
 func (t *Table[K, V]) LeftJoinForeign[FK, B, R any](name string, other *Table[FK, B], foreignKey func(V) FK, f func(v V, b B, found bool) R, opts ...StoreOption) *Table[K, R] {
 	return joinForeign[K](name, "left-join-foreign", t.table, other.table, foreignKey, f != nil, f, opts)
 }
@@ -47,7 +50,7 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 	}
 	encodable[K, A](a)
 	encodable[FK, B](b)
-	// part returns a node with a store, or a grouping if store is nil. Its name begins with that of the join.
+	// part returns one of the join's nodes, named name+suffix. If store is nil, the node is a grouping.
 	part := func(suffix string, n graph.Node, store *state.Spec) graph.Node {
 		n.Name = name + suffix
 		n.Durable = true
@@ -84,9 +87,9 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 	subscribers := part("-subscriptions", graph.Node{
 		Kind: "subscribers", Properties: step, Inputs: []int{requests}, Types: leftRows, Routing: routedBy(stores.SizedKey, b.key),
 	}, &state.Spec{KeyFormat: "foreign-key(" + b.key.Name() + "," + a.key.Name() + ")", ValueFormat: a.value.Name()})
-	subscribers.Name = name // for the mistakes that joins reports
+	subscribers.Name = name // report mistakes under the name that the user chose
 	a.joins(second, &subscribers)
-	// the topic has the name of its store
+	// The repartition already uses the store's name, so this node needs a different one.
 	subscribers.Name = t.defaultName(name + ".subscribers")
 	subscribers.Durable = false
 	joined := inputOf[K, R](out, policy)
@@ -108,7 +111,7 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 	return &Table[K, R]{table{out: out, hasStore: true}}
 }
 
-// groupingCode returns the code of a grouping whose records have their new keys already.
+// groupingCode returns the code for a grouping whose input has already been re-keyed.
 func groupingCode[K, V any](records run.Input[K, V]) run.Code {
 	return run.Code{Compile: run.Forward[K, V](), Topic: run.NewTopic(records, nil)}
 }

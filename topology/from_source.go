@@ -23,20 +23,22 @@ const defaultFeedRetention = 7 * 24 * time.Hour
 //
 //	lines := t.FromSource("lines", file.Lines("logs/*.log", file.Follow()))
 //
-// The records pass through the topic <app>-<name>-source, which is all that replays, rebuilds and resets read. Unless
-// you set [Partitions], the topic has one partition, or as many as the topics that it is joined with. The app deletes a record
-// once it is processed and has been in the topic for the [Retention], which is seven days by default.
+// The records are first copied to the topic <app>-<name>-source. Replays, rebuilds and resets read that topic instead
+// of the original system. Unless you set [Partitions], the topic has one partition, or as many as the topics that it
+// is joined with. The app deletes a record from the topic once the record has been processed and its [Retention] has
+// passed, which is seven days by default.
 //
-// While the source is down or behind, windows and joins wait for it. [OnError] also applies to input that the source can't decode.
+// While the source is down or lagging, windows and joins wait for it. [OnError] also applies to input that the source
+// can't decode.
 func (t *Topology) FromSource[K, V any](name string, src source.Source[K, V], opts ...FromSourceOption) *Stream[K, V] {
 	return fromSource(t, plan.Feed{Name: name}, src, collect(opts))
 }
 
-// TableFromSource reads a table from another system, like [Topology.FromSource] followed by [Stream.ToTable]. name is also the
-// name of the table's store. The source's topic is compacted.
+// TableFromSource reads a table from another system, and keeps it in a store with the given name. It works like
+// [Topology.FromSource] followed by [Stream.ToTable], except that the source's topic is compacted.
 //
-// The rows of the source's first snapshot come before all other input. So last year's orders find the customers that you
-// import today.
+// The source's initial snapshot is processed before all other input. For example, last year's orders will be joined
+// with the customers that you import today.
 func (t *Topology) TableFromSource[K, V any](name string, src source.Source[K, V], opts ...FromSourceOption) *Table[K, V] {
 	return fromSource(t, plan.Feed{Name: name, Table: true}, src, collect(opts)).ToTable(name)
 }
@@ -68,7 +70,8 @@ func fromSource[K, V any](t *Topology, feed plan.Feed, src source.Source[K, V], 
 	return s
 }
 
-// addFeed completes and checks a feed whose topic is read by a node.
+// addFeed validates a source's options and adds the source to the topology. reader is the node that reads the
+// source's topic.
 func (t *Topology) addFeed(feed plan.Feed, reader *graph.Node, o *options) {
 	switch {
 	case feed.Source == nil:
@@ -107,14 +110,15 @@ func (t *Topology) addFeed(feed plan.Feed, reader *graph.Node, o *options) {
 	reader.HasSnapshot = feed.Table
 }
 
-// planWithFeeds returns the plan of a compiled graph. The app's ID isn't known yet, see [plan.Physical.For].
+// planWithFeeds returns the plan for a compiled graph, including its external sources. Their topic names contain the
+// app's ID, which [plan.Physical.For] fills in later.
 func (t *Topology) planWithFeeds(g *graph.Graph) *plan.Physical {
 	p := t.plan(g)
 	if len(t.feeds) == 0 {
 		return p
 	}
 	p.Feeds = slices.Clone(t.feeds)
-	built := *t // without the operators that are added later
+	built := *t // exclude operators that are added later
 	p.NameFeeds = func(app string) *plan.Physical {
 		fullName := func(topic string) string {
 			if feed := p.FeedOf(topic); feed != nil {

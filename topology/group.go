@@ -9,19 +9,19 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// Repartition writes the stream to the internal topic <app>-<name>-repartition and reads it from there, so that all records
-// of a key are in the same partition. Operators that work by key, such as joins and tables, need it behind an operator that
-// has changed the keys. [Stream.GroupBy] includes it.
+// Repartition sends the stream through the internal topic <app>-<name>-repartition, so that records with the same key
+// end up in the same partition. If you change a stream's keys, call Repartition before any operator that works by
+// key, such as a join or ToTable. [Stream.GroupBy] repartitions automatically.
 func (s *Stream[K, V]) Repartition[_ onUse](name string, opts ...RepartitionOption) *Stream[K, V] {
 	op, out := s.out.regroup(graph.Node{Name: name, Kind: graph.Repartition, Properties: graph.Repartitions, Topic: name}, collect(opts))
 	return &Stream[K, V]{addRegroup[K, V](op, out, nil)}
 }
 
-// grouping has the properties of an operator that sets the keys for the operators behind it.
+// grouping holds the properties of an operator that re-keys records for downstream operators.
 var grouping = prop.Pure(prop.Grouping, prop.NewKeys, prop.Records)
 
-// regroup returns an operator that writes records to an internal topic, or behind which the compiler inserts such an operator.
-// s has the node that it reads, and the default serdes of the topic. The returned flow has the chosen ones.
+// regroup returns a repartition or grouping operator that reads s. The returned flow carries the serdes for the
+// internal topic, which default to those of s.
 func (s flow) regroup(n graph.Node, o *options) (*operator, flow) {
 	if o.partitions < 0 {
 		s.t.mistake(n.Name, "Partitions is %d: it must be at least 1", o.partitions)
@@ -41,7 +41,7 @@ func (s flow) regroup(n graph.Node, o *options) (*operator, flow) {
 	return &operator{s.t, n, policy}, s
 }
 
-// addRegroup adds an operator of [flow.regroup], and returns its output.
+// addRegroup adds an operator created by [flow.regroup] to the topology, and returns its output.
 //
 //go:noinline
 func addRegroup[K, V any](op *operator, out flow, compile run.Compile) flow {
@@ -50,11 +50,12 @@ func addRegroup[K, V any](op *operator, out flow, compile run.Compile) flow {
 	return out
 }
 
-// Grouped is a stream whose records are grouped by their keys, ready to be aggregated.
+// Grouped is a stream that has been grouped by key and is ready to be aggregated. Create one with [Stream.GroupBy] or
+// [Stream.GroupByKey].
 type Grouped[K, V any] struct{ out flow }
 
-// GroupBy groups the stream by the key that f returns for each value. The records pass the internal topic
-// <app>-<name>-repartition. Records without a value or a new key are dropped and counted.
+// GroupBy groups the stream by the key that f returns for each value. It sends the records through the internal topic
+// <app>-<name>-repartition. If a record's value or new key is null, the record is dropped and counted.
 //
 //	byPage := views.GroupBy("by-page", View.Page)
 func (s *Stream[K, V]) GroupBy[K2 any](name string, f func(V) K2, opts ...RepartitionOption) *Grouped[K2, V] {
@@ -63,8 +64,8 @@ func (s *Stream[K, V]) GroupBy[K2 any](name string, f func(V) K2, opts ...Repart
 	return &Grouped[K2, V]{addRegroup[K2, V](op, out, stateless.GroupBy(inputOf[K, V](s.out, op.policy), f))}
 }
 
-// GroupByKey groups the stream by the keys that it has, which needs no internal topic. Records without a key or value are
-// dropped and counted. If an operator before it has changed the keys, use [Stream.Repartition] first.
+// GroupByKey groups the stream by its existing keys, without an internal topic. Records with a null key or value are
+// dropped and counted. If an upstream operator has changed the keys, call [Stream.Repartition] first.
 func (s *Stream[K, V]) GroupByKey[_ onUse]() *Grouped[K, V] {
 	return &Grouped[K, V]{groupByKey[K, V](s.out)}
 }
@@ -76,27 +77,29 @@ func groupByKey[K, V any](s flow) flow {
 	return s.at(s.t.forward(s.node, string(n.Kind), n, stateless.GroupByKey(inputOf[K, V](s, run.Policy{}))))
 }
 
-// WindowedGroup is a stream whose records are grouped by their keys and by windows of event time, ready to be aggregated.
+// WindowedGroup is a stream that has been grouped by key and event-time window, and is ready to be aggregated. Create
+// one with [Grouped.Window].
 type WindowedGroup[K, V any] struct{ windowedFlow }
 
 // windowedFlow is a [WindowedGroup] without its type parameters.
 type windowedFlow struct {
 	out     flow
 	windows Windows
-	// aggregations has the nodes that aggregate the group.
+	// aggregations lists the nodes that aggregate the group.
 	aggregations []int
 }
 
-// Window groups the records of each key by windows of event time:
+// Window divides each key's records into event-time windows:
 //
 //	perMinute := hits.GroupByKey().Window(topology.Tumbling(time.Minute).Grace(10 * time.Second))
 func (g *Grouped[K, V]) Window[_ onUse](w Windows) *WindowedGroup[K, V] {
 	return &WindowedGroup[K, V]{windowedFlow{out: g.out, windows: w}}
 }
 
-// Late returns the records that the aggregation of this group drops because their windows are closed. They still count as
-// dropped. With hopping windows, a record is late if all of its windows are closed. Add the aggregation first. If the group
-// has several, the first one decides.
+// Late returns the records that the group's aggregation drops because their windows have closed. They are still
+// counted as dropped. With hopping windows, a record is late only if all of its windows have closed.
+//
+// Add the aggregation before you call Late. If the group has several aggregations, Late refers to the first one.
 //
 //	minutes := hits.GroupByKey().Window(topology.Tumbling(time.Minute))
 //	minutes.Count("hits-per-minute").To(counts)

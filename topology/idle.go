@@ -8,13 +8,14 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// OnWindowCloseOrIdle is [OnWindowClose] for input that can stop. A window also closes when no record has
-// reached the operator in its partition for the time idle, and the clock is that much past the end of the
-// window plus grace. Later records for the window are dropped, so choose more than producers need to deliver one.
+// OnWindowCloseOrIdle emits each window's final result like [OnWindowClose], but also closes windows when the input
+// goes quiet. For example, if idle is 30 seconds and a window's grace period ends at 12:01:00, the window closes once
+// the wall clock reaches 12:01:30 and the operator's partition has received nothing for 30 seconds. Records that
+// arrive for the window after that are dropped, so choose a duration longer than your producers' delivery delay.
 //
-// Input is not idle while it waits to be processed, as during a backlog, a restore or a pause. The time begins
-// again when a task starts and after an outage of the cluster. Nor is it idle while an earlier operator has windows
-// with this option open, or records that wait in [Stream.JoinTableWithin].
+// Input that is waiting to be processed, as during a backlog, a restore or a pause, doesn't count as idle. The
+// operator also isn't idle while upstream windows with this option are open, or while records wait upstream in
+// [Stream.JoinTableWithin]. The idle period restarts when a task starts and after a cluster outage.
 func OnWindowCloseOrIdle(idle time.Duration) WindowOption {
 	return option(func(o *options) {
 		o.onClose = true
@@ -22,7 +23,7 @@ func OnWindowCloseOrIdle(idle time.Duration) WindowOption {
 	})
 }
 
-// idleOf returns the time of [OnWindowCloseOrIdle] in milliseconds, or 0.
+// idleOf returns the duration set by [OnWindowCloseOrIdle] in milliseconds, or 0 if the option isn't set.
 func (t *Topology) idleOf(operator string, o *options) int64 {
 	if o.idle == nil {
 		return 0

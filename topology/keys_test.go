@@ -18,7 +18,7 @@ func TestKeysThatMeetNeedTheSameSerde(t *testing.T) {
 		_, err := top.Build()
 		return err
 	}
-	const want = `operator "by-customer": its keys have to meet those of topic "customers", but are encoded as string and not as json(string)`
+	const want = `operator "by-customer": its keys must match those of topic "customers", but are encoded as string and not as json(string)`
 	if err := build(); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %s", err, want)
 	}
@@ -70,7 +70,7 @@ func TestInputsThatMeetNeedTheSameKeySerde(t *testing.T) {
 		_, err := top.Build()
 		return err
 	}
-	if err := build(quoted, false); err == nil || strings.Count(err.Error(), "so they would be in other partitions") != 1 {
+	if err := build(quoted, false); err == nil || strings.Count(err.Error(), "so equal keys would land in different partitions") != 1 {
 		t.Errorf("got %v, want one mistake about the partitions", err)
 	}
 	if err := build(quoted, true); err != nil {

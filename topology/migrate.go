@@ -9,33 +9,36 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// Migrate converts an operator's stored values after their type has changed. Without it, a deploy rebuilds the store if you
-// add, remove, rename or retype a field, and is refused if the input for that is gone. Keep a copy of the previous type:
+// Migrate converts an operator's stored values after you change their type. Without it, adding, removing, renaming or
+// retyping a field makes the next deploy rebuild the store, and the deploy is refused if the input has expired. To
+// migrate instead, keep a copy of the previous type:
 //
 //	type statsV1 struct{ Count int64 }
 //	type Stats struct{ Flights int64 }
 //
 //	byDest.Aggregate("stats", Stats.Add, topology.Migrate(2, func(old statsV1) Stats { return Stats{Flights: old.Count} }))
 //
-// version is that of New. Values that were written without any migration have version 1, so the first migration has version 2, and
-// the last possible one 255. For the next change, add another Migrate with the next number, whose Old is the New of this one. Old
-// and New can be the same type, for example to convert a unit.
+// version numbers the new type. Values start at version 1, so the first migration is version 2. The maximum is 255.
+// When the type changes again, keep this option and add a Migrate that converts version 2 to version 3. Old and New
+// may be the same type, for example to convert a unit.
 //
-// The option applies to the store or internal topic of this operator. Pass it to each operator that stores the type, including
-// repartitions, timers and the stores of processors. It does not apply to keys, or to the topics of [NewTopic].
+// The option applies only to this operator's store or internal topic. Pass it to every operator that stores the type,
+// including repartitions, timers and processor stores. It doesn't apply to keys, or to topics that you declare with
+// [NewTopic].
 //
-// A value is converted when it is read, and stored with the new version when it is next written. So the app starts without a
-// pause, and a migration emits no updates. A row that is never written again keeps its version, so leave the option in the program.
-// f can be called many times for one row, also by queries on other goroutines. It must give the same result each time, and must not
-// return nil. If it panics, the stored value counts as one that cannot be decoded.
+// Migration is lazy: a value is converted when it is read, and stored in the new format when it is next written. The
+// app therefore starts immediately and emits no extra updates. Some rows may never be rewritten, so leave the option
+// in the program. f may be called many times for the same row, including concurrently by queries. It must be
+// deterministic and must not return nil. A panic in f is treated as a decoding error.
 //
-// Each stored value grows by 9 bytes. The old values are decoded with the default serde of Old, see [MigrateFrom].
+// Migration adds 9 bytes to each stored value. Old values are decoded with the default serde for Old. To use a
+// different serde, see [MigrateFrom].
 func Migrate[Old, New any](version int, f func(Old) New) SerdeOption {
 	return MigrateFrom(version, nil, f)
 }
 
-// MigrateFrom is [Migrate] for values that another serde has written than the default one of Old. You can also use it to change
-// only the serde.
+// MigrateFrom is like [Migrate], but decodes the old values with the given serde. You can also use it to switch
+// serdes without changing the type.
 func MigrateFrom[Old, New any](version int, old Serde[Old], f func(Old) New) SerdeOption {
 	m := stores.NewMigration(version, serdeOf[Old](old), f)
 	if f == nil {
@@ -44,12 +47,12 @@ func MigrateFrom[Old, New any](version int, old Serde[Old], f func(Old) New) Ser
 	return option(func(o *options) { o.migrations = append(o.migrations, m) })
 }
 
-// migrated returns the serde with which an operator stores values, with those of its migrations that lead to their type.
+// migrated wraps a value serde with the migrations that lead to its type.
 func (o *options) migrated(values run.Format) run.Format {
 	return stores.Migrated(values, slices.DeleteFunc(slices.Clone(o.migrations), func(m *stores.Migration) bool { return m == nil }))
 }
 
-// checkMigrations adds a mistake for each migration of an operator that none of its serdes can use.
+// checkMigrations reports migrations that are invalid, or that apply to none of the operator's stored types.
 func (t *Topology) checkMigrations(operator string, o *options, values ...run.Format) {
 	var used []*stores.Migration
 	for _, s := range values {
@@ -58,7 +61,7 @@ func (t *Topology) checkMigrations(operator string, o *options, values ...run.Fo
 	for _, m := range o.migrations {
 		switch {
 		case m == nil:
-			t.mistake(operator, "the function of Migrate is nil")
+			t.mistake(operator, "the function passed to Migrate is nil")
 		case m.Version < 2 || m.Version > statekey.MaxTypeVersion:
 			t.mistake(operator, "Migrate has version %d: use 2 for the first migration, and count up to at most %d", m.Version, statekey.MaxTypeVersion)
 		case !slices.Contains(used, m):
@@ -73,5 +76,5 @@ func storedTypes(key, value run.Format) []plan.StoredType {
 	return append([]plan.StoredType{stores.KeyType("keys", key)}, stores.ValueTypes("values", value)...)
 }
 
-// types describes the records of a flow that an operator stores.
+// types describes the flow's key and value types for the plan.
 func (s flow) types() []plan.StoredType { return storedTypes(s.key, s.value) }

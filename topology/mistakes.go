@@ -12,8 +12,9 @@ import (
 	"github.com/leatlog/leat/topology/internal/pass"
 )
 
-// callSite returns the file and line at which the user's program has called Leat, such as "main.go:42". It skips all
-// packages below topology and stream, because some of them, such as rollup and eventsource, add operators for the user.
+// callSite returns the place where the user's program called Leat, such as "main.go:42". It skips stack frames in all
+// packages below topology and stream, because some of them, such as rollup and eventsource, add operators on the
+// user's behalf.
 func callSite() string {
 	var callers [32]uintptr
 	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers[:])])
@@ -27,7 +28,8 @@ func callSite() string {
 	}
 }
 
-// checkUnused reports pure operators whose results no operator reads. It leaves out those that already have a mistake.
+// checkUnused reports operators that have no side effects and whose results are never read. It skips operators that
+// already have a mistake.
 func (t *Topology) checkUnused() (problems []pass.Problem) {
 	for _, n := range t.graph.Nodes {
 		known := slices.ContainsFunc(t.problems, func(p pass.Problem) bool { return p.Operator == n.Name })
@@ -41,8 +43,8 @@ func (t *Topology) checkUnused() (problems []pass.Problem) {
 	return problems
 }
 
-// checkWindowsFit adds a mistake if the keys of a node have windows that the serde key cannot encode. It follows the keys
-// back to the aggregations that have made them, but not through a function of the user, which can return any window.
+// checkWindowsFit reports a mistake if the key serde can't encode the windows in a node's keys. It traces the keys
+// upstream to the aggregations that created them, but stops at user functions, which could return any window.
 func (t *Topology) checkWindowsFit(operator string, node int, key any) {
 	sized, ok := key.(interface{ WindowSize() (time.Duration, bool) })
 	if !ok {
@@ -68,7 +70,8 @@ func (t *Topology) checkWindowsFit(operator string, node int, key any) {
 	}
 }
 
-// allLast reports whether all windows have a size. Days do only in a time zone that never changes its clocks.
+// allLast reports whether every window lasts exactly size. For calendar days, that is true only in time zones without
+// daylight saving time.
 func (w Windows) allLast(size time.Duration) bool {
 	if w.calendar == nil {
 		return w.kind != sessionWindows && w.size == size

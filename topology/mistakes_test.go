@@ -54,8 +54,8 @@ func TestMistakesNameTheCall(t *testing.T) {
 	s := top.From(in)
 	s.Filter(nil).
 		MapValues[string](nil).To(out)
-	want.above("the function of this map-values is nil")
-	want = append(want, "the function of this filter is nil")
+	want.above("the function passed to this map-values is nil")
+	want = append(want, "the function passed to this filter is nil")
 	s.GroupByKey().Count("n")
 	_, _, line, _ := runtime.Caller(0)
 	s.GroupByKey().Count("n")

@@ -9,17 +9,17 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// The generic methods of this package only connect the types. They leave names, options and checks to a [flow], which has no
-// type parameters. There are two reasons.
+// The generic methods in this package only connect types. They delegate names, options and validation to [flow],
+// which has no type parameters. There are two reasons for this.
 //
-// The compiler compiles every method of Stream[K, V] for each K and V of a program, whether it is called or not, unless the
-// method has type parameters of its own. The same then holds for Grouped[K, V], Table[K, V] and all other types that these
-// methods return. So these methods must be thin.
+// First, Go compiles every ordinary method of Stream[K, V] for each K and V in a program, whether or not it is
+// called. The same goes for Grouped[K, V], Table[K, V] and every other type that those methods return. Thin methods
+// keep builds fast.
 //
-// For the same reason, Go rejects a method that leads from Stream[K, V] to Stream[WindowedKey[K], V]: that type would need
-// Stream[WindowedKey[WindowedKey[K]], V], and so on. Tables with windows therefore have a type of their own, which shares its
-// code with Table through a flow. The few methods that must return such a stream name its type with a type parameter, which
-// the compiler infers, as in WindowedTable.Stream.
+// Second, Go rejects a method of Stream[K, V] that returns a Stream[WindowedKey[K], V], because that type would in
+// turn need Stream[WindowedKey[WindowedKey[K]], V], and so on forever. Windowed tables therefore have their own type,
+// which shares code with Table through flow. The few methods that must return such a stream, like
+// WindowedTable.Stream, break the cycle with an inferred type parameter.
 
 // flow is the output of a node: a stream, a group or the updates of a table, without its type parameters.
 type flow struct {
@@ -31,11 +31,11 @@ type flow struct {
 
 func (s flow) name() string { return s.t.graph.Nodes[s.node].Name }
 
-// at returns the output of a node whose records have the same serdes as those of s.
+// at returns a flow for the given node, with the same serdes as s.
 func (s flow) at(node int) flow { return flow{s.t, node, s.key, s.value} }
 
-// serdeOf returns the serde for results of type T: the given one if it is for that type, or else the default one.
-// It has no migrations, because these belong to the operator that was given them.
+// serdeOf returns the given serde if it encodes T, and the default serde for T otherwise. It strips any migrations,
+// because they apply only to the operator that declared them.
 //
 //go:noinline
 func serdeOf[T any](given run.Format) Serde[T] {
@@ -52,7 +52,7 @@ func results[K, V any](s flow, node int) flow {
 	return flow{s.t, node, serdeOf[K](s.key), serdeOf[V](s.value)}
 }
 
-// inputOf describes the records of a flow for the runtime of an operator.
+// inputOf bundles a flow's serdes with an error policy, for use by an operator at run time.
 //
 //go:noinline
 func inputOf[K, V any](s flow, policy run.Policy) run.Input[K, V] {
@@ -60,13 +60,14 @@ func inputOf[K, V any](s flow, policy run.Policy) run.Input[K, V] {
 	return run.Input[K, V]{Policy: policy, Key: s.key.(Serde[K]), Value: value}
 }
 
-// stored returns s with the serdes with which an operator writes its records to a store or an internal topic.
+// stored returns a copy of s with the serdes that the operator uses for its store or internal topic.
 func (s flow) stored(operator string, o *options) flow {
 	s.t.settleSerdes(operator, o, &s.key, &s.value)
 	return s
 }
 
-// settleSerdes applies [KeySerde], [ValueSerde] and [Migrate] to the serdes of what an operator stores, and checks the result.
+// settleSerdes applies [KeySerde], [ValueSerde] and [Migrate] to an operator's storage serdes, and validates the
+// result.
 func (t *Topology) settleSerdes(operator string, o *options, key *run.Format, values ...*run.Format) {
 	for _, value := range values {
 		*value = forState(*value)
@@ -105,8 +106,9 @@ func (t *Topology) settleSerdes(operator string, o *options, key *run.Format, va
 	t.checkMigrations(operator, o, settled...)
 }
 
-// forState returns the serde for values that have come with another one, and are now stored. The JSON of a topic has to suit other
-// programs, but state must come back as it was. Keys keep their serde, because their bytes decide their partitions.
+// forState returns the variant of a value serde to use for stored state. A topic's JSON must be readable by other
+// programs, whereas state must round-trip exactly. Don't use forState for keys, because a key's bytes determine its
+// partition.
 func forState(value run.Format) run.Format {
 	if s, ok := value.(interface{ ForState() any }); ok {
 		return s.ForState().(run.Format)
@@ -114,31 +116,32 @@ func forState(value run.Format) run.Format {
 	return value
 }
 
-// checkSerde adds a mistake if a serde cannot keep state.
+// checkSerde reports a mistake if a serde would lose data.
 func (t *Topology) checkSerde(operator string, s run.Format) {
 	if err := serde.Check(s); err != nil {
 		t.mistake(operator, "the serde %s loses data: %v", s.Name(), err)
 	}
 }
 
-// needs adds a mistake unless the functions that the user has passed to an operator are given, which means not nil.
+// needs reports a mistake if given is false, which means that the user passed a nil function to the operator.
 func (t *Topology) needs(given bool, operator string, kind graph.Kind) {
 	if !given {
-		t.mistake(operator, "the function of this %s is nil", kind)
+		t.mistake(operator, "the function passed to this %s is nil", kind)
 	}
 }
 
-// also adds other to the inputs of an operator that reads s, and reports whether it belongs to the same topology.
+// also adds other as an input of n. If other belongs to a different topology than s, it reports a mistake and returns
+// false.
 func (s flow) also(other flow, n *graph.Node) bool {
 	if other.t != s.t {
-		s.t.mistake(n.Name, "it reads %q of another topology: declare both in one", other.name())
+		s.t.mistake(n.Name, "it reads %q, which belongs to another topology: declare both in the same topology", other.name())
 		return false
 	}
 	n.Inputs = append(n.Inputs, other.node)
 	return true
 }
 
-// operator is an operator that is checked, but lacks its code.
+// operator is a validated graph node that still needs its code before it can be added to the topology.
 type operator struct {
 	t      *Topology
 	node   graph.Node
@@ -151,14 +154,14 @@ func (op *operator) add(compile run.Compile) int { return op.addCode(run.Code{Co
 //go:noinline
 func (op *operator) addCode(code run.Code) int { return op.t.add(op.node, code) }
 
-// pureStep declares an operator whose results depend only on the current record, see [prop.Pure].
+// pureStep declares an operator whose results depend only on the current record. See [prop.Pure].
 //
 //go:noinline
 func pureStep(kind graph.Kind, keys prop.Keys, emits prop.Emits) graph.Node {
 	return graph.Node{Kind: kind, Properties: prop.Pure(prop.Step, keys, emits)}
 }
 
-// stateless returns an operator without a store that reads s. n has its kind and properties.
+// stateless returns a stateless operator that reads s. The caller sets n's kind and properties.
 func (s flow) stateless(n graph.Node, given bool, opts []Option) *operator {
 	o := collect(opts)
 	op := s.withoutStore(n, given, o)
@@ -166,7 +169,8 @@ func (s flow) stateless(n graph.Node, given bool, opts []Option) *operator {
 	return op
 }
 
-// withoutStore is stateless for an operator that applies [AnyOrder] itself.
+// withoutStore returns an operator that reads s and has no store of its own. The caller must apply or reject
+// [AnyOrder].
 func (s flow) withoutStore(n graph.Node, given bool, o *options) *operator {
 	n.Name = o.nameOr(s.t, s.name()+"."+string(n.Kind))
 	n.Named = o.name != ""
@@ -178,7 +182,8 @@ func (s flow) withoutStore(n graph.Node, given bool, o *options) *operator {
 	return &operator{s.t, n, policy}
 }
 
-// stateful returns an operator that reads s and has a store. n has its name, kind and properties, and describes its rows.
+// stateful returns an operator that reads s and owns a store. The caller sets n's name, kind, properties and row
+// description.
 func (s flow) stateful(n graph.Node, o *options, store state.Spec) *operator {
 	policy := s.t.policyOf(n.Name, o)
 	n.Inputs = []int{s.node}
@@ -186,7 +191,7 @@ func (s flow) stateful(n graph.Node, o *options, store state.Spec) *operator {
 	return &operator{s.t, s.t.withStore(n, o, store), policy}
 }
 
-// withStore returns a node with a store of the same name.
+// withStore attaches a store to n, names it after n, and applies the store options.
 func (t *Topology) withStore(n graph.Node, o *options, store state.Spec) graph.Node {
 	store.Name = n.Name
 	store.InMemory = o.inMemory
@@ -199,14 +204,16 @@ func (t *Topology) withStore(n graph.Node, o *options, store state.Spec) graph.N
 	return n
 }
 
-// forward adds an operator that passes on records of a node, and returns its own node. It is named after that node and suffix.
+// forward adds an operator that passes on the records from node, and returns the new node's ID. Its name is the
+// input's name plus suffix.
 func (t *Topology) forward(node int, suffix string, n graph.Node, compile run.Compile) int {
 	n.Name = t.defaultName(t.graph.Nodes[node].Name + "." + suffix)
 	n.Inputs = []int{node}
 	return t.add(n, run.Code{Compile: compile})
 }
 
-// sideOutput returns the records that a node sends besides its results. They have the serdes of s if they have its types.
+// sideOutput returns a node's secondary output, such as its late records. It reuses the serdes of s where the types
+// match.
 func sideOutput[K, V any](s flow, node int, kind graph.Kind, role prop.Role) flow {
 	n := graph.Node{Kind: kind, Properties: prop.Pure(role, prop.SameKeys, prop.Records), Lookups: 1}
 	return results[K, V](s, s.t.forward(node, string(kind), n, run.Forward[K, V]()))

@@ -11,51 +11,57 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// Each family of operators takes its own type of options, so an option that does not fit an operator does not compile.
-// An option that fits several families has a type that embeds theirs. [Version] fits every operator.
+// Each kind of operator takes its own option type, so that the compiler can reject options that don't apply.
+// [OnError] and [Version] apply to every operator.
 type (
-	// TopicOption is an option of [NewTopic]: [Partitions], [Retention], [Compacted], [AppendTime], [WithoutTimeHeader].
+	// TopicOption configures [NewTopic]. The options are [Partitions], [Retention], [Compacted], [AppendTime] and
+	// [WithoutTimeHeader].
 	TopicOption interface{ ofTopic() }
-	// SourceOption is an option of [Topology.From]: [EventTime], [StartLatest], [MaxAhead], [MovesTime], [TimeGuards],
-	// [Disorder], [LoadFirst], [IdleTimeout], [PartitionedBy], and every [Option].
+	// SourceOption configures [Topology.From]. The options are [EventTime], [StartLatest], [MaxAhead], [MovesTime],
+	// [TimeGuards], [Disorder], [LoadFirst], [IdleTimeout], [PartitionedBy], [Feedback], [Named], [OnError] and [Version].
 	SourceOption interface {
 		FromSourceOption
 		ofSource()
 	}
-	// FromSourceOption is an option of [Topology.FromSource] and [Topology.TableFromSource]: [Partitions], [Retention],
-	// [ValueSerde], and every [SourceOption] that is about time or errors.
+	// FromSourceOption configures [Topology.FromSource] and [Topology.TableFromSource]. The options are [Partitions],
+	// [Retention], [ValueSerde], [EventTime], [MaxAhead], [MovesTime], [TimeGuards], [Disorder], [IdleTimeout], [Named],
+	// [OnError] and [Version].
 	FromSourceOption interface{ ofFromSource() }
-	// Option is an option of the operators that take no name, such as [Stream.Filter] and [Stream.To]: [Named], [OnError].
+	// Option configures an operator that takes no name argument, such as [Stream.Filter]. The options are [Named],
+	// [OnError] and [Version]. [Stream.To] also accepts [WithHistory], and processors accept [AnyOrder].
 	Option interface {
 		SourceOption
 		ofUnnamed()
 	}
-	// RepartitionOption is an option of [Stream.Repartition], [Stream.GroupBy] and [Table.GroupBy]: [Partitions],
-	// [KeySerde], [ValueSerde], [Migrate], [OnError], [Formerly].
+	// RepartitionOption configures [Stream.Repartition], [Stream.GroupBy] and the grouping of tables. The options are
+	// [Partitions], [KeySerde], [ValueSerde], [Migrate], [Formerly], [OnError] and [Version].
 	RepartitionOption interface{ ofRepartition() }
-	// StoreOption is an option of every operator with a store: [InMemory], [Permanent], [ValueSerde], [Migrate], [OnError],
-	// [Formerly].
+	// StoreOption configures any operator that has a store. The options are [InMemory], [Permanent], [ValueSerde],
+	// [Migrate], [Formerly], [OnError] and [Version].
 	StoreOption interface {
 		TableOption
 		WindowOption
 		AsyncOption
 	}
-	// TableOption is an option of [Stream.ToTable] and of aggregations without windows: [TTL], [WallTTL], and every
-	// [StoreOption].
+	// TableOption configures [Stream.ToTable], [NewKeyValueStore] and aggregations without windows. The options are
+	// [TTL], [WallTTL] and every [StoreOption]. Aggregations also accept [AnyOrder].
 	TableOption interface {
 		AggregateOption
 		ofTable()
 	}
-	// AggregateOption is an option of [Grouped.Reduce] and [Grouped.Aggregate]: [Merger], and every [TableOption].
+	// AggregateOption configures [Grouped.Reduce] and [Grouped.Aggregate]. The options are [Merger] and every
+	// [TableOption].
 	AggregateOption interface{ ofAggregation() }
-	// WindowOption is an option of aggregations in windows: [OnWindowClose], [OnWindowCloseOrIdle], [Retention], [Merger],
-	// and every [StoreOption].
+	// WindowOption configures a windowed aggregation. The options are [OnWindowClose], [OnWindowCloseOrIdle],
+	// [Retention], [Merger], [AnyOrder] and every [StoreOption].
 	WindowOption interface{ ofWindow() }
-	// AsyncOption is an option of [Stream.MapValuesAsync]: [Concurrency], [CallTimeout], and every [StoreOption].
+	// AsyncOption configures [Stream.MapValuesAsync]. The options are [Concurrency], [CallTimeout] and every
+	// [StoreOption].
 	AsyncOption interface{ ofAsync() }
 )
 
-// option implements all types of options. The result type of the function that creates one decides where it fits.
+// option implements every option interface. Each constructor's result type determines which operators accept the
+// option.
 type option func(*options)
 
 func (option) ofTopic()       {}
@@ -101,11 +107,11 @@ type options struct {
 	sameKeys    bool
 	permanent   string
 	serdes      []chosenSerde
-	migrations  []*stores.Migration // nil for one without a function
+	migrations  []*stores.Migration // an entry is nil if its function was nil
 	merger      any
 }
 
-// collect returns the settings of options of one family.
+// collect applies opts and returns the resulting settings.
 //
 //go:noinline
 func collect[O any](opts []O) *options {
@@ -116,22 +122,22 @@ func collect[O any](opts []O) *options {
 	return o
 }
 
-// Named sets the name of an operator in errors, metrics and [Topology.Describe]. By default an
-// operator is named after its input and kind, such as "orders.filter".
+// Named sets the name that identifies an operator in errors, metrics and [Topology.Describe]. By default, an operator
+// is named after its input and kind, such as "orders.filter".
 func Named(name string) Option { return option(func(o *options) { o.name = name }) }
 
-// ErrorOption is the result of [OnError], which fits every operator.
+// ErrorOption is the option that [OnError] returns. Every operator accepts it, and so does [New].
 type ErrorOption interface {
 	Option
 	SerdeOption
 }
 
-// OnError sets what an operator does with records that it cannot process. As an option of [New] it
-// sets the default for all operators.
+// OnError sets how an operator handles records that it can't process. Pass it to [New] to set the default for all
+// operators.
 func OnError(policy ErrorPolicy) ErrorOption { return option(func(o *options) { o.policy = &policy }) }
 
-// Partitions sets the number of partitions of a topic. By default a repartition topic has as many as
-// the topics that feed it, and for other topics the cluster decides.
+// Partitions sets a topic's partition count. By default, a repartition topic has as many partitions as the topics
+// that feed it, and a topic declared with [NewTopic] uses the cluster's default.
 func Partitions(count int32) interface {
 	FromSourceOption
 	TopicOption
@@ -140,21 +146,25 @@ func Partitions(count int32) interface {
 	return option(func(o *options) { o.partitions = count })
 }
 
-// Compacted makes a topic keep the latest record of each key, like a table. With [Retention] it also deletes
-// old records.
+// Compacted makes a topic keep the latest record for each key, like a table. If you also set [Retention], old records
+// are deleted even if they are the latest for their key.
 func Compacted() TopicOption { return option(func(o *options) { o.compacted = true }) }
 
-// AppendTime makes the cluster replace the timestamp of each record by the time at which it stores the record. Results depend on that, so an
-// app that uses the topic also changes the setting of an existing one, and does not start if it may not. Package streamtest uses its clock.
+// AppendTime makes the broker replace each record's timestamp with the time at which it stored the record. Because
+// this affects results, an app also applies the setting to an existing topic, and refuses to start if it lacks
+// permission to do so. In package streamtest, the timestamps come from the test's clock.
 func AppendTime() TopicOption { return option(func(o *options) { o.appendTime = true }) }
 
-// Retention sets how long a topic keeps its records. [Unlimited] keeps them forever, and the default is
-// the retention of the cluster.
+// Retention sets how long a topic keeps its records. Pass [Unlimited] to keep them forever. By default, the cluster's
+// retention applies.
 //
-// As an option of an aggregation it sets how long the store keeps a window after its start, or a
-// session after its end. The default is also the minimum: size plus grace, for sessions gap plus
-// grace, and for sliding windows twice the time difference plus grace plus 1 ms. The size of [Days],
-// [Weeks] and [Months] counts as 2, 8 and 32 days.
+// On a windowed aggregation, Retention sets how long the store keeps a window after its start, or a session after its
+// end. The default, which is also the minimum, depends on the kind of window:
+//
+//   - tumbling and hopping: size + grace
+//   - session: gap + grace
+//   - sliding: 2 × difference + grace + 1 ms
+//   - [Days], [Weeks] and [Months]: 2, 8 or 32 days + grace
 func Retention(d time.Duration) interface {
 	FromSourceOption
 	TopicOption
@@ -163,51 +173,59 @@ func Retention(d time.Duration) interface {
 	return option(func(o *options) { o.retention = d })
 }
 
-// InMemory keeps the store in memory. After a restart it is restored from its changelog.
+// InMemory keeps a store in memory instead of on disk. After a restart, the store is restored from its changelog.
 func InMemory() StoreOption { return option(func(o *options) { o.inMemory = true }) }
 
-// Permanent keeps the changelog of a store in a topic that does not belong to one app. It is for facts that cannot be computed
-// again from the input. A reset of the app keeps the topic, and continues the inputs of the store where they were. Other
-// stores can't be recomputed from these inputs, so a reset will be refused unless you accept that they lose their history.
-// The app creates the topic if it is missing.
+// Permanent keeps a store's changelog in the given topic, which outlives the app. Use it for facts that can't be
+// recomputed from the input. The app creates the topic if it doesn't exist.
 //
-// The store's inputs include those upstream of a repartition. A reset will be refused while records are on their way to the store.
+// Resetting the app preserves the store, and doesn't rewind any input topic upstream of it. Other stores that read
+// the same topics therefore can't be recomputed, and the reset is refused unless you accept that they lose their
+// history. A reset is also refused while records are in flight to the store.
 func Permanent(topic string) StoreOption { return option(func(o *options) { o.permanent = topic }) }
 
-// OnWindowClose emits each result once, when its window closes. A tumbling or hopping window
-// closes when the event time of the operator reaches its end plus grace, a sliding window when the
-// event time has passed that. A session closes when the event time has passed its end plus gap
-// plus grace. Results come in the order of their windows and, within a window, of the bytes of
-// their keys.
+// OnWindowClose emits each window's result only once, when the window closes. Without this option, an aggregation
+// emits updated results as records arrive.
 //
-// Without this option, an aggregation emits the changed results at every commit, with one update for each key.
+// A tumbling or hopping window closes when event time reaches its end plus the grace period. A sliding window closes
+// when event time passes that point. A session closes when event time passes its end plus the gap plus the grace
+// period. Results are emitted in window order, and by encoded key within each window.
 func OnWindowClose() WindowOption { return option(func(o *options) { o.onClose = true }) }
 
-// Merger sets the function that combines two aggregates into the aggregate of all their records. It has three uses.
-//
-// Behind [Stream.GroupBy] it makes Reduce and Aggregate faster. Each task then aggregates its own records of a key until the next
-// commit, and writes only the result to the repartition topic. That also spreads the work for a hot key over all tasks. Count
-// does this by itself. Use it only if the result does not depend on the order of the records, or on how they are divided:
+// Merger provides a function that combines two partial aggregates into one. Use it only if the result doesn't depend
+// on how the records are ordered or split up:
 //
 //	totals := sales.GroupBy("by-shop", Sale.Shop).Aggregate("totals", Total.Add, topology.Merger(Total.Plus))
 //
-// If the function that adds a record fails, it must leave the aggregate unchanged. It is called again for that record. The records
-// stay single for sessions and sliding windows, and if something needs them one by one: an [OnError] that drops records, another
-// aggregation of the same group, [WindowedGroup.Late], [TTL], or a join with the resulting table.
+// f must not modify its arguments, but may return one of them. The zero value of A must represent an empty aggregate.
+// If A isn't the aggregate's type, [Topology.Build] returns an error. Built-in aggregations such as Count and Sum
+// already know how to merge.
 //
-// The function that adds a record gets most records without their passing through a serde, so the serde must return them as they
-// were. If their key or value has a field with a tag such as json:"-", they therefore stay single too.
+// # Pre-aggregation
 //
-// With hopping or sliding windows and [OnWindowClose], a record is added once, to its slice of time, and not to each of its windows.
-// A window is merged from slices when it closes, so long windows cost no more than short ones. Count does this by itself, too. If
-// a merge fails and [OnError] drops records, the results of the affected windows are dropped and counted. If a store changes
-// from whole windows to slices, or back, the deploy rebuilds it.
+// After [Stream.GroupBy], a Merger lets each task aggregate its own records between commits, and write only the
+// partial aggregates to the repartition topic. This is faster, and spreads the work for a hot key across all tasks.
+// If your aggregation function fails, it must leave the aggregate unchanged, because it will be called again with the
+// same record.
 //
-// With sessions, [WindowedGroup.Aggregate] needs it when a record joins two of them. The first argument is then the aggregate of
-// the earlier session.
+// Pre-aggregation is disabled for session and sliding windows. It is also disabled if the topology needs individual
+// records: for an [OnError] policy that drops records, a second aggregation of the same group, [WindowedGroup.Late],
+// [TTL], or a join with the resulting table.
 //
-// f must return a new value or one of its arguments, and must not change them in place. The zero value is not merged, so it
-// must be neutral. A must be the type of the aggregate, or [Topology.Build] returns an error.
+// Pre-aggregated records bypass their serde, so the serde must round-trip them unchanged. For that reason, a key or
+// value field with a tag such as json:"-" disables pre-aggregation too.
+//
+// # Overlapping windows
+//
+// With hopping or sliding windows and [OnWindowClose], a Merger lets Leat add each record to a single time slice
+// instead of to every window that contains it. The slices are merged when a window closes, so long windows cost no
+// more than short ones. If a merge fails and the [OnError] policy drops records, the affected windows' results are
+// dropped and counted. A deploy that switches between whole windows and slices rebuilds the store.
+//
+// # Sessions
+//
+// With session windows, [WindowedGroup.Aggregate] requires a Merger, because a record can bridge two sessions. The
+// earlier session's aggregate is the first argument.
 func Merger[A any](f func(A, A) A) interface {
 	AggregateOption
 	WindowOption
@@ -215,19 +233,20 @@ func Merger[A any](f func(A, A) A) interface {
 	return option(func(o *options) { o.merger = f })
 }
 
-// SerdeOption is the result of [ValueSerde] and [Migrate].
+// SerdeOption configures any operator that serializes values to a store or an internal topic, including
+// [Stream.ToSink]. The options are [ValueSerde], [Migrate], [MigrateFrom], [OnError] and [Version].
 type SerdeOption interface {
 	FromSourceOption
 	RepartitionOption
 	StoreOption
 }
 
-// chosenSerde is the setting of [KeySerde] or [ValueSerde].
+// chosenSerde holds the argument of [KeySerde] or [ValueSerde].
 type chosenSerde struct {
 	ofKeys bool
 	serde  run.Format
 	of     reflect.Type
-	// replaces reports whether another serde is for the same type.
+	// replaces reports whether the given serde encodes the same type as this one.
 	replaces func(run.Format) bool
 }
 
@@ -239,25 +258,24 @@ func choose[T any](ofKeys bool, s Serde[T]) option {
 	return func(o *options) { o.serdes = append(o.serdes, chosen) }
 }
 
-// KeySerde sets the serde for the keys in a repartition topic, and in the stores behind it. You need it to join with a
-// topic whose keys have another serde than the default one, because the bytes of a key decide its partition:
+// KeySerde sets the key serde for a repartition topic and the stores downstream of it. A key's bytes determine its
+// partition, so you need this option to join with a topic that doesn't use the default key serde:
 //
 //	orders.SelectKey(Order.CustomerID).Repartition("by-customer", topology.KeySerde(customers.Key))
 //
-// K must be the type of the keys, or [Topology.Build] returns an error.
+// If K isn't the key type, [Topology.Build] returns an error.
 func KeySerde[K any](s Serde[K]) RepartitionOption { return choose(true, s) }
 
-// ValueSerde sets the serde for the values that an operator writes to its store or internal topic, instead of the default
-// one. For an aggregation these are the aggregates. A join of streams takes the option once for each type of values.
-// V must be the type of the values, or [Topology.Build] returns an error.
+// ValueSerde overrides the serde for the values that an operator writes to its store or internal topic. For an
+// aggregation, those values are the aggregates. For a stream-stream join, pass the option once per value type. If the
+// operator stores no values of type V, [Topology.Build] returns an error.
 func ValueSerde[V any](s Serde[V]) SerdeOption { return choose(false, s) }
 
-// Formerly sets the former name of an operator that was renamed. The operator continues with the
-// store or internal topic that exists under that name, in the cluster and on disk. The store and
-// topic are not renamed, so keep the option as long as you need them. If you rename an operator
-// twice, give its first name. No other operator may use the former name.
+// Formerly lets a renamed operator keep using the store or internal topic that it created under its previous name.
+// The store and topic aren't renamed, so leave the option in place for as long as you need their data. If you rename
+// the operator again, keep passing the original name. No other operator may use that name.
 //
-// Without Formerly, a deploy treats the renamed store as a new one, and rebuilds it from the input if it can.
+// Without Formerly, a deploy treats the renamed store as new, and rebuilds it from the input if possible.
 func Formerly(name string) interface {
 	RepartitionOption
 	StoreOption
@@ -274,7 +292,7 @@ func (t *Topology) setFormerName(n *graph.Node, o *options) {
 
 func (t *Topology) formerly(n *graph.Node, name string) {
 	if name == "" {
-		t.mistake(n.Name, "the name in Formerly is empty: set the former name, or remove the option")
+		t.mistake(n.Name, "the name in Formerly is empty: pass the previous name, or remove the option")
 	}
 	n.Formerly = name
 	if n.Store != nil {

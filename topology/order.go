@@ -11,13 +11,15 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// AnyOrder lets an aggregation or a processor take its records as they arrive.
+// AnyOrder lets an aggregation or a processor handle records in the order in which they arrive.
 //
-// By default, a function with state gets its records in the order of time, also if they come from several partitions. So it
-// waits for the slowest of these. With AnyOrder it waits for none, but if its results depend on the order, they can differ from run
-// to run. If you can merge two aggregates, prefer a [Merger]: it promises that order does not matter, and also saves work.
+// By default, a stateful function receives its records in time order, even if they come from several partitions. It
+// therefore has to wait for the slowest partition. AnyOrder removes that wait, but results that depend on order can
+// then vary from run to run. If your aggregates can be merged, prefer [Merger], which avoids the wait and also saves
+// work.
 //
-// An aggregation keeps its order if an ordered operator looks it up or gets its updates, because that waits for the same records.
+// AnyOrder has no effect on an aggregation whose table is read by an operator that needs time order, because that
+// operator has to wait for the same records anyway.
 func AnyOrder() interface {
 	Option
 	TableOption
@@ -26,32 +28,35 @@ func AnyOrder() interface {
 	return option(func(o *options) { o.anyOrder = true })
 }
 
-// Feedback says that the topic of a source gets results of its own records, as a queue of jobs does whose failed jobs return to it.
-// [Topology.Build] refuses such a loop without this option. No operator can wait for a record that it may cause itself, so the
-// records of this source are processed as they arrive, and their order among other records can differ from run to run.
+// Feedback declares that the topology writes back to this input topic, as when failed jobs are returned to their
+// queue. Without this option, [Topology.Build] rejects such a cycle.
+//
+// An operator can't wait for records that it may itself produce. The topic's records are therefore processed as they
+// arrive, and their order relative to other input can vary from run to run.
 func Feedback() SourceOption { return option(func(o *options) { o.feedback = true }) }
 
-// setOrder applies [AnyOrder] to an operator whose other properties are complete.
+// setOrder applies [AnyOrder] to a node. Call it after setting the node's other properties.
 func (t *Topology) setOrder(n *graph.Node, o *options) {
 	switch {
 	case !o.anyOrder:
 	case n.Time == prop.EventTimers, n.Time == prop.TaskTime:
-		t.mistake(n.Name, "it has timers or a time-to-live, which need the records in the order of time: remove AnyOrder")
+		t.mistake(n.Name, "it has timers or a time-to-live, which need records in time order: remove AnyOrder")
 	default:
 		n.Order = prop.ArrivalOrder
 		n.OutsideOfModel = []string{"AnyOrder"}
 	}
 }
 
-// refuseAnyOrder adds a mistake if an operator that cannot do without order, or needs none, has got [AnyOrder].
+// refuseAnyOrder reports a mistake if the options include [AnyOrder].
 func (t *Topology) refuseAnyOrder(operator string, o *options) {
 	if o.anyOrder {
 		t.mistake(operator, "AnyOrder is for aggregations and processors: remove it")
 	}
 }
 
-// encodable gives the compiler the code for a topic with the records of s. An operator calls it for its inputs if it can be
-// ordered or has several, because it may have to run in a later stage than they do. See insertStages in package pass.
+// encodable registers the code that the compiler needs to insert a topic after s. An operator that may be ordered, or
+// that has several inputs, calls it for each input, because the operator may have to run in a later stage. See
+// insertStages in package pass.
 //
 //go:noinline
 func encodable[K, V any](s flow) {
@@ -61,7 +66,8 @@ func encodable[K, V any](s flow) {
 	}
 }
 
-// forTopic returns s with the serdes for a topic. It returns false if they would lose data, or if the node has a topic already.
+// forTopic returns a copy of s with the serdes for an internal topic. It returns false if those serdes would lose
+// data, or if the node already has a topic.
 func (s flow) forTopic() (flow, bool) {
 	s.value = forState(s.value)
 	if s.value == nil || s.t.code[s.node].Topic != nil || serde.Check(s.key) != nil || serde.Check(s.value) != nil {
@@ -72,7 +78,8 @@ func (s flow) forTopic() (flow, bool) {
 	return s, true
 }
 
-// copyable gives the compiler the code for a copy of a table with a store, whose updates are rows.
+// copyable registers the code that the compiler needs to keep a second copy of a stored table. rows carries the
+// table's updates.
 //
 //go:noinline
 func copyable[K, V any](rows flow) {

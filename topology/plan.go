@@ -5,18 +5,20 @@ import "github.com/leatlog/leat/internal/engine/plan"
 // Plan is a compiled topology. Pass it to stream.New to run it. A plan is immutable and safe for concurrent use.
 type Plan struct{ sealedPlan }
 
-// sealedPlan gives the embedded field a name that is not exported.
+// sealedPlan keeps Plan's embedded field unexported.
 type sealedPlan = plan.Sealed
 
-// Describe returns the plan as text. Each sub-topology has the topics that it reads and writes, and its
-// operators in the order of the records. An operator is indented if the one above calls it directly.
-// Internal topics have the name of their operator, because the id of the app is not known. The text ends with the ways in which
-// two runs of this program can differ, if there are any. docs/concepts/time.md explains them.
+// Describe returns the plan as text. For each sub-topology, it lists the topics read and written, followed by the
+// operators in processing order:
 //
 //	sub-topology 0: reads orders; writes by-user (repartition)
 //	  from            orders               topic orders
 //	    group-by      by-user              <- orders
 //	    repartition   by-user.repartition  <- by-user; topic by-user; write
+//
+// An indented operator is called directly by the one above it. Internal topics appear under their operator's name,
+// because the app's ID isn't known yet. If two runs of the program can produce different results, the text ends with
+// the reasons. docs/concepts/time.md explains them.
 func (p *Plan) Describe() string { return plan.Open(p).Describe() }
 
 // DOT returns the plan as a graph for Graphviz. Boxes are sub-topologies, cylinders are topics and folders

@@ -10,48 +10,51 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// ErrorPolicy defines what an operator does with a record that it cannot process: the bytes do
-// not decode, a function returns an error or panics, the result does not encode or is too large
-// for its store, or the cluster rejects it. The default is the policy of [New].
+// ErrorPolicy determines what an operator does with a record that it can't process. Create one with [Fail], [Skip],
+// [DeadLetter] or [Retry], and pass it to [OnError].
+//
+// The policy applies if a record can't be decoded, or if your function returns an error or panics. It also applies if
+// the result can't be encoded, is too large for its store, or is rejected by the cluster.
 type ErrorPolicy struct{ policy run.Policy }
 
-// Fail stops the task. It restarts from its last commit, after a pause that grows with each
-// failure. This is the default. Everything before the record is committed, and other tasks
-// continue. stream.Config.RestartTask decides when the app gives up.
+// Fail stops the task when a record fails. This is the default policy. Everything before the record is committed, and
+// other tasks keep running. The task restarts from its last commit, with a backoff that grows after each failure.
+// stream.Config.RestartTask decides when the app gives up.
 func Fail() ErrorPolicy { return ErrorPolicy{} }
 
-// Skip drops the record and counts it.
+// Skip drops and counts a failed record.
 func Skip() ErrorPolicy { return ErrorPolicy{run.Policy{Skip: true}} }
 
-// DeadLetter drops the record, counts it, and writes the source record to a topic with the headers
-// that begin at [HeaderOperator]. Behind a store, where many records lead to one result, and behind a
-// processor, it writes the input of the operator instead: with the serdes of the stream, or as JSON
-// if they fail. `leat app redrive` processes both kinds again.
+// DeadLetter drops and counts a failed record, and writes the original input record to the given topic. It adds
+// headers that describe the failure, such as [HeaderError]. Run `leat app redrive` to process the dead letters again.
+//
+// Downstream of a store or a processor, a failure can't be traced to a single input record. The dead letter then
+// contains the record that the failing operator received. That record is encoded with the stream's serdes, or as JSON
+// if they fail.
 func DeadLetter(topic string) ErrorPolicy {
 	return ErrorPolicy{run.Policy{Skip: true, DeadLetter: topic}}
 }
 
-// Unlimited makes [Retry] repeat without end, and [Retention] keep records forever.
+// Unlimited makes [Retry] try indefinitely, and makes [Retention] keep records forever.
 const Unlimited = math.MaxInt
 
-// Retry processes a record up to attempts times. Use it for functions that call a service that may
-// be unavailable for a while, such as a database. backoff is the pause after the first attempt. It
-// doubles with each attempt, up to a minute, and varies slightly so that tasks do not retry at the
-// same moment. Before the pause the task commits everything before the record, so no transaction
-// stays open. The following records of the task wait, and other tasks continue.
+// Retry tries a record up to the given number of times. Use it for functions that call a database or another service
+// that may be briefly unavailable. backoff is the delay after the first attempt. It doubles with each attempt, up to
+// a minute, and includes some jitter.
 //
-// [ErrorPolicy.Then] sets what happens after the last attempt. By default the task fails:
+// Before backing off, the task commits everything that precedes the record, so no transaction stays open. The task's
+// later records wait, while other tasks keep running. After the last attempt the task fails, unless you choose a
+// fallback with [ErrorPolicy.Then]:
 //
 //	topology.OnError(topology.Retry(10, time.Second).Then(topology.DeadLetter("unpaid")))
 //
-// Behind a store, where many records lead to one result, everything since the last commit is
-// processed again. A task that moves to another process starts counting again.
+// Downstream of a store, where one result can stem from many records, a retry reprocesses everything since the last
+// commit. The attempt count resets if the task moves to another process.
 func Retry(attempts int, backoff time.Duration) ErrorPolicy {
 	return ErrorPolicy{run.Policy{Attempts: attempts, Backoff: backoff}}
 }
 
-// Then returns the policy of [Retry] with the policy that applies after the last attempt: [Fail],
-// [Skip] or [DeadLetter].
+// Then sets what happens after the last attempt of a [Retry] policy. Pass [Fail], [Skip] or [DeadLetter].
 func (p ErrorPolicy) Then(last ErrorPolicy) ErrorPolicy {
 	last.policy.Attempts = p.policy.Attempts
 	last.policy.Backoff = p.policy.Backoff
@@ -59,24 +62,27 @@ func (p ErrorPolicy) Then(last ErrorPolicy) ErrorPolicy {
 	return last
 }
 
-// PauseAfter limits [Skip] and [DeadLetter] to n records in a row in each task. If that many fail, the cause is usually not in the
-// records: a service is down, or a format has changed. The task then keeps the next record, reports the failure, and tries it
-// again every 10 seconds until it succeeds. A restart of the process begins a new count. Without PauseAfter, the operator
-// continues, and reports every 1,000 consecutive failures in the log and to stream.Config.OnError. The pause and such a
-// run of failures are both problems in the health of the app.
+// PauseAfter stops [Skip] or [DeadLetter] from dropping more than n consecutive records in a task. A long run of
+// failures usually means that a service is down or a format has changed. At the limit, the task keeps the next
+// failing record, reports the error, and retries every 10 seconds until it succeeds. The count resets when the
+// process restarts.
 //
 //	topology.OnError(topology.DeadLetter("unpaid").PauseAfter(1000))
+//
+// Without PauseAfter, the operator keeps dropping records, and reports every 1,000 consecutive failures to the log
+// and to stream.Config.OnError. In both cases, the app's health shows a problem.
 func (p ErrorPolicy) PauseAfter(n int) ErrorPolicy {
 	p.policy.PauseAfter = n
 	return p
 }
 
-// ErrTemporary is wrapped by the errors of [Temporary].
+// ErrTemporary is wrapped by every error that [Temporary] returns.
 var ErrTemporary = plan.ErrTemporary
 
-// Temporary marks an error of a serde, a function or the target of a sink as a fault of the environment, such as a service that
-// is down. Whatever the policy is, the record is then tried again without a limit, and never dropped. The pauses are those
-// of [Retry], and begin at 100 ms if the policy has none. Temporary returns nil for nil.
+// Temporary marks an error as caused by the environment rather than by the record, for example because a service is
+// down. Return the result from a serde, an operator's function or a sink's target. Regardless of the error policy,
+// the record is then retried indefinitely and never dropped. The backoff grows as for [Retry], starting at 100 ms
+// unless the policy sets one. If err is nil, Temporary returns nil.
 func Temporary(err error) error {
 	if err == nil {
 		return nil
@@ -87,7 +93,7 @@ func Temporary(err error) error {
 // complaint returns what is wrong with the policy, or "".
 func (p ErrorPolicy) complaint() string {
 	if attempts, backoff := p.policy.Attempts, p.policy.Backoff; attempts < 0 || (attempts > 0 && backoff < time.Millisecond) {
-		return fmt.Sprintf("Retry has %d attempts and pauses of %v: use at least 1 attempt and 1ms", attempts, backoff)
+		return fmt.Sprintf("Retry has %d attempts and a backoff of %v: use at least 1 attempt and 1ms", attempts, backoff)
 	}
 	if n := p.policy.PauseAfter; n < 0 || (n > 0 && !p.policy.Skip) {
 		return fmt.Sprintf("PauseAfter(%d) needs a positive number, and a policy that drops records: call it on Skip or DeadLetter", n)
@@ -95,7 +101,7 @@ func (p ErrorPolicy) complaint() string {
 	return ""
 }
 
-// policyOf returns the policy of an operator.
+// policyOf validates and returns an operator's error policy, which defaults to the topology's.
 func (t *Topology) policyOf(operator string, o *options) run.Policy {
 	policy := t.policy
 	if o.policy != nil {
@@ -105,21 +111,20 @@ func (t *Topology) policyOf(operator string, o *options) run.Policy {
 	return policy.policy
 }
 
-// Headers that [DeadLetter] adds to those of the source record.
+// [DeadLetter] adds these headers to each dead letter.
 const (
-	// HeaderOperator is the name of the operator that failed.
+	// HeaderOperator holds the name of the operator that failed.
 	HeaderOperator = plan.HeaderOperator
-	// HeaderError is the text of the error.
+	// HeaderError holds the error message.
 	HeaderError = plan.HeaderError
-	// HeaderTopic, HeaderPartition and HeaderOffset identify the source record. Partition and
-	// offset are decimal numbers. Behind a store, topic and offset are missing.
+	// HeaderTopic, HeaderPartition and HeaderOffset identify the input record. The partition and offset are in decimal.
+	// If the failure occurred downstream of a store, the topic and offset are omitted.
 	HeaderTopic     = plan.HeaderTopic
 	HeaderPartition = plan.HeaderPartition
 	HeaderOffset    = plan.HeaderOffset
-	// HeaderTimestamp is the timestamp of the source record in milliseconds since the Unix epoch, as
-	// a decimal number. The timestamp of the dead letter itself is the time of the failure, so the
-	// retention of its topic counts from then.
+	// HeaderTimestamp holds the input record's timestamp in decimal milliseconds since the Unix epoch. The dead letter's
+	// own timestamp is the time of the failure, so its retention starts then.
 	HeaderTimestamp = plan.HeaderTimestamp
-	// HeaderApp is the id of the app.
+	// HeaderApp holds the app's ID.
 	HeaderApp = plan.HeaderApp
 )

@@ -13,47 +13,50 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// Processor is an operator of your own: a function that gets each record, and the stores, outputs
-// and timers that it declares. It cannot use others, so the topology is complete without running
-// the function. One Processor runs in many tasks at the same time, so keep its state in its stores.
+// Processor is a custom operator. Add it to a topology with [Stream.Process]. It consists of a function that is
+// called for each record, and must declare all the stores, timers and outputs that the function uses.
+//
+// Many tasks run the same Processor concurrently, so keep all of its state in its stores.
 type Processor[K, V any] struct {
-	// Process gets each record, also those with a null key or value: see HasKey and HasValue of
-	// [Record]. [OnError] handles its errors. What it has put into stores and forwarded before an
-	// error remains.
+	// Process is called for every record, including those with a null key or value. See [Record.HasKey] and
+	// [Record.HasValue]. The [OnError] policy handles its errors, but skipping a record doesn't undo what Process has
+	// already stored or forwarded.
 	Process func(*ProcessorContext, *Record[K, V]) error
 	// Stores are the stores and [Timers] that the processor uses.
 	Stores []ProcessorStore
-	// Outputs are the streams to which they forward records. [Processed.Output] returns a stream.
+	// Outputs are the outputs that the processor forwards records to. Call [Processed.Output] to read one as a stream.
 	Outputs []ProcessorOutput
 	// Punctuations are functions that run at regular intervals.
 	Punctuations []Punctuation
 }
 
-// ValuesProcessor is a [Processor] that keeps the keys of the records.
+// ValuesProcessor is a custom operator that emits new values but never changes keys. Add it to a topology with
+// [Stream.ProcessValues].
 type ValuesProcessor[K, V, V2 any] struct {
-	// Process gets each record. forward emits a value with the key, time and headers of the record.
-	// Process can call it any number of times, but only until it returns.
+	// Process is called for every record. forward emits a value with that record's key, timestamp and headers. Process
+	// may call forward any number of times, but must not retain it.
 	Process func(c *ProcessorContext, r *Record[K, V], forward func(V2) error) error
-	// Stores and Punctuations are those of Processor. Timers cannot forward records, because they have no key.
+	// Stores and Punctuations work as in [Processor], except that timers and punctuations can't forward records.
 	Stores       []ProcessorStore
 	Punctuations []Punctuation
 }
 
-// Processed is a [Processor] in a topology. [Processed.Output] returns its streams.
+// Processed is a [Processor] that has been added to a topology. Call [Processed.Output] to get its output streams.
 type Processed struct {
-	// out has the node of the processor and the serdes of its input.
+	// out holds the processor's node and its input's serdes.
 	out     flow
 	outputs []ProcessorOutput
 	nodes   []int
 }
 
-// Process runs a processor for each record of a stream. A processor with stores or timers works by key, like an aggregation: all
-// records of a key reach the same task. If an operator before it can change the keys, Build asks for a [Stream.Repartition].
+// Process runs a processor on each record in the stream. If the processor has stores or timers, all records with the
+// same key must reach the same task. In that case, call [Stream.Repartition] first if an upstream operator has
+// changed the keys.
 func (s *Stream[K, V]) Process[_ onUse](p Processor[K, V], opts ...Option) *Processed {
 	return process(s.out, nil, pureStep("process", prop.SameKeys, prop.Records), p, opts, oneInput)
 }
 
-// ProcessValues runs a processor that keeps the keys, so no repartition is needed behind it.
+// ProcessValues runs a processor that doesn't change keys, so its output needs no repartition.
 func (s *Stream[K, V]) ProcessValues[V2 any](p ValuesProcessor[K, V, V2], opts ...Option) *Stream[K, V2] {
 	values := NewOutput[K, V2]("values", nil, nil)
 	full := Processor[K, V]{Stores: p.Stores, Outputs: []ProcessorOutput{values}, Punctuations: p.Punctuations}
@@ -71,8 +74,8 @@ func oneInput[K, V any](spec processor.Processor[ProcessorContext, K, V]) run.Co
 	return spec.Compile
 }
 
-// process adds a processor that reads s, and second unless that is nil. n has its kind, and the properties that it has without
-// stores and punctuations.
+// process adds a processor that reads s, and also second if it isn't nil. The caller sets n's kind and base
+// properties, which process adjusts for stores and punctuations.
 //
 //go:noinline
 func process[K, V any](s flow, second *flow, n graph.Node, p Processor[K, V], opts []Option, compile func(processor.Processor[ProcessorContext, K, V]) run.Compile) *Processed {
@@ -90,7 +93,8 @@ func process[K, V any](s flow, second *flow, n graph.Node, p Processor[K, V], op
 	return out
 }
 
-// processor returns the operator of a processor, and what it needs to run besides its function and its outputs.
+// processor declares a processor's stores and punctuations, and returns its operator and runtime parts. The caller
+// adds the function and the outputs.
 func (s flow) processor(second *flow, n graph.Node, given bool, stores []ProcessorStore, punctuations []Punctuation, opts []Option) (*operator, processor.Parts[ProcessorContext]) {
 	parts := processor.Parts[ProcessorContext]{NewContext: func() (*ProcessorContext, *processor.Context) {
 		c := &ProcessorContext{}
@@ -122,7 +126,7 @@ func (s flow) processor(second *flow, n graph.Node, given bool, stores []Process
 	}
 	n.Detail = strings.Join(timers, ", ")
 	n.Lookups = len(parts.StoreNodes)
-	n.Optional = true // its function can have effects
+	n.Optional = true // the function may have side effects
 	o := collect(opts)
 	op := s.withoutStore(n, given, o)
 	s.t.setOrder(&op.node, o)
@@ -148,7 +152,7 @@ func (p *Processed) addOutputs(allKeepKeys bool) {
 	}
 }
 
-// checkProcessor reports the mistakes of a declaration.
+// checkProcessor validates a processor's stores, outputs and punctuations.
 func (t *Topology) checkProcessor(operator string, stores []ProcessorStore, outputs []ProcessorOutput, punctuations []Punctuation) {
 	for j, store := range stores {
 		if store == nil || slices.Index(stores, store) < j {
@@ -161,53 +165,54 @@ func (t *Topology) checkProcessor(operator string, stores []ProcessorStore, outp
 		case output == nil || slices.Index(outputs, output) < j:
 			t.mistake(operator, "its output %d is nil or declared twice: declare each output that it uses once", j)
 		case output.outputName() == "" || names[output.outputName()]:
-			t.mistake(operator, "two of its outputs are called %q, or it has no name: give each its own", output.outputName())
+			t.mistake(operator, "the output name %q is empty or used twice: give each output a unique name", output.outputName())
 		default:
 			names[output.outputName()] = true
 		}
 	}
 	for _, p := range punctuations {
 		if d := p.timer.Interval; d < time.Millisecond || d%time.Millisecond != 0 || p.timer.F == nil {
-			t.mistake(operator, "a punctuation runs every %v: it needs whole milliseconds, at least one, and a function that is not nil", d)
+			t.mistake(operator, "a punctuation runs every %v: it needs a positive interval in whole milliseconds, and a non-nil function", d)
 		}
 	}
 }
 
-// ProcessorContext gives a [Processor] access to its task. It is valid during the call only, and
-// not safe for concurrent use.
+// ProcessorContext gives a [Processor] access to its task. It is valid only until your function returns, and is not
+// safe for concurrent use.
 type ProcessorContext struct{ run processor.Context }
 
-// Task returns the id of the task.
+// Task returns the ID of the current task, which consists of a sub-topology and a partition.
 func (c *ProcessorContext) Task() report.TaskID { return c.run.Task() }
 
-// Tasks returns the number of tasks that run the processor, which is the number of partitions of its input.
+// Tasks returns the number of tasks that run the processor, which equals its input's partition count.
 func (c *ProcessorContext) Tasks() int32 { return c.run.Tasks() }
 
-// Drop reports that the processor could not handle the current record and continues without it, whatever its [OnError] says.
-// The error appears in the log and in the console, and the record is counted as dropped.
+// Drop reports that the processor is skipping the current record, regardless of its [OnError] policy. The error
+// appears in the log and the console, and the record is counted as dropped.
 func (c *ProcessorContext) Drop(err error) { c.run.Drop(err) }
 
-// Fail stops the task with an error, whatever the [OnError] of the processor says. Use it if the record is not at fault and must not be
-// skipped. It returns the error for the processor to return, or nil for nil.
+// Fail stops the task with an error, regardless of the processor's [OnError] policy. Use it when the record isn't at
+// fault and must not be skipped, as in "return c.Fail(err)". If err is nil, Fail returns nil.
 func (c *ProcessorContext) Fail(err error) error { return c.run.Fail(err) }
 
-// StreamTime returns how far event time has got, in UTC: the time of the source partition when the current record was read, or the
-// time of the current timer. Before the first record it is the zero time.
+// StreamTime returns how far event time has advanced, in UTC. For a record, this is the latest event time seen in its
+// input partition when it was read. For a timer, it is the time for which the timer was set. Before the first record,
+// it is the zero time.
 func (c *ProcessorContext) StreamTime() time.Time { return c.run.StreamTime() }
 
 // WallTime returns the current time in UTC, in whole milliseconds. Results that depend on it can
 // change when records are processed again after a failure.
 func (c *ProcessorContext) WallTime() time.Time { return c.run.WallTime() }
 
-// ProcessorOutput is an [Output] of any types.
+// ProcessorOutput is an [Output] with any key and value types.
 type ProcessorOutput interface {
 	outputName() string
 	keepsKeys() bool
 	forward() run.Compile
 }
 
-// Output is a stream to which a [Processor] forwards records. Any number of processors can declare
-// the same output, and each of them has its own stream.
+// Output is a destination that a [Processor] can forward records to. If several processors declare the same Output,
+// each produces a separate stream.
 type Output[K, V any] struct {
 	name     string
 	key      Serde[K]
@@ -215,18 +220,19 @@ type Output[K, V any] struct {
 	sameKeys bool
 }
 
-// NewOutput returns an output. Internal topics and stores behind it use the serdes. A nil serde means the default one.
+// NewOutput returns a processor output. Downstream stores and internal topics use the given serdes. Pass nil for a
+// type's default serde.
 func NewOutput[K, V any](name string, key Serde[K], value Serde[V]) *Output[K, V] {
 	return &Output[K, V]{name: name, key: key, value: value}
 }
 
-// SameKeys returns an output that only takes records with the key of the record or timer that the processor is handling.
-// Its records are then in the right partitions, so a table, an aggregation or a join behind it needs no repartition topic:
+// SameKeys returns a copy of the output that accepts only the key of the current record or timer. The output then
+// stays correctly partitioned, so downstream tables, aggregations and joins need no repartition:
 //
 //	alerts := topology.NewOutput("alerts", serde.String, serde.JSON[Alert]()).SameKeys()
 //
-// Forwarding another key is an error, and so is setting a timer for another key in a processor with such an output. A
-// punctuation has no key, so it can do neither.
+// Forwarding a different key returns an error. A processor with such an output can't set a timer for a different key
+// either. Punctuations have no current key, so they can neither forward to the output nor set timers.
 func (o *Output[K, V]) SameKeys() *Output[K, V] {
 	same := *o
 	same.sameKeys = true
@@ -247,7 +253,7 @@ func (p *Processed) Output[K, V any](o *Output[K, V]) *Stream[K, V] {
 	} else {
 		out.t.mistake(out.name(), "it has no output %q: add it to the Outputs of the processor", o.name)
 	}
-	if o.key != nil && !o.sameKeys { // otherwise the serde of the input has chosen the partitions
+	if o.key != nil && !o.sameKeys { // with SameKeys, keep the serde that partitioned the input
 		out.key = o.key
 	}
 	if o.value != nil {
@@ -256,17 +262,17 @@ func (p *Processed) Output[K, V any](o *Output[K, V]) *Stream[K, V] {
 	return &Stream[K, V]{results[K, V](out, out.node)}
 }
 
-// check returns an error if the output does not take a key.
+// check returns an error if forwarding key would violate [Output.SameKeys].
 func (o *Output[K, V]) check(c *ProcessorContext, key K) error {
 	if o.sameKeys && !processor.IsCurrentKey(&c.run, key) {
-		return fmt.Errorf("output %q has SameKeys, but gets the key %s, which is not that of the current record or timer: "+
-			"forward that key, or remove SameKeys and repartition the output", o.name, run.KeyText(key))
+		return fmt.Errorf("output %q has SameKeys, but was given the key %s, which differs from the current record's or timer's key: "+
+			"forward the current key, or remove SameKeys and repartition the output", o.name, run.KeyText(key))
 	}
 	return nil
 }
 
-// Forward emits a record with the time and headers of the current one. In a timer, the record has
-// the time that the timer gets, and no headers.
+// Forward emits a record with the current record's timestamp and headers. When called from a timer or a punctuation,
+// it uses the firing time and no headers.
 func (o *Output[K, V]) Forward(c *ProcessorContext, key K, value V) error {
 	if err := o.check(c, key); err != nil {
 		return err
@@ -274,7 +280,7 @@ func (o *Output[K, V]) Forward(c *ProcessorContext, key K, value V) error {
 	return processor.SendNow(&c.run, o, o.name, key, value)
 }
 
-// ForwardNull is [Output.Forward] with a null value, which removes the key from a table.
+// ForwardNull is like [Output.Forward], but emits a null value, which deletes the key from a downstream table.
 func (o *Output[K, V]) ForwardNull(c *ProcessorContext, key K) error {
 	if err := o.check(c, key); err != nil {
 		return err
@@ -282,7 +288,7 @@ func (o *Output[K, V]) ForwardNull(c *ProcessorContext, key K) error {
 	return processor.SendNull[K, V](&c.run, o, o.name, key)
 }
 
-// ForwardRecord emits a record with its own time and headers.
+// ForwardRecord emits r, using the timestamp and headers that are set in r.
 func (o *Output[K, V]) ForwardRecord(c *ProcessorContext, r *Record[K, V]) error {
 	if err := o.check(c, r.Key); err != nil {
 		return err
@@ -290,22 +296,23 @@ func (o *Output[K, V]) ForwardRecord(c *ProcessorContext, r *Record[K, V]) error
 	return processor.SendRecord(&c.run, o, o.name, innerRecord(r))
 }
 
-// Punctuation is a timer of a [Processor]. [EveryStreamTime] and [EveryWallTime] return one.
+// Punctuation is a function that a [Processor] runs periodically in each task. Create one with [EveryStreamTime] or
+// [EveryWallTime].
 type Punctuation struct {
 	timer processor.Punctuation[ProcessorContext]
 }
 
-// EveryStreamTime runs f in each task behind the first record of the processor, and then behind the first one whose
-// [ProcessorContext.StreamTime] has reached the next multiple of interval since 1970. f gets that time. If it passes several multiples
-// at once, f runs once. A restart does not change the schedule. An error stops the task.
+// EveryStreamTime runs f periodically in event time. Each task calls f after the processor's first record, and then
+// after each record that advances [ProcessorContext.StreamTime] to or past the next multiple of interval since the
+// Unix epoch. f receives the stream time. If time jumps by several intervals, f runs only once. Restarts don't affect
+// the schedule. If f returns an error, the task stops.
 func EveryStreamTime(interval time.Duration, f func(*ProcessorContext, time.Time) error) Punctuation {
 	return Punctuation{processor.Punctuation[ProcessorContext]{Interval: interval, F: f}}
 }
 
-// EveryWallTime runs f at each interval of the clock, for the first time one interval after the
-// start of the task. f gets the current time. If several intervals have passed, f runs once. The
-// task checks the clock at least once a second, so shorter intervals are not kept when there are no
-// records. An error stops the task.
+// EveryWallTime runs f periodically by the wall clock, beginning one interval after the task starts. f receives the
+// current time. If several intervals have elapsed, f runs only once. An idle task may check the clock only once a
+// second, so shorter intervals aren't guaranteed. If f returns an error, the task stops.
 func EveryWallTime(interval time.Duration, f func(*ProcessorContext, time.Time) error) Punctuation {
 	return Punctuation{processor.Punctuation[ProcessorContext]{Wall: true, Interval: interval, F: f}}
 }

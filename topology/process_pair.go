@@ -6,20 +6,22 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// PairProcessor is a [Processor] for two streams with the same keys and different values.
+// PairProcessor is a custom operator that reads two streams with the same key type. Add it to a topology with
+// [Stream.ProcessPair].
 type PairProcessor[K, A, B any] struct {
-	// First and Second get the records of the first and the second stream, like Process of Processor.
+	// First is called for each record in the first stream, and Second for each record in the other. Both follow the rules
+	// for Processor.Process.
 	First  func(*ProcessorContext, *Record[K, A]) error
 	Second func(*ProcessorContext, *Record[K, B]) error
-	// Stores, Outputs and Punctuations are those of Processor. Both functions share them.
+	// Stores, Outputs and Punctuations work as in [Processor]. Both functions share them.
 	Stores       []ProcessorStore
 	Outputs      []ProcessorOutput
 	Punctuations []Punctuation
 }
 
-// ProcessPair runs a processor for each record of two streams. As in a join, the records of a key
-// reach the same task, which reads its topics in the order of their event times. The topics of both
-// streams must have the same number of partitions, which the app checks at its start.
+// ProcessPair runs a processor on the records of two streams. As in a join, records with the same key reach the same
+// task, which merges the streams in event-time order. Both streams' topics must have the same number of partitions,
+// which the app checks at startup.
 func (s *Stream[K, V]) ProcessPair[B any](other *Stream[K, B], p PairProcessor[K, V, B], opts ...Option) *Processed {
 	n := pureStep("process-pair", prop.ByKey, prop.Records)
 	n.Order = prop.TimeOrder

@@ -12,14 +12,14 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// ProcessorStore is a [KeyValueStore], a [VersionedStore] or [Timers] of any types.
+// ProcessorStore is a [KeyValueStore], [VersionedStore] or [Timers] with any key and value types.
 type ProcessorStore interface {
-	// declare adds the store to a topology, once, and returns its node.
+	// declare adds the store to a topology unless it is already there, and returns its node ID.
 	declare(*Topology) int
 	runtime() processor.Store
 }
 
-// processorStore is the declaration of a store.
+// processorStore holds the settings that KeyValueStore and VersionedStore have in common.
 type processorStore[K, V any] struct {
 	spec    state.Spec
 	key     Serde[K]
@@ -46,19 +46,19 @@ func (d *processorStore[K, V]) declareStore(t *Topology, s ProcessorStore) int {
 	return t.stores[s]
 }
 
-// processorStoreProperties are those of a store that processors use.
+// processorStoreProperties describes the graph node of a processor's store.
 var processorStoreProperties = prop.Properties{
 	Role: prop.Store, Keys: prop.SameKeys, Emits: prop.Records, Order: prop.AnyOrder, State: prop.FromProcessors, Past: prop.AllPast,
 	Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls,
 }
 
-// processorStoreNode returns the node of a store that processors use.
+// processorStoreNode validates the options for a processor's store, and returns the store's graph node.
 func (t *Topology) processorStoreNode(name string, kind graph.Kind, o *options, store state.Spec, key, value run.Format) graph.Node {
 	if o.policy != nil {
 		t.mistake(name, "OnError is an option of operators, not of stores: pass it to Process")
 	}
 	if len(o.serdes) > 0 {
-		t.mistake(name, "the serde of this store is an argument: pass it there, and remove ValueSerde")
+		t.mistake(name, "this store takes its serde as a constructor argument: pass it there, and remove ValueSerde")
 	}
 	t.checkSerde(name, key)
 	t.checkSerde(name, value)
@@ -66,18 +66,20 @@ func (t *Topology) processorStoreNode(name string, kind graph.Kind, o *options, 
 	return t.withStore(graph.Node{Name: name, Kind: kind, Properties: processorStoreProperties, Types: storedTypes(key, value)}, o, store)
 }
 
-// KeyValueStore is a store of a [Processor], ordered by the bytes of the keys. Each task has its
-// own part, with the keys of its partition. Processors that declare the same store share it and run
-// in the same tasks. Writes stay in a cache until the commit and belong to it. After a restart the
-// store is restored from its changelog. A rescale needs [KeyValueStore.SameKeys].
+// KeyValueStore holds a [Processor]'s state, sorted by encoded key. Each task sees only its own partition of the
+// store. Processors that declare the same store share it, and run in the same tasks.
 //
 //	visits := topology.NewKeyValueStore("visits", serde.String, serde.Int64)
+//
+// Writes are cached, and then committed atomically with the task's offsets and output. The store is backed by a
+// changelog topic, so it survives restarts. To be able to rescale the app, call [KeyValueStore.SameKeys].
 type KeyValueStore[K, V any] struct {
 	processorStore[K, V]
 	run processor.KeyValueStore[K, V]
 }
 
-// NewKeyValueStore returns a store. Its changelog is <app>-<name>-changelog. A nil serde means the default one.
+// NewKeyValueStore returns a store that is backed by the topic <app>-<name>-changelog. Pass nil for a type's default
+// serde.
 func NewKeyValueStore[K, V any](name string, key Serde[K], value Serde[V], opts ...TableOption) *KeyValueStore[K, V] {
 	o := collect(opts)
 	key = serdeOf[K](key)
@@ -91,12 +93,12 @@ func (s *KeyValueStore[K, V]) declare(t *Topology) int { return s.declareStore(t
 
 func (s *KeyValueStore[K, V]) runtime() processor.Store { return &s.run }
 
-// Get returns the value of a key. If you change a value in place, Put it afterwards.
+// Get returns the value for a key. If you modify the value in place, call Put afterwards.
 func (s *KeyValueStore[K, V]) Get(c *ProcessorContext, key K) (value V, found bool, err error) {
 	return s.run.Get(&c.run, key)
 }
 
-// Put sets the value of a key. The store keeps the value. A null value removes the key.
+// Put sets the value for a key. The store retains the value without copying it. A null value deletes the key.
 func (s *KeyValueStore[K, V]) Put(c *ProcessorContext, key K, value V) error {
 	if err := s.checkKey(c, key); err != nil {
 		return err
@@ -110,39 +112,41 @@ func (s *KeyValueStore[K, V]) Delete(c *ProcessorContext, key K) error {
 	return s.run.Put(&c.run, key, none, true)
 }
 
-// Scan calls f for all keys, in the order of their bytes, until f returns false. f can change the
-// store. Scan may or may not see keys that f adds.
+// Scan calls f for each of the task's entries, sorted by encoded key, until f returns false. f may modify the store,
+// but the scan may or may not visit keys that f adds.
 func (s *KeyValueStore[K, V]) Scan(c *ProcessorContext, f func(K, V) bool) error {
 	return s.run.Scan(&c.run, f)
 }
 
-// Range is [KeyValueStore.Scan] for the keys from from to to, both included, in the order of their bytes.
+// Range is like [KeyValueStore.Scan], but visits only the keys in the inclusive range [from, to]. Keys are compared
+// in their encoded form.
 func (s *KeyValueStore[K, V]) Range(c *ProcessorContext, from, to K, f func(K, V) bool) error {
 	return s.run.Range(&c.run, from, to, f)
 }
 
-// VersionedValue is a value that a key had for some time.
+// VersionedValue is a value together with the period during which it was valid.
 type VersionedValue[V any] struct {
 	Value V
-	// From is the time, in UTC, from which the key had the value.
+	// From is the time, in UTC, at which the value became valid.
 	From time.Time
 	// To is the time, in UTC, at which the value changed or was removed. It is the zero time for
 	// the latest version.
 	To time.Time
 }
 
-// VersionedStore is a store of a [Processor] that keeps the value of each key by time (KIP-889).
-// Otherwise it works like a [KeyValueStore].
+// VersionedStore is a [Processor] store that remembers how each key's value has changed over time, as in Kafka's
+// KIP-889. It is partitioned and committed like a [KeyValueStore].
 //
-// Times are in whole milliseconds since 1970. The time of the store is the greatest time of a Put
-// or Delete. The store keeps the versions that were valid since this time minus its history.
+// Timestamps have millisecond precision. The store's history extends back from the latest timestamp passed to Put or
+// Delete. For example, with one hour of history and a latest write at 12:00, the store keeps every version that was
+// valid at or after 11:00.
 type VersionedStore[K, V any] struct {
 	processorStore[K, V]
 	run processor.VersionedStore[K, V]
 }
 
-// NewVersionedStore returns a store with a history, which must be whole milliseconds. Its changelog
-// is <app>-<name>-changelog.
+// NewVersionedStore returns a store that is backed by the topic <app>-<name>-changelog. history sets how long old
+// versions are kept, and must be a whole number of milliseconds. Pass nil for a type's default serde.
 func NewVersionedStore[K, V any](name string, key Serde[K], value Serde[V], history time.Duration, opts ...StoreOption) *VersionedStore[K, V] {
 	o := collect(opts)
 	key = serdeOf[K](key)
@@ -157,9 +161,9 @@ func (s *VersionedStore[K, V]) declare(t *Topology) int { return s.declareStore(
 
 func (s *VersionedStore[K, V]) runtime() processor.Store { return &s.run }
 
-// Put sets the value of a key from a time until its next version. It replaces a version with the
-// same time. A null value is a Delete. stored is false if the time is before the history of the
-// store. Then Put does nothing.
+// Put stores a version that is valid from the given time until the key's next version. It replaces any version with
+// the same timestamp. A null value acts as a Delete. If the time is older than the store's history, Put does nothing
+// and returns false.
 func (s *VersionedStore[K, V]) Put(c *ProcessorContext, key K, value V, at time.Time) (stored bool, err error) {
 	if err := s.checkKey(c, key); err != nil {
 		return false, err
@@ -167,8 +171,8 @@ func (s *VersionedStore[K, V]) Put(c *ProcessorContext, key K, value V, at time.
 	return s.run.Put(&c.run, key, value, false, at)
 }
 
-// Delete removes the value of a key from a time until its next version. stored is false if the time
-// is before the history of the store.
+// Delete marks a key as absent from the given time until the key's next version. If the time is older than the
+// store's history, Delete does nothing and returns false.
 func (s *VersionedStore[K, V]) Delete(c *ProcessorContext, key K, at time.Time) (stored bool, err error) {
 	var none V
 	return s.run.Put(&c.run, key, none, true, at)
@@ -179,9 +183,8 @@ func (s *VersionedStore[K, V]) Get(c *ProcessorContext, key K) (version Versione
 	return s.get(c, key, stores.Latest)
 }
 
-// GetAsOf returns the version of a key that was valid at a time. found is false if the key had no
-// value. For a time before the history of the store, GetAsOf finds only versions that are still the
-// latest.
+// GetAsOf returns the version of a key that was valid at the given time. found is false if the key had no value then.
+// If the time is older than the store's history, GetAsOf finds the version only if it is still the key's latest.
 func (s *VersionedStore[K, V]) GetAsOf(c *ProcessorContext, key K, at time.Time) (version VersionedValue[V], found bool, err error) {
 	return s.get(c, key, at.UnixMilli())
 }
@@ -191,9 +194,9 @@ func (s *VersionedStore[K, V]) get(c *ProcessorContext, key K, at int64) (versio
 	return version, found, err
 }
 
-// Versions calls f for the versions of a key that were valid between from and to, both included,
-// until f returns false. The newest version comes first. Versions that ended before the history of
-// the store are left out. f can change the store. Versions may or may not see versions that f adds.
+// Versions calls f for each version of a key that was valid in the inclusive range [from, to], newest first, until f
+// returns false. It omits versions that have aged out of the store's history. f may modify the store, but Versions
+// may or may not visit versions that f adds.
 func (s *VersionedStore[K, V]) Versions(c *ProcessorContext, key K, from, to time.Time, f func(VersionedValue[V]) bool) error {
 	return s.run.Versions(&c.run, key, from, to, func(value V, from, to time.Time) bool { return f(VersionedValue[V]{value, from, to}) })
 }

@@ -277,8 +277,8 @@ func TestProcessMistakes(t *testing.T) {
 	}
 	for _, want := range []string{
 		`operator "half": OnError is an option of operators`, `operator "code": its store 1 is nil or declared twice`,
-		`operator "code": its output 2 is nil or declared twice`, `two of its outputs are called "out"`, `a punctuation runs every 1µs`,
-		`the function of this process is nil`, `it has no output "stranger"`,
+		`operator "code": its output 2 is nil or declared twice`, `the output name "out" is empty or used twice`, `a punctuation runs every 1µs`,
+		`the function passed to this process is nil`, `it has no output "stranger"`,
 	} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%v does not say %q", err, want)

@@ -17,22 +17,23 @@ type Number interface {
 	~int | ~int8 | ~int16 | ~int32 | ~int64 | ~uint | ~uint8 | ~uint16 | ~uint32 | ~uint64 | ~float32 | ~float64
 }
 
-// Identity returns its argument. Pass it to [Grouped.Sum] and the like if the values are numbers already.
+// Identity returns its argument. Pass it to an operator such as [Grouped.Sum] or [Stream.GroupBy] to use each value
+// as it is.
 func Identity[V any](v V) V { return v }
 
-// Sum adds up the numbers that f returns for the values of each key. name is the name of the store.
+// Sum adds up the numbers that f extracts from each key's values, and keeps the sums in a store with the given name.
 //
 //	cups := sales.GroupBy("by-shop", Sale.Shop).Sum("cups", Sale.Cups)
 //
-// Like [Grouped.Count], it does not need its records in order, and each task adds up its own before the repartition, see [Merger].
-// The same is true of Min, Max, Mean, First and Last.
+// Like Count, Min, Max, Mean, First and Last, Sum doesn't need ordered input, and pre-aggregates records before
+// repartitioning them. See [Merger].
 //
-// Floating-point numbers are added with at least 128 bits, and only the result is rounded. It does not depend on their order.
-// NaN and infinities have the same effect as with the operator +.
+// Floating-point numbers are accumulated with at least 128 bits and rounded only at the end, so the sum doesn't
+// depend on their order. NaN and infinities behave as they do with the + operator.
 //
-// Integers never wrap around. If a sum on the way to the result does not fit into N, the record fails, see [OnError]. If the policy
-// drops such records, Sum takes its input in order, so that it drops the same ones in each run. In windows that are merged
-// from slices (see [Merger]), the result of a window can fail instead.
+// Integers never wrap around. If an intermediate sum overflows N, the record fails and the [OnError] policy applies.
+// If that policy drops records, Sum processes its input in order, so that every run drops the same records. In
+// overlapping windows that are merged from slices, an overflow can fail the window's result instead.
 func (g *Grouped[K, V]) Sum[N Number](name string, f func(V) N, opts ...TableOption) *Table[K, N] {
 	if isFloat[N]() {
 		return &Table[K, N]{resultsOf[K](aggregateByKey(g.out, name, totalling[K]("sum", f), collect(opts)), sumOf[N], nil)}
@@ -40,36 +41,36 @@ func (g *Grouped[K, V]) Sum[N Number](name string, f func(V) N, opts ...TableOpt
 	return &Table[K, N]{aggregateByKey(g.out, name, summing[K](f), collect(opts))}
 }
 
-// Min keeps the least of what f returns for the values of each key. It compares as the built-in min does, so one NaN makes the
-// result NaN. Filter such values out if you want to ignore them.
+// Min keeps the smallest result of f for each key. Like the built-in min, it yields NaN if any input is NaN, so
+// filter out such values if you want to ignore them.
 func (g *Grouped[K, V]) Min[N cmp.Ordered](name string, f func(V) N, opts ...TableOption) *Table[K, N] {
 	return &Table[K, N]{aggregateByKey(g.out, name, extreme[K]("min", f), collect(opts))}
 }
 
-// Max is [Grouped.Min] for the greatest.
+// Max keeps the largest result of f for each key. Like the built-in max, it yields NaN if any input is NaN.
 func (g *Grouped[K, V]) Max[N cmp.Ordered](name string, f func(V) N, opts ...TableOption) *Table[K, N] {
 	return &Table[K, N]{aggregateByKey(g.out, name, extreme[K]("max", f), collect(opts))}
 }
 
-// Mean returns the arithmetic mean of the numbers that f returns for the values of each key. It adds them as [Grouped.Sum] adds
-// floating-point numbers, so integers cannot overflow.
+// Mean computes the arithmetic mean of the numbers that f extracts from each key's values. It accumulates them with
+// at least 128 bits, so integers can't overflow.
 func (g *Grouped[K, V]) Mean[N Number](name string, f func(V) N, opts ...TableOption) *Table[K, float64] {
 	return &Table[K, float64]{resultsOf[K](aggregateByKey(g.out, name, totalling[K]("mean", f), collect(opts)), aggregate.Total.Mean, nil)}
 }
 
-// First keeps the value with the earliest event time of each key, however late it arrives. Of several with that time, it keeps the one
-// that a [Grouped.Reduce] would get first. For records of one source partition, that is the one with the lowest offset.
+// First keeps the value with the earliest event time for each key, no matter when it arrives. Ties are broken by the
+// order in which [Grouped.Reduce] would see the records. Within one input partition, the lowest offset wins.
 func (g *Grouped[K, V]) First[_ onUse](name string, opts ...TableOption) *Table[K, V] {
 	return &Table[K, V]{pickByKey[K, V](g.out, name, "first", collect(opts))}
 }
 
-// Last keeps the value with the latest event time of each key. Of several with that time, it keeps the one that a [Grouped.Reduce]
-// would get last. For records of one source partition, that is the one with the highest offset.
+// Last keeps the value with the latest event time for each key. Ties are broken by the order in which
+// [Grouped.Reduce] would see the records. Within one input partition, the highest offset wins.
 func (g *Grouped[K, V]) Last[_ onUse](name string, opts ...TableOption) *Table[K, V] {
 	return &Table[K, V]{pickByKey[K, V](g.out, name, "last", collect(opts))}
 }
 
-// Sum is [Grouped.Sum] for each key and window.
+// Sum adds up the results of f for each key and window. See [Grouped.Sum] for rounding and overflow.
 func (g *WindowedGroup[K, V]) Sum[N Number](name string, f func(V) N, opts ...WindowOption) *WindowedTable[K, N] {
 	if isFloat[N]() {
 		return &WindowedTable[K, N]{g.aggregate(name, totalByWindow[K]("sum", f, sumOf[N]), collect(opts))}
@@ -77,27 +78,28 @@ func (g *WindowedGroup[K, V]) Sum[N Number](name string, f func(V) N, opts ...Wi
 	return &WindowedTable[K, N]{g.aggregate(name, inWindows(summing[K](f)), collect(opts))}
 }
 
-// Min is [Grouped.Min] for each key and window.
+// Min keeps the smallest result of f for each key and window. See [Grouped.Min].
 func (g *WindowedGroup[K, V]) Min[N cmp.Ordered](name string, f func(V) N, opts ...WindowOption) *WindowedTable[K, N] {
 	return &WindowedTable[K, N]{g.aggregate(name, inWindows(extreme[K]("min", f)), collect(opts))}
 }
 
-// Max is [Grouped.Max] for each key and window.
+// Max keeps the largest result of f for each key and window. See [Grouped.Max].
 func (g *WindowedGroup[K, V]) Max[N cmp.Ordered](name string, f func(V) N, opts ...WindowOption) *WindowedTable[K, N] {
 	return &WindowedTable[K, N]{g.aggregate(name, inWindows(extreme[K]("max", f)), collect(opts))}
 }
 
-// Mean is [Grouped.Mean] for each key and window.
+// Mean averages the results of f for each key and window. See [Grouped.Mean].
 func (g *WindowedGroup[K, V]) Mean[N Number](name string, f func(V) N, opts ...WindowOption) *WindowedTable[K, float64] {
 	return &WindowedTable[K, float64]{g.aggregate(name, totalByWindow[K]("mean", f, aggregate.Total.Mean), collect(opts))}
 }
 
-// First is [Grouped.First] for each key and window.
+// First keeps the value with the earliest event time for each key and window. See [Grouped.First] for how ties are
+// broken.
 func (g *WindowedGroup[K, V]) First[_ onUse](name string, opts ...WindowOption) *WindowedTable[K, V] {
 	return &WindowedTable[K, V]{g.aggregate(name, pickByWindow[K, V]("first"), collect(opts))}
 }
 
-// Last is [Grouped.Last] for each key and window.
+// Last keeps the value with the latest event time for each key and window. See [Grouped.Last] for how ties are broken.
 func (g *WindowedGroup[K, V]) Last[_ onUse](name string, opts ...WindowOption) *WindowedTable[K, V] {
 	return &WindowedTable[K, V]{g.aggregate(name, pickByWindow[K, V]("last"), collect(opts))}
 }
@@ -106,7 +108,7 @@ func isFloat[N Number]() bool { return N(1)/2 != 0 }
 
 func sumOf[N Number](t aggregate.Total) N { return N(t.Sum()) }
 
-// combining returns the aggregator that combines what f returns for each value.
+// combining returns an aggregator that applies f to each value and folds the results with combine.
 //
 //go:noinline
 func combining[K, V, N any](kind graph.Kind, f func(V) N, combine func(a, b N) (N, error)) aggregator[K, V, N] {
@@ -131,7 +133,7 @@ func summing[K, V any, N Number](f func(V) N) aggregator[K, V, N] {
 		if sum := a + b; sum < a == (b < 0) {
 			return sum, nil
 		}
-		return a, fmt.Errorf("the sum of %v and %v does not fit into %T: let the function of Sum return a larger type, such as int64 or float64", a, b, a)
+		return a, fmt.Errorf("the sum of %v and %v does not fit into %T: return a larger type, such as int64 or float64, from the function passed to Sum", a, b, a)
 	})
 	a.failsByOrder = true
 	return a
@@ -141,7 +143,7 @@ func summing[K, V any, N Number](f func(V) N) aggregator[K, V, N] {
 //
 //go:noinline
 func extreme[K, V any, N cmp.Ordered](kind graph.Kind, f func(V) N) aggregator[K, V, N] {
-	var nan N // NaNs differ in their bits, and min returns whichever it gets first
+	var nan N // one canonical NaN, so that the result's bits don't depend on input order
 	if v := reflect.ValueOf(&nan).Elem(); v.CanFloat() {
 		v.SetFloat(math.NaN())
 	}
@@ -179,8 +181,8 @@ func totalling[K, V any, N Number](kind graph.Kind, f func(V) N) aggregator[K, V
 	}
 }
 
-// picking returns the aggregator for the kind "first" or "last". It applies [ValueSerde] and [Migrate] to the values inside of
-// the aggregates, and removes them from the options.
+// picking returns the aggregator for First or Last. Its aggregates wrap the user's values, so it applies [ValueSerde]
+// and [Migrate] to the wrapped values, and then removes those options from o.
 //
 //go:noinline
 func picking[K, V any](s flow, name string, kind graph.Kind, o *options) aggregator[K, V, aggregate.Timed[V]] {
@@ -215,8 +217,8 @@ func totalByWindow[K, V any, N, R Number](kind graph.Kind, f func(V) N, result f
 	}
 }
 
-// resultsOf returns the table that users see of an aggregation whose aggregates have more than the result. values is the serde
-// of the results, or nil for the default one.
+// resultsOf maps a table of internal aggregates to the results that users see, such as a sum and a count to their
+// mean. values is the serde for the results, or nil for the default.
 //
 //go:noinline
 func resultsOf[K, A, R any](aggregates table, result func(A) R, values run.Format) table {

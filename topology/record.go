@@ -9,38 +9,39 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Serde encodes and decodes values of one type. Package serde has implementations.
+// Serde encodes and decodes values of one type. Package [serde] provides implementations.
 type Serde[T any] = serde.Serde[T]
 
 // Window is a span of event time. See [serde.Window] for its fields and methods.
 type Window = serde.Window
 
-// WindowedKey is a key and a window. The results of aggregations with windows have such keys. See [serde.WindowedKey].
+// WindowedKey identifies the result of a windowed aggregation by its key and window. See [serde.WindowedKey] for its
+// fields.
 type WindowedKey[K any] = serde.WindowedKey[K]
 
-// Header is a header of a record. Several headers can have the same key.
+// Header is a Kafka record header. A record can have several headers with the same key.
 type Header = struct {
 	Key   string
 	Value []byte
 }
 
-// KeyValue is a key and a value: a record made by [Stream.FlatMap], or an entry in a result of [WindowedTable.Top].
+// KeyValue is a key-value pair, as used by [Stream.FlatMap] and [WindowedTable.Top].
 type KeyValue[K, V any] struct {
 	Key   K
 	Value V
 }
 
-// Record is a record that passes through the operators.
+// Record is a key and a value, together with their timestamp and headers.
 //
-// User functions borrow a record: they can read it during the call and keep its Key and Value, but
-// must not keep the record or its headers, or change anything.
+// A record that is passed to your function is valid only during the call, and must not be modified. You may retain
+// its Key and Value, but not the record itself or its headers.
 type Record[K, V any] struct {
-	// Key and Value are zero values if they are null, see [Record.HasKey] and [Record.HasValue].
+	// A null Key or Value appears as the zero value. Use [Record.HasKey] and [Record.HasValue] to tell the two apart.
 	Key   K
 	Value V
 	// Time is the event time, in UTC and in whole milliseconds.
 	Time time.Time
-	// Headers are those of the source record. Results of aggregations have none.
+	// Headers come from the input record. Aggregation results have no headers.
 	Headers []Header
 
 	nullKey, nullValue bool
@@ -52,7 +53,7 @@ func (r *Record[K, V]) HasKey() bool { return !r.nullKey && !run.NullCheck[K]().
 // HasValue reports whether the value is not null. A record without a value removes its key from a table.
 func (r *Record[K, V]) HasValue() bool { return !r.nullValue && !run.NullCheck[V]().IsNull(r.Value) }
 
-// Header returns the value of the last header with a key, or nil if there is none.
+// Header returns the value of the last header with the given key, or nil if there is none.
 func (r *Record[K, V]) Header(key string) []byte { return lastHeader(r.Headers, key) }
 
 func lastHeader(headers []Header, key string) []byte {
@@ -64,9 +65,10 @@ func lastHeader(headers []Header, key string) []byte {
 	return nil
 }
 
-// The operators are in packages that this one imports, so they cannot name Record, and use run.Record. An alias would
-// hide the fields and methods from go doc, and a wrapper around each user function would cost a call for each record.
-// So both types have the same fields, which a test checks, and the functions below take one for the other.
+// This package imports the operator implementations, so they can't refer to Record and use run.Record instead. An
+// alias would hide Record's fields and methods from go doc, and wrapping each user function would cost an extra call
+// per record. The two types therefore have identical layouts, which a test verifies, and the functions below cast
+// between them.
 
 func innerRecord[K, V any](r *Record[K, V]) *run.Record[K, V] {
 	return (*run.Record[K, V])(unsafe.Pointer(r))

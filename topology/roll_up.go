@@ -22,7 +22,7 @@ func (t *WindowedTable[K, V]) RollUp[_ onUse](name string, w Windows, opts ...Wi
 	return &WindowedTable[K, V]{t.table.rollUp(name, w, opts)}
 }
 
-// windowedAggregation adds an aggregation of a group to the topology, and returns the table of its results. It may change o.
+// windowedAggregation adds an aggregation of g to the topology, and returns the resulting table. It may modify o.
 type windowedAggregation func(g *windowedFlow, name string, o *options) table
 
 // windowedOrigin records how a table with windows was aggregated, so that [WindowedTable.RollUp] can repeat the aggregation.
@@ -30,7 +30,7 @@ type windowedOrigin struct {
 	add     windowedAggregation
 	input   flow
 	options options
-	// results is the node of the table that add has returned.
+	// results is the node ID of the table that add returned.
 	results int
 }
 

@@ -14,15 +14,16 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
-// A rescale moves each row of a store to the task that gets the records of its key. An operator declares in graph.Node.Routing
-// where its rows have that key. This file checks the other half: that the tasks get their records by the same bytes.
+// A rescale moves each store row to the task that will receive records with the row's key. Each operator declares in
+// graph.Node.Routing how to extract that key from a row. This file verifies that the operator's input is partitioned
+// by the same bytes.
 
-// routedBy returns the routing of a store whose rows have keys of this serde.
+// routedBy returns the routing for a store. owner extracts a row's record key, which is encoded with the serde key.
 func routedBy(owner plan.RowOwner, key run.Format) graph.Routing {
 	return graph.Routing{Owner: owner, KeyFormat: key.Name()}
 }
 
-// routings returns plan.SubTopology.Routings.
+// routings returns the routing for every store in a sub-topology, keyed by store name.
 func (t *Topology) routings(g *graph.Graph, part *graph.SubTopology) map[string]plan.Routing {
 	all := map[string]plan.Routing{}
 	for _, id := range part.Stores {
@@ -37,13 +38,13 @@ func (t *Topology) routings(g *graph.Graph, part *graph.SubTopology) map[string]
 	return all
 }
 
-// routing returns the routing of one of the stores of a node.
+// routing determines how a rescale assigns the rows in one of n's stores to tasks, or why it can't.
 func (t *Topology) routing(g *graph.Graph, n *graph.Node, owner plan.RowOwner) plan.Routing {
 	if n.Routing.Refusal != "" {
 		return plan.Routing{Refusal: n.Routing.Refusal}
 	}
 	if n.Routing.SharesInput && (g.Nodes[n.Inputs[0]].Role != prop.Source || len(g.Readers(n.Inputs[0])) > 1) {
-		return plan.Routing{Refusal: "other operators get the records of its topic too, and would get some of them twice: let it read the topic directly and alone"}
+		return plan.Routing{Refusal: "other operators read its topic too, and would receive some records twice: make it the topic's only reader, directly after From"}
 	}
 	if n.Routing.Whole {
 		return plan.Routing{Owner: func(_, _ []byte) (plan.Owner, error) { return plan.Owner{All: true}, nil }, SharesInput: n.Routing.SharesInput}
@@ -52,12 +53,12 @@ func (t *Topology) routing(g *graph.Graph, n *graph.Node, owner plan.RowOwner) p
 	if n.State == prop.FromProcessors {
 		users = g.Readers(n.ID)
 	}
-	const repartition = "only an operator behind a Repartition by its keys can be rescaled"
+	const repartition = "to make it rescalable, add a Repartition by its keys upstream"
 	suffix := 0
 	for _, user := range users {
 		for _, input := range g.Nodes[user].Flows() {
 			if by := g.Nodes[input].KeyChangedBy; by != graph.None {
-				why := fmt.Sprintf("operator %q changes the keys before it, so its rows are not in the partitions of their keys", g.Nodes[by].Name)
+				why := fmt.Sprintf("operator %q changes the keys before it, so its rows aren't partitioned by key", g.Nodes[by].Name)
 				if n.State == prop.Queue {
 					return plan.Routing{Refusal: why, IfWaiting: true}
 				}
@@ -68,7 +69,7 @@ func (t *Topology) routing(g *graph.Graph, n *graph.Node, owner plan.RowOwner) p
 			topic := t.topicOf(g, g.Nodes[source])
 			same := false
 			if suffix, same = windowBytes(n.Routing.KeyFormat, topic.KeyFormat); !same {
-				return plan.Routing{Refusal: fmt.Sprintf("its keys are encoded as %s, but those of topic %s as %s, so a row does not tell its partition: %s",
+				return plan.Routing{Refusal: fmt.Sprintf("its keys are encoded as %s, but topic %s uses %s, so Leat can't tell which partition a row belongs to: %s",
 					n.Routing.KeyFormat, topic.Name, topic.KeyFormat, repartition)}
 			}
 		}
@@ -85,8 +86,9 @@ func (t *Topology) routing(g *graph.Graph, n *graph.Node, owner plan.RowOwner) p
 	}}
 }
 
-// windowBytes compares the serdes of the keys of a store and of a topic, by their names. The results of windows stay in the task of
-// their key, so the keys of the store can have n more bytes at their end. same reports whether that is the only difference.
+// windowBytes compares the names of a store's and a topic's key serdes. Windowed results stay in their original key's
+// task, so the store's keys may end in n extra bytes that identify the window. same reports whether that suffix is
+// the only difference.
 func windowBytes(stored, topic string) (n int, same bool) {
 	for stored != topic {
 		if inner, ok := strings.CutPrefix(stored, "session("); ok {
@@ -102,7 +104,8 @@ func windowBytes(stored, topic string) (n int, same bool) {
 	return n, true
 }
 
-// processorRouting returns the routing of a store that processors use.
+// processorRouting returns the routing for a processor's store, which can be rescaled only if it was declared with
+// SameKeys.
 func processorRouting(sameKeys bool, owner plan.RowOwner, key run.Format) graph.Routing {
 	if !sameKeys {
 		return graph.Routing{Refusal: "a processor can write any key to it: if it uses only the key of the current record, declare the store with SameKeys"}
@@ -110,31 +113,34 @@ func processorRouting(sameKeys bool, owner plan.RowOwner, key run.Format) graph.
 	return routedBy(owner, key)
 }
 
-// SameKeys declares that processors use the store only for the key of the record or timer that they are handling, and returns s.
-// A rescale can then move each row to the task that gets its key. It refuses other stores. Call SameKeys before the store is
-// added to a topology:
+// SameKeys declares that processors access the store only with the key of the current record or timer. This tells
+// Leat which partition each row belongs to. Without it, the app can't be rescaled. Call SameKeys before adding the
+// store to a topology. It returns s.
 //
 //	visits := topology.NewKeyValueStore("visits", serde.String, serde.Int64).SameKeys()
 //
-// Put returns an error for another key, except in a punctuation, which should only change keys that the store has.
+// Put then returns an error for any other key. Punctuations are exempt from this check, but should only update
+// existing keys.
 func (s *KeyValueStore[K, V]) SameKeys() *KeyValueStore[K, V] {
 	s.options.sameKeys = true
 	return s
 }
 
-// SameKeys is [KeyValueStore.SameKeys] for versions.
+// SameKeys restricts the store to the key of the current record or timer, so that the app can be rescaled. It returns
+// s. See [KeyValueStore.SameKeys].
 func (s *VersionedStore[K, V]) SameKeys() *VersionedStore[K, V] {
 	s.options.sameKeys = true
 	return s
 }
 
-// SameKeys is [KeyValueStore.SameKeys] for timers. Set returns an error for another key than the current one.
+// SameKeys restricts the timers to the key of the current record or timer, so that the app can be rescaled. Set then
+// returns an error for any other key. SameKeys returns t.
 func (t *Timers[K, V]) SameKeys() *Timers[K, V] {
 	t.options.sameKeys = true
 	return t
 }
 
-// checkKey returns an error if a store with SameKeys gets another key.
+// checkKey returns an error if the store was declared with SameKeys and key isn't the current key.
 func (d *processorStore[K, V]) checkKey(c *ProcessorContext, key K) error {
 	if !d.options.sameKeys {
 		return nil

@@ -12,15 +12,17 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Using returns the topic with serdes that ask a registry, if they are those of package schema. Only programs that call
-// [Topic.Decode] or [Topic.Encode] themselves need it. Apps, readers and writers use the registry of their stream.Config.
+// Using returns a copy of the topic whose serdes look up their schemas in the given registry. You need it only if you
+// call [Topic.Decode] or [Topic.Encode] yourself with serdes from package schema. Apps, readers and writers use the
+// registry in their stream.Config.
 func (topic Topic[K, V]) Using(registry *serde.Registry) Topic[K, V] {
 	topic.Key = serde.Bind(topic.Key, plan.PlaceOf(registry, topic.Name, true))
 	topic.Value = serde.Bind(topic.Value, plan.PlaceOf(registry, topic.Name, false))
 	return topic
 }
 
-// declareSchemas notes the serdes of a topic that need a registry, and reports their mistakes. plan/schemas.go explains the design.
+// declareSchemas records which of a topic's serdes need a schema registry, and validates them. plan/schemas.go
+// explains the design.
 func (t *Topology) declareSchemas(operator, topic string, key, value run.Format, written bool) {
 	for i, s := range []run.Format{key, value} {
 		found := plan.TopicSchema{Topic: topic, Key: i == 0, Written: written, Schema: serde.SchemaOf(s)}
@@ -34,7 +36,7 @@ func (t *Topology) declareSchemas(operator, topic string, key, value run.Format,
 	}
 }
 
-// checkRecoded reports the repartitions behind sources with schemas that would lose a part of their records.
+// checkRecoded reports schema-encoded inputs that would lose data when they are re-encoded for a repartition topic.
 func (t *Topology) checkRecoded(g *graph.Graph) (problems []pass.Problem) {
 	for _, id := range g.Order() {
 		n := g.Nodes[id]

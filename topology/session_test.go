@@ -211,8 +211,8 @@ func TestSessionMistakes(t *testing.T) {
 	grouped.Window(topology.Session(ms).Grace(-1)).Count("graceless")
 	_, err := top.Build()
 	want := `topology: 6 mistakes in the program:
-	operator "unmerged": a record can join two sessions: set the function that combines their aggregates, int64, with Merger
-	operator "typed": Merger has a func(int32, int32) int32, but the aggregates are int64: give it a func(int64, int64) int64 that is not nil
+	operator "unmerged": a record can join two sessions: add a Merger that combines two aggregates of type int64
+	operator "typed": Merger was given a func(int32, int32) int32, but the aggregates are int64: pass a non-nil func(int64, int64) int64
 	operator "needless": sliding windows use a Merger only with OnWindowClose: add that option, or remove the Merger
 	operator "short": the retention is 5ms: it must be at least gap plus grace, 10ms
 	operator "gapless": the gap between sessions is 0s: it must be whole milliseconds, and at least one

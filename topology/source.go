@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// From reads a topic. Read each topic once, and use the stream as often as you like. By default an app
-// without committed offsets starts at the oldest record.
+// From reads a topic as a stream. Call it only once per topic; any number of operators can share the stream. By
+// default, an app without committed offsets starts at the oldest record.
 func (t *Topology) From[K, V any](topic Topic[K, V], opts ...SourceOption) *Stream[K, V] {
 	if _, unpacks := topic.Value.(plan.Unpacker[V]); !unpacks {
 		t.decodes(topic.Name, topic.Value)
@@ -37,13 +37,13 @@ func from[K, V any](t *Topology, topic Topic[K, V], o *options) *Stream[K, V] {
 	switch {
 	case o.eventTime == nil:
 	case !fits:
-		t.mistake(name, "EventTime has a %T, but the values of topic %q are %s: give it a func(%[3]s) time.Time",
+		t.mistake(name, "EventTime was given a %T, but the values of topic %q are %s: pass a func(%[3]s) time.Time",
 			o.eventTime, topic.Name, reflect.TypeFor[V]())
 	case eventTime == nil:
-		t.mistake(name, "the function of EventTime is nil")
+		t.mistake(name, "the function passed to EventTime is nil")
 	}
 	if moves, fits := o.movesTime.(func(V) bool); o.movesTime != nil && (!fits || moves == nil) {
-		t.mistake(name, "MovesTime has a %T, but the values of topic %q are %s: give it a func(%[3]s) bool that is not nil",
+		t.mistake(name, "MovesTime was given a %T, but the values of topic %q are %s: pass a non-nil func(%[3]s) bool",
 			o.movesTime, topic.Name, reflect.TypeFor[V]())
 	}
 	declareTopic(t, name, &topic)
@@ -60,9 +60,10 @@ func from[K, V any](t *Topology, topic Topic[K, V], o *options) *Stream[K, V] {
 			t.mistake(name, "%v", err)
 		}
 	}
-	// The times of a writer include the records that MovesTime and MaxAhead are there to keep out. In a loop, it would wait for itself.
+	// Ignore the upstream app's time header with MovesTime or MaxAhead, because it reflects the very records that those
+	// options exclude. Ignore it in a cycle too, where the app would wait for itself.
 	op.node.Handover = !topic.noHandover && o.movesTime == nil && o.ahead == nil && !o.feedback
-	op.node.Types = s.types() // for the repartition behind PartitionedBy
+	op.node.Types = s.types() // for the repartition that PartitionedBy inserts
 	code := run.NewTopic(run.Input[K, V]{Policy: op.policy, Key: key, Value: value}, eventTime)
 	code.MovesTime = o.movesTime
 	if o.ahead != nil {
@@ -77,7 +78,7 @@ func (t *Topology) source(name, topic string, o *options) *operator {
 	switch plan.Partitioner(o.partitioner) {
 	case plan.KafkaHash, plan.SaramaHash, plan.LibrdkafkaHash, plan.OtherHash:
 	default:
-		t.mistake(name, "PartitionedBy has %q: use SaramaHash, LibrdkafkaHash or OtherHash", o.partitioner)
+		t.mistake(name, "PartitionedBy was given %q: use SaramaHash, LibrdkafkaHash or OtherHash", o.partitioner)
 	}
 	t.refuseAnyOrder(name, o)
 	policy := t.policyOf(name, o)
@@ -96,60 +97,61 @@ func (t *Topology) source(name, topic string, o *options) *operator {
 	return &operator{t, n, policy}
 }
 
-// EventTime takes the event time of a record from its value. By default it is the timestamp of
-// the record. V must be the value type of the topic, or [Topology.Build] returns an error.
-// A time before 1970 or after 9999 is an error of the record, which [OnError] handles.
+// EventTime extracts each record's event time from its value. By default, the event time is the record's Kafka
+// timestamp. If f returns a time before 1970 or after 9999, the record fails and the [OnError] policy applies. If V
+// isn't the topic's value type, [Topology.Build] returns an error.
 func EventTime[V any](f func(V) time.Time) SourceOption {
 	return option(func(s *options) { s.eventTime = f })
 }
 
-// MovesTime lets only the records that f accepts move the time of their partition. The others are processed
-// as usual, but close no windows and make no record late. Records without a value do not move time either. V
-// must be the value type of the topic.
+// MovesTime lets a record advance its partition's event time only if f returns true. Other records, including those
+// with null values, are processed as usual, but they never close windows or make other records late. V must be the
+// topic's value type.
 //
 //	readings := t.From(topic, topology.MovesTime(Reading.HasGoodClock))
 //
-// By default all records move time, also those that a filter removes later.
+// By default every record advances event time, even if a filter later removes it.
 func MovesTime[V any](f func(V) bool) SourceOption {
 	return option(func(s *options) { s.movesTime = f })
 }
 
-// TimeGuards sets which event times are taken for those of a wrong clock. Such a record is processed and
-// reported, but does not move the time of its partition, so it makes no other record late.
+// TimeGuards configures two checks that detect producers with a wrong clock. A suspicious record is processed and
+// reported, but doesn't advance its partition's event time, so it can't make other records late.
 //
-// An event time does not count if it is more than ahead after the Kafka timestamp of its record. If it is more
-// than jump after the time of its partition, it counts only when the next record confirms it. The defaults are
-// an hour and 31 days, and 0 turns a guard off. Neither uses the clock, so a replay decides the same.
+//   - ahead limits how far a record's event time may exceed its Kafka timestamp. The default is one hour.
+//   - jump limits how far a single record may advance its partition's time. A larger jump takes effect only when the
+//     next record confirms it. The default is 31 days.
+//
+// Pass 0 to disable a check. Neither check uses the wall clock, so a replay makes the same decisions.
 func TimeGuards(ahead, jump time.Duration) SourceOption {
 	return option(func(s *options) { s.guards = &[2]time.Duration{ahead, jump} })
 }
 
-// guardsOf returns the setting of [TimeGuards].
+// guardsOf validates and returns the limits set by [TimeGuards], or their defaults.
 func (t *Topology) guardsOf(source string, o *options) plan.Guards {
 	ahead, jump := time.Hour, 31*24*time.Hour
 	if o.guards != nil {
 		ahead, jump = o.guards[0], o.guards[1]
 	}
 	if ahead < 0 || jump < 0 || ahead%time.Millisecond != 0 || jump%time.Millisecond != 0 {
-		t.mistake(source, "TimeGuards has %v and %v: both must be whole milliseconds, or 0 for no limit", ahead, jump)
+		t.mistake(source, "TimeGuards was given %v and %v: both must be positive whole milliseconds, or 0 for no limit", ahead, jump)
 	}
 	return plan.Guards{AheadMS: ahead.Milliseconds(), JumpMS: jump.Milliseconds()}
 }
 
-// aheadLimit is the setting of [MaxAhead].
+// aheadLimit holds the arguments of [MaxAhead].
 type aheadLimit struct {
 	limit  time.Duration
 	policy ErrorPolicy
 }
 
-// MaxAhead limits how far the event time of a record may be ahead of the clock of the app.
-// policy handles the records beyond the limit:
+// MaxAhead limits how far a record's event time may be ahead of the app's wall clock. Records beyond the limit are
+// handled by the given policy:
 //
 //	hits := t.From(topic, topology.EventTime(Hit.Time), topology.MaxAhead(time.Hour, topology.Skip()))
 //
-// [TimeGuards] keep most wrong clocks from moving time, but do not remove their records. Leave room for
-// clocks that are slightly wrong. By default there is no limit. Old records are never too far ahead, so
-// the limit does not affect a backfill.
+// Unlike [TimeGuards], MaxAhead can remove such records from the stream. Leave some room for normal clock skew. By
+// default there is no limit. Old records always pass, so the limit doesn't affect a backfill.
 func MaxAhead(limit time.Duration, policy ErrorPolicy) SourceOption {
 	return option(func(s *options) { s.ahead = &aheadLimit{limit, policy} })
 }
@@ -171,39 +173,40 @@ func StartLatest() SourceOption {
 	return option(func(s *options) { s.latest = true })
 }
 
-// LoadFirst is for the topic of a table that is newer than the stream that looks it up, such as customers
-// that were imported today and the orders of last year. The records that the topic has when the app first
-// starts, or starts after a reset, come before all others and do not move time. Later records take their turn
-// by event time.
+// LoadFirst processes a topic's existing records before all other input. Use it when a table's timestamps are newer
+// than the stream that you join it with, such as customers imported today and orders from last year.
+//
+// The option applies to the records that are in the topic when the app first starts, or when it starts after a reset.
+// Those records don't advance event time. Later records are processed in event-time order as usual.
 func LoadFirst() SourceOption {
 	return option(func(s *options) { s.loadFirst = true })
 }
 
-// IdleTimeout sets after how long without unread records a partition of this topic stops holding back
-// watermarks, so that windows close without it. The default is the setting of the app.
+// IdleTimeout sets how long one of the topic's partitions can go without new records before it is considered idle.
+// Windows don't wait for idle partitions. By default, the app's idle timeout applies.
 func IdleTimeout(d time.Duration) SourceOption {
 	return option(func(s *options) { s.idleTimeout = d })
 }
 
-// Partitioner is a method by which producers choose the partition of a key.
+// Partitioner identifies the algorithm that producers use to map keys to partitions.
 type Partitioner string
 
 // Partitioners for [PartitionedBy].
 const (
-	// SaramaHash is the partitioner of sarama and goka, and the Hash balancer of kafka-go.
+	// SaramaHash is used by sarama, goka, and kafka-go's Hash balancer.
 	SaramaHash Partitioner = "sarama"
 	// LibrdkafkaHash is the default partitioner of librdkafka and of clients that use it, such as
 	// confluent-kafka-go and the clients for Python and .NET.
 	LibrdkafkaHash Partitioner = "librdkafka"
-	// OtherHash stands for any other partitioner, for topics whose producers use several, and for topics that still
-	// have records from before partitions were added.
+	// OtherHash stands for any other partitioner. Also use it if the producers use different partitioners, or if the
+	// topic still contains records from before you added partitions.
 	OtherHash Partitioner = "other"
 )
 
-// PartitionedBy declares that the producers of the topic do not use the partitioner of Kafka's
-// Java client, which is the default. Operators that work by key, such as joins, tables and
-// aggregations, then read the topic through the internal topic <app>-<topic>-repartition. Other
-// operators read it directly.
+// PartitionedBy declares how the topic's producers choose partitions. By default, Leat assumes the partitioner of
+// Kafka's Java client. With any other partitioner, operators that work by key, such as joins, tables and
+// aggregations, read the records through the internal topic <app>-<topic>-repartition. All other operators read the
+// topic directly.
 func PartitionedBy(p Partitioner) SourceOption {
 	return option(func(s *options) { s.partitioner = p })
 }

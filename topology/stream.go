@@ -10,11 +10,11 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// Stream is a stream of records. Each record is an event of its own. Any number of operators can read
-// a stream.
+// Stream is a sequence of records, each of which represents an independent event. Its methods add operators to the
+// topology and leave the stream itself unchanged, so any number of operators can read the same stream.
 type Stream[K, V any] struct{ out flow }
 
-// To writes the stream to a topic. It chooses the partition of a key like Kafka's Java client.
+// To writes the stream to a topic. It assigns keys to partitions in the same way as Kafka's Java client.
 func (s *Stream[K, V]) To(topic Topic[K, V], opts ...Option) { writeTo(s.out, &topic, opts) }
 
 //go:noinline
@@ -47,18 +47,18 @@ var (
 	}}
 )
 
-// keepingValues returns a node with graph.Node.KeepsValues.
+// keepingValues marks n as passing its input values through unchanged.
 func keepingValues(n graph.Node) graph.Node {
 	n.KeepsValues = true
 	return n
 }
 
-// Filter keeps the records whose value f accepts.
+// Filter keeps the records for which f returns true.
 func (s *Stream[K, V]) Filter(f func(V) bool, opts ...Option) *Stream[K, V] {
 	return filterStream(s, keepingValues(filterNode), f != nil, func(r *Record[K, V]) (bool, error) { return f(r.Value), nil }, opts)
 }
 
-// FilterRecord is [Stream.Filter] for a function of the record that can fail.
+// FilterRecord is like [Stream.Filter], but f receives the whole record and can return an error.
 func (s *Stream[K, V]) FilterRecord(f func(*Record[K, V]) (bool, error), opts ...Option) *Stream[K, V] {
 	return filterStream(s, filterNode, f != nil, f, opts)
 }
@@ -69,7 +69,7 @@ func (s *Stream[K, V]) Peek(f func(V), opts ...Option) *Stream[K, V] {
 	return filterStream(s, peekNode, f != nil, func(r *Record[K, V]) (bool, error) { f(r.Value); return true, nil }, opts)
 }
 
-// PeekRecord is [Stream.Peek] for a function of the record that can fail.
+// PeekRecord is like [Stream.Peek], but f receives the whole record and can return an error.
 func (s *Stream[K, V]) PeekRecord(f func(*Record[K, V]) error, opts ...Option) *Stream[K, V] {
 	return filterStream(s, peekNode, f != nil, func(r *Record[K, V]) (bool, error) { return true, f(r) }, opts)
 }
@@ -81,14 +81,14 @@ func filterStream[K, V any](s *Stream[K, V], n graph.Node, given bool, f func(*R
 	return &Stream[K, V]{s.out.at(op.add(stateless.Filter(inputOf[K, V](s.out, op.policy), innerFunc(f))))}
 }
 
-// InOrder sorts the stream by time for operators that would not need that, such as [Stream.To] and [Stream.Peek]. It also applies
-// behind later repartitions. Use it if the readers of a topic or a sink expect the records of a key in order, although they come
-// from several partitions:
+// InOrder delivers records in time order to operators that don't normally require it, such as [Stream.To] and
+// [Stream.Peek]. The order is preserved across downstream repartitions. Use it if a key's records come from several
+// partitions, and the consumers of your output expect them in order:
 //
 //	payments.SelectKey(Payment.Receiver).Repartition("by-receiver").InOrder().To(credits)
 //
-// The stream then waits for its slowest partition, see docs/concepts/time.md. Functions with state get their records in order
-// without it.
+// The stream then has to wait for its slowest partition; see docs/concepts/time.md. Stateful functions receive
+// ordered input even without InOrder.
 func (s *Stream[K, V]) InOrder[_ onUse]() *Stream[K, V] {
 	op := s.out.stateless(keepingValues(pureStep("in-order", prop.SameKeys, prop.Records)), true, nil)
 	op.node.Order = prop.TimeOrder
@@ -97,8 +97,8 @@ func (s *Stream[K, V]) InOrder[_ onUse]() *Stream[K, V] {
 	return &Stream[K, V]{s.out.at(op.add(run.Forward[K, V]()))}
 }
 
-// Merge returns a stream with the records of all streams. An ordered operator behind it gets them in the order of
-// time.
+// Merge combines s and the other streams into one. Downstream operators that depend on order receive the records in
+// time order.
 func (s *Stream[K, V]) Merge[_ onUse](others ...*Stream[K, V]) *Stream[K, V] {
 	op := s.out.merge()
 	encodable[K, V](s.out)
@@ -116,8 +116,8 @@ func (s flow) merge() *operator {
 	return &operator{t: s.t, node: n}
 }
 
-// Branch splits the stream. A record goes to the stream of the first predicate that accepts its value,
-// or to the last stream if none does. The result has one stream more than there are predicates:
+// Branch splits the stream into one stream per predicate, plus a final stream for the records that match none. Each
+// record goes to the first branch whose predicate returns true:
 //
 //	branches := payments.Branch(Payment.IsCard, Payment.IsTransfer)
 //	cards, transfers, others := branches[0], branches[1], branches[2]

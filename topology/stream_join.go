@@ -13,27 +13,28 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// JoinWindows defines how far apart in event time two records may be to be joined. [Within] returns
-// one. The zero value joins records of the same millisecond. Durations must be whole milliseconds.
+// JoinWindows defines how close in event time two records must be for [Stream.Join] to pair them. Create one with
+// [Within]. The zero value pairs only records with equal timestamps. Durations must be whole milliseconds.
 type JoinWindows struct{ before, after, grace time.Duration }
 
 // Within joins records whose timestamps differ by at most d.
 func Within(d time.Duration) JoinWindows { return JoinWindows{before: d, after: d} }
 
-// Before sets how much earlier the record of the second stream may be.
+// Before sets how much earlier the second stream's record may be than the first stream's.
 func (w JoinWindows) Before(d time.Duration) JoinWindows {
 	w.before = d
 	return w
 }
 
-// After sets how much later the record of the second stream may be.
+// After sets how much later the second stream's record may be than the first stream's.
 func (w JoinWindows) After(d time.Duration) JoinWindows {
 	w.after = d
 	return w
 }
 
-// Grace sets how far the event time of a record may be behind the greatest one of its input partition.
-// The default is 0. Later records are dropped and counted. A deploy can raise or lower the grace, but what was late before stays late.
+// Grace sets how far a record may lag behind the latest event time in its input partition. Records that lag further
+// are dropped and counted as late. The default is 0. You can change the grace period in a deploy, but records that
+// were already late stay late.
 func (w JoinWindows) Grace(grace time.Duration) JoinWindows {
 	w.grace = grace
 	return w
@@ -44,7 +45,8 @@ func (w JoinWindows) describe() string {
 	return fmt.Sprintf("from %v before to %v after, grace %v", w.before, w.after, w.grace)
 }
 
-// expires is graph.Node.Expires: the time at which the partners of a record begin to expire.
+// expires returns the event time at which a record's potential matches begin to expire. input is 0 for the first
+// stream and 1 for the second.
 func (w JoinWindows) expires(timestamp int64, input int) int64 {
 	return timestamp + (max([]time.Duration{w.after, w.before}[input], 0) + w.grace).Milliseconds() + 1
 }
@@ -54,32 +56,30 @@ func (w JoinWindows) complaint() string {
 	whole := func(d time.Duration) bool { return d%time.Millisecond == 0 }
 	switch {
 	case !whole(w.before) || !whole(w.after) || w.before < -w.after:
-		return fmt.Sprintf("the window is from %v before to %v after: both must be whole milliseconds, and before plus after not negative", w.before, w.after)
+		return fmt.Sprintf("the window is from %v before to %v after: both must be whole milliseconds, and their sum must not be negative", w.before, w.after)
 	case w.grace < 0 || !whole(w.grace):
 		return fmt.Sprintf("the grace is %v: it must be whole milliseconds, and not negative", w.grace)
 	}
 	return ""
 }
 
-// Join joins each pair of records, one from each stream, that have the same key and lie
-// within the windows. The result has the later timestamp of the two, and the headers of the record
-// that arrived last.
+// Join calls f for each pair of records, one from each stream, that have the same key and fall within the join
+// window. The result carries the later of the two timestamps, and the headers of the record that arrived last.
 //
 //	paid := orders.Join("paid-orders", payments, topology.Within(time.Hour), Order.Pay)
 //
-// name is the name of the store that keeps the records while they can find partners. Its changelog
-// is <app>-<name>-changelog. The topics of both streams must have the same number of partitions,
-// which the app checks at its start. Records without a key or a value are dropped and counted. So are
-// those without a partner, as "unmatched", when the store lets go of them.
+// Records are kept in a store with the given name for as long as they can still find a match. A record that expires
+// without a match is counted as dropped, with the reason "unmatched". Records with a null key or value are dropped
+// and counted too.
+//
+// Both streams' topics must have the same number of partitions, which the app checks at startup.
 func (s *Stream[K, V]) Join[B, R any](name string, other *Stream[K, B], within JoinWindows, f func(V, B) R, opts ...StoreOption) *Stream[K, R] {
 	return joinStreams(name, "join-streams", s.out, other.out, within, f != nil, join.StreamJoin[K, V, B, R]{Both: f}, opts)
 }
 
-// LeftJoin is [Stream.Join] that also emits the records of the first stream that found no
-// partner. It emits them when they cannot find one any more, because event time has passed the end
-// of their window plus grace. For them found is false, and the value of the second stream is a zero
-// value. The result has the timestamp of the record and no headers. Records of the first stream
-// without a key never find a partner.
+// LeftJoin is like [Stream.Join], but also emits a result for each unmatched record in s. Once event time passes the
+// end of the record's window plus the grace period, f is called with a zero b and found set to false. That result
+// carries the record's timestamp and no headers. Records in s with a null key are always unmatched.
 func (s *Stream[K, V]) LeftJoin[B, R any](name string, other *Stream[K, B], within JoinWindows, f func(v V, b B, found bool) R, opts ...StoreOption) *Stream[K, R] {
 	var noB B
 	return joinStreams(name, "left-join-streams", s.out, other.out, within, f != nil, join.StreamJoin[K, V, B, R]{
@@ -88,8 +88,8 @@ func (s *Stream[K, V]) LeftJoin[B, R any](name string, other *Stream[K, B], with
 	}, opts)
 }
 
-// OuterJoin is [Stream.LeftJoin] that emits the records of both streams that found no
-// partner. hasV and hasB report which values exist.
+// OuterJoin is like [Stream.LeftJoin], but emits results for the unmatched records in both streams. hasV and hasB
+// report which values are present.
 func (s *Stream[K, V]) OuterJoin[B, R any](name string, other *Stream[K, B], within JoinWindows, f func(v V, hasV bool, b B, hasB bool) R, opts ...StoreOption) *Stream[K, R] {
 	var noV V
 	var noB B
@@ -112,7 +112,7 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within
 	types := append(a.types(), stores.ValueTypes("values of the second stream", b.value)...)
 	holds := prop.HoldsNothing
 	follows := prop.Watermark
-	if spec.OnlyA != nil { // each record without a partner is a timer
+	if spec.OnlyA != nil { // each unmatched record acts as a timer
 		holds, follows = prop.HoldsWindows, prop.EventTimers
 	}
 	op := a.stateful(graph.Node{

@@ -10,27 +10,29 @@ import (
 	"github.com/leatlog/leat/topology/internal/operator/window"
 )
 
-// Suppression defines how long the updates of a table are held back, and how many. [UntilTimeLimit] returns one.
+// Suppression defines how long [Table.Suppress] holds back updates, and how many it may hold. Create one with
+// [UntilTimeLimit].
 type Suppression struct {
 	limit time.Duration
-	// records and bytes are the limits, 0 for none and -1 for an invalid one.
+	// records and bytes limit the held updates. 0 means no limit, and -1 means that the user passed an invalid limit.
 	records, bytes int64
 	early          bool
 }
 
-// UntilTimeLimit holds the updates of a key back until event time has advanced by limit since the
-// first of them. Then it emits the last one. With a limit of 0 it emits each update.
+// UntilTimeLimit emits at most one update per key in each period of event time. A key's first update starts the
+// period, and its latest update is emitted once event time has advanced by limit. With a limit of 0, every update is
+// emitted.
 func UntilTimeLimit(limit time.Duration) Suppression { return Suppression{limit: limit} }
 
-// MaxRecords limits the number of keys in each partition whose updates are held back. Above the
-// limit the task fails, unless you use [Suppression.EmitEarly]. By
-// default there is no limit: the updates are in the store, and only some of them in memory.
+// MaxRecords limits how many keys may have an update held back in each partition. If the limit is exceeded, the task fails,
+// unless you use [Suppression.EmitEarly]. By default there is no limit, and updates that don't fit in memory stay on disk.
 func (s Suppression) MaxRecords(n int64) Suppression {
 	s.records = limit(n)
 	return s
 }
 
-// MaxBytes is like [Suppression.MaxRecords] for the size of the keys and values.
+// MaxBytes limits the total size of the keys and values that are held back in each partition. If the limit is
+// exceeded, the task fails, unless you use [Suppression.EmitEarly].
 func (s Suppression) MaxBytes(n int64) Suppression {
 	s.bytes = limit(n)
 	return s
@@ -43,7 +45,8 @@ func limit(n int64) int64 {
 	return n
 }
 
-// EmitEarly emits the oldest updates when a limit is exceeded.
+// EmitEarly emits the oldest updates ahead of time when MaxRecords or MaxBytes is exceeded, instead of failing the
+// task.
 func (s Suppression) EmitEarly() Suppression {
 	s.early = true
 	return s
@@ -77,23 +80,24 @@ func (s Suppression) complaint() string {
 	return ""
 }
 
-// Suppress returns the table with some updates held back. name is the name of the store that keeps
-// them, whose changelog is <app>-<name>-changelog. Versioned tables cannot be suppressed.
+// Suppress reduces the rate of a table's updates by holding them back in a store with the given name. Versioned
+// tables can't be suppressed.
 //
 //	calm := counts.Suppress("calm-counts", topology.UntilTimeLimit(time.Minute))
 //
-// Only event time counts. So an update is emitted only when later records arrive. Which updates are emitted depends only on the input.
+// Suppress uses event time, so its output depends only on the input. This also means that an update isn't released
+// until later records arrive.
 func (t *Table[K, V]) Suppress[_ onUse](name string, s Suppression, opts ...StoreOption) *Table[K, V] {
 	return &Table[K, V]{suppress[K, V](t.table, name, s, opts)}
 }
 
-// Suppress is [Table.Suppress] for a table with windows. To get only the final result of each window, give the aggregation the
-// option [OnWindowClose] instead.
+// Suppress reduces the rate of updates for each key and window. See [Table.Suppress]. If you want only each window's
+// final result, pass [OnWindowClose] to the aggregation instead.
 func (t *WindowedTable[K, V]) Suppress[_ onUse](name string, s Suppression, opts ...StoreOption) *WindowedTable[K, V] {
 	return &WindowedTable[K, V]{suppress[WindowedKey[K], V](t.table, name, s, opts)}
 }
 
-// suppress adds a suppression.
+// suppress adds a Suppress operator, and returns the resulting table.
 //
 //go:noinline
 func suppress[K, V any](t table, name string, s Suppression, opts []StoreOption) table {
@@ -108,12 +112,12 @@ func suppress[K, V any](t table, name string, s Suppression, opts []StoreOption)
 	return t
 }
 
-// suppress returns the operator of a suppression, and the serdes of its store.
+// suppress validates the rule, and returns a Suppress operator along with its store's serdes.
 func (t table) suppress(name string, rule Suppression, o *options) (*operator, flow) {
 	s := t.out.stored(name, o)
 	s.t.complain(name, rule.complaint())
 	if t.versioned {
-		s.t.mistake(name, "%q is versioned and cannot be suppressed: make a ToTable of its stream, and suppress that", s.name())
+		s.t.mistake(name, "%q is versioned and cannot be suppressed: convert it with Stream and ToTable, and suppress the result", s.name())
 	}
 	if t.isFinal() {
 		s.t.mistake(name, "%q emits each window only once, when it closes, so there is nothing to suppress: remove Suppress", s.name())

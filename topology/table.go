@@ -14,22 +14,23 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// Table has the latest value of each key. Aggregations, [Stream.ToTable] and [Stream.ToVersionedTable] return tables with a
-// store. Operators on tables return tables that are computed from others.
+// Table holds the latest value for each key. Aggregations, [Stream.ToTable] and [Stream.ToVersionedTable] return
+// tables that are kept in a store. Operators such as [Table.Filter] and [Table.Join] return tables that are computed
+// on demand.
 type Table[K, V any] struct{ table table }
 
 // table is a [Table] or a [WindowedTable] without its type parameters.
 type table struct {
-	// out has the updates.
+	// out carries the table's updates.
 	out flow
-	// windows is nil unless the keys are windows.
+	// windows is nil unless the table is windowed.
 	windows *tableWindows
-	// suppressed is set if updates are held back, so that the table cannot be looked up.
+	// suppressed is set if updates are held back. Such a table doesn't support lookups.
 	suppressed bool
-	// versioned is set if the table can be looked up as of a time.
+	// versioned is set if the table supports lookups by timestamp.
 	versioned bool
-	// hasStore is set if the store of its node has its rows. For a table that is computed from one other table, computed is
-	// a func() (statekey.Rows[K, V], error).
+	// hasStore is set if the rows are kept in the node's own store. If the table is instead derived from a single other table,
+	// computed holds a func() (statekey.Rows[K, V], error).
 	hasStore bool
 	computed any
 }
@@ -37,20 +38,21 @@ type table struct {
 // isFinal reports whether the table emits each row once, when the row's window closes.
 func (t table) isFinal() bool { return t.out.t.graph.EmitsFinalRows(t.out.node) }
 
-// Stream returns every update of the table, in the order of time: one for each record that changes a row. The value is null if a
-// key was removed. So a filter for the tenth purchase of a customer sees exactly one record.
+// Stream returns the table's updates in time order, one for each record that changes a row. No update is skipped, so
+// a filter for a customer's tenth purchase matches exactly once. A deleted key appears as a null value.
 //
-// The table then needs its input in order, and waits for its slowest partition. If you only need the rows, [Table.To] is faster.
+// To guarantee this, the table must process its input in order and wait for its slowest partition. If you only need
+// the latest values, [Table.To] is faster.
 func (t *Table[K, V]) Stream() *Stream[K, V] { return &Stream[K, V]{updatesOf[K, V](t.table, false)} }
 
-// To writes the rows of the table to a topic: the new value of each changed key, or null if it was removed. If a key changes several
-// times between two commits, it may write only the last value. Declare the topic as [Compacted] to keep the latest value of each
-// key in it.
+// To writes the table's changes to a topic: the new value for an updated key, or null for a deleted key. If a key
+// changes several times between two commits, the intermediate values may be skipped. Declare the topic as [Compacted]
+// so that it retains each key's latest value.
 func (t *Table[K, V]) To(topic Topic[K, V], opts ...Option) {
 	writeTo(updatesOf[K, V](t.table, true), &topic, opts)
 }
 
-// updatesOf returns the updates of a table. skips is set if the last one of each key is enough.
+// updatesOf returns a table's updates as a flow. If skips is set, intermediate updates may be omitted.
 //
 //go:noinline
 func updatesOf[K, V any](t table, skips bool) flow {
@@ -59,27 +61,28 @@ func updatesOf[K, V any](t table, skips bool) flow {
 	return t.out.at(t.out.t.forward(t.out.node, "stream", n, run.Forward[K, V]()))
 }
 
-// ToTable keeps the latest value of each key of a stream. A null value removes the key. name is the
-// name of the store, whose changelog is <app>-<name>-changelog. Records without a key are dropped
-// and counted. If an operator before it changed the keys, use [Stream.Repartition] first.
+// ToTable keeps the latest value for each key in a store with the given name, which is backed by the topic
+// <app>-<name>-changelog. A null value deletes the key. Records with a null key are dropped and counted. If an
+// upstream operator has changed the keys, call [Stream.Repartition] first.
 //
-// The latest value is the one that arrives last, whatever its timestamp is. [Stream.ToVersionedTable] uses
-// the timestamps.
+// The value that arrives last wins, regardless of its timestamp. To go by timestamps instead, use
+// [Stream.ToVersionedTable].
 func (s *Stream[K, V]) ToTable[_ onUse](name string, opts ...TableOption) *Table[K, V] {
 	return &Table[K, V]{tableOf(s.out, name, "to-table", state.Spec{}, tables.Table[K, V], collect(opts))}
 }
 
-// ToVersionedTable keeps the values of each key by their timestamps, as far back as history (KIP-889, KIP-914).
-// [Stream.JoinTable] and [Stream.LeftJoinTable] then find the value that a key had at the time of the stream's record, also
-// through [Table.Filter] and [Table.MapValues]. Other operators, and the updates of the table, use the latest values. history
-// must be whole milliseconds.
+// ToVersionedTable returns a table that remembers each key's past values, as in Kafka's KIP-889 and KIP-914.
+// [Stream.JoinTable] and [Stream.LeftJoinTable] then join each record with the value that was valid at the record's
+// timestamp. This still works after [Table.Filter] and [Table.MapValues]. All other operators see only the latest
+// values.
 //
-// The history counts back from the time of the partition from which the current record was read. An older record of the table is
-// dropped and counted as late. An older lookup finds the latest value if that is as old. Otherwise it finds nothing, and the app
-// reports how much more history it needs.
+// history sets how long past values are kept, and must be a whole number of milliseconds. For example, suppose that
+// history is one hour, and the current record's partition has reached 12:00. A table update dated 10:30 is then
+// dropped and counted as late. A lookup for 10:30 succeeds only if the key hasn't changed since. Otherwise it finds
+// nothing, and the app reports how much more history it needs.
 //
-// A join finds only the versions that have had their turn. If the topic is not in the order of event time, give its source the
-// option [Disorder]. Otherwise the app counts and reports the versions that come after a join has needed them.
+// A join sees only the versions that have been processed so far. If the table's topic isn't in event-time order, read
+// it with [Disorder]. The app counts and reports versions that arrive after a join needed them.
 func (s *Stream[K, V]) ToVersionedTable[_ onUse](name string, history time.Duration, opts ...StoreOption) *Table[K, V] {
 	store := state.Spec{Kind: state.Versioned, Retention: history}
 	return &Table[K, V]{tableOf(s.out, name, "to-versioned-table", store, tables.Versioned[K, V], collect(opts))}
@@ -116,7 +119,7 @@ func (s flow) toTable(name string, kind graph.Kind, store state.Spec, o *options
 	return op, s
 }
 
-// setHistory checks and describes the history of a node whose store is versioned.
+// setHistory validates a versioned store's history, and records it in the node. It does nothing for other stores.
 func (t *Topology) setHistory(n *graph.Node) {
 	if n.Store.Kind == state.Versioned {
 		t.complain(n.Name, millisecondsComplaint("history", n.Store.Retention))
@@ -127,19 +130,21 @@ func (t *Topology) setHistory(n *graph.Node) {
 	}
 }
 
-// Filter returns the table with the rows whose value f accepts. If f stops accepting a row, its key is removed. The result
-// has no store: f runs for each update and again for each lookup. The result of a versioned table is versioned.
+// Filter returns a table containing the rows for which f returns true. If an updated row no longer passes, it is
+// deleted from the result. The result has no store, so f runs for each update and again for each lookup. Filtering a
+// versioned table returns a versioned table.
 func (t *Table[K, V]) Filter[_ onUse](f func(V) bool, opts ...Option) *Table[K, V] {
 	return &Table[K, V]{transformTable(t.table, "filter-table", f != nil, func(_ K, v V) (V, bool) { return v, f(v) }, opts)}
 }
 
-// MapValues returns the table with other values. Like [Table.Filter], it has no store.
+// MapValues returns a table with f applied to each value. The result has no store, so f runs for each update and
+// again for each lookup.
 func (t *Table[K, V]) MapValues[V2 any](f func(V) V2, opts ...Option) *Table[K, V2] {
 	return &Table[K, V2]{transformTable(t.table, "map-table", f != nil, func(_ K, v V) (V2, bool) { return f(v), true }, opts)}
 }
 
-// MapRows is [Table.MapValues] and [Table.Filter] in one, for a function that also needs the key. f returns the new value of a
-// row, and whether to keep the row.
+// MapRows transforms and filters rows in one step. f receives a row's key and value, and returns the new value and
+// whether to keep the row. As with [Table.MapValues], the result has no store.
 func (t *Table[K, V]) MapRows[V2 any](f func(K, V) (value V2, keep bool), opts ...Option) *Table[K, V2] {
 	return &Table[K, V2]{transformTable(t.table, "map-table", f != nil, f, opts)}
 }
@@ -149,7 +154,7 @@ func transformTable[K, V, V2 any](from table, kind graph.Kind, given bool, f fun
 	op := from.out.stateless(pureStep(kind, prop.SameKeys, prop.MappedRows), given, opts)
 	to := from
 	op.node.Tables = []int{from.out.node}
-	op.node.Optional = from.whyNotQueryable() == nil // a query can use the result, also after Build
+	op.node.Optional = from.whyNotQueryable() == nil // the result may be used only by queries
 	to.out = results[K, V2](from.out, op.add(tables.Transform(inputOf[K, V](from.out, op.policy), f, from.isFinal())))
 	to.hasStore = false
 	to.computed = func() (statekey.Rows[K, V2], error) {

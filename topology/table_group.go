@@ -13,7 +13,7 @@ import (
 
 // GroupedTable is a table whose rows are grouped by a new key, ready to be aggregated.
 type GroupedTable[K, V any] struct {
-	// changes has values of the type tables.Change[V].
+	// changes carries values of type tables.Change[V].
 	changes flow
 	value   Serde[V]
 }
@@ -42,8 +42,8 @@ func (t *Table[K, V]) GroupRows[K2, V2 any](name string, f func(K, V) (K2, V2), 
 	return groupTable(t.table.out, name, f, collect(opts))
 }
 
-// GroupRows is [Table.GroupRows] for the rows of all keys and windows. Its store keeps them also after their windows have
-// closed, so it grows with time. [WindowedTable.Rewindow] and [WindowedTable.Top] do not have that problem.
+// GroupRows regroups the rows of all keys and windows. See [Table.GroupRows]. Its store keeps rows even after their windows
+// have closed, so it grows without bound. Prefer [WindowedTable.Rewindow] or [WindowedTable.Top] where possible.
 func (t *WindowedTable[K, V]) GroupRows[K2, V2 any](name string, f func(WindowedKey[K], V) (K2, V2), opts ...RepartitionOption) *GroupedTable[K2, V2] {
 	return groupTable(t.table.out, name, f, collect(opts))
 }
@@ -70,8 +70,8 @@ func groupTable[K, V, K2, V2 any](s flow, name string, f func(K, V) (K2, V2), o 
 	return &GroupedTable[K2, V2]{addRegroup[K2, tables.Change[V2]](op, out, run.Forward[K2, tables.Change[V2]]()), value}
 }
 
-// Count counts the rows of each group. A group that loses its last row has a count of 0. name
-// is the name of the store, whose changelog is <app>-<name>-changelog.
+// Count counts the rows in each group, and keeps the counts in a store with the given name. A group that loses its
+// last row remains in the table with a count of 0.
 func (g *GroupedTable[K, V]) Count[_ onUse](name string, opts ...StoreOption) *Table[K, int64] {
 	return g.aggregate(name, "count-table", serde.Int64, true, func(n int64, _ bool, c *tables.Change[V]) int64 {
 		if c.HasOld && n > 0 {
@@ -84,10 +84,9 @@ func (g *GroupedTable[K, V]) Count[_ onUse](name string, opts ...StoreOption) *T
 	}, collect(opts))
 }
 
-// Reduce combines the values of the rows of each group. add adds the value of a row, and
-// subtract removes the value that a row had before. The first value of a group is taken as it is.
-// Both functions must return a new value and not change their arguments. name is the name of the
-// store.
+// Reduce combines the values in each group, and keeps the results in a store with the given name. A group's first
+// value becomes its initial result. When a row changes, subtract removes its old value from the result, and add
+// includes its new value. Neither function may modify its arguments.
 func (g *GroupedTable[K, V]) Reduce[_ onUse](name string, add, subtract func(V, V) V, opts ...StoreOption) *Table[K, V] {
 	return g.aggregate(name, "reduce-table", g.value, add != nil && subtract != nil, func(v V, found bool, c *tables.Change[V]) V {
 		if c.HasOld && found {
@@ -103,8 +102,8 @@ func (g *GroupedTable[K, V]) Reduce[_ onUse](name string, add, subtract func(V, 
 	}, collect(opts))
 }
 
-// Aggregate combines the values of the rows of each group into an aggregate, like [Grouped.Aggregate].
-// add adds the value of a row, and subtract removes the value that a row had before.
+// Aggregate folds the values in each group into an aggregate, following the rules of [Grouped.Aggregate]. When a row
+// changes, subtract removes its old value from the aggregate, and add includes its new value.
 func (g *GroupedTable[K, V]) Aggregate[A any](name string, add, subtract func(A, V) A, opts ...StoreOption) *Table[K, A] {
 	return g.aggregate(name, "aggregate-table", serdeOf[A](g.value), add != nil && subtract != nil, func(a A, found bool, c *tables.Change[V]) A {
 		if !found {

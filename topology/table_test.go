@@ -127,7 +127,7 @@ func TestTableMistakes(t *testing.T) {
 	for _, want := range []string{
 		`operator "by-length": it works by key, but "in.select-key" changed the keys, so a repartition topic is needed before it: Repartition("...")`,
 		`operator "unwritable": the serde json(topology_test.secret) loses data`,
-		`operator "foreign": it reads "elsewhere" of another topology: declare both in one`,
+		`operator "foreign": it reads "elsewhere", which belongs to another topology: declare both in the same topology`,
 	} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is not in %v", want, err)

@@ -12,44 +12,43 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
-// Timers are the timers of a [Processor], at most one for each key. Use them for something that has to happen when
-// nothing arrives, such as a reminder for an order that is not paid within an hour. Add them to the Stores of one
-// processor. For several timers of a key, declare several Timers.
+// Timers lets a [Processor] schedule one callback per key. Use timers to react when something doesn't happen, such as
+// an order that isn't paid within an hour. Add a Timers to the Stores of exactly one processor. If you need several
+// timers per key, declare several Timers.
 //
-// Timers are state like any other. They are committed together with the records that set them and with the results of
-// their firing, so each fires exactly once. They survive restarts, move with their task, and stay on disk however many
-// there are.
+// Setting and firing a timer are committed atomically with the task's other work, so each timer takes effect exactly
+// once. Timers survive restarts and move with their task. They are kept on disk, so their number isn't limited by
+// memory.
 type Timers[K, V any] struct {
 	options options
 	run     processor.Timers[ProcessorContext, K, V]
 }
 
-// NewTimers returns timers in event time. Their changelog is <app>-<name>-changelog.
+// NewTimers returns a set of event-time timers, backed by the topic <app>-<name>-changelog.
 //
-// A timer fires when event time has passed it: before the processor gets the first record of a later time, or when the
-// watermark moves beyond it. The processor therefore reads its input in order, and a replay gives the same results as a
-// live run. While no records arrive, event time stands still and no timer fires.
+// A timer fires once event time passes it: either just before the processor receives a later record, or when the
+// watermark advances past it. The processor therefore reads its input in order, and a replay gives the same results
+// as a live run. While no records arrive, event time stands still and no timers fire.
 //
-// fire gets a record with the key, the value and the time of the timer. It can use the stores and outputs of the
-// processor and set timers, and what it forwards has the time of the timer. The [OnError] of the processor handles its
-// errors. All Timers of a processor fire in the order of their times, and those of one Timers with the same time in the
-// order of their encoded keys.
+// fire receives a record with the timer's key, value and time. It can use the processor's stores and outputs, and set
+// more timers. Records that it forwards carry the timer's time, and its errors are handled by the processor's
+// [OnError] policy. A processor's timers fire in time order. Within one Timers, ties are broken by encoded key.
 func NewTimers[K, V any](name string, key Serde[K], value Serde[V], fire func(*ProcessorContext, *Record[K, V]) error, opts ...StoreOption) *Timers[K, V] {
 	o := collect(opts)
 	value = o.migrated(serdeOf[V](value)).(Serde[V])
 	return &Timers[K, V]{*o, processor.Timers[ProcessorContext, K, V]{Name: name, Key: serdeOf[K](key), Value: value, Fire: innerProcess(fire)}}
 }
 
-// NewWallTimers is [NewTimers] for timers by the clock. They fire within milliseconds of their time, also if no records
-// arrive. Timers that became due while the app was stopped fire at its start, in order.
+// NewWallTimers is like [NewTimers], but uses the wall clock. The timers fire within milliseconds of their due time,
+// even if no records arrive. Timers that came due while the app was stopped fire in order at startup.
 func NewWallTimers[K, V any](name string, key Serde[K], value Serde[V], fire func(*ProcessorContext, *Record[K, V]) error, opts ...StoreOption) *Timers[K, V] {
 	t := NewTimers(name, key, value, fire, opts...)
 	t.run.Wall = true
 	return t
 }
 
-// Set sets the timer of a key, and replaces the one that it had. The time is rounded down to whole milliseconds, and one in
-// the past counts as the present.
+// Set schedules the timer for a key, replacing any existing one. The time is rounded down to whole milliseconds. A
+// time in the past is treated as the present.
 func (t *Timers[K, V]) Set(c *ProcessorContext, key K, at time.Time, value V) error {
 	if t.options.sameKeys {
 		if err := processor.CheckSameKey(&c.run, t.run.Name, key); err != nil {
@@ -59,10 +58,11 @@ func (t *Timers[K, V]) Set(c *ProcessorContext, key K, at time.Time, value V) er
 	return t.run.Set(&c.run, key, at, value)
 }
 
-// Cancel removes the timer of a key, if it has one.
+// Cancel removes the timer for a key, if there is one.
 func (t *Timers[K, V]) Cancel(c *ProcessorContext, key K) error { return t.run.Cancel(&c.run, key) }
 
-// When returns the time of the timer of a key in UTC. set is false if the key has none, also while its timer fires.
+// When returns the time, in UTC, at which a key's timer is due. set is false if the key has no timer, or if its timer
+// is currently firing.
 func (t *Timers[K, V]) When(c *ProcessorContext, key K) (at time.Time, set bool, err error) {
 	return t.run.When(&c.run, key)
 }
@@ -74,14 +74,14 @@ func (t *Timers[K, V]) declare(top *Topology) int {
 	return top.declareTimers(t, r.Name, &t.options, r.Wall, r.Fire != nil, r.Key, r.Value)
 }
 
-// declareTimers adds the store of timers.
+// declareTimers adds the store that holds a set of timers, and returns its node ID.
 func (t *Topology) declareTimers(store ProcessorStore, name string, o *options, wall, given bool, key, value run.Format) int {
 	if id, known := t.stores[store]; known {
 		t.mistake(name, "two processors declare these timers, but they can fire in only one: give each processor its own")
 		return id
 	}
 	if !given {
-		t.mistake(name, "the function of these timers is nil")
+		t.mistake(name, "the function passed to these timers is nil")
 	}
 	n := t.processorStoreNode(name, "timers", o, scheduleStore("timers", wall, key, value), key, value)
 	n.Holds = prop.HoldsTimers
@@ -92,7 +92,7 @@ func (t *Topology) declareTimers(store ProcessorStore, name string, o *options, 
 	return t.stores[store]
 }
 
-// addTimers declares that a node has timers by the clock or in event time.
+// addTimers marks a node as having wall-clock or event-time timers.
 func addTimers(n *graph.Node, wall bool) {
 	if wall {
 		n.Clock = prop.WallTimers
@@ -102,8 +102,8 @@ func addTimers(n *graph.Node, wall bool) {
 	}
 }
 
-// scheduleStore describes a store of timers or delayed records. Times of one clock mean nothing by the other, so the clock
-// is a part of the format.
+// scheduleStore describes a store for timers or delayed records. Wall-clock times and event times aren't
+// interchangeable, so the format's name includes the kind of clock.
 func scheduleStore(kind string, wall bool, key, value run.Format) state.Spec {
 	return state.Spec{KeyFormat: "schedule by " + clockText(wall), ValueFormat: kind + "(" + key.Name() + "," + value.Name() + ")"}
 }
@@ -115,18 +115,20 @@ func clockText(wall bool) string {
 	return "event time"
 }
 
-// Delay holds each record until event time has passed the time that until returns for it. Then it passes the record on
-// with that time as its timestamp. Records leave in the order of these times, and otherwise in the order of their arrival.
+// Delay holds each record until event time passes its due time, which the until function computes. It then emits the
+// record with the due time as its timestamp. Records are emitted in order of due time, with ties in arrival order. A
+// due time in the past is treated as the present.
 //
 //	reminders := orders.Delay("reminders", func(r *topology.Record[string, Order]) time.Time { return r.Time.Add(time.Hour) })
 //
-// A time in the past counts as the present. name is the name of the store for the waiting records, which stay on disk
-// however many there are. Its changelog is <app>-<name>-changelog. To cancel or replace what waits, use [Timers].
+// Waiting records are kept on disk, in a store with the given name. If you need to cancel or replace them, use
+// [Timers] instead.
 func (s *Stream[K, V]) Delay[_ onUse](name string, until func(*Record[K, V]) time.Time, opts ...StoreOption) *Stream[K, V] {
 	return s.delay(name, false, until, opts)
 }
 
-// WallDelay is [Stream.Delay] by the clock. Records leave within milliseconds of their time, also if no others arrive.
+// WallDelay is like [Stream.Delay], but uses the wall clock. Records are emitted within milliseconds of their due
+// time, even if no other records arrive.
 func (s *Stream[K, V]) WallDelay[_ onUse](name string, until func(*Record[K, V]) time.Time, opts ...StoreOption) *Stream[K, V] {
 	return s.delay(name, true, until, opts)
 }
@@ -138,7 +140,7 @@ func (s *Stream[K, V]) delay[_ onUse](name string, wall bool, until func(*Record
 	return &Stream[K, V]{in.at(op.add(deferred.Delay(inputOf[K, V](in, op.policy), wall, innerTime(until))))}
 }
 
-// delay returns the operator of a delay, and the serdes of its store.
+// delay returns a Delay operator along with its store's serdes.
 func (s flow) delay(name string, wall, given bool, o *options) (*operator, flow) {
 	s.t.needs(given, name, "delay")
 	s = s.stored(name, o)

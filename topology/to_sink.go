@@ -14,24 +14,28 @@ import (
 	"github.com/leatlog/leat/topology/sink"
 )
 
-// ToSink stores the stream in another system, exactly once if that system has transactions:
+// ToSink writes the stream to an external system. If that system supports transactions, each record is written
+// exactly once:
 //
 //	stats.ToSink("latency", postgres.Upsert(url, "latency", newRow, postgres.CreateTable()))
 //
-// The records pass the internal topic <app>-<name>-sink, so the target gets only committed records, in order for each
-// key. While the target is slow or down, they wait there without a time limit, and the topology continues.
+// The records pass through the internal topic <app>-<name>-sink, so the target receives only committed records, in
+// order for each key. If the target is slow or down, the records wait in that topic indefinitely while the rest of
+// the topology keeps running.
 //
-// [OnError] also applies to records that the target rejects. With [Fail], their partition waits until the target accepts them.
+// [OnError] also applies to records that the target rejects. With [Fail], a rejected record blocks its partition
+// until the target accepts it.
 func (s *Stream[K, V]) ToSink[_ onUse](name string, target sink.Target[K, V], opts ...SerdeOption) {
 	toSink(s.out, name, target, opts)
 }
 
-// ToSink stores the updates of the table in another system, see [Stream.ToSink].
+// ToSink writes the table's changes to an external system, possibly skipping intermediate values. See [Stream.ToSink].
 func (t *Table[K, V]) ToSink[_ onUse](name string, target sink.Target[K, V], opts ...SerdeOption) {
 	toSink(updatesOf[K, V](t.table, true), name, target, opts)
 }
 
-// ToSink stores the updates of the table in another system, see [Stream.ToSink].
+// ToSink writes the windowed results to an external system, possibly skipping intermediate values. See
+// [Stream.ToSink].
 func (t *WindowedTable[K, V]) ToSink[_ onUse](name string, target sink.Target[WindowedKey[K], V], opts ...SerdeOption) {
 	toSink(updatesOf[WindowedKey[K], V](t.table, true), name, target, opts)
 }
@@ -40,7 +44,7 @@ func (t *WindowedTable[K, V]) ToSink[_ onUse](name string, target sink.Target[Wi
 func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []SerdeOption) {
 	if target == nil {
 		s.t.mistake(name, "the target is nil")
-		s.t.graph.Nodes[s.node].Optional = true // it is not unused
+		s.t.graph.Nodes[s.node].Optional = true // don't also report the input as unused
 		return
 	}
 	if v, ok := target.(interface{ Validate() error }); ok {

@@ -12,34 +12,36 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Top returns the n keys with the greatest values in each window, the greatest first. It emits one record for each window, when
-// the window closes:
+// Top returns the n keys with the largest values in each window, in descending order. It emits one record per window
+// when the window closes, with the window's start as its timestamp. The compiler infers R, so the result is a
+// *Stream[Window, []KeyValue[K, V]].
 //
 //	views.Count("views", topology.OnWindowClose()).Top("most-viewed", 3, cmp.Compare)
 //
-// compare returns a negative number if a is less than b, zero if they are equal, and a positive number otherwise. Of keys with
-// equal values, the one that is less in its encoded form comes first, so the result does not depend on timing.
+// compare returns a negative number if a < b, zero if a == b, and a positive number if a > b. Keys with equal values
+// are sorted by their encoded form, so the result doesn't depend on timing.
 //
-// The table must emit [OnWindowClose] and have tumbling, hopping or calendar windows. Its results pass the internal topic
-// <app>-<name>-candidates-repartition. name is the name of the store, which has at most n entries for each open window. The
-// compiler infers R, so the result is a *Stream[Window, []KeyValue[K, V]]. Its records have the start of the window as their time.
+// The table must use [OnWindowClose] with tumbling, hopping or calendar windows. Its rows pass through the internal
+// topic <app>-<name>-candidates-repartition into a store with the given name, which keeps at most n entries per open
+// window.
 func (t *WindowedTable[K, V]) Top[R []KeyValue[K, V]](name string, n int, compare func(a, b V) int, opts ...StoreOption) *Stream[Window, R] {
 	all := func(K) string { return "" }
 	return &Stream[Window, R]{top[R](t.table, name, n, all, compare, func(key WindowedKey[string]) Window { return key.Window }, collect(opts))}
 }
 
-// TopBy is [WindowedTable.Top] for each group of keys, such as the most viewed pages of each country.
+// TopBy is like [WindowedTable.Top], but ranks each group of keys separately, such as the most viewed pages in each
+// country.
 func (t *WindowedTable[K, V]) TopBy[G any, R []KeyValue[K, V]](name string, n int, group func(K) G, compare func(a, b V) int, opts ...StoreOption) *Stream[WindowedKey[G], R] {
 	out := top[R](t.table, name, n, group, compare, func(key WindowedKey[G]) WindowedKey[G] { return key }, collect(opts))
 	out.key = windowedSerde(serde.For[G](), t.table.windows.Windows)
 	return &Stream[WindowedKey[G], R]{out}
 }
 
-// top adds the operators that rank the results of a table, and returns their output, whose keys are those of resultKey.
+// top adds the operators that rank a table's results, and returns their output. resultKey computes the output keys.
 //
-// Each result gets the start of its window as its time, and goes to the partition of its group. An aggregation collects them
-// there, in windows that last from that start to the start of the next window. The watermark behind the table is the start of
-// its first open window. So each window of the aggregation closes as soon as all tasks have emitted the same window of the table.
+// Each result is stamped with its window's start and repartitioned by group. A second aggregation then collects the
+// results, in windows that run from one window start to the next. The table's output watermark is the start of its
+// oldest open window, so a ranking closes as soon as all upstream tasks have emitted the corresponding window.
 func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group func(K) G, compare func(a, b V) int, resultKey func(WindowedKey[G]) W, o *options) flow {
 	s := t.out.stored(name, o)
 	windows := t.windows.Windows
@@ -66,10 +68,10 @@ func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group 
 		return ranking.Add(entries, r.Value)
 	}
 	ranked := aggregateByWindow(starts, name, aggregator[G, KeyValue[K, V], []KeyValue[K, V]]{traits: traits{kind: "top", given: true}, serde: ranking.Serde(), step: step}, o).out
-	s.t.graph.Nodes[ranked.node].Layout = "" // its rows have a ranking
+	s.t.graph.Nodes[ranked.node].Layout = "" // the rows hold rankings rather than plain values
 
 	op = ranked.stateless(pureStep("map", prop.NewKeys, prop.Updates), true, nil)
-	op.node.Optional = true // like the results of all operators with a store
+	op.node.Optional = true // a stateful operator's results may go unused
 	node := op.add(stateless.Map(inputOf[WindowedKey[G], R](ranked, op.policy), func(r *run.Record[WindowedKey[G], R]) (W, R, error) {
 		return resultKey(WindowedKey[G]{Key: r.Key.Key, Window: windows.latestAt(r.Key.Start)}), r.Value, nil
 	}))
@@ -77,7 +79,7 @@ func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group 
 	return results[W, R](ranked, node)
 }
 
-// forCandidates returns the options for the repartition of a ranking.
+// forCandidates returns the subset of Top's options that apply to its repartition.
 func (o *options) forCandidates() *options {
 	c := &options{policy: o.policy}
 	if o.formerly != nil {
@@ -93,7 +95,7 @@ func (t table) checkTop(name string, n int, given bool) {
 		top.mistake(name, "it keeps the top %d: keep at least 1", n)
 	}
 	if !t.isFinal() {
-		top.mistake(name, "it ranks the results of closed windows: give the aggregation before it the option OnWindowClose")
+		top.mistake(name, "it ranks the results of closed windows: pass OnWindowClose to the preceding aggregation")
 	}
 	if t.windows.kind != timeWindows {
 		top.mistake(name, "each key has windows of its own (%v), so keys cannot be compared: use tumbling, hopping or calendar windows", t.windows.Windows)

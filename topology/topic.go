@@ -8,23 +8,24 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// Topic is the name of a topic and the serdes of its keys and values. It may also declare how the topic is created.
+// Topic describes a Kafka topic: its name, its key and value serdes, and optionally the settings to create it with.
+// Declare one with [NewTopic].
 type Topic[K, V any] struct {
 	Name  string
 	Key   Serde[K]
 	Value Serde[V]
 
 	declared plan.TopicSettings
-	// noHandover is the setting of WithoutTimeHeader.
+	// noHandover is set by WithoutTimeHeader.
 	noHandover bool
 }
 
-// NewTopic returns a topic to read with [Topology.From] or to write with [Stream.To]:
+// NewTopic declares a topic that you can read with [Topology.From] or write with [Stream.To]:
 //
 //	orders := topology.NewTopic("orders", serde.String, serde.JSON[Order]())
 //
-// Options declare how a program that creates topics, such as one of package program, creates this one. They do not
-// change a topic that exists:
+// [Partitions], [Retention] and [Compacted] take effect when the topic is created, for example by package program.
+// They don't alter an existing topic:
 //
 //	customers := topology.NewTopic("customers", serde.String, serde.JSON[Customer](), topology.Partitions(8), topology.Compacted())
 func NewTopic[K, V any](name string, key Serde[K], value Serde[V], opts ...TopicOption) Topic[K, V] {
@@ -36,8 +37,9 @@ func topicSettings(opts []TopicOption) plan.TopicSettings {
 	return plan.TopicSettings{Partitions: o.partitions, Retention: o.retention, Compacted: o.compacted, AppendTime: o.appendTime}
 }
 
-// Declare makes package program create a topic that t knows only by its name, such as the topic of [DeadLetter], or that only
-// other code uses, such as an HTTP handler.
+// Declare registers a topic and its settings, so that package program will create it. Use it for a [DeadLetter]
+// topic, which the topology knows only by name, or for a topic that is used only outside the topology, for example by
+// an HTTP handler.
 func (t *Topology) Declare[K, V any](topic Topic[K, V]) { declareTopic(t, topic.Name, &topic) }
 
 // declareTopic adds a topic to t, and reports mistakes in its declaration.
@@ -63,15 +65,15 @@ func (topic Topic[K, V]) createCommand(bootstrap []string) string {
 	return topic.declared.CreateCommand(topic.Name, bootstrap...)
 }
 
-// Decode returns the record with these bytes, for programs that read the topic with a Kafka client of their own. A nil key
-// or value is null. at is the timestamp of the record. See also stream.Read and [Topic.Using].
+// Decode decodes a record that you have read with your own Kafka client. A nil key or value means null, and at is the
+// record's timestamp. See also stream.Read and [Topic.Using].
 func (topic Topic[K, V]) Decode(key, value []byte, at time.Time, headers []Header) (*Record[K, V], error) {
 	r, err := run.Decode(topic.Key, topic.Value, &plan.Record{Key: key, Value: value, Timestamp: at.UnixMilli(), Headers: headers})
 	return outerRecord(r), err
 }
 
-// DecodeAll is like [Topic.Decode], but also works for the events of an entity. One stored event results in no record if
-// its type isn't selected, and in several records if an upgrade splits it.
+// DecodeAll is like [Topic.Decode], but also supports the event topics in package eventsource. There, a stored event
+// yields no records if its type isn't selected, and several records if an upgrade splits it.
 func (topic Topic[K, V]) DecodeAll(key, value []byte, at time.Time, headers []Header) ([]*Record[K, V], error) {
 	unpacker, unpacks := topic.Value.(plan.Unpacker[V])
 	if !unpacks || value == nil {
@@ -97,7 +99,7 @@ func (topic Topic[K, V]) DecodeAll(key, value []byte, at time.Time, headers []He
 	return records, nil
 }
 
-// Encode returns the bytes of the key and the value, or nil for null.
+// Encode serializes a record's key and value. A null key or value is returned as nil.
 func (topic Topic[K, V]) Encode(r *Record[K, V]) (key, value []byte, err error) {
 	if r.HasKey() {
 		if key, err = topic.Key.Append([]byte{}, r.Key); err != nil {

@@ -1,5 +1,8 @@
-// Package topology is the DSL of Leat: typed streams and tables between topics. [Topology.Build]
-// compiles a topology into a [Plan], which package stream runs and package streamtest tests.
+// Package topology lets you describe a stream-processing job as a typed graph of operators. Run the result with
+// package [github.com/leatlog/leat/stream/program], or test it with package
+// [github.com/leatlog/leat/stream/streamtest].
+//
+// This topology computes per-minute statistics for each route of a web service:
 //
 //	t := topology.New()
 //	t.From(httpRequests, topology.EventTime(Request.Time)).
@@ -11,66 +14,79 @@
 //
 // # Operators
 //
-// Every operator is a method, so a topology reads from left to right. [Topology.From] returns a [Stream]. Grouping a stream
-// returns a [Grouped], whose aggregations return a [Table], or a [WindowedTable] behind [Grouped.Window].
+// Every operator is a method, so a topology reads from left to right. These are the main types:
 //
-// An operator that creates a store or an internal topic takes its name as the first argument. These names never
-// depend on other operators, so you can add operators without renaming topics.
+//   - A [Stream] is a sequence of events. Read one with [Topology.From] or [Topology.FromSource], and then filter,
+//     transform, join or group it.
+//   - A [Grouped] stream is ready to be aggregated by key. Call [Grouped.Window] to aggregate by time window as well.
+//   - A [Table] holds the latest value for each key, and a [WindowedTable] holds a value for each key and window.
+//     Aggregations return tables.
+//   - A [Processor] is an operator that you write yourself, with its own stores and timers.
 //
-// The function of an operator gets the value. If it returns a new key and a new value, as that of [Stream.Map] does, it gets
-// both. If you need more, such as the time or the headers, or your function can fail, use the Record form of the operator:
-// [Stream.FilterRecord], [Stream.PeekRecord], [Stream.MapValuesRecord], [Stream.MapRecord] or [Grouped.AggregateRecord].
-// [OnError] defines what happens after an error.
+// An operator that creates a store or an internal topic takes a name as its first argument. The store or topic is
+// named after that argument alone, so adding other operators never renames it.
 //
-// Some methods have the type parameter "[_ onUse]". Call them as if they had none. It only keeps Go from compiling
-// operators that your program does not use. Only a method value needs it: delay := s.Delay[struct{}].
+// Some methods show the type parameter [_ onUse]. Ignore it when you call them: it only speeds up your builds, by
+// keeping Go from compiling operators that you don't use. A method value has to spell it out, as in s.Delay[struct{}].
+//
+// # Your functions
+//
+// Most operators pass only the record's value to your function. Operators that replace both the key and the value,
+// such as [Stream.Map], pass both. If you need the timestamp or headers, or your function can fail, use
+// [Stream.FilterRecord], [Stream.PeekRecord], [Stream.MapValuesRecord], [Stream.MapRecord] or
+// [Grouped.AggregateRecord]. [OnError] determines what happens after an error.
+//
+// Your functions must be deterministic, because Leat may process a record again after a crash or during a rebuild.
+// They must also be safe for concurrent use, because partitions are processed in parallel.
+//
+// # Options
+//
+// Operators take options as their last arguments, such as [OnError], [TTL] or [OnWindowClose]. Each kind of operator
+// has its own option type, so the compiler rejects most options that don't apply. You rarely need to name these
+// types, but their documentation lists the available options. See [WindowOption] for an example.
+//
+// [Topology.Build] catches the remaining mistakes, such as a duplicate name, state that can't be serialized, or a
+// Filter whose result is unused. It reports them all at once, each with the file and line of your call.
 //
 // # Serdes
 //
-// You choose the serdes of your own topics. Stores and internal topics need some, too, and get them by this rule: keys and
-// values keep their serde as long as operators keep their type, and a new type gets the serde of [serde.For], which is JSON
-// for a struct. [KeySerde] and [ValueSerde] choose another one. The plan records every serde, and an app refuses to read
-// state that another one has written, or whose type has lost a field. [Migrate] converts such state.
+// A serde converts keys or values to and from bytes. You choose the serdes for your own topics, and Leat derives the
+// serdes for stores and internal topics. Keys and values keep their serde until an operator changes their type. A new
+// type uses the default from [serde.For], which is JSON for structs. Override that choice with [KeySerde] or
+// [ValueSerde].
 //
-// # Mistakes
+// An app never reads state that was written with a different serde, or whose type has since lost a field. Use
+// [Migrate] to convert such state.
 //
-// [Topology.Build] reports all mistakes of the program together, each with the file and line of your call. Examples are
-// a name that is used twice, state that its serde cannot store, and a Filter whose result is not used. Options that do not
-// fit an operator do not compile.
+// # Null keys and values
 //
-// # Null
+// A record's key or value can be null. Pointers, interfaces and []byte represent null as nil: your functions receive
+// nil, and a nil result is written as null.
 //
-// Pointers, interfaces and []byte represent null as nil. User functions get nil for such types, and
-// a nil result is written as null. For all other types, user functions never see null values:
-// Filter, Peek, MapValues, Merge, Repartition and To pass them on, while Map, FlatMap,
-// FlatMapValues, SelectKey and Branch drop and count them. [Stream.Process] gets all records. A null key
-// is a zero value.
+// For all other types, your functions aren't called with null values. Filter, Peek, MapValues, Merge, Repartition and
+// To pass such records through, while Map, FlatMap, FlatMapValues, SelectKey and Branch drop and count them. Only a
+// [Processor] sees every record. A null key appears as the zero value.
 //
-// Groupings drop and count records with a null key or value of any type, as in Kafka Streams.
+// Grouping drops and counts records with a null key or value of any type, as in Kafka Streams.
 //
 // # Time
 //
-// Results do not depend on how fast the input arrives. A record is late if its own input partition has
-// already reached the end of its window plus the grace. Late records are dropped and counted, and [WindowedGroup.Late]
-// returns them. A window closes when all partitions that feed it have reached that time or are idle, also
-// behind a repartition.
+// Windows, joins and timers use event time, so results don't depend on how fast the input arrives. A window closes
+// once every input partition has either reached the window's end plus its grace period, or become idle. A record is
+// late if its own partition had already reached that time. Late records are dropped and counted, and
+// [WindowedGroup.Late] returns them as a stream.
 //
-// A topology gives the results of its model: one thread takes all input in the order of time, and passes each record through the whole
-// graph before the next. If that is not possible, [Topology.Build] refuses it. docs/concepts/time.md has the exact rules and
-// their four exceptions, and [Topology.Describe] lists those that apply to a program.
+// A topology produces the same results as a single thread that reads all input in time order and passes each record
+// through the whole graph before reading the next. [Topology.Build] rejects a topology for which it can't guarantee
+// this. There are four exceptions, such as operators that use the wall clock. docs/concepts/time.md explains them,
+// and [Topology.Describe] lists the ones that apply to your program.
 //
-// [TimeGuards], [MovesTime] and [MaxAhead] protect the other records from one with a wrong clock.
+// A result's timestamp is the latest timestamp among the records that it was computed from. A row in [Stream.ToTable]
+// or [Stream.ToVersionedTable] keeps its record's timestamp.
 //
-// Event times must lie in the years 1970 to 9999. Any other timestamp is an error of the record,
-// which the [OnError] policy of the source handles.
-//
-// A result has the greatest timestamp of the records that it is computed from. A row of [Stream.ToTable]
-// or [Stream.ToVersionedTable] has the timestamp of its record.
-//
-// # User functions
-//
-// The same input gives the same output, unless a program asks for the clock, as with [OnWindowCloseOrIdle]. So user functions
-// must be deterministic, too. A task calls them on its own goroutine, and tasks run in parallel.
+// Event times must fall in the years 1970 to 9999. A record with any other timestamp is handled by the source's
+// [OnError] policy. [TimeGuards], [MovesTime] and [MaxAhead] limit the damage that a producer with a wrong clock can
+// do.
 package topology
 
 import (
@@ -90,15 +106,15 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Topology is a topology to which a program adds operators. It is not safe for concurrent use.
+// Topology is a graph of operators under construction. Create one with [New]. It is not safe for concurrent use.
 type Topology struct {
 	graph    graph.Graph
 	code     []run.Code // by node
 	names    map[string]bool
 	problems []pass.Problem
 	policy   ErrorPolicy
-	stores   map[ProcessorStore]int // nodes
-	// globalTopics has the topics of global tables in order, globals as a set.
+	stores   map[ProcessorStore]int // each store's node ID
+	// globalTopics lists the topics of global tables in declaration order. globals holds the same names as a set.
 	globalTopics []string
 	globals      map[string]bool
 	declared     map[string]plan.TopicSettings
@@ -108,18 +124,18 @@ type Topology struct {
 	dropped      []droppedStore
 	expected     []expected
 	decoded      map[string]*shape.Object // by topic
-	// keyTypes has the types of the keys of sources and repartitions, by node.
+	// keyTypes holds the key type of each source and repartition, by node.
 	keyTypes map[int]reflect.Type
-	// topicTypes has the types in the topic that the compiler may insert behind a node, see [encodable].
+	// topicTypes describes the records in the topic that the compiler may insert after a node. See [encodable].
 	topicTypes map[int][]plan.StoredType
-	// windows has the windows in the keys of each node that makes such keys.
+	// windows holds the window definition of each node that creates windowed keys.
 	windows map[int]Windows
-	// schemas and recoders are those of the plan.
+	// schemas and recoders are copied into the plan.
 	schemas  []plan.TopicSchema
 	recoders map[string]func(*serde.Registry) plan.Recoder
 }
 
-// New returns an empty topology. [OnError] sets the default policy of its operators.
+// New returns an empty topology. Pass [OnError] to set the default error policy for all of its operators.
 func New(opts ...ErrorOption) *Topology {
 	t := &Topology{names: map[string]bool{}, stores: map[ProcessorStore]int{}, globals: map[string]bool{}, decoded: map[string]*shape.Object{},
 		declared: map[string]plan.TopicSettings{}, targets: map[int]*plan.Target{}, keyTypes: map[int]reflect.Type{},
@@ -129,16 +145,16 @@ func New(opts ...ErrorOption) *Topology {
 		t.policy = *o.policy
 	}
 	if o.withHistory {
-		t.mistake("", "New has WithHistory: give it to To")
+		t.mistake("", "WithHistory doesn't apply to New: pass it to To")
 	}
 	if o.version != nil {
-		t.mistake("", "New has a Version: give it to the operator that has changed")
+		t.mistake("", "Version doesn't apply to New: pass it to the operator that has changed")
 	}
 	return t
 }
 
-// Build compiles the topology. Its error lists all mistakes of the program. You can
-// add operators and build the topology again.
+// Build compiles the topology into a plan. If the topology is invalid, the error lists every mistake with its file and line,
+// the operator's name and a suggested fix. You can add more operators afterwards and call Build again.
 func (t *Topology) Build() (*Plan, error) { return t.build(nil) }
 
 // build compiles the topology. If trace is not nil, it is called after each compiler pass.
@@ -176,7 +192,7 @@ func errorOf(problems []pass.Problem) error {
 	return e
 }
 
-// Describe builds the topology and returns [Plan.Describe].
+// Describe builds the topology and returns the plan as text. See [Plan.Describe] for the format.
 func (t *Topology) Describe() (string, error) {
 	p, err := t.Build()
 	if err != nil {
@@ -185,13 +201,13 @@ func (t *Topology) Describe() (string, error) {
 	return p.Describe(), nil
 }
 
-// add adds an operator and returns its node.
+// add adds an operator and returns its node ID.
 func (t *Topology) add(n graph.Node, c run.Code) int {
 	if missing := n.Missing(); len(missing) > 0 {
 		t.mistake(n.Name, "this %s does not declare its %s, which is a bug in Leat: report it", n.Kind, strings.Join(missing, ", "))
 	}
 	if t.names[n.Name] && n.Durable {
-		// A table is often named like its topic, whose name the source has by default.
+		// Users often name a table after its topic. That is also the source's default name, so rename the source.
 		for _, other := range t.graph.Nodes {
 			if other.Role == prop.Source && other.Name == n.Name && other.Name == other.Topic {
 				other.Name = t.defaultName(other.Topic + ".from")
@@ -205,14 +221,14 @@ func (t *Topology) add(n graph.Node, c run.Code) int {
 	return t.graph.Add(n)
 }
 
-// mistake adds a mistake for Build to report.
+// mistake records a mistake for Build to report.
 //
 //go:noinline
 func (t *Topology) mistake(operator, format string, arguments ...any) {
 	t.problems = append(t.problems, pass.Problem{Site: callSite(), Operator: operator, Message: fmt.Sprintf(format, arguments...)})
 }
 
-// complain adds a mistake unless the complaint is "".
+// complain records the complaint as a mistake, unless it is empty.
 //
 //go:noinline
 func (t *Topology) complain(operator, complaint string) {
@@ -221,7 +237,7 @@ func (t *Topology) complain(operator, complaint string) {
 	}
 }
 
-// nameOr returns the name of [Named], or a default name if there is none.
+// nameOr returns the name set by [Named], or else an unused name based on otherwise.
 func (o *options) nameOr(t *Topology, otherwise string) string {
 	if o.name != "" {
 		return o.name
@@ -229,8 +245,8 @@ func (o *options) nameOr(t *Topology, otherwise string) string {
 	return t.defaultName(otherwise)
 }
 
-// defaultName returns a free name for an operator without one. The name can change when operators
-// are added, so stores and internal topics never have such names.
+// defaultName returns an unused name for an unnamed operator, adding a numeric suffix if necessary. The result can
+// change when operators are added, so it must never name a store or an internal topic.
 func (t *Topology) defaultName(name string) string {
 	candidate := name
 	for i := 2; t.names[candidate]; i++ {

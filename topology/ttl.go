@@ -8,24 +8,24 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// timeToLive is the setting of [TTL] and [WallTTL].
+// timeToLive holds the duration set by [TTL] or [WallTTL].
 type timeToLive struct {
 	d    time.Duration
 	wall bool
 }
 
-// TTL removes a row when event time reaches the timestamp of the row plus d. A table then emits
-// null for the key, and an aggregate begins again. Writing a row renews it, but reading does not. TTL is an
-// option of [Stream.ToTable], [NewKeyValueStore] and aggregations without windows:
+// TTL deletes a row when event time reaches the row's timestamp plus d. A table then emits null for the key, and an
+// aggregation starts over. Writing a row extends its life, but reading it doesn't. TTL applies to [Stream.ToTable],
+// [NewKeyValueStore] and aggregations without windows:
 //
 //	carts := updates.ToTable("carts", topology.TTL(24*time.Hour))
 //
-// A second store, <name>-index, has the keys in the order of their timestamps, so they need no memory.
+// Expiry times are tracked in a second store, <name>-index, so they don't have to fit in memory.
 func TTL(d time.Duration) TableOption { return option(func(o *options) { o.ttl = &timeToLive{d: d} }) }
 
-// WallTTL is [TTL] by the clock, so rows also expire if no more records arrive. Like the retention of a topic, d
-// counts from the timestamp of the row. A backlog is processed by event time first, because it may renew or look
-// up the row.
+// WallTTL is like [TTL], but uses the wall clock, so rows expire even if no more records arrive. As with topic
+// retention, d is measured from the row's timestamp. While the app has a backlog, rows expire by event time instead,
+// because the remaining records may still update or look up those rows.
 func WallTTL(d time.Duration) TableOption {
 	return option(func(o *options) { o.ttl = &timeToLive{d: d, wall: true} })
 }

@@ -9,21 +9,22 @@ import (
 	"github.com/leatlog/leat/topology/internal/pass"
 )
 
-// VersionOption is the result of [Version], which fits every operator.
+// VersionOption is the option that [Version] returns. Every operator accepts it.
 type VersionOption interface {
 	Option
 	SerdeOption
 
-	// FromNow skips the rebuild. The operator's store starts empty, as do the tables that are computed from it, and
-	// table outputs lose the rows that the store had. Windows that have already begun get no further result. Stores
-	// that are computed from the operator's stream are kept.
+	// FromNow skips the rebuild. The operator's store starts empty, as do any tables derived from it, and its previous
+	// rows are deleted from table outputs. Windows that have already begun emit no further results. Stores that read the
+	// operator's output as a stream are kept.
 	//
-	// The choice applies only to the deploy that adds the store or raises the version to this number.
+	// FromNow affects only the deploy that adds the store or raises the version to this number.
 	FromNow() VersionOption
-	// FromRetained rebuilds the stores from the records that the inputs still have. An all-time count will then count
-	// only those, and lookups in a compacted table will find only its current rows, each from its own timestamp on.
+	// FromRetained rebuilds the stores from whatever input is still retained. An all-time count will then include only
+	// the retained records. Lookups in a compacted table will find only its current rows, each valid from its own
+	// timestamp onward.
 	//
-	// The choice applies only to the deploy that adds the store or raises the version to this number.
+	// FromRetained affects only the deploy that adds the store or raises the version to this number.
 	FromRetained() VersionOption
 }
 
@@ -38,28 +39,29 @@ func (version option) withPast(past plan.Past) option {
 	}
 }
 
-// Version sets an operator's version, which is 1 by default. Leat can't see inside your functions, so raise the version
-// when a change should also apply to past records:
+// Version sets an operator's version, which is 1 by default. Leat can't see inside your functions, so raise the
+// version when a change should also apply to past records:
 //
 //	totals := byShop.Aggregate("totals", Totals.Add, topology.Version(2))
 //
-// The next deploy will rebuild the operator's store, and all stores downstream of the operator, from the input topics.
-// The previous program keeps running meanwhile. Table outputs then receive the rows that have changed, while streams
-// repeat nothing. Any other number triggers a rebuild, so a rollback works in the same way.
+// The next deploy will rebuild the operator's store and all downstream stores from the input topics, while the
+// previous program keeps running. Table outputs then receive the rows that have changed, but stream outputs aren't
+// written again. Lowering the version also triggers a rebuild, so a rollback works in the same way.
 //
-// If a store can't be rebuilt exactly, for example because its input has expired, the deploy is refused, unless
-// you choose [VersionOption.FromRetained] or [VersionOption.FromNow]. See docs/guides/change.md.
+// If a store can't be rebuilt exactly, for example because its input has expired, the deploy is refused unless you
+// choose [VersionOption.FromRetained] or [VersionOption.FromNow]. See docs/guides/change.md.
 func Version(number int) VersionOption { return option(func(o *options) { o.version = &number }) }
 
-// WithHistory is an option of To. If a deploy adds the output, it first receives the results of all retained input, and
-// then continues with new records. Use it to give corrected results to a downstream app:
+// WithHistory backfills a new output topic. When a deploy adds a To operator with this option, the topic first
+// receives the results for all retained input, followed by new results. Use it to send corrected results to a
+// downstream app:
 //
 //	hours.Stream().To(hoursV2, topology.WithHistory())
 //
-// The topic must be empty, and the deploy is refused if the results can't be recomputed exactly. Windows whose input has
-// partly expired are left out. The option has no effect on later deploys.
+// The topic must be empty, and the deploy is refused if the results can't be recomputed exactly. Windows whose input
+// has partly expired are omitted. The option has no effect on later deploys.
 //
-// The topic fills while the previous program still runs. If you abandon the deploy, delete the topic.
+// The backfill happens while the previous program is still running. If you abandon the deploy, delete the topic.
 func WithHistory() Option { return option(func(o *options) { o.withHistory = true }) }
 
 // setVersion applies [Version] and [WithHistory] to a node.
@@ -67,7 +69,7 @@ func (t *Topology) setVersion(n *graph.Node, o *options) {
 	n.WithHistory = o.withHistory
 	n.VersionPast = o.versionPast
 	if writesTopic := n.Role == prop.Sink && n.Calls == prop.NoCalls; o.withHistory && !writesTopic {
-		t.mistake(n.Name, "WithHistory works only for an output to a topic: give it to To")
+		t.mistake(n.Name, "WithHistory works only for an output to a topic: pass it to To")
 	}
 	if o.version == nil {
 		return
@@ -80,7 +82,8 @@ func (t *Topology) setVersion(n *graph.Node, o *options) {
 	}
 }
 
-// planRebuild implements [plan.Physical.ForRebuild] for a compiled graph.
+// planRebuild returns a plan that runs only the named operators, without side effects. It implements
+// [plan.Physical.ForRebuild].
 func (t *Topology) planRebuild(whole *graph.Graph, operators []string) *plan.Physical {
 	isNamed := func(id int) bool { return slices.Contains(operators, whole.Nodes[id].Name) }
 	g := pass.Prune(whole, func(n *graph.Node) bool {

@@ -286,7 +286,7 @@ func TestVersionedMistakes(t *testing.T) {
 		`operator "fraction": the history is 1.5ms: it must be whole`,
 		`operator "unwritable": the serde json(topology_test.secret) loses data`,
 		`operator "half": the history is -1s: it must be whole milliseconds, at least one`,
-		`operator "half": the serde of this store is an argument`,
+		`operator "half": this store takes its serde as a constructor argument`,
 	} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is not in %v", want, err)

@@ -11,19 +11,18 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
-// JoinTableWithin is [Stream.JoinTable] for rows that can arrive after the records that need them. A record
-// whose key is not in the table waits for it. If no row arrives in time, the record goes to
-// unmatched. If nothing reads that stream, the record is dropped, counted and logged.
+// JoinTableWithin is like [Stream.JoinTable], but a record whose key isn't in the table waits for the row to arrive.
+// If the wait times out, the record goes to the unmatched stream. If nothing reads that stream, the record is
+// dropped, counted and logged.
 //
 //	deliveries, unknown := orders.JoinTableWithin("waiting-orders", customers, time.Minute, Order.To)
 //
-// A record waits until the event time of the task has advanced by more than wait, or until wait has
-// passed on the clock and the app has processed the input of that time. So waiting ends without
-// further input, but not because the app was stopped or is behind.
+// A record times out when the task's event time has advanced by more than wait. It also times out when that much
+// wall-clock time has passed, provided that the app has processed all input up to that point. Records therefore time
+// out even if the input goes quiet, but never just because the app was stopped or lagging.
 //
-// The records of a key keep their order, timestamps and headers. name is the name of the store for
-// waiting records, which stay on disk however many there are. Its changelog is <app>-<name>-changelog.
-// Records without a key are unmatched at once. Records without a value are dropped and counted.
+// Waiting records are kept on disk, in a store with the given name. They retain their timestamps, headers and per-key
+// order. A record with a null key is unmatched immediately, and a record with a null value is dropped and counted.
 func (s *Stream[K, V]) JoinTableWithin[T, R any](name string, table *Table[K, T], wait time.Duration, f func(V, T) R, opts ...StoreOption) (joined *Stream[K, R], unmatched *Stream[K, V]) {
 	o := collect(opts)
 	in := s.out.stored(name, o)
@@ -46,7 +45,7 @@ func (s *Stream[K, V]) JoinTableWithin[T, R any](name string, table *Table[K, T]
 	return &Stream[K, R]{results[K, R](in, id)}, unmatched
 }
 
-// backlogStore describes a store in which records of the stream wait.
+// backlogStore describes a store that queues the flow's records.
 func (s flow) backlogStore(keyFormat string) state.Spec {
 	return state.Spec{KeyFormat: keyFormat, ValueFormat: "backlog(" + s.key.Name() + "," + s.value.Name() + ")"}
 }

@@ -8,53 +8,57 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// WindowedTable has a value for each key and window. The aggregations of a [WindowedGroup] return one. It emits the changed
-// values, or with [OnWindowClose] each value once.
+// WindowedTable holds a value for each key and window. It is the result of aggregating a [WindowedGroup]. By default
+// it emits updates as the values change. With [OnWindowClose], it emits only each window's final value.
 type WindowedTable[K, V any] struct{ table table }
 
 // tableWindows describes the keys of a [WindowedTable].
 type tableWindows struct {
 	Windows
-	// key is the Serde[K] of the keys without their windows.
+	// key is the Serde[K] for the original key, without the window.
 	key run.Format
-	// origin is the aggregation that has created the windows.
+	// origin is the aggregation that created the windows.
 	origin windowedOrigin
 }
 
-// Stream returns every update of the table, see [Table.Stream]. The value is null if a key was removed, as when two sessions are merged. The
-// compiler infers W, so the result is a *Stream[WindowedKey[K], V].
+// Stream returns every update to the table, as [Table.Stream] does. A null value means that a row was deleted, for
+// example because two sessions were merged. The compiler infers W, so the result is a *Stream[WindowedKey[K], V].
 func (t *WindowedTable[K, V]) Stream[W WindowedKey[K]]() *Stream[W, V] {
 	return &Stream[W, V]{updatesOf[W, V](t.table, false)}
 }
 
-// To writes the updates of the table to a topic. Its keys need the serde of serde.Windowed, serde.Session or serde.Calendar.
+// To writes the table's changes to a topic. For the topic's keys, use [serde.Windowed], [serde.Session] or
+// [serde.Calendar], depending on the kind of window.
 func (t *WindowedTable[K, V]) To(topic Topic[WindowedKey[K], V], opts ...Option) {
 	writeTo(updatesOf[WindowedKey[K], V](t.table, true), &topic, opts)
 }
 
-// Filter is [Table.Filter] for a table with windows. With [OnWindowClose], it emits nothing for a rejected result, because
-// there is no earlier value to remove.
+// Filter keeps the rows for which f returns true. See [Table.Filter]. With [OnWindowClose], a rejected row produces
+// no tombstone, because there is no earlier value to delete.
 func (t *WindowedTable[K, V]) Filter(f func(V) bool, opts ...Option) *WindowedTable[K, V] {
 	accept := func(_ WindowedKey[K], v V) (V, bool) { return v, f(v) }
 	return &WindowedTable[K, V]{transformTable(t.table, "filter-table", f != nil, accept, opts)}
 }
 
-// MapValues is [Table.MapValues] for a table with windows.
+// MapValues returns a windowed table with f applied to each value. See [Table.MapValues].
 func (t *WindowedTable[K, V]) MapValues[V2 any](f func(V) V2, opts ...Option) *WindowedTable[K, V2] {
 	replace := func(_ WindowedKey[K], v V) (V2, bool) { return f(v), true }
 	return &WindowedTable[K, V2]{transformTable(t.table, "map-table", f != nil, replace, opts)}
 }
 
-// MapRows is [Table.MapRows] for a table with windows. Use it to copy the window into the value.
+// MapRows transforms and filters rows in one step. f also receives the key and window, so it can copy them into the
+// value. See [Table.MapRows].
 func (t *WindowedTable[K, V]) MapRows[V2 any](f func(WindowedKey[K], V) (value V2, keep bool), opts ...Option) *WindowedTable[K, V2] {
 	return &WindowedTable[K, V2]{transformTable(t.table, "map-table", f != nil, f, opts)}
 }
 
-// DropWindow returns the updates of the table with their keys alone. They are still in the partitions of these keys, so you
-// can join them or aggregate them again without a repartition topic. Updates that remove a value are left out.
-// To add up the results, give the aggregation the option [OnWindowClose]. Otherwise a window can have several updates.
+// DropWindow returns the table's updates as a stream, with the window removed from each key. The stream is still
+// partitioned by key, so you can join or aggregate it without a repartition. Deletions are omitted.
 //
 //	counts.DropWindow().JoinTable(limits, checkLimit)
+//
+// If you add up the results, pass [OnWindowClose] to the aggregation. Otherwise a window with several updates would
+// be counted several times.
 func (t *WindowedTable[K, V]) DropWindow() *Stream[K, V] {
 	s := t.table.out
 	op := s.stateless(pureStep("drop-window", prop.SameKeys, prop.WindowUpdates), true, nil)
@@ -62,17 +66,18 @@ func (t *WindowedTable[K, V]) DropWindow() *Stream[K, V] {
 	return &Stream[K, V]{flow{s.t, node, t.table.windows.key, s.value}}
 }
 
-// Rewindow groups the results of each key by longer windows, without a repartition topic. Here it finds each hour's busiest minute:
+// Rewindow groups each key's results into longer windows, without a repartition. This example finds the highest
+// per-minute count in each hour:
 //
 //	minutes := hits.GroupByKey().Window(topology.Tumbling(time.Minute)).Count("minutes", topology.OnWindowClose())
 //	peaks := minutes.Rewindow(topology.Tumbling(time.Hour)).Max("peaks", topology.Identity, topology.OnWindowClose())
 //
-// A record that was late for its minute is in no result, so the hour won't see it either. For hourly totals that include such
+// A record that was too late for its minute is missing from the hour as well. For hourly totals that include such
 // records, use [WindowedTable.RollUp].
 //
-// The table must emit [OnWindowClose], because the updates of a minute would otherwise be added up. Its windows must not
-// overlap, and each must lie within the longer windows. A session counts in the windows that have its last record. The
-// longer windows need no grace: an hour closes when its last minute does.
+// The table must use [OnWindowClose], so that each minute is counted only once. Its windows must not overlap, or
+// straddle a boundary of the longer windows. A session is assigned by the time of its last record. The longer windows
+// need no grace period: an hour closes when its last minute does.
 func (t *WindowedTable[K, V]) Rewindow[_ onUse](w Windows) *WindowedGroup[K, V] {
 	t.table.checkRewindow(w)
 	return t.DropWindow().GroupByKey().Window(w)
@@ -83,7 +88,7 @@ func (t table) checkRewindow(outer Windows) {
 	top := t.out.t
 	name := t.out.name()
 	switch {
-	case inner.complaint() != "" || outer.complaint() != "": // the aggregations report that
+	case inner.complaint() != "" || outer.complaint() != "": // the aggregations report invalid windows
 	case !t.isFinal():
 		top.mistake(name, "Rewindow would add up every update of a window: give the aggregation the option OnWindowClose")
 	case outer.kind != timeWindows:
@@ -93,13 +98,14 @@ func (t table) checkRewindow(outer Windows) {
 		top.mistake(name, "Rewindow would count records several times, because the windows (%v) overlap: begin with tumbling windows", inner.Windows)
 	default:
 		if at := outer.firstCutThrough(inner.Windows); at != "" {
-			top.mistake(name, "the windows of Rewindow (%v) have a boundary at %s, inside a window of the table (%v): choose windows that fit into each other",
+			top.mistake(name, "the windows of Rewindow (%v) have a boundary at %s, inside a window of the table (%v): choose windows whose boundaries line up",
 				outer, at, inner.Windows)
 		}
 	}
 }
 
-// firstCutThrough returns a time at which one of the windows w begins or ends inside one of inner, or "".
+// firstCutThrough returns a time at which a boundary of w falls inside one of the inner windows, or "" if it finds
+// none.
 func (w Windows) firstCutThrough(inner Windows) string {
 	for _, window := range w.sample() {
 		for _, boundary := range []int64{window.Start, window.End} {
@@ -111,8 +117,8 @@ func (w Windows) firstCutThrough(inner Windows) string {
 	return ""
 }
 
-// sample returns windows that follow each other. The boundaries of calendar windows follow no formula, so there are enough
-// to see every change of the clocks in a year.
+// sample returns 400 consecutive windows. Calendar windows have irregular boundaries, so the sample is long enough to
+// cover every clock change in a year.
 func (w Windows) sample() []Window {
 	windows := []Window{w.latestAt(time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC).UnixMilli())}
 	for i := range 399 {
@@ -121,7 +127,7 @@ func (w Windows) sample() []Window {
 	return windows
 }
 
-// latestAt returns the last tumbling, hopping or calendar window that has a time, in milliseconds since the Unix epoch.
+// latestAt returns the latest tumbling, hopping or calendar window that contains the Unix time ms.
 func (w Windows) latestAt(ms int64) Window {
 	if w.calendar != nil {
 		return w.calendar.Window(ms)

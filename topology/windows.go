@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// windowKind says how the bounds of windows are found.
+// windowKind identifies how window boundaries are determined.
 type windowKind uint8
 
 const (
@@ -25,40 +25,41 @@ const (
 // [Sliding], [Session], [Days], [Weeks] or [Months]. Durations must be whole milliseconds.
 type Windows struct {
 	kind windowKind
-	// size is the gap between sessions, or the time difference of sliding windows.
+	// For sessions, size is the inactivity gap. For sliding windows, it is the maximum time difference.
 	size, advance, grace time.Duration
-	// calendar is set for calendar windows. size and advance are then longer than any of them.
+	// calendar is set for calendar windows. In that case, size and advance are upper bounds on a window's length.
 	calendar *plan.Calendar
 }
 
-// Tumbling returns windows of a size that follow each other without gap or overlap. They start at
-// multiples of size since the Unix epoch, as in Kafka Streams.
+// Tumbling returns fixed-size windows with no gaps or overlaps. They start at multiples of size since the Unix epoch,
+// as in Kafka Streams.
 func Tumbling(size time.Duration) Windows { return Windows{size: size, advance: size} }
 
-// Hopping returns windows of a size that start at multiples of advance since the Unix epoch. Each record
-// belongs to size/advance windows. If these are many, see [Merger] for how to add it only once.
+// Hopping returns fixed-size, overlapping windows that start at multiples of advance since the Unix epoch. For
+// example, Hopping(time.Hour, time.Minute) puts each record into 60 windows. See [Merger] for how to avoid
+// aggregating it 60 times.
 func Hopping(size, advance time.Duration) Windows { return Windows{size: size, advance: advance} }
 
-// Session returns windows of activity. Records of a key that are at most gap apart belong to one session.
-// It lasts from its first record to its last one, both included.
+// Session returns windows that cover periods of activity. Records with the same key belong to one session if they are
+// at most gap apart. A session spans from its first record to its last, inclusive.
 //
-// A record between two sessions joins them, for which [WindowedGroup.Aggregate] needs a [Merger]. Without [OnWindowClose], the
-// table then emits null for the old bounds before it emits the new session.
+// An out-of-order record can bridge two sessions, so [WindowedGroup.Aggregate] requires a [Merger] to combine them.
+// Without [OnWindowClose], the table emits null for the old sessions before it emits the merged one.
 func Session(gap time.Duration) Windows { return Windows{kind: sessionWindows, size: gap} }
 
-// Sliding returns windows for all combinations of records of a key that are at most difference apart
-// (KIP-450). One window ends with each record, and one starts behind it. A window lasts from its Start to
-// Start plus difference, both included. If a window has many records, see [Merger] for how to add each only once.
+// Sliding returns a window for each distinct set of a key's records that lie within difference of each other, as in
+// Kafka's KIP-450. Each record ends one window, and another window starts just after it. A window spans from Start to
+// Start plus difference, inclusive. If windows contain many records, see [Merger] for how to aggregate each record
+// only once.
 func Sliding(difference time.Duration) Windows {
 	return Windows{kind: slidingWindows, size: difference}
 }
 
-// Grace returns the windows with a time after their end, in event time, during which they accept records
-// that are out of order. The default is 0. Later records are dropped and counted, and [WindowedGroup.Late] returns them.
-// Sessions and sliding windows accept records that are at most grace behind the greatest event time of
-// their input partition.
+// Grace sets how long a window keeps accepting out-of-order records after its end, in event time. The default is 0.
+// Records that arrive later are dropped and counted, and [WindowedGroup.Late] returns them. For session and sliding
+// windows, grace is how far a record may lag behind the latest event time in its input partition.
 //
-// A deploy can raise or lower the grace. That applies to the windows that are still open, and never opens a closed one again.
+// You can change the grace period in a deploy. The change applies to open windows, and never reopens a closed one.
 func (w Windows) Grace(grace time.Duration) Windows {
 	w.grace = grace
 	return w
@@ -75,8 +76,9 @@ func (w Windows) closing() time.Duration {
 // keep returns how long after its End the operator needs a session or sliding window.
 func (w Windows) keep() time.Duration {
 	if w.kind == slidingWindows {
-		// The earliest record that is not late may be in the right window of a record that is 1 ms
-		// and the time difference earlier. It finds that record through its left window.
+		// The oldest record that is still accepted may fall into the window that starts after an earlier record, up to size +
+		// 1 ms before it. The operator finds that earlier record through the window that ends with it, so that window must
+		// still exist.
 		return run.Total(w.grace, w.size, time.Millisecond)
 	}
 	return w.closing()
@@ -104,7 +106,7 @@ func (w Windows) retentionText() string {
 	return fmt.Sprintf("size plus grace, %v", w.retention())
 }
 
-// run returns the windows for the runtime.
+// run converts w to the form that operators use at run time.
 func (w Windows) run(retention time.Duration) aggregate.Windows {
 	return aggregate.Windows{
 		Size: w.size.Milliseconds(), Advance: w.advance.Milliseconds(), Grace: w.grace.Milliseconds(), Calendar: w.calendar,
@@ -140,7 +142,7 @@ func (w Windows) String() string {
 	}
 }
 
-// windowedSerde returns the serde for the keys of the results.
+// windowedSerde returns the serde for a windowed aggregation's result keys.
 func windowedSerde[K any](key Serde[K], w Windows) Serde[WindowedKey[K]] {
 	switch {
 	case w.calendar != nil:
@@ -151,7 +153,7 @@ func windowedSerde[K any](key Serde[K], w Windows) Serde[WindowedKey[K]] {
 	return serde.Windowed(key, w.size)
 }
 
-// plan returns the windows for the plan.
+// plan converts w to the form that is recorded in the plan.
 func (w Windows) plan(onClose bool) *plan.Windows {
 	p := &plan.Windows{
 		Kind: w.name(), SizeMS: w.size.Milliseconds(), AdvanceMS: w.advance.Milliseconds(), GraceMS: w.grace.Milliseconds(), OnClose: onClose,

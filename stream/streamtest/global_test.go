@@ -137,7 +137,7 @@ func TestGlobalTableMistakes(t *testing.T) {
 	in.JoinGlobal[[]byte, int64, int64](prices, nil, nil, topology.Named("empty"))
 	top.Global(topology.NewTopic[string, string]("bare", nil, nil))
 	_, err := top.Build()
-	for _, want := range []string{`operator "join": it joins with a global table of another topology`, `operator "empty": the function of this join-global-table is nil`, `"bare"`} {
+	for _, want := range []string{`operator "join": it joins with a global table that belongs to another topology`, `operator "empty": the function passed to this join-global-table is nil`, `"bare"`} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("err = %v, want %q in it", err, want)
 		}

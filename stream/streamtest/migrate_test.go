@@ -325,7 +325,7 @@ func TestFailedMigration(t *testing.T) {
 func TestMistakesInMigrations(t *testing.T) {
 	same := func(a tally) tally { return a }
 	for want, options := range map[string][]topology.AggregateOption{
-		"the function of Migrate is nil":                  {topology.Migrate[tally, tally](2, nil)},
+		"the function passed to Migrate is nil":           {topology.Migrate[tally, tally](2, nil)},
 		"Migrate has version 1":                           {topology.Migrate(1, same)},
 		"Migrate has version 256":                         {topology.Migrate(256, same)},
 		"Migrate(2, ...) returns streamtest_test.payment": {topology.Migrate(2, payment.inCents)},

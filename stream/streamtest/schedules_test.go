@@ -44,7 +44,7 @@ func TestCheckSchedules(t *testing.T) {
 		},
 		"table without output": {
 			func(s stream) { byLetter(s).Reduce("all", join, topology.AnyOrder()) },
-			[]string{`store "all", key a`, "what the program asks for: all (AnyOrder)"},
+			[]string{`store "all", key a`, "nondeterministic features that the program uses: all (AnyOrder)"},
 		},
 		"shared variable": {
 			func(s stream) { s.MapValues(func(string) string { calls++; return fmt.Sprint(calls) }).To(texts) },

@@ -203,7 +203,7 @@ func TestTimersBelongToOneProcessor(t *testing.T) {
 			Stores: []topology.ProcessorStore{timers}, Process: func(*topology.ProcessorContext, *timerRecord) error { return nil },
 		})
 	}
-	if _, err := top.Build(); err == nil || !strings.Contains(err.Error(), "two processors") || !strings.Contains(err.Error(), "the function of these timers is nil") {
+	if _, err := top.Build(); err == nil || !strings.Contains(err.Error(), "two processors") || !strings.Contains(err.Error(), "the function passed to these timers is nil") {
 		t.Errorf("Build returned %v", err)
 	}
 }

@@ -51,7 +51,7 @@ func Example() {
 	//   to-table  drinks         <- drinks.source; store drinks
 	//
 	// two runs over the same input can differ only by
-	//   records that are counted because they miss their turn: drinks.source
+	//   delayed or redriven records, which the app counts: drinks.source
 }
 
 func TestList(t *testing.T) {

@@ -33,7 +33,7 @@ func TestWhatStoresDeclare(t *testing.T) {
 		{func(s *text) {
 			rule := rollup.Rule{Name: "r", Match: "x", By: []string{}, Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Sum}}
 			rollup.Aggregate(s.MapValues(func(string) rollup.Batch { return rollup.Batch{} }), "s", rollup.Config{Rules: []rollup.Rule{rule}})
-		}, "", "directly and alone"},
+		}, "", "the topic's only reader"},
 		{func(s *text) {
 			using(s, rawStore().RoutedBy(serde.String.Name(), func(k []byte) []byte { return k[1:] }))
 		}, "xann", "owner ann."},

@@ -1,4 +1,9 @@
-// Package jsonl stores the records of a sink exactly once in files of JSON lines.
+// Package jsonl writes a stream or table to files in the JSON Lines format. Each record is written exactly once, even if the
+// app crashes. Pass [Dir] to ToSink:
+//
+//	orders.ToSink("archive", jsonl.Dir[string, Order]("archive", jsonl.MaxAge(time.Hour)))
+//
+// A file appears in the directory only when it is complete, so other programs can safely pick it up.
 package jsonl
 
 import (
