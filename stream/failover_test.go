@@ -121,7 +121,7 @@ func TestRestartReplacesTheFormerMember(t *testing.T) {
 	})
 	app.awaitMetric("removed_processes_total", 1)
 	f.finish(app)
-	if !strings.Contains(app.log.String(), "removed the former member") {
+	if !strings.Contains(app.log.String(), "removed this process's previous member") {
 		t.Errorf("the log does not name the removal:\n%s", app.log.String())
 	}
 }
@@ -152,7 +152,7 @@ func TestPeerRemovesAKilledProcess(t *testing.T) {
 	app.awaitMetric("removed_processes_total", 1)
 	app.awaitMetric("watched_processes", 0)
 	f.finish(app)
-	if !strings.Contains(app.log.String(), "removed a process that refuses connections") {
+	if !strings.Contains(app.log.String(), "removed a process from the group because it refuses connections") {
 		t.Errorf("the log does not name the removal:\n%s", app.log.String())
 	}
 }

@@ -263,7 +263,7 @@ func TestReplayOfAnAppThatReadsItsOutput(t *testing.T) {
 	c.write("in", true, "1 a x", "2 b x")
 	c.write("loop", true, "1 a x")
 	c.deploy(app("through", ""))
-	c.diff(app("through", ""), "..", nil, "counted table 1 0 0 0 0", "loop stream 2 0 0 0 1", "1 perhaps of other producers")
+	c.diff(app("through", ""), "..", nil, "counted table 1 0 0 0 0", "loop stream 2 0 0 0 1", "1 perhaps from other producers")
 	c.diff(app("through", "!"), "..", program.ErrDifferent, "counted table 1 0 0 0 0", "through stream 0 2 0 0 0", `writes and reads topic "through"`)
 	c.diff(app("other", ""), "..", program.ErrDifferent, "counted table 1 0 0 0 0", "other stream 0 0 0 2 0", `Topic "other" does not exist`)
 }

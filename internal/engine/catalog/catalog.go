@@ -1,25 +1,29 @@
-// Package catalog guards the events of an entity. It keeps what must be known about them in the topic <entity>-catalog: which app may
-// write them, which types they can have, and where rescales have split their partitions.
+// Package catalog protects an entity's events from programs that would corrupt or misread them. The topic
+// <entity>-catalog records which app may write the events, which types they can have, and where rescales have split
+// their partitions.
 //
-// The plan of an app is the wrong place for that. A reset deletes it, a savepoint rewinds it, and another app does not see it, while the
-// events stay.
+// This information can't live in the app's plan, because the events outlive the plan. A reset deletes the plan, a
+// savepoint rewinds it, and other apps don't see it.
 //
 // # One writer
 //
-// Kafka has no conditional write, so the entries of the catalog are numbered, and of several with the same number only the first one
-// counts. A writer appends the next number and reads the topic to see whether it has won.
+// Kafka has no conditional write, so catalog entries are numbered. If several entries have the same number, only the
+// first one counts. A writer appends the next number and then reads the topic to see whether it won.
 //
-// Each process of an app adds an entry after it has joined its group, and before it opens a task. Another app, or an import, reads the
-// catalog, checks that this group is empty, and adds its own entry. If a process joins in between, one of the two loses, reads again, and
-// refuses to continue.
+// Each of an app's processes adds an entry after joining its group and before opening a task. To take the entity
+// over, another app or an import reads the catalog, checks that the owner's group is empty, and adds its own entry.
+// If one of the owner's processes joins in between, the two race for the same number. The loser rereads the catalog
+// and refuses to continue.
 //
 // # Types
 //
-// If a program can read every type in the catalog, it starts without looking at any event. Otherwise the events decide: [Guard.Check]
-// reads them all. So a type that was never recorded can be removed, and a rollback works until a new type or field has been recorded.
+// If a program can read every type in the catalog, it starts without looking at any event. Otherwise [Guard.Check]
+// scans the events for one that the program would misread. A type that was never recorded can therefore be removed,
+// and a rollback works until a new type or field has been recorded.
 //
-// While the former program is running, it can record such an event right after that check. A task then refuses that key, because its
-// decoder is strict. The catalog keeps the former types, so that the next start checks the events that have been added since.
+// If the previous program is still running, it may record an unreadable event right after the scan. Decoding is
+// strict, so the task will refuse that event's key. The catalog remembers the previous types so that the next start
+// can check the events added since the scan.
 package catalog
 
 import (
@@ -39,10 +43,11 @@ import (
 
 // Entry is a record of a catalog. The zero value stands for an empty catalog.
 type Entry struct {
-	// Number is one more than that of the entry before. Writer is a random text, by which the writer recognizes its entry.
+	// Number is the previous entry's number plus one. Writer is a random string by which a writer recognizes its own
+	// entry.
 	Number int64  `json:"number"`
 	Writer string `json:"writer"`
-	// App may record events. It is "" if no app has run the entity yet.
+	// App is the app that may record events, or "" if no app has run the entity yet.
 	App string `json:"app,omitempty"`
 	// Importing is set from the beginning of an import to its end.
 	Importing bool `json:"importing,omitempty"`
@@ -53,12 +58,12 @@ type Entry struct {
 // Program describes the last program that has run the entity or imported events.
 type Program struct {
 	Types []entityinfo.Type `json:"types"`
-	// Earlier are types of events that it would misread, and that another program could still record. The events before the offsets in
-	// Checked do not have them. CheckedIn is the id of their topic.
+	// Earlier lists event types that this program would misread and that another program could still record. No event
+	// before the offsets in Checked has such a type. CheckedIn is the ID of the topic that those offsets refer to.
 	Earlier   []entityinfo.Type `json:"earlier,omitempty"`
 	Checked   []int64           `json:"checked,omitempty"`
 	CheckedIn string            `json:"checked_in,omitempty"`
-	// Partitions is the number of partitions that the topic of commands with the id CommandsID had. Both are empty if there was none.
+	// Partitions and CommandsID are the command topic's partition count and ID. Both are zero if the topic didn't exist.
 	Partitions int    `json:"partitions,omitempty"`
 	CommandsID string `json:"commands_id,omitempty"`
 	// Splits is passed on from each program to the next.
@@ -78,7 +83,7 @@ func Read(ctx context.Context, c *client.Client, entity string) (Entry, error) {
 	return read(ctx, c, entity, func(Entry) {})
 }
 
-// read is Read for a topic that exists. It passes each entry that counts to a function.
+// read returns the entry in effect, and calls each for every valid entry on the way. The catalog topic must exist.
 func read(ctx context.Context, c *client.Client, entity string, each func(Entry)) (last Entry, err error) {
 	_, err = c.ReadToEnd(ctx, client.Partition{Topic: entity + entityinfo.CatalogSuffix}, 0, func(r *plan.Record) error {
 		var e Entry
@@ -97,13 +102,14 @@ func read(ctx context.Context, c *client.Client, entity string, each func(Entry)
 // ErrChanged means that another process has added an entry first.
 var ErrChanged = errors.New("another process has just begun to use the entity")
 
-// Topic describes the topic of a catalog. Compaction would remove the first entry with a number, and keep a later one.
+// Topic returns the settings for a catalog topic. The topic must not be compacted: if two entries have the same
+// number, compaction would remove the winner and keep the loser.
 func Topic(entity string, replication int16) client.NewTopic {
 	return client.NewTopic{Name: entity + entityinfo.CatalogSuffix, Partitions: 1, Replication: replication, Config: plantopic.Config("delete")}
 }
 
-// Replace makes next the entry after last, and returns it with its number. The topic must exist. The error is [ErrChanged] if last was no
-// longer in effect.
+// Replace appends next as the successor of last, and returns it with its number set. It returns [ErrChanged] if last
+// is no longer in effect. The topic must exist.
 func Replace(ctx context.Context, c *client.Client, entity string, last, next Entry) (Entry, error) {
 	next.Number = last.Number + 1
 	next.Writer = rand.Text()
@@ -131,7 +137,7 @@ func Replace(ctx context.Context, c *client.Client, entity string, last, next En
 }
 
 func samePrograms(a, b *Program) bool {
-	x, _ := json.Marshal(a) // they have only plain fields
+	x, _ := json.Marshal(a) // can't fail: all fields are plain values
 	y, _ := json.Marshal(b)
 	return string(x) == string(y)
 }
@@ -141,7 +147,7 @@ func Members(ctx context.Context, c *client.Client, app string) (int, error) {
 	if app == "" {
 		return 0, nil
 	}
-	if _, err := c.CommittedSoFar(ctx, app, nil); err != nil { // it waits for the coordinator, which a new Kafka has only on demand
+	if _, err := c.CommittedSoFar(ctx, app, nil); err != nil { // waits for the coordinator, which a new Kafka cluster creates on demand
 		return 0, err
 	}
 	group, err := c.DescribeGroup(ctx, app)

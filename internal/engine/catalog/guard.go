@@ -24,11 +24,13 @@ type Guard struct {
 	// App is the id of the program's app.
 	App string
 
-	// passed has the offsets up to which an earlier call has found no misread event, by the topic and the types that it has looked for.
+	// passed caches the offsets up to which an earlier scan found no unreadable event. Its key combines the topic ID and
+	// the types that the scan looked for.
 	passed map[string][]int64
 }
 
-// Compare adds to a comparison why the program could not run its entities. It changes nothing.
+// Compare checks whether the program can run its entities, and adds any objections to compared. It doesn't write to
+// the cluster.
 func Compare(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
 	for i := range compared.Program.Entities {
 		g := &Guard{Client: c, Entity: &compared.Program.Entities[i], App: compared.App}
@@ -43,8 +45,8 @@ func Compare(ctx context.Context, c *client.Client, compared *deploy.Comparison)
 	return nil
 }
 
-// CheckOwners returns an error if an entity of a plan belongs to another app, and the plan does not name that one as its former app. It
-// sees only the catalogs that the client may read.
+// CheckOwners returns an error if one of the manifest's entities belongs to another app, unless the entity names that
+// app as its FormerApp. It skips catalogs that the client isn't authorized to read.
 func CheckOwners(ctx context.Context, c *client.Client, m *deploy.Manifest) error {
 	for i, e := range m.Entities {
 		last, err := Read(ctx, c, e.Name)
@@ -64,8 +66,8 @@ type refusal string
 
 func (r refusal) Error() string { return string(r) }
 
-// Check returns the changes with which the program would misread what is stored. It returns an error if the app must not write the events.
-// It changes nothing.
+// Check returns the type changes that would make the program misread stored data. It returns an error if the app must
+// not write the entity's events. It doesn't write to the cluster.
 func (g *Guard) Check(ctx context.Context) ([]deploy.Difference, error) {
 	last, err := Read(ctx, g.Client, g.Entity.Name)
 	if err == nil {
@@ -84,8 +86,9 @@ func (g *Guard) Check(ctx context.Context) ([]deploy.Difference, error) {
 	return found, g.checkPlacement(ctx, next.Splits.Lineage)
 }
 
-// Claim is Check that makes the app the writer, and records its types. Call it while the process is a member of its group, and after the
-// topic of the catalog was created. If it returns differences, it has changed nothing.
+// Claim makes the app the entity's writer and records the program's types. If the program would misread stored data,
+// Claim returns the differences and changes nothing. The catalog topic must exist, and the process must be a member
+// of its group.
 func (g *Guard) Claim(ctx context.Context) ([]deploy.Difference, error) {
 	for lost := false; ; lost = true {
 		last, err := read(ctx, g.Client, g.Entity.Name, func(Entry) {})
@@ -103,7 +106,7 @@ func (g *Guard) Claim(ctx context.Context) ([]deploy.Difference, error) {
 		if err != nil || len(found) > 0 {
 			return found, err
 		}
-		if lost && last.App == g.App && samePrograms(last.Program, program) { // another process of the app has written the same
+		if lost && last.App == g.App && samePrograms(last.Program, program) { // another of the app's processes wrote an equivalent entry
 			return nil, nil
 		}
 		if _, err := Replace(ctx, g.Client, g.Entity.Name, last, Entry{App: g.App, Program: program}); !errors.Is(err, ErrChanged) {
@@ -116,8 +119,7 @@ func (g *Guard) Claim(ctx context.Context) ([]deploy.Difference, error) {
 func (g *Guard) checkWriter(ctx context.Context, last Entry) error {
 	name := g.Entity.Name
 	if last.Importing {
-		return refusal(fmt.Sprintf("an import into the entity %s is running or was interrupted: wait for its end, or run it again "+
-			"(to keep only what it has written so far, import an empty file)", name))
+		return refusal(fmt.Sprintf("an import into the entity %s is running or was interrupted: wait for it to finish, or run it again (to keep only what it has written so far, import an empty file)", name))
 	}
 	if last.App == "" || last.App == g.App {
 		return nil
@@ -129,7 +131,7 @@ func (g *Guard) checkWriter(ctx context.Context, last Entry) error {
 			"stop it first (a process that was killed, or has a Config.InstanceID, counts until its session ends)", last.App, name))
 	case takesOver || (err != nil && !errors.Is(err, client.ErrNotAuthorized)):
 		return err
-	case members == 0 && err == nil: // an app that has lost the topics of the entity has nothing to continue with
+	case members == 0 && err == nil: // if the entity's topics are gone, the previous owner can't resume anyway
 		if topics, err := g.Client.Topics(ctx, name+"-outcomes"); err != nil || len(topics) == 0 {
 			return err
 		}
@@ -138,8 +140,8 @@ func (g *Guard) checkWriter(ctx context.Context, last Entry) error {
 		"use that AppID, or stop that app and give the entity the option FormerApp(%[2]q)", name, last.App))
 }
 
-// Succeed returns what the catalog is to have of the program after an entry, and the changes with which it would misread what is stored.
-// alone is set if no other process can be writing.
+// Succeed returns the program description for the entry that follows last, and any type changes that would make the
+// program misread stored data. Set alone if no other process can be writing events.
 func (g *Guard) Succeed(ctx context.Context, last Entry, alone bool) (next *Program, found []deploy.Difference, err error) {
 	next = &Program{Types: g.Entity.Types}
 	if err := g.checkPartitions(ctx, last.Program, next); err != nil {
@@ -187,11 +189,12 @@ func sameTypes(a, b entityinfo.Type) bool {
 	return a.Name == b.Name && a.Shape.Sum() == b.Shape.Sum() && slices.Equal(a.Removed, b.Removed)
 }
 
-// head has the field of an event or a message that names its type.
+// head decodes only the type name of an event or a message.
 type head struct{ Type string }
 
-// checkEvents returns a difference for each of the types of which the program would misread an event. Without types, it looks at all events.
-// It begins where since has ended, and returns the id and the ends of the topic.
+// checkEvents scans the events of the given types, or all events if types is nil. It returns one difference for each
+// type with an event that the program would misread, along with the topic's ID and end offsets. The scan resumes at
+// since.Checked.
 func (g *Guard) checkEvents(ctx context.Context, types []entityinfo.Type, since *Program) (id string, ends []int64, found []deploy.Difference, err error) {
 	name := g.Entity.Name + entityinfo.EventsSuffix
 	topics, err := g.Client.Topics(ctx, name)
@@ -212,7 +215,7 @@ func (g *Guard) checkEvents(ctx context.Context, types []entityinfo.Type, since 
 		}
 		end, err := ReadCommitted(ctx, g.Client, p, begin, func(r *plan.Record) error {
 			var h head
-			_ = json.Unmarshal(r.Value, &h) // then it has no type that the program knows
+			_ = json.Unmarshal(r.Value, &h) // invalid JSON counts as an unknown type
 			i := slices.IndexFunc(types, func(t entityinfo.Type) bool { return t.Name == h.Type })
 			_, isEvent := statekey.EventVersion(r.Value)
 			otherType := i < 0 && types != nil
@@ -224,7 +227,7 @@ func (g *Guard) checkEvents(ctx context.Context, types []entityinfo.Type, since 
 			if i < 0 && g.Entity.Code != nil {
 				misread = g.Entity.Code.CheckEvent(r.Value)
 			}
-			for _, t := range types { // a type can be there in several earlier forms
+			for _, t := range types { // the list can hold several earlier versions of one type
 				if t.Name == h.Type && misread == nil {
 					what, _ = g.Entity.Change(t)
 					misread = g.Entity.CheckStored(t, r.Value)
@@ -261,8 +264,9 @@ const maxFound = 20
 
 var errEnough = errors.New("enough records")
 
-// checkMessages returns a difference for each of the types of which a message waits that the program would not understand. Those of callers
-// do not count, because they get an error and can send them again. app has read the commands so far.
+// checkMessages returns one difference for each type with a waiting message that the program wouldn't understand. It
+// ignores commands from callers, who will receive an error and can send them again. app is the app that has consumed
+// the commands so far.
 func (g *Guard) checkMessages(ctx context.Context, types []entityinfo.Type, app string) (found []deploy.Difference, err error) {
 	if len(types) == 0 {
 		return nil, nil
@@ -279,10 +283,10 @@ func (g *Guard) checkMessages(ctx context.Context, types []entityinfo.Type, app 
 		}
 	}
 	offsets := plantopic.SalvageOffsets(committed)
-	misread := map[string]deploy.Difference{} // by the place of the message
+	misread := map[string]deploy.Difference{} // keyed by the message's location
 	check := func(place string, message []byte) {
 		var h head
-		_ = json.Unmarshal(message, &h) // then it has none of the types
+		_ = json.Unmarshal(message, &h) // invalid JSON matches none of the types
 		i := slices.IndexFunc(types, func(t entityinfo.Type) bool { return t.Name == h.Type })
 		delete(misread, place)
 		if i < 0 {
@@ -302,7 +306,7 @@ func (g *Guard) checkMessages(ctx context.Context, types []entityinfo.Type, app 
 				switch key := string(r.Key); {
 				case p.Topic == commands && !slices.ContainsFunc(r.Headers, func(h plan.Header) bool { return h.Key == "leat.call" }):
 					check(fmt.Sprintf("%v at offset %d", p, r.Offset), r.Value)
-				case p.Topic == pending && !strings.HasPrefix(key, "parked\t"): // those wait for a fix anyway
+				case p.Topic == pending && !strings.HasPrefix(key, "parked\t"): // parked messages are already waiting for a fix
 					_ = json.Unmarshal(r.Value, &row) // a tombstone has no message
 					check(fmt.Sprintf("%v with the key %q", p, key), row.Message)
 				}
@@ -320,7 +324,8 @@ func (g *Guard) checkMessages(ctx context.Context, types []entityinfo.Type, app 
 	return found, nil
 }
 
-// ReadCommitted passes the committed records of a partition from an offset on to a function, and returns the end. It waits for open transactions.
+// ReadCommitted calls each for a partition's committed records, starting at offset from, and returns the end offset.
+// It waits for open transactions.
 func ReadCommitted(ctx context.Context, c *client.Client, p client.Partition, from int64, each func(*plan.Record) error) (end int64, err error) {
 	if end, err = c.ListOffset(ctx, p, client.LatestOffset); err != nil || from >= end {
 		return end, err

@@ -8,10 +8,11 @@ import (
 	"github.com/leatlog/leat/internal/engine/statekey"
 )
 
-// Index finds the records of a partition of events that count, by the rule with which package changelog restores them. It needs about 30 bytes
-// for each event. The zero value is empty.
+// Index decides which record is authoritative when an event partition has several with the same key and version. It
+// follows the same rule as a restore in package changelog, and needs about 30 bytes per event. The zero value is an
+// empty index.
 type Index struct {
-	// Records counts what was added, and Events what of that counts.
+	// Records counts all added records. Events counts the distinct events among them.
 	Records, Events int64
 
 	keys map[string][]indexed // by version
@@ -43,7 +44,7 @@ func (x *Index) Add(r *plan.Record) {
 	}
 }
 
-// Counts reports whether a record is the event with its key and version, among all that were added.
+// Counts reports whether r is the authoritative record for its key and version.
 func (x *Index) Counts(r *plan.Record) bool {
 	_, i, found := x.find(r)
 	return found && x.keys[string(r.Key)][i].offset == r.Offset

@@ -17,15 +17,16 @@ import (
 
 // Splits records the rescales of an entity's events.
 //
-// A savepoint or a mirror copies the catalog as it is, but gives the events new offsets. Split offsets follow from the
-// events' keys, though. So whoever finds another topic ID computes them again, and the entity's app records the result.
+// A savepoint or a mirror copies the catalog unchanged, but gives the events new offsets. Split offsets can be
+// derived from the events' keys, so a reader that finds a different topic ID recomputes them. The entity's app then
+// records the result.
 type Splits struct {
 	Lineage checkpoint.Lineage `json:"lineage"`
 	// TopicID identifies the topic in which the split offsets are valid.
 	TopicID string `json:"topic_id"`
 }
 
-// ErrRescaling means that a topic of events has got more partitions, but the catalog doesn't have the split offsets yet.
+// ErrRescaling means that partitions were added to an event topic, but the split offsets aren't in the catalog yet.
 var ErrRescaling = errors.New("the rescale of its entity is not complete")
 
 // ReadLineage returns the rescales of a topic of events. It can return [ErrRescaling].
@@ -131,7 +132,7 @@ func RecordSplit(ctx context.Context, c *client.Client, entity string, from, to 
 	next.Program = new(*last.Program)
 	next.Program.Partitions = int(to)
 	splits := &next.Program.Splits
-	if len(splits.Lineage) == 0 { // otherwise the ID must keep telling whether the earlier offsets are valid
+	if len(splits.Lineage) == 0 { // otherwise keep the old ID, which shows whether the earlier offsets are valid
 		splits.TopicID = plantopic.TopicID(topics[name].ID)
 	}
 	splits.Lineage = append(slices.Clip(splits.Lineage), growth)
@@ -139,7 +140,8 @@ func RecordSplit(ctx context.Context, c *client.Client, entity string, from, to 
 	return err
 }
 
-// EachInherited reads the records that a partition's keys have left in its ancestors, and passes them to a function.
+// EachInherited calls each for the events that belong to p's keys but were written to p's ancestor partitions before
+// a rescale.
 func EachInherited(ctx context.Context, c *client.Client, lineage checkpoint.Lineage, p client.Partition, each func(*plan.Record) error) error {
 	for _, leg := range lineage.Ancestors(p.Partition) {
 		ancestor := client.Partition{Topic: p.Topic, Partition: leg.Partition(p.Partition)}
@@ -160,8 +162,8 @@ func EachInherited(ctx context.Context, c *client.Client, lineage checkpoint.Lin
 	return nil
 }
 
-// checkPartitions returns a [refusal] if the commands have got partitions without a rescale. Otherwise it notes their
-// count in next. last may be nil.
+// checkPartitions returns a [refusal] if partitions were added to the command topic without a rescale. Otherwise it
+// stores the partition count in next. last may be nil.
 func (g *Guard) checkPartitions(ctx context.Context, last, next *Program) error {
 	name := g.Entity.Name + entityinfo.CommandsSuffix
 	topics, err := g.Client.Topics(ctx, name)

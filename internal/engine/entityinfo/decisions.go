@@ -5,27 +5,28 @@ import (
 	"encoding/base64"
 )
 
-// Decision describes what an event-sourced entity has done with a message. Its fields are the labels of a metric, so they have only
-// names from the program.
+// Decision describes what an event-sourced entity did with a message. Its fields become metric labels, so they
+// contain only names that the program defines.
 type Decision struct {
 	// Kind is "command", "event", "outcome", "timeout" or "result", and Type the stored name of the type of the message.
 	Kind string `json:"kind"`
 	Type string `json:"type"`
-	// Result is one of the constants below, or the code of another refusal.
+	// Result is one of the result constants below, or the error code if the message was refused for another reason.
 	Result string `json:"result"`
-	// Error is the stored name of the type of a rejection, or "".
+	// Error is the stored type name of the rejection, if any.
 	Error string `json:"error,omitempty"`
 }
 
-// Three kinds of a [Decision].
+// Some values of [Decision.Kind].
 const (
 	CommandKind = "command"
 	TimeoutKind = "timeout"
 	ResultKind  = "result"
 )
 
-// Some results of a [Decision]. A repeated message is a retry, which gets its first outcome again. A cancelled one is a timeout that a decision
-// has removed before it fired. CallFailed is for the result of a call that was rejected or given up, once the entity has handled it.
+// Some values of [Decision.Result]. Repeated is a retried message, which receives its original outcome. Cancelled is
+// a timeout that was removed before it fired. CallFailed means that the entity has handled a call that was rejected
+// or abandoned.
 const (
 	Accepted   = "accepted"
 	Rejected   = "rejected"
@@ -52,13 +53,14 @@ func (d Decision) EndedWell() bool {
 // Decisions counts the messages of an entity.
 type Decisions map[Decision]DecisionCount
 
-// DecisionCount is a number of messages, and the reason for which the last of them was not accepted.
+// DecisionCount counts messages. If they weren't accepted, Reason holds the most recent reason.
 type DecisionCount struct {
 	Messages uint64
 	Reason   string
 }
 
-// DefaultCorrelation returns the correlation id of a command that has none. The record of the command lacks it, so the console computes it, too.
+// DefaultCorrelation returns the correlation ID for a command that was sent without one. This ID isn't stored in the
+// command's record, so the console has to compute it too.
 func DefaultCorrelation(entity, key, id string) string {
 	sum := sha256.Sum256([]byte(entity + "\x00" + key + "\x00" + id + "\x00"))
 	return base64.RawURLEncoding.EncodeToString(sum[:15])

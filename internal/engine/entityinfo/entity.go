@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/shape"
 )
 
-// Entity is an event-sourced entity that an app runs. Its events outlive the manifest, so package catalog decides whether a program may
-// start with them.
+// Entity describes an event-sourced entity in an app's manifest. The events outlive the manifest, so it is package
+// catalog that checks whether a program is compatible with them.
 type Entity struct {
 	Name string `json:"name"`
 	// FormerApp is the app from which this one may take the entity over, or "".
@@ -28,34 +28,37 @@ type Entity struct {
 
 // Type is a type whose values an entity stores or sends.
 type Type struct {
-	// Kind is [EventKind], or that of a message, such as "command" or "timeout".
+	// Kind is [EventKind] or a message kind, such as "command" or "timeout".
 	Kind string `json:"kind"`
 	Name string `json:"name"`
 	// From is the entity that sends the messages of this type, or "".
 	From  string      `json:"from,omitempty"`
 	Shape shape.Shape `json:"shape"`
-	// Removed are the paths of the fields that stored values can have, and that the program ignores on purpose.
+	// Removed lists the paths of fields that may appear in stored values but that the program deliberately ignores.
 	Removed []string `json:"removed,omitempty"`
 }
 
-// EventKind is the [Type.Kind] of events, and ReactionKind that of the events of another entity.
+// Values of [Type.Kind]. EventKind is for the entity's own events, and ReactionKind for events that it receives from
+// another entity.
 const EventKind, ReactionKind = "event", "reaction to"
 
-// Code has the functions of an entity that tools need. They neither decide nor call anything.
+// Code exposes the entity functions that tools need. None of them handles commands or makes external calls.
 type Code interface {
-	// CheckEvent and CheckMessage return an error unless the program understands all of an encoded event or message.
+	// CheckEvent and CheckMessage return an error unless the program understands every field of the encoded event or
+	// message.
 	CheckEvent(event []byte) error
 	CheckMessage(message []byte) error
-	// CheckValues returns an error unless each value in an event that the program understands is the same when it is encoded again.
+	// CheckValues returns an error if decoding and re-encoding the event would change one of its values.
 	CheckValues(event []byte) error
-	// Normalize returns an event in the form in which the entity records it. It returns an error if the entity could not have done so.
+	// Normalize converts an event to the form in which the entity stores it. It returns an error if the entity could
+	// never have recorded the event.
 	Normalize(event []byte) (EncodedEvent, error)
-	// Evolve returns a state after an event. nil is the state before the first one.
+	// Evolve applies an event to a state and returns the new state. Pass a nil state for the first event.
 	Evolve(state any, event []byte) (any, error)
 	EncodeState(state any) ([]byte, error)
 }
 
-// EncodedEvent is an event with the fields that give it its place.
+// EncodedEvent is an event's JSON, plus the fields that locate the event in the entity's history.
 type EncodedEvent struct {
 	Key     string
 	Version int64
@@ -65,14 +68,14 @@ type EncodedEvent struct {
 	Command string
 }
 
-// The ends of the names of an entity's topics.
+// Suffixes of an entity's topic names.
 const (
 	CommandsSuffix = "-commands"
 	EventsSuffix   = "-events"
 	CatalogSuffix  = "-catalog"
 )
 
-// MemorySuffixes are those of the other topics of an entity that cannot be computed again.
+// MemorySuffixes lists the suffixes of the entity's other topics whose contents can't be recomputed.
 var MemorySuffixes = []string{"-outcomes", "-decided", "-pending"}
 
 // IsPartitionedLike reports whether a topic belongs to the entity, and has one partition for each of its tasks.
@@ -81,7 +84,7 @@ func (e *Entity) IsPartitionedLike(topic string) bool {
 	return hasName && (suffix == CommandsSuffix || suffix == EventsSuffix || slices.Contains(MemorySuffixes, suffix))
 }
 
-// ReplyRetention is for how long the topic of an entity's replies keeps them.
+// ReplyRetention is the retention time of an entity's reply topic.
 const ReplyRetention = time.Hour
 
 // String returns a text such as "event Deposited".
@@ -92,8 +95,8 @@ func (t Type) String() string {
 	return t.Kind + " " + t.Name
 }
 
-// Change describes how the entity differs from a program that had a type, or is "". misreads reports whether it could lose a part of a
-// value of that type.
+// Change describes how a previous program's type has changed, or returns "" if it hasn't. misreads reports whether
+// the current program could lose data when it decodes an old value.
 func (e *Entity) Change(was Type) (text string, misreads bool) {
 	changes, exists := e.changes(was)
 	if !exists {
@@ -105,7 +108,8 @@ func (e *Entity) Change(was Type) (text string, misreads bool) {
 	return text, misreads
 }
 
-// CheckStored returns an error if the entity would misread an event or a message that a program with another type has encoded.
+// CheckStored returns an error if the entity would misread an event or a message that was encoded with the previous
+// type was.
 func (e *Entity) CheckStored(was Type, encoded []byte) error {
 	check := shape.ByDecoding
 	changes, _ := e.changes(was)
@@ -114,7 +118,7 @@ func (e *Entity) CheckStored(was Type, encoded []byte) error {
 	}
 	switch {
 	case e.Code == nil:
-		return errors.New("only the program itself can tell whether it understands it, with --plan")
+		return errors.New("only the program itself can check this, so run it with --plan")
 	case check == shape.Never, check == shape.ByEncoding && was.Kind != EventKind:
 		return errors.New("the program could decode it, but with another meaning")
 	case was.Kind != EventKind:
@@ -126,7 +130,7 @@ func (e *Entity) CheckStored(was Type, encoded []byte) error {
 	return e.Code.CheckValues(encoded)
 }
 
-// changes compares a type with the one that the entity has in its place.
+// changes compares a previous type with the entity's current type of the same name.
 func (e *Entity) changes(was Type) (changes []shape.Change, exists bool) {
 	i := slices.IndexFunc(e.Types, func(t Type) bool { return t.Kind == was.Kind && t.Name == was.Name && t.From == was.From })
 	if i < 0 {

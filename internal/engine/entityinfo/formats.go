@@ -2,12 +2,13 @@ package entityinfo
 
 import "strings"
 
-// EventFormat is the name of the serde of the events of entities.
+// EventFormat is the serde name for entity events.
 const EventFormat = "json(event)"
 
 const statesFormatPrefix = "json(states of "
 
-// StatesFormat returns the name of the serde of a table with the states of an entity. model identifies the functions and the type of the state.
+// StatesFormat returns the serde name for an entity's state table. model identifies the state's type and the
+// functions that compute it.
 func StatesFormat(entity, model string) string {
 	return statesFormatPrefix + entity + " " + model + ")"
 }

@@ -5,9 +5,10 @@ import "errors"
 // HeaderSecret marks a record whose value is a key for encryption. The console does not show such a value.
 const HeaderSecret = "leat.secret"
 
-// VaultHeartbeat begins the keys of the heartbeats in the topic of a vault. The id of the app that has opened the vault follows, so that
-// a savepoint finds the vaults of an app.
+// VaultHeartbeat is the key prefix of heartbeats in a vault's topic. The rest of the key is the ID of the app that
+// opened the vault, which lets a savepoint find an app's vaults.
 const VaultHeartbeat = "heartbeat/"
 
-// ErrErased is personal.ErrErased. It is here so that the HTTP handlers of entities recognize it.
+// ErrErased means that a person's data has been erased. Package personal exports it. It is defined here so that
+// entities' HTTP handlers can recognize it without importing that package.
 var ErrErased = errors.New("personal: the person has been erased")

@@ -12,16 +12,14 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// Beginnings tells, by topic, where the sources with [plan.Latest] began when the app started for
-// the first time.
+// Beginnings records, by topic, the offsets at which sources with [plan.Latest] began on the app's first start.
 //
-// A partition without a committed offset can be new, or it can be one that the first start found and
-// that got no record since. Of a new one, all records count. Of the other one, only those count that
-// were written after the first start. The app writes this record before its first task runs, so that
-// no crash can leave the question open.
+// A partition can lack a committed offset for two reasons. If it was added later, the app must read all of its
+// records. If it existed at the first start and has been quiet since, the app must skip the records from before that
+// start. Beginnings tells the two cases apart. It is written before the first task runs, so a crash can't lose it.
 type Beginnings map[string]Beginning
 
-// Beginning is where a topic began.
+// Beginning holds the offsets at which the app began to read one topic.
 type Beginning struct {
 	// ID is the topic's id in hexadecimal. The offsets mean nothing in another topic of the same name.
 	ID string `json:"id"`
@@ -29,7 +27,7 @@ type Beginning struct {
 	Offsets []int64 `json:"offsets"`
 }
 
-// BeginningsKey is the key of the record.
+// BeginningsKey returns the plan topic key under which an app's [Beginnings] are stored.
 func BeginningsKey(app string) string { return app + "/beginnings" }
 
 // Of returns the offset at which a partition began, 0 if it is not known.
@@ -40,8 +38,8 @@ func (b Beginnings) Of(p client.Partition, topicID string) int64 {
 	return 0
 }
 
-// merge adds what another process has written. Processes that start together for the first time may
-// write a record each: the lowest offsets count, whichever record is the last.
+// merge adds the beginnings that another process wrote. If several processes make the first start together, each may
+// write a record. The lowest offsets win, regardless of the records' order.
 func (b Beginnings) merge(others Beginnings) {
 	for topic, o := range others {
 		mine, known := b[topic]
@@ -55,8 +53,8 @@ func (b Beginnings) merge(others Beginnings) {
 	}
 }
 
-// Settle returns where some topics began. It asks first for those that the plan topic does not know
-// yet, and writes down what it has learned.
+// Settle returns the beginnings of the topics in ids. For a topic that isn't in the plan topic yet, it calls first
+// and stores the result.
 func Settle(ctx context.Context, c *client.Client, app string, ids map[string]string, first func(topic string) ([]int64, error), now func() time.Time) (Beginnings, error) {
 	found, last, end, err := readBeginnings(ctx, c, app, 0)
 	if err != nil {
@@ -67,7 +65,7 @@ func Settle(ctx context.Context, c *client.Client, app string, ids map[string]st
 		if ok && known.ID == id {
 			continue
 		}
-		begins := Beginning{ID: id} // after it was deleted and created again, all of its records count
+		begins := Beginning{ID: id} // a recreated topic is read from its start
 		if !ok {
 			begins.Offsets, err = first(topic)
 			if err != nil {
@@ -92,7 +90,7 @@ func Settle(ctx context.Context, c *client.Client, app string, ids map[string]st
 	}
 }
 
-// readBeginnings merges the records from an offset on. It returns the last of them as it was written.
+// readBeginnings merges the records at or after offset from. It also returns the last record's raw value.
 func readBeginnings(ctx context.Context, c *client.Client, app string, from int64) (merged Beginnings, last string, end int64, err error) {
 	merged = make(Beginnings)
 	values, end, err := Values(ctx, c, app, BeginningsKey(app), from)
@@ -136,5 +134,5 @@ func BeginsAt(ctx context.Context, c *client.Client, app string, partitions []cl
 	return begins, err
 }
 
-// TopicID returns a topic's id as [Beginning] has it.
+// TopicID formats a topic ID in hexadecimal, as it is stored in the plan topic.
 func TopicID(id [16]byte) string { return fmt.Sprintf("%x", id) }

@@ -17,16 +17,18 @@ type CompareOptions struct {
 	// Truncations describes the partitions of an input that have lost their oldest records. It is nil if the caller
 	// lacks the program's code, without which event times can't be read.
 	Truncations func(ctx context.Context, topic string, commits []checkpoint.Commit) ([]deploy.Truncation, error)
-	// Admitted is set if the caller is a member of the group. The other members then do not count as a former program.
+	// Admitted is set if the caller is already a member of the group. In that case, the other members aren't treated as
+	// running the previous program.
 	Admitted bool
 }
 
-// Compare compares the plan of a program with the one that its app ran last, or nil. Unlike [deploy.NewComparison], it asks the cluster
-// what is left of the earlier plan. It removes from that what was deleted, and refuses a plan that would abandon waiting records.
+// Compare compares a program's plan with the plan that its app ran last. running may be nil. Unlike
+// [deploy.NewComparison], Compare consults the cluster: it removes deleted topics from running, and refuses a plan
+// that would abandon waiting records.
 func Compare(ctx context.Context, c *client.Client, running, program *deploy.Manifest, o CompareOptions) (*deploy.Comparison, error) {
 	var structure uint64
 	if running.IsRecorded() {
-		structure = running.Structure() // the running processes have it from before any topics were deleted
+		structure = running.Structure() // before forgetDeleted, so that it matches the running processes
 		// This check comes first, so that forgetDeleted notices every deletion by a prune that has just finished.
 		if err := checkNotPruning(ctx, c, program); err != nil {
 			return nil, err
@@ -61,7 +63,7 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 	return compared, err
 }
 
-// settleDifferences decides about the differences that depend on the offsets and the records of the app.
+// settleDifferences classifies the differences whose effect depends on the app's offsets and records.
 func settleDifferences(ctx context.Context, c *client.Client, compared *deploy.Comparison, o CompareOptions, restructures bool) (err error) {
 	running := compared.Running
 	if running == nil || len(compared.Differences) == 0 {
@@ -126,7 +128,8 @@ func findFormer(ctx context.Context, c *client.Client, app string, restructures 
 	return formerRuns, nil
 }
 
-// areEmpty reports whether the stores among some places have no records, and the other places no unread ones.
+// areEmpty reports whether all of the places are empty. A store must have no records at all, and a topic no unread
+// records.
 func areEmpty(ctx context.Context, c *client.Client, app string, places []deploy.Place) (bool, error) {
 	queues := slices.DeleteFunc(slices.Clone(places), func(p deploy.Place) bool { return p.Store != nil })
 	stores := slices.DeleteFunc(slices.Clone(places), func(p deploy.Place) bool { return p.Store == nil })
@@ -167,7 +170,8 @@ func findAbandoned(ctx context.Context, c *client.Client, compared *deploy.Compa
 	return nil
 }
 
-// findRedriven adds a difference for each topic in which redriven dead letters wait that the program would not read.
+// findRedriven adds a difference for each redrive topic that still holds dead letters but that the program would no
+// longer read.
 func findRedriven(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
 	app := compared.App
 	program := compared.Program
@@ -193,7 +197,7 @@ func findRedriven(ctx context.Context, c *client.Client, compared *deploy.Compar
 		if !empty {
 			compared.Differences = append(compared.Differences, deploy.Difference{
 				Class: deploy.Incompatible, Operator: source, Topics: []string{name},
-				What: fmt.Sprintf("redriven dead letters wait in topic %s, but no operator behind topic %s has the policy DeadLetter any more", name, source),
+				What: fmt.Sprintf("redriven dead letters wait in topic %s, but no operator downstream of topic %s still has the DeadLetter policy", name, source),
 				Do:   "keep the policy until the app has processed them, for example with --drain",
 			})
 		}
@@ -201,8 +205,8 @@ func findRedriven(ctx context.Context, c *client.Client, compared *deploy.Compar
 	return nil
 }
 
-// forgetDeleted removes the stores and repartitions whose topics are gone from a manifest. A broker may not know yet about a new
-// topic, so it asks the controller about those that seem to be.
+// forgetDeleted removes stores and repartitions from m if their topics have been deleted. A broker may not have heard
+// of a new topic yet, so each missing topic is confirmed with the controller.
 func forgetDeleted(ctx context.Context, c *client.Client, m *deploy.Manifest) error {
 	names := m.OwnTopics()
 	if len(names) == 0 {
@@ -231,9 +235,11 @@ func ReadCommits(ctx context.Context, c *client.Client, app string, final bool) 
 	return offsets.ByTopic(), err
 }
 
-// findLosses makes those differences incompatible that abandon a place of the old plan in which records wait. While the old
-// program runs, that is true of every place: it may be empty now, but not at the moment when the program stops. The exception is
-// a place that the old program will drain. The new program checks that place when it compares the plans again after its admission.
+// findLosses marks a difference as incompatible if it abandons a store or topic in which records are waiting.
+//
+// While the old program is running, even an empty place counts, because it may no longer be empty when that program
+// stops. The exception is a place that the old program will drain. The new program rechecks such a place after it is
+// admitted to the group.
 func findLosses(ctx context.Context, c *client.Client, old *deploy.Manifest, differences []deploy.Difference, former formerProgram) error {
 	first := func(p deploy.Place) int {
 		return slices.IndexFunc(differences, func(d deploy.Difference) bool { return d.Abandons(p) })

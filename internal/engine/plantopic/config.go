@@ -21,8 +21,9 @@ const (
 	tombstoneRetention = "604800000" // 7 days
 )
 
-// Settings of internal topics. Defaults of the cluster could delete or reject records or change their timestamps. Each
-// start enforces everyInternal. It keeps settings of ownChoice that were changed for the topic.
+// Settings for internal topics. They are explicit because a cluster's defaults could delete records, reject them or
+// change their timestamps. Every start enforces everyInternal. The settings in ownChoice are only defaults, so a
+// per-topic override is kept.
 var (
 	everyInternal = map[string]string{
 		"retention.ms":                    "-1",
@@ -51,9 +52,9 @@ func Config(policy string) map[string]string {
 	return config
 }
 
-// olderConfigs returns the settings to try, in order, if a cluster rejects those of a new topic: first the settings of
-// Kafka before 3.6, then only those without which records could be lost or get other timestamps. Some managed clusters
-// allow no others.
+// olderConfigs returns fallback settings to try, in order, if the cluster rejects a new topic's settings. The first
+// set is for Kafka before 3.6. The second has only the settings that protect records and their timestamps, because
+// some managed clusters allow no others.
 func olderConfigs(config map[string]string) []map[string]string {
 	old := maps.Clone(config)
 	delete(old, "message.timestamp.before.max.ms")
@@ -79,9 +80,9 @@ func Create(ctx context.Context, c *client.Client, t client.NewTopic) error {
 	return first
 }
 
-// CompareConfig compares the settings of a topic with the wanted ones. found has every setting that the cluster
-// supports. Without the settings in required, records could be lost or rejected or get other timestamps. Those in useful
-// are only better.
+// CompareConfig returns the wanted settings that a topic lacks. found must list every setting that the cluster
+// supports. The required settings prevent lost or rejected records and altered timestamps. The useful ones are
+// optional improvements.
 func CompareConfig(found map[string]client.ConfigEntry, wanted map[string]string) (required, useful map[string]string) {
 	required, useful = make(map[string]string), make(map[string]string)
 	_, bounds := found["message.timestamp.after.max.ms"]
@@ -115,12 +116,13 @@ func sameSetting(name, a, b string) bool {
 	return slices.Equal(items(a), items(b))
 }
 
-// Describe describes the plan topic of an app.
+// Describe returns the settings for creating an app's plan topic.
 func Describe(app string, replication int16) client.NewTopic {
 	return client.NewTopic{Name: plan.ManifestTopicName(app), Partitions: 1, Replication: replication, Config: Config("compact")}
 }
 
-// DescribeProgress describes [plan.ProgressTopic]. Its records are of use only for seconds, and their timestamps do not matter.
+// DescribeProgress returns the settings for creating [plan.ProgressTopic]. Its records are useful for only a few
+// seconds, and their timestamps don't matter.
 func DescribeProgress(app string, replication int16) client.NewTopic {
 	const tenMinutes = "600000"
 	config := Config("delete")

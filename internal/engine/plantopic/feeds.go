@@ -30,8 +30,8 @@ func ReadFeedFormats(ctx context.Context, c *client.Client, program *deploy.Mani
 	return nil
 }
 
-// lastFormats also reads uncommitted positions. Otherwise a start would wait for the open transaction of a crashed process,
-// which is aborted only once the new process runs.
+// lastFormats returns the formats in a feed's latest position, even if it is uncommitted. Reading only committed
+// records would wait for a crashed process's open transaction, which isn't aborted until the new process runs.
 func lastFormats(ctx context.Context, c *client.Client, app, feed string) ([]deploy.FeedFormat, error) {
 	p := client.Partition{Topic: plan.PositionTopic(app, feed)}
 	if topics, err := c.Topics(ctx, p.Topic); err != nil || len(topics) == 0 {
@@ -44,7 +44,7 @@ func lastFormats(ctx context.Context, c *client.Client, app, feed string) ([]dep
 		from := max(0, end-span)
 		err = c.ReadRange(ctx, p, from, end, false, func(r *plan.Record) error {
 			var position FeedFormats
-			// The source itself reports a damaged position, together with the way out.
+			// Ignore a damaged position. The source will report it, along with the remedy.
 			if string(r.Key) == feed && json.Unmarshal(r.Value, &position) == nil {
 				last = position
 				found = true

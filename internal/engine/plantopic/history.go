@@ -18,12 +18,14 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// The state of an app is the result of its input up to the committed offsets. That holds only where they were committed together. A
-// tool such as MirrorMaker copies topics and offsets one by one, and changes the offsets. An app that started on such a copy would find
-// inputs with new ids, take them for new topics, and add all their records to its state again.
+// An app's state is the result of processing its input up to the committed offsets. That is only true on the cluster
+// where state and offsets were committed together. A tool such as MirrorMaker copies topics and offsets separately,
+// and renumbers the records. An app that started on such a copy would see new topic IDs, treat its inputs as new
+// topics, and add all their records to its state again.
 //
-// The id of the cluster does not reveal a copy, because two clusters can be given the same one. The ids of topics do. So each record
-// of the plan topic names the topic to which it was written, and each offset its topic, its cluster and a record before it.
+// The cluster ID can't reliably reveal a copy, because two clusters can be given the same ID. Topic IDs can. Each
+// record in the plan topic therefore carries the ID of the topic that it was written to. Each committed offset
+// identifies its topic, its cluster and a preceding record.
 
 // headerHome is the header with the id of the plan topic.
 const headerHome = "leat.topic"
@@ -31,25 +33,26 @@ const headerHome = "leat.topic"
 // Mark is the record in the plan topic about the last move or restore of the app. It is the zero value if there was neither.
 type Mark struct {
 	State MarkState `json:"state"`
-	// Savepoint is the id of the savepoint, and Dir its directory.
+	// Savepoint and Dir are the savepoint's ID and directory.
 	Savepoint string `json:"savepoint"`
 	Dir       string `json:"dir"`
 	// Restore is a random id of the last restore. It invalidates stores without a changelog.
 	Restore [16]byte `json:"restore,omitzero"`
-	// Created are the topics that the restore creates although they do not belong to the app, and Filled those to which it writes.
+	// Created lists the topics that the restore creates even though the app doesn't own them. Filled lists the topics
+	// that the restore writes to.
 	Created []string `json:"created,omitempty"`
 	Filled  []string `json:"filled,omitempty"`
-	// Sinks has the [checkpoint.Sink] of the partitions of sinks whose topics the restore has replaced. Their offsets are deleted with
-	// them, but the next attempt must still know what the targets have got since the save.
+	// Sinks preserves the [checkpoint.Sink] of each sink partition whose topic the restore replaced. Deleting a topic
+	// also deletes its offsets, but a retried restore still needs to know what the targets have received since the save.
 	Sinks map[string]string `json:"sinks,omitempty"`
-	// Rewound has [checkpoint.Task.Rewound] by app, for the same reason.
+	// Rewound preserves each app's [checkpoint.Task.Rewound] for a retried restore.
 	Rewound map[string]int64 `json:"rewound,omitempty"`
 }
 
-// MarkState is the [Mark.State].
+// MarkState is the stage that a move or a restore has reached.
 type MarkState string
 
-// The states. The app starts only in the last one.
+// The values of MarkState. An app can't start while it is Retired or Restoring.
 const (
 	Retired   MarkState = "retired"
 	Restoring MarkState = "restoring"
@@ -73,7 +76,7 @@ func (m Mark) Refusal(app string) error {
 	case Retired:
 		return &report.HistoryError{
 			What: fmt.Sprintf("the app has moved to another cluster with the savepoint in %q, and would write its results a second time here", m.Dir),
-			Do:   fmt.Sprintf("run it on that cluster, or stop it there and take the move back with `leat app restore %s`", m.Dir),
+			Do:   fmt.Sprintf("run it on that cluster, or stop it there and undo the move with `leat app restore %s`", m.Dir),
 		}
 	case Restoring:
 		return &report.HistoryError{
@@ -87,11 +90,11 @@ func (m Mark) Refusal(app string) error {
 // History is what the plan topic says about the origin of an app.
 type History struct {
 	Mark Mark
-	// Copied is set if the topic has records that were written to another one.
+	// Copied is set if the plan topic contains records that were originally written to a different topic.
 	Copied bool
-	// AtHome is set if a manifest was written to this very topic.
+	// AtHome is set if a manifest was written directly to this topic, rather than copied into it.
 	AtHome bool
-	// manifest is the last one, or nil.
+	// manifest is the latest encoded manifest, or nil.
 	manifest []byte
 }
 
@@ -121,8 +124,9 @@ func ReadHistory(ctx context.Context, c *client.Client, app string) (h History, 
 	return h, err
 }
 
-// CheckHistory returns a [report.HistoryError] unless an app may continue with what the cluster has of it. program is the manifest of
-// the program that is to do so. It changes nothing.
+// CheckHistory returns a [report.HistoryError] if the program must not resume from the app's data on this cluster.
+// That happens if the data is a mirrored copy, the app has moved away, or a restore is incomplete. CheckHistory
+// changes nothing.
 func CheckHistory(ctx context.Context, c *client.Client, program *deploy.Manifest) error {
 	h, err := ReadHistory(ctx, c, program.App)
 	if err == nil && !h.Copied {
@@ -166,7 +170,7 @@ func (h History) CheckOriginal(ctx context.Context, c *client.Client, program *d
 		own = slices.Sorted(maps.Keys(topics))
 		written, err := FirstWritten(ctx, c, app, own, nil)
 		if err == nil && written != "" {
-			h, err = ReadHistory(ctx, c, app) // another process may have made the first start since
+			h, err = ReadHistory(ctx, c, app) // another process may have started the app in the meantime
 		}
 		if err != nil {
 			return err
@@ -186,10 +190,12 @@ func (h History) CheckOriginal(ctx context.Context, c *client.Client, program *d
 	return nil
 }
 
-// findCopiedOffset returns a partition whose offset is a copy, or "". original reports whether a task has committed one here.
+// findCopiedOffset returns a partition whose committed offset was copied from elsewhere, or "". original reports
+// whether a task has committed an offset on this cluster.
 //
-// An offset with the id of another topic can also be left from an input that was deleted and created again. The plan then has that id
-// too. If the app has no plan, the topic is a new one unless it has the record that the app has read last.
+// A mismatched topic ID doesn't always mean a copy, because the input may have been deleted and recreated. In that
+// case the plan has the old ID too. If the app has no plan, the topic counts as a copy only if it contains the last
+// record that the app read.
 func (h History) findCopiedOffset(ctx context.Context, c *client.Client, program *deploy.Manifest, committed Offsets) (copied string, original bool, err error) {
 	var names []string
 	for _, t := range slices.Concat(program.Topics, program.Repartitions) {
@@ -236,7 +242,7 @@ func (h History) findCopiedOffset(ctx context.Context, c *client.Client, program
 	return "", original, nil
 }
 
-// hasCopyOf reports whether a partition has a record at any offset.
+// hasCopyOf reports whether the record that w identifies appears in the partition, at any offset.
 func hasCopyOf(ctx context.Context, c *client.Client, p client.Partition, w checkpoint.Witness) (bool, error) {
 	from, err := c.ListOffset(ctx, p, max(0, w.Timestamp))
 	if err != nil || from < 0 {
@@ -254,8 +260,8 @@ func hasCopyOf(ctx context.Context, c *client.Client, p client.Partition, w chec
 	return false, err
 }
 
-// CheckInput returns an error if an input has lost records that the app has processed, so that their offsets can belong to other
-// records. lost.To is then the offset at which the app could continue.
+// CheckInput detects an input that has lost records which the app already processed. New records could reuse their
+// offsets. If lost is non-nil, lost.To is the offset at which the app could continue.
 func CheckInput(ctx context.Context, c *client.Client, p client.Partition, o checkpoint.Commit) (lost *report.LostRecordsError, err error) {
 	end, err := c.ListOffset(ctx, p, client.LatestOffset)
 	if err != nil {
@@ -277,7 +283,7 @@ func CheckInput(ctx context.Context, c *client.Client, p client.Partition, o che
 	return lost, nil
 }
 
-// RefuseInput explains a result of [CheckInput].
+// RefuseInput turns a loss found by [CheckInput] into an error with a remedy.
 func RefuseInput(m *deploy.Manifest, lost *report.LostRecordsError) error {
 	do := "to keep the state and the results of the lost records, start once with --accept-lost-records (Config.AcceptLostRecords)"
 	if !m.Continues(lost.Topic) {
@@ -290,7 +296,7 @@ func RefuseInput(m *deploy.Manifest, lost *report.LostRecordsError) error {
 	}
 }
 
-// checkInputs is [CheckInput] for all offsets of an app.
+// checkInputs returns an error if any input partition has lost records that the app already processed.
 func checkInputs(ctx context.Context, c *client.Client, program *deploy.Manifest) error {
 	committed, err := ReadOffsets(ctx, c, program.App)
 	for _, source := range program.Topics {
@@ -316,7 +322,7 @@ func checkInputs(ctx context.Context, c *client.Client, program *deploy.Manifest
 	return err
 }
 
-// CompareHistory adds to a comparison why the app must not continue with what the cluster has of it.
+// CompareHistory adds a refusal to compared if the app must not resume from its data on this cluster.
 func CompareHistory(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
 	err := CheckHistory(ctx, c, compared.Program)
 	if err == nil {

@@ -10,9 +10,10 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// Intent says whether an app is meant to run. Its group looks the same after a crash as after a regular stop, so the processes note
-// that in the plan topic: each one that is stopped writes [Stopped] before it leaves the group, and after each rebalance one of those that
-// remain writes [Running]. An app that has no processes and is still Running has crashed.
+// Intent records whether an app is meant to be running. Its group looks the same after a crash as after a clean stop,
+// so the processes store their intent in the plan topic. A stopping process writes [Stopped] before it leaves the
+// group. After each rebalance, one of the remaining processes writes [Running]. If an app has no processes but is
+// still Running, it has crashed.
 type Intent string
 
 // The intents.

@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// ErrSharedTopic is the error of [CheckNeighbours].
+// ErrSharedTopic means that two apps would use the same internal topic.
 var ErrSharedTopic = errors.New("rename the operator, or choose another id for the app")
 
 // CheckNeighbours returns an [ErrSharedTopic] if another app has an internal topic of the same name as the app of m. For example, the
@@ -25,7 +25,7 @@ func CheckNeighbours(ctx context.Context, c *client.Client, m *deploy.Manifest) 
 	if len(mine) == 0 {
 		return nil
 	}
-	// A list has only what the client may see. Questions about guessed names would be denied, and fill the audit log.
+	// List the topics that the client may see. Requests for guessed names would be denied and would fill the audit log.
 	names, err := c.TopicNames(ctx)
 	if err != nil {
 		return fmt.Errorf("look for other apps with the same topics: %w", err)
@@ -40,7 +40,7 @@ func CheckNeighbours(ctx context.Context, c *client.Client, m *deploy.Manifest) 
 		}
 		other, err := ReadManifest(ctx, c, app)
 		if err != nil && !errors.Is(err, client.ErrNotAuthorized) && !errors.Is(err, deploy.ErrManifest) {
-			return fmt.Errorf("check that app %q has other topics: %w", app, err)
+			return fmt.Errorf("check for topics shared with app %q: %w", app, err)
 		}
 		if other == nil {
 			continue

@@ -1,6 +1,6 @@
-// Package plantopic reads and writes the plan topic of a stream app. The app records there what its
-// next start must know: its manifest, and where its sources began. The package also recognizes the
-// consumer groups of apps, and creates their internal topics.
+// Package plantopic reads and writes a stream app's plan topic, which holds what the app needs for its next start,
+// such as its manifest and its sources' initial offsets. The package also recognizes apps' consumer groups and
+// creates their internal topics.
 package plantopic
 
 import (
@@ -19,8 +19,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// Values returns the values of all records that have a key, from an offset on, and the end of the
-// topic. The value of a tombstone is nil.
+// Values returns the values written under key at or after offset from, and the plan topic's end offset. A tombstone's
+// value is nil.
 func Values(ctx context.Context, c *client.Client, app, key string, from int64) (values [][]byte, end int64, err error) {
 	p := client.Partition{Topic: plan.ManifestTopicName(app)}
 	end, err = c.ReadToEnd(ctx, p, from, func(r *plan.Record) error {
@@ -32,7 +32,8 @@ func Values(ctx context.Context, c *client.Client, app, key string, from int64) 
 	return values, end, err
 }
 
-// Write appends a record and waits until it is acknowledged. The key of the manifest is the app's id.
+// Write appends a record to the plan topic and waits for the acknowledgment. To write the manifest, use the app ID as
+// the key.
 func Write(ctx context.Context, c *client.Client, app, key string, value []byte, now time.Time) error {
 	producer, err := c.NewProducer(ctx, client.ProducerConfig{Codec: record.CodecLZ4})
 	if err != nil {
@@ -63,7 +64,8 @@ func ReadManifest(ctx context.Context, c *client.Client, app string) (*deploy.Ma
 	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // not a plan topic, and perhaps large
 		return nil, err
 	}
-	// The console reads the plans of all clients inside a broker. So keep only one, and limit the structs that it can become.
+	// The console runs this code inside a broker, on plans that any client can write. To bound its memory, keep only the
+	// latest manifest and limit the number of JSON elements.
 	const maxCommas = 1 << 17
 	var last []byte
 	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {
@@ -81,7 +83,7 @@ func ReadManifest(ctx context.Context, c *client.Client, app string) (*deploy.Ma
 	return deploy.DecodeManifest(last)
 }
 
-// Latest decodes the last of some manifests. It returns nil if there is none, or if it was deleted.
+// Latest decodes the last manifest in the list. It returns nil if the list is empty or ends with a tombstone.
 func Latest(manifests [][]byte) (*deploy.Manifest, error) {
 	if len(manifests) == 0 || manifests[len(manifests)-1] == nil {
 		return nil, nil
@@ -89,8 +91,8 @@ func Latest(manifests [][]byte) (*deploy.Manifest, error) {
 	return deploy.DecodeManifest(manifests[len(manifests)-1])
 }
 
-// IsApp reports whether a consumer group belongs to a stream app, running or not. The committed
-// offsets of such a group fit the state of the app, so no other program may move them.
+// IsApp reports whether a consumer group belongs to a stream app, running or not. Such a group's committed offsets
+// must match the app's state, so no other program may move them.
 func IsApp(ctx context.Context, c *client.Client, group string) (bool, error) {
 	committed, err := c.CommittedSoFar(ctx, group, nil)
 	if err != nil || HasCheckpoint(committed) {

@@ -24,7 +24,7 @@ import (
 // ErrPruning means that a program needs a topic that a prune has announced.
 var ErrPruning = errors.New("a prune is deleting a topic that the program needs")
 
-// pruning is the announcement. One without topics withdraws the previous one.
+// pruning announces the topics that a prune will delete. An empty list withdraws the previous announcement.
 type pruning struct {
 	Topics []string `json:"topics"`
 }

@@ -52,7 +52,7 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 	return h, err
 }
 
-// countProcessed returns [deploy.History.Records].
+// countProcessed returns, for each input, the number of retained offsets that the app has already processed.
 func countProcessed(ctx context.Context, c *client.Client, inputs []string, commits deploy.Commits) (map[string]int64, error) {
 	topics, err := c.Topics(ctx, inputs...)
 	if err != nil {
@@ -109,7 +109,8 @@ var executableSum = sync.OnceValue(func() string {
 	return fmt.Sprint(sum.Sum32())
 })
 
-// readIncarnation identifies the app's past. A reset replaces the plan topic, and a restore replaces its mark.
+// readIncarnation returns a string that changes whenever the app is reset or restored. A reset replaces the plan
+// topic, and a restore replaces the mark.
 func readIncarnation(ctx context.Context, c *client.Client, app string) (string, error) {
 	name := plan.ManifestTopicName(app)
 	topics, err := c.Topics(ctx, name)

@@ -56,8 +56,8 @@ const (
 	updateTimeout = 2 * time.Second
 	// pauseAfterFailure keeps a cluster that refuses the fetch sessions from being asked for them at every read.
 	pauseAfterFailure = 5 * time.Second
-	// An incremental read that costs more than completeBytes for each partition is followed by complete reads. The pause limits
-	// what such attempts waste to 100 kB/s.
+	// If an incremental read transfers more than completeBytes per partition, the series switches to complete reads for a
+	// while. pausePerByte sets the length of that pause, which limits the wasted traffic to 100 kB/s.
 	completeBytes = 200
 	pausePerByte  = 10 * time.Microsecond
 )
@@ -82,7 +82,7 @@ func (r *Series) Read(ctx context.Context, q Query, commits Commits) (*progress.
 		if err == nil {
 			return reading{began, r.base.topics, r.base.committed, r.watch.Ends()}.snapshot(ctx, r.client, r.app, q, r.now)
 		}
-		if !errors.Is(err, client.ErrOffsetOutOfRange) { // which only means that the app has purged records since the last read
+		if !errors.Is(err, client.ErrOffsetOutOfRange) { // out of range only means that the app has purged records since the last read
 			r.fallBack(err)
 		}
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// Skip is the permission of an operator to continue without the batches that cannot be read from offset First to Last.
-// It stays in the plan topic, because every later restore of a changelog meets the same batch again.
+// Skip is an administrator's permission to skip unreadable batches from offset First to Last. It stays in the plan
+// topic, because every later changelog restore will hit the same batch.
 type Skip struct {
 	Topic string `json:"topic"`
 	// ID is the topic's id in hexadecimal. The offsets mean nothing in another topic of the same name.
@@ -25,7 +25,7 @@ type Skip struct {
 	Last      int64  `json:"last"`
 }
 
-// Skips are the permissions of an app.
+// Skips lists the offset ranges that an app may skip.
 type Skips []Skip
 
 // Allow reports whether one permission covers all offsets of a batch.
@@ -35,7 +35,7 @@ func (s Skips) Allow(damage *client.UnreadableError) bool {
 	})
 }
 
-// ExplainDamage adds to the error of a batch what an operator can do about it.
+// ExplainDamage adds a remedy to the error for an unreadable batch.
 func ExplainDamage(app string, damage *client.UnreadableError) error {
 	return fmt.Errorf("%w. If no replica has these records, continue without them with `leat app skip %s %s %d %d-%d`",
 		damage, app, damage.Topic, damage.Partition, damage.First, damage.Last)
@@ -43,7 +43,7 @@ func ExplainDamage(app string, damage *client.UnreadableError) error {
 
 func skipPrefix(app string) string { return app + "/skip/" }
 
-// WriteSkip adds a permission for the topic that has the name now.
+// WriteSkip stores s, bound to the topic's current ID.
 func WriteSkip(ctx context.Context, c *client.Client, app string, s Skip, now time.Time) error {
 	name := plan.ManifestTopicName(app)
 	topics, err := c.Topics(ctx, s.Topic, name)
@@ -51,7 +51,7 @@ func WriteSkip(ctx context.Context, c *client.Client, app string, s Skip, now ti
 	case err != nil:
 		return err
 	case t == nil || s.Partition < 0 || int(s.Partition) >= len(t.Partitions):
-		return fmt.Errorf("partition %d of topic %q does not exist: copy the command from the message of the app", s.Partition, s.Topic)
+		return fmt.Errorf("partition %d of topic %q does not exist: copy the command from the app's error message", s.Partition, s.Topic)
 	}
 	if topics[name] == nil {
 		if err := createFor(ctx, c, app); err != nil {
@@ -66,7 +66,8 @@ func WriteSkip(ctx context.Context, c *client.Client, app string, s Skip, now ti
 	return Write(ctx, c, app, fmt.Sprintf("%s%s/%d/%d-%d", skipPrefix(app), s.Topic, s.Partition, s.First, s.Last), value, now)
 }
 
-// createFor creates the plan topic of an app that has run without one. A replay can meet a batch that the app has never reported.
+// createFor creates the plan topic for an app that has run without one. That is needed when a replay hits an
+// unreadable batch that the app itself never reported.
 func createFor(ctx context.Context, c *client.Client, app string) error {
 	is, err := IsApp(ctx, c, app)
 	if err != nil {
@@ -81,7 +82,7 @@ func createFor(ctx context.Context, c *client.Client, app string) error {
 	return nil
 }
 
-// ReadSkips returns the permissions for the topics that exist now.
+// ReadSkips returns an app's skips, except those for topics that have since been deleted or recreated.
 func ReadSkips(ctx context.Context, c *client.Client, app string) (skips Skips, err error) {
 	name := plan.ManifestTopicName(app)
 	if found, err := c.Topics(ctx, name); err != nil || found[name] == nil {

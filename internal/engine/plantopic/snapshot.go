@@ -14,7 +14,7 @@ import (
 
 // Query says which offsets a snapshot needs besides the committed ones. Each kind costs a request to each leader.
 type Query struct {
-	// Ends has the topics whose ends are needed, and Lag those whose lag is.
+	// Ends lists the topics whose end offsets are needed. Lag lists the topics whose lag is needed.
 	Ends, Lag []string
 	// SkipOffline leaves the offsets of partitions without a leader unknown, instead of waiting for one.
 	SkipOffline bool
@@ -32,7 +32,7 @@ func (q Query) standing(ctx context.Context, c *client.Client, app string) (clie
 	})
 }
 
-// ReadSnapshot reads all committed offsets of an app, and then the offsets of a query.
+// ReadSnapshot reads all of an app's committed offsets, followed by the offsets that q asks for.
 func ReadSnapshot(ctx context.Context, c *client.Client, app string, q Query, now func() time.Time) (*progress.Snapshot, error) {
 	began := now()
 	if len(q.topics()) == 0 {
@@ -83,7 +83,7 @@ func (r reading) snapshot(ctx context.Context, c *client.Client, app string, q Q
 		return nil, err
 	}
 	counts := map[string]int32{}
-	for p := range committed { // also of other topics, because their metadata says which stores hold records
+	for p := range committed { // include topics outside the query, because their checkpoints show which stores hold records
 		counts[p.Topic] = max(counts[p.Topic], p.Partition+1)
 	}
 	for name, t := range topics {
@@ -122,8 +122,8 @@ func (r reading) stableOffsets(ctx context.Context, c *client.Client, partitions
 	return stable, err
 }
 
-// Probe reads only the ends of some topics. If they are those of an earlier snapshot, it returns that with the present time. Otherwise
-// it returns nil.
+// Probe reads only the topics' end offsets. If none has moved since the earlier snapshot, it returns a copy of that
+// snapshot with the current time. Otherwise it returns nil.
 func Probe(ctx context.Context, c *client.Client, earlier *progress.Snapshot, topics []string, now func() time.Time) (*progress.Snapshot, error) {
 	s := *earlier
 	s.Began = now().UnixMilli()
@@ -151,8 +151,9 @@ func offsetOrUnknown(offsets map[client.Partition]int64, p client.Partition) int
 
 var errFound = errors.New("there is a record")
 
-// Inspect reads the offsets of some topics that the app has not committed, and returns a copy of the snapshot that says what they
-// are. It stops at the first record, and at the first error. The copy is valid even then: the remaining offsets count as records.
+// Inspect reads the topics beyond their committed offsets to see whether only transaction markers remain. It returns
+// a copy of the snapshot with the findings. It stops at the first record or error. The copy is still valid in that
+// case, because uninspected offsets count as records.
 func Inspect(ctx context.Context, c *client.Client, s *progress.Snapshot, topics ...string) (*progress.Snapshot, error) {
 	var unread []client.Partition
 	for _, topic := range topics {

@@ -9,7 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// A process repeats its stalls after StallInterval. They count for stallLife, so those of a killed process disappear.
+// A process rewrites its stalls every StallInterval. They expire after stallLife, so a killed process's stalls
+// disappear.
 const (
 	StallInterval = 15 * time.Second
 	stallLife     = 4 * StallInterval

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// Waiting returns those of the places in which records wait. If it returns none of all places, the app has finished the
-// records whose offsets it had committed when the call began.
+// Waiting returns the places in which records are still waiting. If all of an app's places are empty, the app has
+// finished every record whose offset was committed before the call.
 func Waiting(ctx context.Context, c *client.Client, app string, places []deploy.Place) ([]deploy.Place, error) {
 	s, err := ReadSnapshot(ctx, c, app, Query{Ends: deploy.TopicsOf(places)}, time.Now)
 	if err != nil {
@@ -19,7 +19,8 @@ func Waiting(ctx context.Context, c *client.Client, app string, places []deploy.
 	return InspectPlaces(ctx, c, s, places).Waiting(places), ctx.Err()
 }
 
-// InspectPlaces is [Inspect] for the topics among some places. Offsets that cannot be read count as records.
+// InspectPlaces calls [Inspect] for each place that is a topic rather than a store. Unreadable offsets count as
+// records.
 func InspectPlaces(ctx context.Context, c *client.Client, s *progress.Snapshot, places []deploy.Place) *progress.Snapshot {
 	for _, p := range places {
 		if p.Store == nil {
@@ -29,8 +30,8 @@ func InspectPlaces(ctx context.Context, c *client.Client, s *progress.Snapshot, 
 	return s
 }
 
-// FirstWritten returns the first of some topics of an app that has a committed record, or "". from can have offsets, by topic and
-// partition, before which records do not count. Offsets that cannot be read count as records.
+// FirstWritten returns the first of the named topics that contains a committed record, or "". from optionally gives
+// the offsets at which to start looking, by topic and partition. Unreadable offsets count as records.
 func FirstWritten(ctx context.Context, c *client.Client, app string, names []string, from map[string][]int64) (string, error) {
 	s, err := ReadSnapshot(ctx, c, app, Query{Ends: names}, time.Now)
 	if err != nil {

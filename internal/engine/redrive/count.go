@@ -9,17 +9,18 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// Counter counts the dead letters of an app that wait in a topic: those that were neither redriven, discarded nor deleted. It
-// reads only new letters, unless old ones have stopped waiting. It is not safe for concurrent use.
+// Counter counts an app's waiting dead letters in one topic. A letter is waiting until it is redriven, discarded or
+// deleted. Updates normally read only new letters, but recount all of them if some have stopped waiting. A Counter is
+// not safe for concurrent use.
 type Counter struct {
 	App, Topic string
-	// Waiting is the number of letters, and Example the operator and the error of the one that was read last.
+	// Waiting is the number of waiting letters. Example shows the operator and error of the last letter read.
 	Waiting int64
 	Example string
 	// Operators lists the operators that the letters came from.
 	Operators []string
 
-	// The count covers the offsets from begin to before next, by partition, of the topic with this id.
+	// The count covers the offsets [begin, next) in each partition of the topic with this ID.
 	id          [16]byte
 	begin, next []int64
 }

@@ -9,13 +9,15 @@ import (
 	"github.com/leatlog/leat/internal/engine/plantopic"
 )
 
-// forecast knows how far the event time of the operators is, from the last commits of the app.
+// forecast estimates each operator's event time from the app's latest commits, to predict which letters will be too
+// late.
 //
-// It is only for the report. A letter is returned to the app in any case: other operators may still need it, and a window can close
-// after the forecast. The operator for which it comes too late writes it back, see expired.go in package topology/internal/run.
+// It only affects the report. Late letters are still returned to the app, because other operators may need them, and
+// because a window can close after the forecast anyway. An operator that receives a letter too late writes it back to
+// the dead-letter topic. See expired.go in package topology/internal/run.
 type forecast struct {
 	manifest *deploy.Manifest
-	// applied has the greatest watermark of each repartition topic, and read the times of the tasks of each input topic.
+	// applied holds each repartition topic's highest watermark. read holds the event time reached in each input partition.
 	applied map[string]int64
 	read    map[string]map[int32]int64
 }
@@ -42,11 +44,12 @@ func (r *redrive) readForecast(ctx context.Context) (*forecast, error) {
 	return f, err
 }
 
-// tooLateFor returns the operators in a plan.HeaderExpires whose time has passed. partition is that of the task of the letter.
+// tooLateFor returns the operators whose deadline in a plan.HeaderExpires header has passed. partition identifies the
+// task that wrote the letter.
 func (r *redrive) tooLateFor(ctx context.Context, header []byte, partition int32) (operators []string, err error) {
 	var expires map[string]int64
 	if json.Unmarshal(header, &expires) != nil {
-		return nil, nil // it has no such header
+		return nil, nil // the letter has no expiry header
 	}
 	if r.forecast == nil {
 		r.forecast, err = r.readForecast(ctx)

@@ -28,17 +28,18 @@ type Options struct {
 	// DryRun changes nothing. Discard marks the dead letters as done without processing them.
 	DryRun, Discard bool
 	Codec           record.Codec
-	// Replication is that of new topics, or -1 for the default of the cluster.
+	// Replication is the replication factor for new topics, or -1 for the cluster's default.
 	Replication int16
 	Now         func() time.Time
-	// Each gets each waiting dead letter of the app, which is valid during the call. A letter is incomplete if it cannot be processed
-	// again, also if that is because it has expired. An error ends the redrive. Each can be nil.
+	// Each, if not nil, is called for each of the app's waiting dead letters. The letter is valid only during the call.
+	// incomplete is set if the letter can't be reprocessed, which includes expired letters. Returning an error ends the
+	// redrive.
 	Each func(partition int32, letter *plan.Record, incomplete bool) error
 	// CheckWrite is called before the redrive creates or writes a topic. Its error ends the redrive. It can be nil.
 	CheckWrite func(topic string) error
 }
 
-// Report is documented at admin.RedriveReport.
+// Report counts the dead letters that a redrive has handled. See admin.RedriveReport for the fields.
 type Report struct {
 	App        string           `json:"app"`
 	Topic      string           `json:"topic"`
@@ -50,10 +51,10 @@ type Report struct {
 	ExpiredAt  map[string]int64 `json:"expired_at,omitempty"`
 }
 
-// Warnings is documented at admin.RedriveReport.
+// Warnings describes the letters that would overwrite newer values or arrive too late.
 func (r Report) Warnings() []string { return append(r.OverwriteWarnings(), r.ExpiryWarnings()...) }
 
-// ExpiryWarnings describes ExpiredAt.
+// ExpiryWarnings returns a warning for each operator that some letters will reach too late.
 func (r Report) ExpiryWarnings() (warnings []string) {
 	for _, operator := range slices.Sorted(maps.Keys(r.ExpiredAt)) {
 		warnings = append(warnings, fmt.Sprintf("%d of the dead letters come too late for operator %s, because its windows have closed or its history has passed, "+
@@ -62,7 +63,7 @@ func (r Report) ExpiryWarnings() (warnings []string) {
 	return warnings
 }
 
-// OverwriteWarnings describes Overwrites.
+// OverwriteWarnings returns a warning for each destination in which letters could overwrite newer values.
 func (r Report) OverwriteWarnings() (warnings []string) {
 	for _, place := range slices.Sorted(maps.Keys(r.Overwrites)) {
 		warnings = append(warnings, fmt.Sprintf("%d of the dead letters would reach %s, where a letter replaces the value of its key even if that is newer",
@@ -71,7 +72,8 @@ func (r Report) OverwriteWarnings() (warnings []string) {
 	return warnings
 }
 
-// Run redrives the dead letters that were not redriven before. After an error, the report counts those that it has read.
+// Run redrives the dead letters that haven't been redriven yet. If it fails, the report counts the letters read so
+// far.
 func Run(ctx context.Context, c *client.Client, o Options) (Report, error) {
 	if o.CheckWrite == nil {
 		o.CheckWrite = func(string) error { return nil }
@@ -155,7 +157,7 @@ type redrive struct {
 	report   Report
 }
 
-// redriven says how far all redrives of a dead-letter topic have got. It is a record of the plan topic.
+// redriven records how far a dead-letter topic has been redriven. It is stored in the plan topic.
 type redriven struct {
 	// ID is the id of the topic. The offsets are invalid in another topic with the same name.
 	ID string `json:"id"`
@@ -186,7 +188,7 @@ func (r *redrive) run(ctx context.Context) error {
 		if err := r.take(ctx, partition, letter); err != nil {
 			return err
 		}
-		for int(partition) >= len(r.redriven.Offsets) { // the topic can get partitions at any time
+		for int(partition) >= len(r.redriven.Offsets) { // partitions can be added at any time
 			r.redriven.Offsets = append(r.redriven.Offsets, 0)
 		}
 		r.redriven.Offsets[partition] = letter.Offset + 1
@@ -205,7 +207,8 @@ func (r *redrive) run(ctx context.Context) error {
 	return r.commit(ctx)
 }
 
-// openProducer creates the producer, which fences another Run of the app. The progress of that one is final afterwards.
+// openProducer creates the producer. This fences any other redrive of the same app, so the stored progress can no
+// longer change.
 func (r *redrive) openProducer(ctx context.Context) error {
 	if err := r.options.CheckWrite(plan.ManifestTopicName(r.report.App)); err != nil {
 		return err
@@ -247,7 +250,7 @@ func (r *redrive) readProgress(ctx context.Context, id string) error {
 	return err
 }
 
-// take redrives a dead letter, or counts why that is not possible.
+// take counts a dead letter in the report and redrives it if possible.
 func (r *redrive) take(ctx context.Context, from int32, letter *plan.Record) error {
 	_, about := plan.SplitDeadLetter(letter.Headers)
 	if string(about[plan.HeaderApp]) != r.report.App {
@@ -297,7 +300,7 @@ func (r *redrive) keep(ctx context.Context, partition int32, letter *plan.Record
 	return to.Append(partition, letter.Timestamp, letter.Key, letter.Value, letter.Headers)
 }
 
-// count adds a letter of the app to the report. partition is that of its task.
+// count adds one of the app's letters to the report. partition identifies the task that wrote the letter.
 func (r *redrive) count(ctx context.Context, about map[string][]byte, partition int32, complete bool) error {
 	switch {
 	case !complete && about[plan.HeaderExpired] == nil:
@@ -328,7 +331,8 @@ func (r *redrive) count(ctx context.Context, about map[string][]byte, partition 
 	return err
 }
 
-// countIn counts a name from the headers of a letter. It limits their size and number, because anybody who may write the topic chooses them.
+// countIn increments the count for a name taken from a letter's headers. Anyone who can write to the topic controls
+// those names, so their length and number are limited.
 func countIn(counts *map[string]int64, name string) {
 	const mostNames = 100
 	if *counts == nil {
@@ -398,7 +402,8 @@ func (r *redrive) target(ctx context.Context, source string) (*client.ProducerTo
 	return r.targets[source], err
 }
 
-// checkReads returns an error if a deploy has removed a source, or the error policies behind it. Nobody would read its redrive topic.
+// checkReads returns an error if the app would never read a source's redrive topic, because a deploy has removed the
+// source or the DeadLetter policies downstream of it.
 func (r *redrive) checkReads(ctx context.Context, source string) error {
 	m, err := plantopic.ReadManifest(ctx, r.client, r.report.App)
 	if err != nil || m == nil {
@@ -408,8 +413,7 @@ func (r *redrive) checkReads(ctx context.Context, source string) error {
 		return nil
 	}
 	if slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t deploy.ManifestTopic) bool { return t.Topic == source && t.Role != "sink" }) {
-		return fmt.Errorf("the app would not read the dead letters, because no operator behind topic %q has the policy DeadLetter any more: "+
-			"deploy the program with that policy first, or discard them", source)
+		return fmt.Errorf("the app would not read the dead letters, because no operator downstream of topic %q still has the DeadLetter policy: deploy the program with that policy first, or discard them", source)
 	}
 	return fmt.Errorf("the dead letters come from topic %q, which the app does not read any more: "+
 		"redrive them with the earlier version of the program, or discard them", source)
@@ -428,7 +432,7 @@ func (r *redrive) commit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := r.producer.Flush(ctx); err != nil { // without transactions, the letters come first
+	if err := r.producer.Flush(ctx); err != nil { // without transactions, the letters must be stored before the progress
 		return err
 	}
 	if err := to.Append(0, r.options.Now().UnixMilli(), []byte(r.redrivenKey()), value, nil); err != nil {

@@ -6,8 +6,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// WithSources returns the plan with one more source for each source whose operators write dead letters. [Run] returns dead
-// letters through the topic of the new source. The topic need not exist.
+// WithSources returns a copy of the plan in which every source that can produce dead letters is paired with a redrive
+// source. [Run] writes the letters to the redrive source's topic, which need not exist yet.
 func WithSources(p *plan.Physical, app string) *plan.Physical {
 	out := *p
 	out.SubTopologies = slices.Clone(p.SubTopologies)

@@ -3,9 +3,10 @@ package rollupinfo
 // The reasons for which a rollup drops a sample, as values for plan.DropReason. A rollup counts samples, not records.
 // It also uses plan.DropDuplicate, for a sample that isn't newer than the previous one in its series.
 const (
-	// DropLateSample: the shortest window of the sample had closed. It counts for totals, and for the longer windows that were open.
+	// DropLateSample means that the sample's shortest window had closed. The sample still counts toward totals and toward
+	// longer windows that were open.
 	DropLateSample = "late-sample"
-	// DropOldSample: the sample is so old that the rollup cannot tell whether it has had it before.
+	// DropOldSample means that the sample is too old for the rollup to tell whether it is a duplicate.
 	DropOldSample = "too-old-sample"
 	// DropCollision: the sample comes from another sender with the same labels.
 	DropCollision = "colliding-sample"

@@ -6,24 +6,26 @@ import (
 	"time"
 )
 
-// Figures describe the series of a metrics rollup. Those of several tasks add up.
+// Figures holds statistics about a metrics rollup's series. Use Add to combine the figures of several tasks.
 type Figures struct {
 	// Series is the number of series in memory, including those that no rule selects.
 	Series int64 `json:"series"`
 	// Resets is the number of resets of counters since the operator was opened.
 	Resets int64 `json:"resets,omitempty"`
-	// HeldBy is the series that is furthest behind, HeldAt the time of its last sample, and HeldRule a rule in which it holds a group.
-	// They are empty if no series is behind. Delayed is set if HeldAt is far behind the newest sample.
+	// HeldBy is the series that is furthest behind, and HeldAt is the time of its last sample. HeldRule names a rule
+	// whose results are waiting for that series. All three are empty if no series is behind. Delayed is set if HeldAt is
+	// far behind the newest sample.
 	HeldRule string        `json:"held_rule,omitempty"`
 	HeldBy   string        `json:"held_by,omitempty"`
 	HeldAt   int64         `json:"held_at_ms,omitempty"`
 	Delayed  bool          `json:"delayed,omitempty"`
 	Rules    []RuleFigures `json:"rules"`
 
-	// These reach into one task, and are safe for concurrent use. Each is nil in a sum, and in the stage that cannot answer it.
+	// Survey and Results query a single task, and are safe for concurrent use. They are nil in combined figures, and in a
+	// rollup stage that lacks the data.
 	//
-	// Survey returns the last survey of the task or nil, and asks it for another one. Results returns the recent results that match a selector,
-	// or any if that is empty. Times are in milliseconds since the Unix epoch.
+	// Survey returns the task's latest survey, if any, and requests a new one. Results returns the recent results that
+	// match a selector. An empty selector matches everything. Times are in milliseconds since the Unix epoch.
 	Survey  func(now int64) *Survey                         `json:"-"`
 	Results func(now int64, match string) (*Results, error) `json:"-"`
 }
@@ -31,7 +33,7 @@ type Figures struct {
 // RuleFigures describe one rule of a rollup. Times are in milliseconds since the Unix epoch.
 type RuleFigures struct {
 	Name string `json:"name"`
-	// Text is a description for people.
+	// Text is a human-readable description of the rule.
 	Text string `json:"text"`
 	// In and Out are the numbers of live series in its input and in its results.
 	In  int64 `json:"in"`
@@ -39,10 +41,11 @@ type RuleFigures struct {
 	// Written is the end of the last window with results, or 0. Windows that begin before Since lack samples and have no results.
 	Written int64 `json:"written_ms"`
 	Since   int64 `json:"since_ms"`
-	// Closed is the end of the last window that the groups without a hold have closed, or 0. Every is the length of the shortest windows.
+	// Closed is the end of the last closed window, or 0. It ignores groups that are waiting for a slow series. Every is
+	// the length of the shortest window.
 	Closed int64 `json:"closed_ms,omitempty"`
 	Every  int64 `json:"every_ms,omitempty"`
-	// HeldBy and HeldAt are like those of Figures, for this rule.
+	// HeldBy is the slowest series that this rule is waiting for, and HeldAt is the time of its last sample.
 	HeldBy string `json:"held_by,omitempty"`
 	HeldAt int64  `json:"held_at_ms,omitempty"`
 	// Doubt says why the rule may not do what its author wants, or is "".
@@ -60,10 +63,10 @@ type LabelFigures struct {
 	Hashes Sketch `json:"hashes"`
 }
 
-// KeptLabels is the number of labels that remain in a sum of figures: those with the most values.
+// KeptLabels limits the number of labels in combined figures. The labels with the most values are kept.
 const KeptLabels = 16
 
-// Wait describes for whom the windows wait.
+// Wait describes the series that is keeping windows open.
 func (f *Figures) Wait() string {
 	reached := time.UnixMilli(f.HeldAt).UTC().Format(time.RFC3339Nano)
 	return "a group of rule " + f.HeldRule + " waits for " + f.HeldBy + ", whose samples have only reached " + reached

@@ -4,18 +4,19 @@ package rollupinfo
 // operator adapts its state.
 type Rule struct {
 	Name string `json:"name"`
-	// Series describes the groups for people. Version differs if the group of a series can.
+	// Series is a human-readable description of the rule's groups. Version changes whenever an edit could move a series
+	// to a different group.
 	Series  string `json:"series"`
 	Version string `json:"version"`
-	// Relabeling differs if that of the results does.
+	// Relabeling changes whenever the relabeling of the rule's results changes.
 	Relabeling string       `json:"relabeling,omitempty"`
 	FromZero   bool         `json:"from_zero,omitempty"`
 	Results    []RuleResult `json:"results"`
 }
 
-// RuleResult is one kind of results of a rule.
+// RuleResult describes one of a rule's outputs.
 type RuleResult struct {
-	// Name can contain {metric}. Meaning has the output and the length of the window.
+	// Name may contain the placeholder {metric}. Meaning names the output and its window length.
 	Name    string `json:"name"`
 	Meaning string `json:"meaning"`
 }

@@ -8,8 +8,8 @@ import (
 	"slices"
 )
 
-// Sketch estimates a number of different values from their smallest hashes (Bar-Yossef et al., 2002). That is exact up to 127 values,
-// and has a standard error of 9 % beyond.
+// Sketch estimates the number of distinct values from their smallest hashes (Bar-Yossef et al., 2002). It is exact up
+// to 127 values, and has a standard error of 9% above that.
 type Sketch []uint32
 
 const keptHashes = 128
@@ -24,7 +24,7 @@ func (s *Sketch) Add(hash uint32) {
 	}
 }
 
-// With returns a new sketch of the values of both.
+// With returns the union of s and other as a new sketch.
 func (s Sketch) With(other Sketch) Sketch {
 	both := slices.Clone(s)
 	for _, hash := range other {
@@ -41,7 +41,7 @@ func (s Sketch) Count() int64 {
 	return (keptHashes - 1) * math.MaxUint32 / max(1, int64(s[keptHashes-1]))
 }
 
-// IsExact reports whether Count is more than an estimate.
+// IsExact reports whether Count is exact rather than estimated.
 func (s Sketch) IsExact() bool { return len(s) < keptHashes }
 
 // MarshalText returns base64, which is half as long as a list of numbers.

@@ -6,15 +6,16 @@ import (
 	"slices"
 )
 
-// Survey describes the live series of a metrics rollup, whether or not a rule selects them. Those of several tasks add up.
+// Survey describes a metrics rollup's live series, whether or not a rule selects them. Use Add to combine the surveys
+// of several tasks.
 type Survey struct {
-	// Tasks is the number of tasks that it covers. It is complete when that equals Partitions.
+	// Tasks is the number of tasks covered. The survey is complete when Tasks equals Partitions.
 	Tasks      int `json:"tasks"`
 	Partitions int `json:"partitions"`
 	// Time is when the oldest part was asked for, in milliseconds since the Unix epoch.
 	Time   int64 `json:"time_ms"`
 	Series int64 `json:"series"`
-	// Metrics are those with the most series, the largest first. More is set if there are others.
+	// Metrics lists the metrics with the most series, largest first. More is set if the list was truncated.
 	Metrics []SurveyedMetric `json:"metrics"`
 	More    bool             `json:"more,omitempty"`
 	Senders []Sender         `json:"senders"`
@@ -22,7 +23,8 @@ type Survey struct {
 	Error string `json:"error,omitempty"`
 }
 
-// These limits keep a survey within the size of a response, whatever senders do. One more sender stands for all others.
+// These limits keep a survey small enough for one response, whatever the senders do. Senders beyond the limit are
+// combined into one extra entry.
 const (
 	SurveyedMetrics, SurveyedSenders = 24, 100
 	// MaxMetricName and MaxSurveyedText are in bytes. The latter is for the names and values of labels.
@@ -34,17 +36,17 @@ const (
 type SurveyedMetric struct {
 	// Name ends with an ellipsis if it was longer than MaxMetricName.
 	Name string `json:"name"`
-	// Tasks is the number of tasks that the figures cover. It lacks those that had too many larger metrics.
+	// Tasks is the number of tasks that these figures cover. It excludes tasks whose truncated list omitted this metric.
 	Tasks  int   `json:"tasks"`
 	Series int64 `json:"series"`
 	// Selected is the number of its series that a rule selects. Rules has some of these rules.
 	Selected int64    `json:"selected"`
 	Rules    []string `json:"rules,omitempty"`
-	// Grows is set if it has native histograms or deltas.
+	// Grows is set if the metric has native histograms or delta samples.
 	Grows bool `json:"grows,omitempty"`
 	// Pooled counts the series that would remain without the labels that identify an instance.
 	Pooled Sketch `json:"pooled"`
-	// Labels are those with the most values, the one with the most first.
+	// Labels lists the labels with the most values, in descending order.
 	Labels []SurveyedLabel `json:"labels"`
 }
 
@@ -75,14 +77,14 @@ type Sender struct {
 	Others    bool   `json:"others,omitempty"`
 	Instances Sketch `json:"instances"`
 	Series    int64  `json:"series"`
-	// Delay is the longest time from the last sample of a series until its arrival, and Slowest the instance of that series. It is negative
-	// if the clock of the sender is ahead. Age is that of the newest sample. Both are in milliseconds.
+	// Delay is the longest time that a series' latest sample took to arrive. It is negative if the sender's clock is
+	// ahead. Slowest is that series' instance. Age is the age of the newest sample. Delay and Age are in milliseconds.
 	Delay   int64  `json:"delay_ms"`
 	Slowest string `json:"slowest"`
 	Age     int64  `json:"age_ms"`
 }
 
-// Note adds the series of another sender, apart from their instances.
+// Note merges other's statistics into s, except for Instances.
 func (s *Sender) Note(other *Sender) {
 	if s.Series == 0 || other.Delay > s.Delay {
 		s.Delay = other.Delay
@@ -99,7 +101,7 @@ func (s *Survey) Add(other *Survey) {
 	if s.Tasks == 0 || (other.Tasks > 0 && other.Time < s.Time) {
 		s.Time = other.Time
 	}
-	// A survey that has all its metrics also covers those that it lacks.
+	// If a survey wasn't truncated, a missing metric has no series there, so the survey's tasks still count as covered.
 	lacking := func(of *Survey) *SurveyedMetric {
 		if of.More {
 			return &SurveyedMetric{}
@@ -190,10 +192,12 @@ func (m *SurveyedMetric) with(other *SurveyedMetric) SurveyedMetric {
 	return sum
 }
 
-// Estimate returns how many series a metric has in all partitions, and how many would remain if its instances were added up.
+// Estimate returns how many series a metric has across all partitions, and how many would remain after summing over
+// its instances.
 //
-// A hash spreads the series over the partitions, so the tasks that the metric covers are a random sample. If they are a quarter, they have
-// a quarter of the series, but nearly all groups of a hundred series. The estimate assumes that the groups are of equal size.
+// Series are hashed to partitions, so the surveyed tasks are a random sample. A quarter of the tasks see a quarter of
+// the series. But if each group has a hundred series, those tasks see nearly every group. The estimate assumes that
+// all groups are the same size.
 func (s *Survey) Estimate(m *SurveyedMetric) (series, remaining int64) {
 	seen := min(m.Pooled.Count(), m.Series)
 	share := float64(m.Tasks) / float64(max(s.Partitions, s.Tasks))
@@ -212,16 +216,16 @@ func (s *Survey) Estimate(m *SurveyedMetric) (series, remaining int64) {
 	return int64(math.Round(all)), int64(math.Round(high))
 }
 
-// Results are recent results of a metrics rollup. Those of several tasks add up.
+// Results holds a metrics rollup's recent results. Use Add to combine the results of several tasks.
 type Results struct {
-	// Names are the first of the names of the results, in order.
+	// Names lists up to ShownNames result names, sorted.
 	Names []string `json:"names"`
-	// Series are the first of those that were asked for, in the order of their labels. More is set if there are others.
+	// Series lists up to ShownResults matching series, sorted by their labels. More is set if the list was truncated.
 	Series []ResultSeries `json:"series"`
 	More   bool           `json:"more"`
 }
 
-// ResultSeries is a series of results. The values of a Histogram are its numbers of observations.
+// ResultSeries is one output series. For a histogram, each point's value is the number of observations.
 type ResultSeries struct {
 	Labels    string        `json:"labels"`
 	Histogram bool          `json:"histogram,omitempty"`
@@ -234,7 +238,7 @@ type ResultPoint struct {
 	Value float64 `json:"value"`
 }
 
-// These limit Results.
+// Size limits for [Results].
 const (
 	ShownNames   = 100
 	ShownResults = 12

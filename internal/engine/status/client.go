@@ -23,7 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/security/httpguard"
 )
 
-// TLSPrefix begins the published address of a port with TLS.
+// TLSPrefix is prepended to a query port's published address if the port uses TLS.
 const TLSPrefix = "https://"
 
 const tokenVariable = "LEAT_QUERY_TOKEN"
@@ -39,10 +39,10 @@ func CredentialsFrom(getenv func(string) string) Credentials {
 	return Credentials{getenv(tokenVariable), certs.Files{KeyStore: getenv("LEAT_QUERY_KEYSTORE"), TrustStore: getenv("LEAT_QUERY_TRUSTSTORE")}}
 }
 
-// Client asks query ports. It is safe for concurrent use.
+// Client sends requests to query ports. It is safe for concurrent use.
 //
-// Their addresses are untrusted. So the client sends no secret, takes only host and port from an address, follows no redirect,
-// and does not quote what other kinds of servers answer.
+// Published addresses are untrusted. The client therefore sends no secrets, accepts only a host and port as an
+// address, and follows no redirects. It never quotes a response from a server that isn't a query port.
 type Client struct {
 	token  string
 	http   http.Client
@@ -55,7 +55,7 @@ const (
 	maxResponse, maxCommas = 2 << 20, 1 << 17
 )
 
-// NewClient returns a client. It reads the files now, and again for each connection.
+// NewClient returns a client. It reads the certificate files immediately, and again for each connection.
 func NewClient(with Credentials, logger zerolog.Logger) (*Client, error) {
 	return NewClientWithDialer(with, logger, nil)
 }
@@ -117,7 +117,8 @@ func (c *Client) do(ctx context.Context, with *http.Client, method, address, tar
 	return resp, nil
 }
 
-// noResponse explains an error of the transport. Most of these errors quote the server, so it passes on only some.
+// noResponse explains a transport error. Many such errors quote the untrusted server, so only the safe kinds are
+// passed on.
 func noResponse(address string, err error) error {
 	network, isNetwork := errors.AsType[*net.OpError](err)
 	certificate, isCertificate := errors.AsType[*tls.CertificateVerificationError](err)
@@ -141,17 +142,19 @@ func notAPort(address string) error {
 // ErrNoPort is the error for a process that has published no address.
 var ErrNoPort = errors.New("the process has no query port: see Config.Query.Listen")
 
-// Get decodes the JSON at a path of a process into result. If the process refuses the request, the error is an [*Error].
+// Get requests a path from a process and decodes the JSON response into result. If the process refuses the request,
+// the error is an [*Error].
 //
-// The request names the app and the process, and any other process refuses it. Otherwise the member of one group could publish the
-// address of another app, and read that app with the credentials of this client.
+// The request names the app and the process, and any other process will refuse it. Otherwise a member of one group
+// could publish another app's address, and read that app's data with this client's credentials.
 func (c *Client) Get(ctx context.Context, p Process, path string, parameters url.Values, result any) error {
 	l := c.Lease()
 	defer l.Release()
 	return l.Get(ctx, p, path, parameters, result)
 }
 
-// Get is [Client.Get] for a caller that keeps many results. It fails if the lease or its client is full.
+// Get fetches and decodes a response like [Client.Get], and charges its memory to the lease until Release. It fails
+// if the lease or the client exceeds its memory limit.
 func (l *Lease) Get(ctx context.Context, p Process, path string, parameters url.Values, result any) error {
 	if p.Address == "" {
 		return ErrNoPort
@@ -175,7 +178,7 @@ func (l *Lease) Get(ctx context.Context, p Process, path string, parameters url.
 	if refused := new(Error); resp.StatusCode != http.StatusOK && json.Unmarshal(body, refused) == nil && refused.Message != "" {
 		return refused
 	}
-	if err := json.Unmarshal(body, result); err != nil { // the health comes with any status
+	if err := json.Unmarshal(body, result); err != nil { // a health response is valid with any HTTP status
 		return fmt.Errorf("invalid response of %s: %w", p.Address, err)
 	}
 	return nil

@@ -16,7 +16,7 @@ import (
 // The console shows event-sourced entities without the Go types of their program. This file reads their JSON, which
 // docs/reference/event-sourcing.md describes. Anyone who may write to a topic can choose that JSON, so all texts are cut to a limit.
 
-// The stores and topics of an entity have its name with these suffixes.
+// An entity's stores and topics are named by appending these suffixes to its name.
 const (
 	HistorySuffix  = "-history"
 	StatesSuffix   = "-states"
@@ -28,7 +28,7 @@ const (
 	RepliesSuffix  = "-replies"
 )
 
-// The limits of an answer at [EntityPath].
+// Size limits for responses from [EntityPath].
 const (
 	EventsPerPage  = 50
 	ListedPending  = 20
@@ -45,15 +45,17 @@ type DecisionRate struct {
 	entityinfo.Decision
 	Messages uint64  `json:"messages"`
 	Rate     float64 `json:"rate"`
-	// Reason is an example of why they were not accepted.
+	// Reason is one example of why these messages weren't accepted.
 	Reason string `json:"reason,omitempty"`
 }
 
-// EntityKey describes one key of an entity. Without a key, it has the first call and the first parked message of some keys.
+// EntityKey describes one key of an entity. If the request names no key, it instead lists the first call and the
+// first parked message for several keys.
 type EntityKey struct {
-	// Version is the number of its events.
+	// Version is the number of events recorded for the key.
 	Version int64 `json:"version"`
-	// State is JSON, and includes StateVersion events. That is 0 if the running program has not computed the state yet.
+	// State is the key's state as JSON, after StateVersion events. StateVersion is 0 if the running program hasn't
+	// computed the state yet.
 	State        string `json:"state,omitempty"`
 	StateVersion int64  `json:"state_version"`
 	// Events is a page of its events, the newest first.
@@ -61,7 +63,7 @@ type EntityKey struct {
 	Timeouts PendingList `json:"timeouts"`
 	Calls    PendingList `json:"calls"`
 	Parked   PendingList `json:"parked"`
-	// Outcomes has those of the requested ids that are remembered.
+	// Outcomes maps the requested command IDs to their outcomes, if the entity still remembers them.
 	Outcomes map[string]Outcome `json:"outcomes,omitempty"`
 }
 
@@ -98,14 +100,14 @@ type Event struct {
 // Correlation returns the correlation id of the event, or "".
 func (e Event) Correlation() string { return e.Metadata["correlation"] }
 
-// Message is something about which an entity decides, or a call.
+// Message is a message that an entity handles, or a call that it makes.
 type Message struct {
 	Kind        string `json:"kind"`
 	ID          string `json:"id"`
 	Cause       string `json:"cause,omitempty"`
 	Correlation string `json:"correlation,omitempty"`
 	Type        string `json:"type,omitempty"`
-	// Name is that of a timeout.
+	// Name is the timeout's name, if the message is a timeout.
 	Name string `json:"name,omitempty"`
 	Data string `json:"data,omitempty"`
 	// Entity and Key name the sender if it is an entity.
@@ -115,7 +117,7 @@ type Message struct {
 	Outcome *Outcome `json:"outcome,omitempty"`
 }
 
-// Outcome is what has become of a command or a call. Result and Error are those of a [entityinfo.Decision].
+// Outcome describes how a command or a call ended. See [entityinfo.Decision] for the values of Result and Error.
 type Outcome struct {
 	Result string `json:"result"`
 	Error  string `json:"error,omitempty"`
@@ -124,10 +126,10 @@ type Outcome struct {
 	Value string `json:"value,omitempty"`
 }
 
-// sealed matches a value of package personal, up to the id of its person.
+// sealed matches the ciphertext of a value from package personal, but not the person's ID that follows it.
 var sealed = regexp.MustCompile(`sealed1\.[\w-]+\.?`)
 
-// shown returns a text without the ciphertexts of personal data, and cut after about limit bytes.
+// shown prepares text for display. It removes encrypted personal data and truncates the rest to about limit bytes.
 func shown(text string, limit int) string {
 	text = sealed.ReplaceAllLiteralString(text, "sealed data of ")
 	if len(text) > limit {
@@ -139,7 +141,7 @@ func shown(text string, limit int) string {
 // ShortReason prepares the text of an error for [DecisionRate].
 func ShortReason(text string) string { return shown(text, nameBytes) }
 
-// identifier cuts a key or an id that is longer than a valid one.
+// identifier truncates a key or an ID that is too long to be valid.
 func identifier(text string) string { return strings.Clone(text[:min(len(text), nameBytes)]) }
 
 func milliseconds(t time.Time) int64 { return max(0, t.UnixMilli()) }
@@ -177,7 +179,7 @@ func ParseEvent(key string, value []byte) Event {
 type storedOutcome struct {
 	Error *struct{ Code, Type, Reason string }
 	Value json.RawMessage
-	// Unclear is set in a row of the outcomes if the command was turned away without getting one.
+	// Unclear is set in a stored row if the command was turned away without an outcome.
 	Unclear json.RawMessage
 }
 
@@ -215,7 +217,8 @@ func (m *storedMessage) shown() Message {
 	}
 }
 
-// ParseMessage reads a record of the topic of commands if it belongs to a correlation id, and reports whether it does.
+// ParseMessage decodes a record from the command topic. It returns false unless the message has the given correlation
+// ID.
 func ParseMessage(entity, key string, value []byte, correlation string) (Message, bool) {
 	var m storedMessage
 	if json.Unmarshal(value, &m) != nil || !slices.Contains([]string{"", "event", "outcome", "result"}, m.Kind) {
@@ -245,7 +248,7 @@ func ParsePending(key string, value []byte) Pending {
 	return Pending{identifier(key), row.Message.shown(), milliseconds(row.Due), milliseconds(row.Since), row.Attempts, shown(row.Error, dataBytes)}
 }
 
-// ParseState reads the value of a row of the store of states. model identifies the program that has computed it.
+// ParseState decodes a row from an entity's state store. model identifies the program that computed the state.
 func ParseState(value []byte) (state string, version int64, model string) {
 	var row struct {
 		Model   string

@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/rollupinfo"
 )
 
-// NewGraph returns the graph of a plan without figures. The two halves of a repartition are one operator.
+// NewGraph returns a plan's graph, without statistics. A repartition's writer and reader appear as one operator.
 func NewGraph(p *plan.Physical, app string) Graph {
 	g := Graph{Edges: []Edge{}, Stores: []Store{}, DeadLetters: []string{}, Topics: slices.Clone(p.Globals)}
 	for i := range p.SubTopologies {
@@ -75,7 +75,7 @@ func GraphOfManifest(m *deploy.Manifest) (g Graph) {
 
 func (g *Graph) addOperator(o plan.Operator) {
 	if o.Role == prop.Repartition {
-		o.Detail = "" // it names the half
+		o.Detail = "" // the detail would describe only the writer or the reader
 	}
 	findOrAdd(&g.Operators, Operator{Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Detail: o.Detail, Topic: o.Topic, Store: o.Store}, operatorName)
 	for port, from := range o.Inputs {
@@ -125,7 +125,7 @@ func (g *Graph) Add(other *Graph) {
 	g.DeadLetters = union(g.DeadLetters, other.DeadLetters)
 }
 
-// maxHotKeys is the number of hot keys of an operator.
+// maxHotKeys is the maximum number of hot keys reported per operator.
 const maxHotKeys = 5
 
 // Add adds the figures of the same operator in other tasks.

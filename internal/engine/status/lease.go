@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// clientMemory limits the responses of all leases of a client, and leaseMemory those of one lease.
+	// clientMemory limits the memory held by all of a client's leases together. leaseMemory limits a single lease.
 	clientMemory, leaseMemory = 256 << 20, 64 << 20
 	// byteCost and commaCost estimate the memory for reading and decoding JSON. Each comma can add a struct to a slice.
 	byteCost, commaCost = 5, 256

@@ -11,7 +11,8 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// Problem is declared where users can read it.
+// Problem describes something that is wrong with an app. It is defined in package report because it is part of the
+// public API.
 type Problem = report.Problem
 
 // The severities of a [Problem].
@@ -77,14 +78,14 @@ const (
 // ProblemKind explains one kind of problem.
 type ProblemKind struct {
 	Kind, Severity string
-	// Title can contain {subject}, and {count} for the number with its Unit.
+	// Title may contain the placeholders {subject} and {count}. The latter expands to the number followed by Unit.
 	Title, Unit string
 	Next        string
 }
 
 // ProblemKinds has all kinds, the most urgent first. docs/operations/problems.md is generated from it.
 var ProblemKinds = []ProblemKind{
-	{Down, Critical, "The last process has failed, was killed or has lost the cluster", "",
+	{Down, Critical, "The last process has failed, was killed or can't reach the cluster", "",
 		"Look for the reason at the end of the process's log. If there is none, check whether it ran out of memory. " +
 			"If the process is still running, check that it can reach the brokers. Otherwise start it again."},
 	{AppRestarts, Critical, "A process has crashed {count} in a row, and has only just restarted", "time",
@@ -100,11 +101,10 @@ var ProblemKinds = []ProblemKind{
 		"Check that the process can reach every broker, and look for another process that is stuck or keeps restarting. " +
 			"If the process is waiting for another version, finish the deploy or roll it back."},
 	{StuckTasks, Critical, "The app is stuck in {count}", "task",
-		"If an operator is named, the stack shows where its function hangs. Fix the function or give its calls a timeout, because a restart will meet " +
-			"the same record again. If the stack ends in a store, or no operator is named, check the disk and the brokers."},
+		"If an operator is named, the stack shows where its function hangs. Fix the function or give its calls a timeout, because a restart will hit the same record again. If the stack ends in a store, or no operator is named, check the disk and the brokers."},
 	{StuckCalls, Critical, "Operator {subject} has a call that keeps failing or doesn't return in {count}", "task",
 		"Check the service that the operator calls. No records are lost, and the operator will retry by itself."},
-	{StuckInput, Critical, "Records wait in {count} of topic {subject} and are not processed", "partition",
+	{StuckInput, Critical, "Records are waiting unprocessed in {count} of topic {subject}", "partition",
 		"`leat app describe` shows what the records are waiting for. If it is an open transaction, stop its producer or run `leat txn abort`."},
 	{StuckSink, Critical, "Sink {subject} cannot write", "",
 		"Check the target system. No records are lost, and the sink will retry by itself."},
@@ -131,16 +131,12 @@ var ProblemKinds = []ProblemKind{
 		"Check that its producers are running, write to the right topic, and haven't changed their keys or values. " +
 			"If an entity rejects too many commands, its page in the console shows the reasons. If the measured value is normal, change the `Expect` call."},
 	{MissingField, Warning, "The records of topic {subject} lack a field that the program reads", "",
-		"The app computes with a zero in its place. If the field is optional, add `omitempty` to its `json` tag. Otherwise correct the tag or the producer. " +
-			"That won't repair past results. To recompute them, give the struct a field with `omitempty` for each name, use whichever is set, " +
-			"and raise the `topology.Version` of the operator that uses it."},
+		"The app uses the zero value instead. If the field is optional, add `omitempty` to its `json` tag. Otherwise correct the tag or the producer. That won't repair past results. To recompute them after a rename, give the struct one `omitempty` field for the old name and one for the new name. Use whichever is set, and raise the `topology.Version` of the operator that reads them."},
 	{ExpiredResults, Warning, "Topic {subject} is about to delete {count} that the app has just written", "result",
 		"Retention counts from a result's event time. Raise the topic's `retention.ms` with `leat topic alter`, " +
 			"or set `message.timestamp.type=LogAppendTime`. If the results are already gone, reprocess their input."},
 	{MisplacedKeys, Warning, "Topic {subject} has keys in unexpected partitions", "",
-		"A producer uses a different partitioner, so joins miss matches or a key's state is split between tasks. " +
-			"Add `PartitionedBy` to the topic's `From`, with `topology.OtherHash` if its producers disagree. " +
-			"The deploy will rebuild the affected stores. Check it with `--plan` first, because an affected table may need a new output topic."},
+		"A producer uses a different partitioner, so joins miss matches or a key's state is split between tasks. Add `PartitionedBy` to the topic's `From`. If the producers don't all use the same partitioner, pass `topology.OtherHash`. The deploy will rebuild the affected stores. Check it with `--plan` first, because an affected table may need a new output topic."},
 	{ImplausibleTime, Warning, "Source {subject} has implausible event times", "",
 		"Correct the producer or the `EventTime` function. If you change the function, raise the `Version` of the downstream windows and joins to rebuild them."},
 	{StuckTime, Warning, "Event time has stopped advancing for {subject} in {count}", "partition",
@@ -166,7 +162,7 @@ var ProblemKinds = []ProblemKind{
 	{RecordsLackKey, Warning, "Operator {subject} has dropped {count} without a key", "record",
 		"Set a key in the producer, or use `GroupBy`."},
 	{LateSamples, Warning, "Rollup {subject} has received {count}", "late sample",
-		"Increase `grace` for senders that pause, `silence` if they were already behind, or `max_delay` for senders that are far behind."},
+		"If a sender pauses, increase `grace`. If it was already behind when it paused, increase `silence`. If it is far behind, increase `max_delay`."},
 	{CollidingSamples, Warning, "Rollup {subject} has dropped {count} that conflicted with others in the same series", "sample",
 		"Give each sender a unique label, such as `instance`. For replicas, set `replica_label` and check their clocks. " +
 			"If there is only one sender, make it send one request at a time. If the series isn't a counter, use other outputs."},
@@ -192,18 +188,18 @@ var ProblemKinds = []ProblemKind{
 		"The table's rows are newer than these records. If the rows also apply to older records, read them with `LoadFirst` into an unversioned table. " +
 			"Then run `leat app reset`, which will process all input again. `LoadFirst` has no effect on a topic that the app has already read, not even in a rebuild."},
 	{UnmatchedRule, Hint, "Rollup rule {subject} matches no series", "",
-		"This is normal for a rule about rare events, such as errors. Otherwise, correct the rule or the sender. " +
-			"To get an alert, expect the rule's results with `RecordsEvery`, or with `absent_over_time` in Prometheus."},
+		"This is normal for a rule about rare events, such as errors. Otherwise, correct the rule or the sender. To be alerted when the rule has no results, declare a `RecordsEvery` expectation, or use `absent_over_time` in Prometheus."},
 	{DelayedRollup, Hint, "Rollup {subject} is holding back results for a sender that is more than five minutes behind", "",
 		"This is normal while a sender catches up. Otherwise, correct the sender's clock or lower `max_delay`."},
 	{HotKeyProblem, Hint, "Operator {subject} has a hot key", "",
 		"One task processes all of a key's records, so more processes won't help. If the app can't keep up, choose a finer key or aggregate in two steps."},
 }
 
-// Explain returns problems for people, the most urgent first. It adds up those with the same kind and subject, which come from
-// different tasks or processes.
+// Explain prepares problems for display, most urgent first. If several tasks or processes report the same kind and
+// subject, it merges their reports.
 //
-// It takes Severity, Title and Next only from [ProblemKinds], so that a process cannot suggest commands to an operator.
+// Severity, Title and Next always come from [ProblemKinds], so a malicious process can't suggest commands to an
+// administrator.
 func Explain(problems []Problem) []Problem {
 	sorted := slices.Clone(problems)
 	slices.SortStableFunc(sorted, func(a, b Problem) int {
@@ -237,7 +233,7 @@ var AddCheck func(app any, check func() []Problem)
 // IsKind reports whether there is such a kind of problem.
 func IsKind(kind string) bool { return rankOf(kind) < len(ProblemKinds) }
 
-// rankOf returns the index in ProblemKinds, or its length for a kind of another release.
+// rankOf returns a kind's index in ProblemKinds, or len(ProblemKinds) if this release doesn't know the kind.
 func rankOf(kind string) int {
 	if i := slices.IndexFunc(ProblemKinds, func(k ProblemKind) bool { return k.Kind == kind }); i >= 0 {
 		return i
@@ -246,7 +242,7 @@ func rankOf(kind string) int {
 }
 
 func explain(p *Problem) {
-	k := ProblemKind{Severity: Warning, Title: fmt.Sprintf("A process reports a problem of the unknown kind %.50q", p.Kind), Next: "Read the log of the app."}
+	k := ProblemKind{Severity: Warning, Title: fmt.Sprintf("A process reports a problem of the unknown kind %.50q", p.Kind), Next: "Read the app's log."}
 	if i := rankOf(p.Kind); i < len(ProblemKinds) {
 		k = ProblemKinds[i]
 	}
@@ -265,7 +261,7 @@ func explain(p *Problem) {
 	p.Title = strings.NewReplacer("{count}", count, "{subject}", fmt.Sprintf("%.300s", p.Subject)).Replace(k.Title)
 }
 
-// Failing reports whether a part of the app makes no progress. The problems are a result of [Explain].
+// Failing reports whether any problem is critical. The problems must come from [Explain].
 func Failing(problems []Problem) bool { return len(problems) > 0 && problems[0].Severity == Critical }
 
 // WithholdDetails removes everything from problems that can show the contents of records.

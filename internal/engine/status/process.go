@@ -7,12 +7,14 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// Process is what the group of an app knows about a member. The member has chosen everything but App and Host.
+// Process describes a member of an app's group. All fields except App and Host are supplied by the member, and are
+// untrusted.
 type Process struct {
 	App  string `json:"app"`
 	ID   string `json:"id"`
 	Host string `json:"host"`
-	// Address is HOST:PORT of its query port, after [TLSPrefix] if that uses TLS. It is "" if there is none.
+	// Address is the query port's HOST:PORT, prefixed with [TLSPrefix] if the port uses TLS. It is "" if there is no
+	// query port.
 	Address  string         `json:"address,omitempty"`
 	Version  assign.Version `json:"version"`
 	Workers  int            `json:"workers"`
@@ -20,8 +22,8 @@ type Process struct {
 	Standbys []string       `json:"standbys"`
 }
 
-// ProcessOf reads the metadata of a member. There is none during a rebalance, and other releases may use another format. Then
-// the process has no address and no tasks.
+// ProcessOf decodes a group member's metadata. The metadata is missing during a rebalance, and another release may
+// use a different format. In both cases, the result has no address and no tasks.
 func ProcessOf(app string, m client.GroupMember) Process {
 	p := Process{App: app, ID: m.ID, Host: strings.TrimPrefix(m.Host, "/"), Tasks: []string{}, Standbys: []string{}}
 	if joined, err := assign.DecodeMember(m.Joined); err == nil {

@@ -1,5 +1,5 @@
-// Package status finds the processes of a stream app and asks their query ports. It defines the JSON of these ports,
-// which docs/operations/console.md describes, and how callers prove that they may use them.
+// Package status finds a stream app's processes and sends requests to their query ports. It defines the ports' JSON
+// responses and their authentication. See docs/operations/console.md.
 package status
 
 import (
@@ -26,12 +26,12 @@ const (
 // PortHeader is a header of all JSON responses. It distinguishes query ports from other servers.
 const PortHeader = "Leat-Query-Port"
 
-// Status is what one process of an app does. Counts begin with the start of the process. Rates are per second, over the last
-// five seconds.
+// Status describes what one of an app's processes is doing. Counts are totals since the process started. Rates are
+// per second, averaged over the last five seconds.
 type Status struct {
 	App     string `json:"app"`
 	Process string `json:"process"`
-	// State is the text of a stream.State.
+	// State is a stream.State as a string.
 	State  string `json:"state"`
 	Paused bool   `json:"paused"`
 	// Withheld reports that keys and the texts of errors are left out, see [Status.Withhold].
@@ -41,25 +41,26 @@ type Status struct {
 	Problems      []Problem       `json:"problems"`
 	CatchUp       *report.CatchUp `json:"catch_up,omitempty"`
 	Rebuild       *report.Rebuild `json:"rebuild,omitempty"`
-	// SinkLag is the number of offsets that wait for the targets of sinks.
+	// SinkLag is the number of offsets that sinks have yet to write to their targets.
 	SinkLag int64 `json:"sink_lag,omitempty"`
 	Graph
 	Tasks []Task           `json:"tasks"`
 	Plan  *deploy.Manifest `json:"plan"`
 }
 
-// Graph is a topology with its figures, for one process or for all.
+// Graph is a topology with statistics, for one process or for the whole app.
 type Graph struct {
 	Operators []Operator `json:"operators"`
 	Edges     []Edge     `json:"edges"`
 	Sources   []Source   `json:"sources"`
 	Stores    []Store    `json:"stores"`
-	// Topics are all topics that the app reads or writes, with the internal ones. DeadLetters are some of them.
+	// Topics lists every topic that the app reads or writes, including internal ones. DeadLetters lists the dead-letter
+	// topics among them.
 	Topics      []string `json:"topics"`
 	DeadLetters []string `json:"dead_letter_topics"`
 }
 
-// Operator is an operator with its figures.
+// Operator describes an operator and its statistics.
 type Operator struct {
 	Name            string `json:"name"`
 	KindLabel       string `json:"kind"`
@@ -75,9 +76,9 @@ type Operator struct {
 	// Joins is set for the join of a stream. Unmatched is the part of Out that a left or outer join has emitted without a match.
 	Joins     bool   `json:"joins,omitempty"`
 	Unmatched uint64 `json:"unmatched,omitempty"`
-	// Expectations are those that the topology declares for it, as text.
+	// Expectations describes the expectations that the topology declares for the operator.
 	Expectations []string `json:"expectations,omitempty"`
-	// Busy is the estimated number of seconds that it works each second.
+	// Busy is the operator's estimated processing time, in seconds per second.
 	Busy float64 `json:"busy"`
 	// Dropped counts records by plan.DropReason, including the late ones.
 	Dropped map[string]uint64 `json:"dropped,omitempty"`
@@ -93,7 +94,7 @@ type Operator struct {
 	Decisions []DecisionRate `json:"decisions,omitempty"`
 }
 
-// HotKey is a key with its estimated share, from 0 to 1, of the recent input of an operator.
+// HotKey is a frequent key. Share estimates its fraction of the operator's recent input, from 0 to 1.
 type HotKey struct {
 	Key   string  `json:"key"`
 	Share float64 `json:"share"`
@@ -103,8 +104,8 @@ type HotKey struct {
 type Edge struct {
 	From string `json:"from"`
 	To   string `json:"to"`
-	// Carries is the operator whose results pass the edge. That is To for branches and other side outputs, and "" if To only
-	// looks up rows of From.
+	// Carries names the operator whose results flow along the edge, which is normally From. It is To for branches and
+	// other side outputs, and "" if To only looks up rows in From.
 	Carries string `json:"carries,omitempty"`
 }
 
@@ -115,10 +116,10 @@ type Source struct {
 	Lag      int64  `json:"lag"`
 }
 
-// Store is a store with the figures of all its partitions.
+// Store describes a store, with statistics summed over its partitions.
 type Store struct {
 	Name string `json:"name"`
-	// Kind is the text of a state.Kind.
+	// Kind is a state.Kind as a string.
 	Kind        string `json:"kind"`
 	KeyFormat   string `json:"key_format"`
 	ValueFormat string `json:"value_format"`
@@ -147,7 +148,7 @@ type Task struct {
 	// Restored and ToRestore count changelog offsets. They are equal at the end of a restore.
 	Restored  int64 `json:"restored,omitempty"`
 	ToRestore int64 `json:"to_restore,omitempty"`
-	// Failure is the last of Attempts consecutive errors.
+	// Failure is the task's latest error. Attempts counts its consecutive failures.
 	Failure  string `json:"failure,omitempty"`
 	Attempts int    `json:"attempts,omitempty"`
 }
@@ -193,9 +194,10 @@ type Sample struct {
 // Rows is a page of the rows of a store.
 type Rows struct {
 	Rows []Row `json:"rows"`
-	// Slices is set if the rows are not windows, but the slices of time from which these are merged.
+	// Slices is set if each row is a time slice rather than a whole window. Windows are computed by merging slices.
 	Slices bool `json:"slices,omitempty"`
-	// Next is the parameter "cursor" for the next page, or "" at the end. A page before the end can be empty.
+	// Next is the "cursor" parameter for the next page, or "" on the last page. A page can be empty even if more pages
+	// follow.
 	Next string `json:"next,omitempty"`
 }
 

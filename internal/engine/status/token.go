@@ -12,14 +12,16 @@ import (
 	"time"
 )
 
-// Any member of a group can publish any address, so Leat never sends the token. It sends
+// Any group member can publish any address, so Leat never sends the token itself. Instead it sends
 //
 //	Authorization: Leat <seconds since the epoch> <SHA-256 of the body> <HMAC-SHA256>
 //
-// The HMAC covers the address that the caller has dialed. A process accepts only its own, so the receiver of a request cannot
-// use it anywhere else. The hash lets a process reject a request before it reads the body.
+// The HMAC covers the address that the caller dialed. A process accepts only signatures for its own address, so
+// whoever receives a request can't replay it elsewhere. Because the header includes the body's hash, a process can
+// check the signature before reading the body.
 
-// MinTokenLength is the minimum length of a token in bytes. The receiver of a signature could guess a short one.
+// MinTokenLength is the minimum token length in bytes. Anyone who receives a signature could brute-force a shorter
+// token.
 const MinTokenLength = 16
 
 // maxClockSkew is how far the time of a signature may be from the clock of the process.
@@ -35,9 +37,9 @@ func signature(token, address string, r *http.Request, bodyHash string, at int64
 
 func hashOf(b []byte) string { return fmt.Sprintf("%x", sha256.Sum256(b)) }
 
-// Verify returns an error unless a request is signed with the token for the process at address, HOST:PORT. It also accepts the
-// token itself as "Bearer <token>", from callers that choose the address themselves. It replaces the body of r, whose size the
-// caller must limit.
+// Verify returns an error unless r was signed with the token for the given HOST:PORT address. It also accepts "Bearer
+// <token>", for callers that trust the address. Verify reads and replaces r.Body, so the caller must limit the body's
+// size.
 func Verify(r *http.Request, token, address string, now time.Time) error {
 	header := r.Header.Get("Authorization")
 	if given, ok := strings.CutPrefix(header, "Bearer "); ok && hmac.Equal([]byte(given), []byte(token)) {
@@ -49,7 +51,7 @@ func Verify(r *http.Request, token, address string, now time.Time) error {
 		return errToken
 	}
 	if skew := now.Sub(time.Unix(at, 0)).Abs(); skew > maxClockSkew {
-		return fmt.Errorf("the time of the request differs by %v from that of the process: set the clocks", skew.Round(time.Second))
+		return fmt.Errorf("the request's time differs by %v from the process's clock: synchronize the clocks", skew.Round(time.Second))
 	}
 	body, err := io.ReadAll(r.Body)
 	if err != nil || hashOf(body) != bodyHash {

@@ -12,13 +12,13 @@ import (
 type Watermark struct {
 	// Time is zero until all partitions have had a record or are idle.
 	Time time.Time `json:"time,omitzero"`
-	// Partition is that of the task.
+	// Partition is the partition of the task that is furthest behind.
 	Partition int32 `json:"partition"`
-	// Writer is the partition of the earlier task for which it waits behind a repartition topic, or -1.
+	// Writer is the partition of the upstream task that holds back a repartition topic's watermark, or -1.
 	Writer int32 `json:"writer"`
-	// Needed reports whether results depend on it, in this operator or a later one.
+	// Needed reports whether this operator or a downstream one needs the watermark to produce results.
 	Needed bool `json:"needed"`
-	// Idle reports whether all partitions that feed the operator are idle. Time is then the greatest one of all tasks.
+	// Idle reports whether all partitions that feed the operator are idle. If so, Time is the maximum over all tasks.
 	Idle bool `json:"idle"`
 	// Behind reports whether the task does not run, or does not keep up with its input.
 	Behind bool `json:"behind"`
@@ -30,7 +30,7 @@ type Watermark struct {
 type Holder struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	// Behind reports whether the reason is the task that reads it. Otherwise the partition has no later records.
+	// Behind is true if the partition's task is lagging, and false if the partition simply has no newer records.
 	Behind bool `json:"behind"`
 }
 
@@ -52,8 +52,8 @@ func (o *Operator) AddWatermark(w Watermark) {
 	}
 }
 
-// replaces reports whether w decides the watermark of an operator rather than other, which can be nil. The rule is that of the
-// engine: the least time of the partitions that are not idle, or else the greatest time.
+// replaces reports whether w takes precedence over other, which may be nil. As in the engine, the earliest time among
+// the active partitions wins. If all partitions are idle, the latest time wins.
 func (w *Watermark) replaces(other *Watermark) bool {
 	switch {
 	case other == nil:
@@ -88,10 +88,11 @@ func (g *Graph) Watermark() time.Time {
 	return cmp.Or(awaited, latest)
 }
 
-// FindHolders sets HeldBy in the watermarks that are needed. The graph must have the figures of all tasks.
+// FindHolders sets HeldBy in every watermark that results depend on. The graph must include the statistics of all
+// tasks.
 //
-// The holder is the slowest partition of the topics in front of an operator. If that is a repartition topic whose reader keeps
-// up, the reader only waits for its writers, so the search continues in front of them.
+// The holder is the slowest partition upstream of the operator. If that partition is in a repartition topic and its
+// reader is keeping up, the delay comes from the topic's writers, so the search continues upstream of them.
 func (g *Graph) FindHolders() {
 	s := holderSearch{operators: map[string]*Operator{}, topics: map[string]string{}, inputs: map[string][]string{}, before: map[string]*Operator{}}
 	for i := range g.Operators {
@@ -112,12 +113,12 @@ func (g *Graph) FindHolders() {
 	}
 }
 
-// holderSearch has the parts of a graph by the name of their operator.
+// holderSearch indexes a graph by operator name.
 type holderSearch struct {
 	operators map[string]*Operator
 	topics    map[string]string
 	inputs    map[string][]string
-	// before has the results of slowestBefore.
+	// before caches the results of slowestBefore.
 	before map[string]*Operator
 }
 
@@ -143,7 +144,7 @@ func (s *holderSearch) holder(operator string) (h *Holder) {
 	return h
 }
 
-// slowestAt returns the operator if it reads a topic, and otherwise the slowest such operator in front of it, or nil.
+// slowestAt returns the named operator if it is a source. Otherwise it returns the slowest upstream source, or nil.
 func (s *holderSearch) slowestAt(operator string) *Operator {
 	if o := s.operators[operator]; s.topics[operator] != "" && o != nil && o.Watermark != nil {
 		return o

@@ -3,10 +3,10 @@ package symptom
 import "time"
 
 const (
-	// fewestLost is the number of records that an operator must lose before that can be more than a few bad ones.
+	// fewestLost is the minimum number of lost records to report. Anything less could be just a few bad records.
 	fewestLost = 20
-	// The operator loses nearly all records if it keeps at most one in keptAtMost. From then on, it has to keep more than one in recovered, so that
-	// a share near the limit does not make the problem flap.
+	// The problem begins when an operator keeps at most one record in keptAtMost. It ends when the operator keeps more
+	// than one in recovered. The gap prevents flapping.
 	keptAtMost, recovered = 10, 2
 )
 
@@ -18,17 +18,19 @@ type Losses struct {
 	// got and lost count the records of the present period, which began at since.
 	got, lost uint64
 	since     time.Time
-	// carried is how far the previous period's losses exceeded its input. A loss is counted at once, but its input a moment
-	// later, so the two can fall into different periods.
+	// carried is the amount by which the previous period's losses exceeded its input. A record is counted as lost
+	// slightly before it is counted as input, so the two counts can fall into different periods.
 	carried uint64
-	// periods is the number of consecutive periods in which nearly all were lost. inRow counts those records, the last of which came at lastAt.
+	// periods counts the consecutive periods in which nearly all records were lost. inRow counts the records lost in
+	// those periods, and lastAt is the time of the latest loss.
 	periods int
 	inRow   uint64
 	lastAt  time.Time
 }
 
-// Observe takes the numbers of records that the operator has got and lost since the last call. It returns the number of lost records if
-// nearly all have been lost for a patience, and otherwise 0. One batch of bad records is not enough, however large it is.
+// Observe adds the numbers of records received and lost since the last call. If the operator has been losing nearly
+// all records for at least patience, it returns the number lost. Otherwise it returns 0. A single batch of bad
+// records is never enough, however large it is.
 func (l *Losses) Observe(now time.Time, patience time.Duration, got, lost uint64) uint64 {
 	if l.got == 0 && l.lost == 0 {
 		l.since = now

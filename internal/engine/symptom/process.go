@@ -9,9 +9,9 @@ import (
 
 // Process is the state of a process at one moment.
 type Process struct {
-	// Joining is set while it connects, and while its group assigns the tasks.
+	// Joining is set while the process is connecting or its group is assigning tasks.
 	Joining bool
-	// Resting is set while its tasks are known not to run, as after a pause.
+	// Resting is set while the tasks aren't expected to run, for example during a pause.
 	Resting bool
 	// Paused is set if the program has paused the tasks.
 	Paused bool
@@ -25,7 +25,7 @@ type Process struct {
 	Offsets Offsets
 }
 
-// Offsets is what the cluster has said about the input of an app. It comes from the cluster, because a task that is stuck can say nothing.
+// Offsets holds an app's input offsets. They are read from the cluster, because a stuck task can't report its own.
 type Offsets struct {
 	// At is the time of the measurement. Err is the error of a later attempt, or "".
 	At  time.Time
@@ -36,8 +36,9 @@ type Offsets struct {
 
 // Partition is the progress of a reader in a partition.
 type Partition struct {
-	// End is the end of the log with all open transactions, or negative if the partition has no leader. Stable is where the first of these
-	// transactions begins. Lag is the number of offsets before End that the reader has not committed.
+	// End is the log's end offset, including open transactions. It is negative if the partition has no leader. Stable is
+	// the offset at which the first open transaction begins. Lag is the distance from the reader's committed offset to
+	// End.
 	End, Stable, Lag int64
 }
 
@@ -47,11 +48,11 @@ func (p Partition) Done() int64 { return p.End - p.Lag }
 // Task is a task that belongs to a process.
 type Task struct {
 	ID plan.TaskID
-	// Topics are those that it reads.
+	// Topics lists the topics that the task reads.
 	Topics   []string
 	Restores []report.RestoreHealth
 	Failure  *report.FailureHealth
-	// Standing is the last one that its worker has given, or nil until the task runs. Standings counts them.
+	// Standing is the worker's latest report on the task, or nil until the task runs. Standings counts the reports.
 	Standing  *Standing
 	Standings int64
 	// Trace is nil unless the worker is running this task at the moment. Calling it briefly stops all goroutines.
@@ -64,16 +65,17 @@ type Trace struct {
 	Stack string
 }
 
-// Standing is what a running task says about itself. A worker gives one at least once a second, unless something blocks it.
+// Standing is a running task's status report. Its worker publishes one at least once a second, unless the worker is
+// blocked.
 type Standing struct {
 	Inputs []Input
-	// Awaits is a topic that may still get earlier records, for which the next record waits, or "". Ahead is set if the task lets slower
-	// tasks catch up.
+	// Awaits names a topic that the task is waiting for because it may still deliver earlier records, or is "". Ahead is
+	// set if the task is waiting for slower tasks to catch up.
 	Awaits string
 	Ahead  bool
 	// Blocked is set if an operator takes no input until some of its calls have returned.
 	Blocked bool
-	// Backfills is set while the task passes the rows of its tables to new operators, which comes before its input.
+	// Backfills is set while the task feeds existing table rows to new operators. It reads no input until that is done.
 	Backfills bool
 	Calls     []Calls
 }
@@ -85,14 +87,14 @@ type Input struct {
 	Partition int32
 	// Operator is the name of the source.
 	Operator string
-	// Read is the offset up to which the task has taken records. Sorts is set if some of them wait for their turn, and Holds if further
-	// records have arrived.
+	// Read is the offset up to which the task has consumed records. Sorts is set if some consumed records are still
+	// buffered for ordering. Holds is set if more records have been fetched.
 	Read         int64
 	Sorts, Holds bool
-	// Inherited is the offset in the partition of the task from which a rescale has split this one.
+	// Inherited is the task's offset in the parent partition that it was split from by a rescale.
 	Inherited int64
-	// Timed is set if results wait for Watermark, and no earlier operator holds that back. Writer is the partition of the earlier task for
-	// which the watermark of a repartition topic waits, or -1.
+	// Timed is set if results depend on Watermark and no upstream operator holds it back. Writer is the partition of the
+	// upstream task that a repartition topic's watermark is waiting for, or -1.
 	Timed     bool
 	Watermark int64
 	Writer    int32
@@ -102,7 +104,8 @@ type Input struct {
 // Calls describes the calls of an operator that have no result yet. All attempts for a record are one call.
 type Calls struct {
 	Operator string
-	// Oldest is a number that identifies the oldest one. Timeout is that of its attempts, and Err the error of its last attempt, or "".
+	// Oldest identifies the oldest pending call. Timeout is that call's timeout per attempt, and Err is its latest error,
+	// if any.
 	Oldest  int64
 	Timeout time.Duration
 	Err     string

@@ -9,13 +9,14 @@ import (
 // A queue is stuck if work has waited in it for some time, and nothing has moved. It falls behind if its backlog keeps growing.
 type queue struct {
 	Stall
-	// waits reports whether there is work. moves is any number that changes with progress.
+	// waits reports whether the queue holds work. moves is any number that changes when the queue makes progress.
 	waits    bool
 	moves    int64
 	patience time.Duration
-	// others is such a number for the work that the queue lets go first, or 0.
+	// others tracks the progress of other work that this queue is yielding to, or is 0. A change also counts as progress.
 	others int64
-	// backlog is set for a partition. excused says that it may grow, because the records wait for their turn.
+	// backlog is set if the queue is a partition. excused means that the backlog is allowed to grow, because its records
+	// are being held back for ordering.
 	backlog *Partition
 	excused bool
 	// task is set if this is the queue of the task itself.
@@ -25,14 +26,14 @@ type queue struct {
 // history is what is known about a queue since it was last empty.
 type history struct {
 	moves, others int64
-	still         time.Duration // the time without a move
+	still         time.Duration // time since the last progress
 	trend         trend
 	behind        [len(scales)]bool
 	// hang is nil until a worker has been stuck in the task.
 	hang *hang
 }
 
-// observe takes the state of a queue after some more time, and reports whether it is stuck.
+// observe updates the history with the queue's current state, and reports whether the queue is stuck.
 func (h *history) observe(q *queue, elapsed time.Duration) bool {
 	h.still += elapsed
 	if q.moves != h.moves {
@@ -54,12 +55,13 @@ func (h *history) fallsBehind() bool {
 	return slices.Contains(h.behind[:], true)
 }
 
-// A backlog grows if its smallest size has risen over four consecutive periods. The smallest, because input often comes in bursts, and an
-// app keeps up if it has worked off each burst before the next one. Periods of one patience notice an overload soon, and those of ten
-// notice it if the bursts are minutes apart.
+// A backlog counts as growing if its minimum has risen over four consecutive periods. The minimum is used because
+// input often comes in bursts, and an app is keeping up as long as it clears each burst before the next. Short
+// periods (30 seconds by default) detect an overload quickly. Long periods (five minutes) detect it even if the
+// bursts are minutes apart.
 const (
 	periods = 4
-	// These are numbers of samples.
+	// Period lengths, in samples.
 	shortPeriod = 3
 	longPeriod  = 10 * shortPeriod
 )
@@ -90,12 +92,13 @@ func (t trend) old() bool {
 	return len(t) > shortPeriod && t[len(t)-1].done() < t[len(t)-1-shortPeriod].end
 }
 
-// grows reports whether the backlog has grown although the reader has advanced in each period. A reader with rarer steps, such as a sink
-// with slow writes, needs several of them to reach its usual lag.
+// grows reports whether the backlog has grown even though the reader advanced in every period. A reader that advances
+// less often, such as a sink with slow writes, needs several steps just to reach its normal lag.
 //
-// The samples can miss the moment at which the backlog is smallest. If a sink writes every 25 seconds, the smallest sample of a period
-// rises and falls by what arrives between two samples, although the sink keeps up. So the growth must be more than that. It is measured from
-// the second period, because the first one can be the start, at which there was no backlog yet.
+// Sampling can miss the moment when the backlog is smallest. If a sink writes every 25 seconds and keeps up, a
+// period's minimum still fluctuates by the number of records that arrive between two samples. The growth must exceed
+// that number. It is measured from the second period, because the first may include the app's start, when there was
+// no backlog.
 func (t trend) grows(scale int) bool {
 	period := scales[scale]
 	if len(t) < periods*period {
@@ -126,7 +129,7 @@ func (t trend) grows(scale int) bool {
 	return 2*excused < periods*period && leasts[periods-1]-leasts[1] > betweenSamples
 }
 
-// shrinks reports whether the backlog is smaller than in all of some samples before.
+// shrinks reports whether the backlog is now smaller than in each of the given number of preceding samples.
 func (t trend) shrinks(samples int) bool {
 	now := t[len(t)-1]
 	earlier := t[max(0, len(t)-1-samples) : len(t)-1]

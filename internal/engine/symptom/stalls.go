@@ -14,26 +14,26 @@ import (
 // Place says where work waits.
 type Place uint8
 
-// The places. The comments name the subject of their stalls.
+// The places in which work can wait. Each comment says what [Stall.Subject] holds for that place.
 const (
 	InProcess Place = iota // none: the process waits for its cluster or its group
 	InFailure              // none: a task waits for its next attempt
 	InTask                 // the operator that hangs, or none if a task does not start or waits for its worker
-	InInput                // the topic, of a task or a global table
+	InInput                // the topic that a task or a global table reads
 	InCalls                // the operator
 	InSink                 // the sink
-	InTime                 // the source, whose watermark stands still
+	InTime                 // the source whose watermark has stopped
 	InPause                // the topic, whose records wait for the program to resume
 	InDeploy               // none: the process waits for another version to stop
 )
 
-// Stall is work that does not advance, or not fast enough.
+// Stall describes work that is stuck or can't keep up.
 type Stall struct {
 	Place   Place
 	Subject string
 	// Behind is set if the work advances, but falls further and further behind.
 	Behind bool
-	// Why says for what it waits, with the last error if there is one.
+	// Why explains what the work is waiting for, including the last error if there is one.
 	Why string
 	// Stack is the stack trace of a worker that is stuck in this task, or "".
 	Stack string
@@ -42,17 +42,18 @@ type Stall struct {
 	partition int32
 }
 
-// NoTask is the task of a [Stall] that belongs to none.
+// NoTask is the value of [Stall.Task] if the stall doesn't belong to a task.
 var NoTask = plan.TaskID{SubTopology: -1}
 
-// offsetsLast is how long a measurement of the offsets counts. An app that rests measures them every five seconds.
+// offsetsLast is how long an offset measurement stays valid. An idle app measures every five seconds.
 const offsetsLast = 10 * time.Second
 
 // Limits say how long work may wait.
 type Limits struct {
 	// Patience is usually [DefaultPatience].
 	Patience time.Duration
-	// Commit, Session and Idle are waits that the program has asked for: its commit interval, its session timeout and its idle time.
+	// Commit, Session and Idle are the configured commit interval, session timeout and idle timeout. Waits of these
+	// lengths are expected.
 	Commit, Session, Idle time.Duration
 }
 
@@ -63,10 +64,10 @@ type Stalls struct {
 	longestWindow time.Duration
 
 	observed, sampled time.Time
-	queues            map[Stall]*history // by the stall without its explanation
-	topics            map[string]*trend  // of the whole app
-	// catchesUp says, for each scale, whether the app works off the backlog of a topic. It then moves those records to its repartition
-	// topics and sinks, and lets newer input wait.
+	queues            map[Stall]*history // keyed by the stall without its explanation
+	topics            map[string]*trend  // backlogs across the whole app
+	// catchesUp reports, for each scale, whether the app is working through a topic's backlog. Other backlogs may grow
+	// meanwhile, because the records move on to repartition topics and sinks, and newer input has to wait.
 	catchesUp [len(scales)]bool
 	arrivals  map[Stall]arrival
 
@@ -76,13 +77,13 @@ type Stalls struct {
 	forTransactions time.Duration
 }
 
-// arrival is the offset up to which a source is read, and the time at which that was new.
+// arrival records a source's read offset and when it last changed.
 type arrival struct {
 	read int64
 	at   time.Time
 }
 
-// NewStalls returns the Stalls of a process that runs a plan.
+// NewStalls returns a stall detector for a process that runs the plan p.
 func NewStalls(p *plan.Physical, limits Limits) *Stalls {
 	s := &Stalls{limits: limits, topics: map[string]*trend{}, transactions: transactions{patience: limits.Patience}}
 	for _, sub := range p.SubTopologies {
@@ -100,7 +101,7 @@ func NewStalls(p *plan.Physical, limits Limits) *Stalls {
 	return s
 }
 
-// Interval returns the time between two calls of Observe.
+// Interval returns how often Observe should be called.
 func (s *Stalls) Interval() time.Duration { return s.limits.Patience / 30 }
 
 // Observe takes the state of the process, and returns its stalls.
@@ -148,7 +149,8 @@ func (s *Stalls) Observe(now time.Time, p *Process) (stalls []Stall) {
 			stalls = append(stalls, q.Stall)
 		}
 	}
-	// A task that is opened again and again, and never commits, must not begin with a clean record each time.
+	// Keep an input's history while its task reopens. Otherwise a task that keeps reopening without committing would
+	// never look stuck.
 	opening := map[plan.TaskID]bool{}
 	for _, t := range p.Tasks {
 		opening[t.ID] = t.Standing == nil && len(t.Restores) == 0 && !p.Resting
@@ -162,8 +164,8 @@ func (s *Stalls) Observe(now time.Time, p *Process) (stalls []Stall) {
 	return stalls
 }
 
-// openTransactions returns the offsets at which transactions of other programs are open. A global table does not know why it waits, so
-// that may always be the reason.
+// openTransactions returns the offsets at which other programs have open transactions. A global table can't tell why
+// it is waiting, so any lag there is treated as an open transaction.
 func (s *Stalls) openTransactions(now time.Time, p *Process) map[inputPartition]int64 {
 	open := map[inputPartition]int64{}
 	for _, topic := range s.inputs {
@@ -226,9 +228,9 @@ func (s *Stalls) queuesOf(now time.Time, p *Process) []queue {
 	}
 	current := now.Sub(p.Offsets.At) < offsetsLast
 	own := queue{Stall: Stall{Place: InProcess, Task: NoTask}, waits: p.Joining || (len(p.Tasks) > 0 && !current), moves: loaded, patience: patience + s.limits.Session}
-	own.Why = withError("it cannot read the offsets of the app from the cluster", p.Offsets.Err)
+	own.Why = withError("it cannot read the app's offsets from the cluster", p.Offsets.Err)
 	if p.Joining {
-		own.Why = withError("it has not got its tasks from the group", p.Offsets.Err)
+		own.Why = withError("the group has not assigned its tasks yet", p.Offsets.Err)
 	}
 	if p.Joining && len(queues) > 0 { // it loads its global tables first
 		own.patience += s.forTransactions
@@ -303,7 +305,8 @@ func (o *Offsets) done(t *Task) (sum int64) {
 	return sum
 }
 
-// failingPatience is the patience with work that is known to fail. A single error that the next attempt cures is no problem.
+// failingPatience returns how long work may keep failing before it is reported. It is long enough to ignore a single
+// error that a retry fixes.
 func (s *Stalls) failingPatience() time.Duration { return s.limits.Patience / 6 }
 
 func (s *Stalls) ofFailure(now time.Time, t *Task, offsets *Offsets) queue {
@@ -315,18 +318,19 @@ func (s *Stalls) ofFailure(now time.Time, t *Task, offsets *Offsets) queue {
 	return q
 }
 
-// ofWorker is the queue of the task itself, which always has work: to start, and then to give its standing.
+// ofWorker returns the queue for the task itself. This queue always has work: the task must first start, and then
+// keep reporting its [Standing].
 func (s *Stalls) ofWorker(t *Task) queue {
 	q := queue{Stall: Stall{Place: InTask, Task: t.ID}, waits: true, moves: t.Standings, patience: s.limits.Patience + s.limits.Commit}
 	q.task = t
-	why := "waits for its worker, which is busy with another task, or waits for the cluster or the disk to take a commit"
+	why := "waits for its worker, which is busy with another task or is waiting for the cluster or the disk to finish a commit"
 	switch incomplete := slices.IndexFunc(t.Restores, func(r report.RestoreHealth) bool { return r.Restored < r.Total }); {
 	case t.Standing != nil:
 	case incomplete >= 0:
 		r := t.Restores[incomplete]
 		why = fmt.Sprintf("waits for the changelog of store %q after %d of %d offsets: look for an open transaction or a partition without a leader", r.Store, r.Restored, r.Total)
-	case len(t.Restores) > 0: // that reports no progress, and takes minutes for a large store
-		why = "writes its restored stores to disk"
+	case len(t.Restores) > 0: // this step reports no progress, and takes minutes for a large store
+		why = "is writing its restored stores to disk"
 		q.patience = 20 * s.limits.Patience
 	default:
 		why = "waits for its committed offsets, its stores or its worker"
@@ -342,7 +346,7 @@ func (s *Stalls) ofWorker(t *Task) queue {
 func (s *Stalls) ofCalls(t *Task) (queues []queue) {
 	for _, c := range t.Standing.Calls {
 		q := queue{Stall: Stall{Place: InCalls, Subject: c.Operator, Task: t.ID}, waits: true, moves: c.Oldest, patience: s.limits.Patience}
-		q.Why = withError(fmt.Sprintf("task %s repeats a call", t.ID), c.Err)
+		q.Why = withError(fmt.Sprintf("task %s keeps retrying a call", t.ID), c.Err)
 		if c.Err == "" {
 			q.patience = max(c.Timeout, q.patience+c.Timeout) // the sum can overflow
 			q.Why = fmt.Sprintf("a call of task %s ignores its timeout of %v: return when the context ends", t.ID, c.Timeout)
@@ -352,13 +356,14 @@ func (s *Stalls) ofCalls(t *Task) (queues []queue) {
 	return queues
 }
 
-// ofInput is the queue of a source partition. What counts as its progress depends on what its records wait for. If that is another queue,
-// only that one is stuck. done has the progress of the task, and everything that of the app.
+// ofInput returns the queue for a source partition. If its records are waiting for another queue, only the other
+// queue should be reported, so what counts as progress depends on the reason for the wait. done measures the task's
+// progress, and everything measures the whole app's.
 func (s *Stalls) ofInput(t *Task, in Input, offsets Partition, done, everything int64) queue {
 	q := queue{
 		Stall: Stall{Place: InInput, Subject: in.Topic, Task: t.ID, partition: t.ID.Partition},
 		waits: offsets.Lag > 0 || offsets.End < 0, moves: offsets.Done() + in.Inherited, patience: s.limits.Patience + 2*s.limits.Commit + s.forTransactions,
-		// The app is not too slow for records that it may not read yet.
+		// Records blocked by an open transaction can't be read yet, so they don't count as backlog.
 		backlog: &Partition{End: offsets.Stable, Lag: max(0, offsets.Stable-offsets.Done())},
 	}
 	if !q.waits {
@@ -371,30 +376,31 @@ func (s *Stalls) ofInput(t *Task, in Input, offsets Partition, done, everything 
 		q.backlog = nil
 	case starves && !standing.Ahead:
 		q.excused = standing.Awaits != ""
-		if q.excused { // what it reads then waits in its sorter
+		if q.excused { // the task still reads records, but holds them in its sorter
 			q.others = in.Read
 		}
 	case standing.Blocked, standing.Backfills:
 		q.others = t.Standings
 		q.excused = standing.Backfills
 	case standing.Awaits != "", standing.Ahead, in.Sorts:
-		// Records can wait for their turn as long as the app gets or processes others, and then for the idle time.
+		// Records may be held back for ordering as long as the app receives or processes other records, plus the idle timeout.
 		q.others = everything
 		q.patience += s.limits.Idle
 		q.excused = standing.Awaits != "" || standing.Ahead
-		why = fmt.Sprintf("has records of partition %d that wait for their turn", t.ID.Partition)
+		why = fmt.Sprintf("is holding back records from partition %d to process them in order", t.ID.Partition)
 		if standing.Awaits != "" {
-			why += ", because topic " + standing.Awaits + " may get earlier ones"
+			why += ", because topic " + standing.Awaits + " may still receive earlier ones"
 		}
 	default: // another input can have the earlier records
 		q.others = done
-		why = fmt.Sprintf("has the records of partition %d from offset %d on, and does not get past them", t.ID.Partition, offsets.Done())
+		why = fmt.Sprintf("has fetched the records of partition %d from offset %d on, but is making no progress with them", t.ID.Partition, offsets.Done())
 	}
 	q.Why = t.explain(why)
 	return q
 }
 
-// ofTime is the queue of the windows that wait for the watermark of a source, while its records keep coming.
+// ofTime returns the queue for the windows that depend on a source's watermark. It is stuck if records keep arriving
+// but the watermark doesn't advance.
 func (s *Stalls) ofTime(now time.Time, t *Task, in Input, arrivals map[Stall]arrival) queue {
 	id := Stall{Place: InTime, Subject: in.Operator, Task: t.ID}
 	q := queue{Stall: id, moves: in.Watermark, patience: 2*s.limits.Patience + s.longestWindow + s.forTransactions}
@@ -410,20 +416,20 @@ func (s *Stalls) ofTime(now time.Time, t *Task, in Input, arrivals map[Stall]arr
 	if !q.waits {
 		return q
 	}
-	q.Why = fmt.Sprintf("partition %d of topic %s gets records, but has no event time yet", t.ID.Partition, in.Topic)
+	q.Why = fmt.Sprintf("partition %d of topic %s is receiving records, but has no event time yet", t.ID.Partition, in.Topic)
 	if in.Watermark >= 0 {
-		q.Why = fmt.Sprintf("partition %d of topic %s gets records, but its event time stays at %s", t.ID.Partition, in.Topic, plan.TimeText(in.Watermark))
+		q.Why = fmt.Sprintf("partition %d of topic %s is receiving records, but its event time stays at %s", t.ID.Partition, in.Topic, plan.TimeText(in.Watermark))
 	}
 	if time, offset := in.Times.Reached(); time == in.Watermark && time > now.UnixMilli() {
 		q.Why += fmt.Sprintf(", a time in the future from the record at offset %d", offset)
 	}
 	if in.Writer >= 0 {
-		q.Why += fmt.Sprintf("; it waits for partition %d of the input in front of it", in.Writer)
+		q.Why += fmt.Sprintf("; it waits for partition %d of the upstream input", in.Writer)
 	}
 	return q
 }
 
-// ofSink is the queue of a partition of a sink. A write may take a minute, which is its timeout.
+// ofSink returns the queue for a sink partition. Its patience allows for the one-minute write timeout.
 func (s *Stalls) ofSink(h report.SinkHealth) queue {
 	q := queue{
 		Stall: Stall{Place: InSink, Subject: h.Sink, Task: NoTask, partition: h.Partition},
@@ -468,7 +474,7 @@ func withError(why, err string) string {
 	return why + "; the last error: " + err
 }
 
-// reach returns about the length of the windows of an operator, or 0.
+// reach returns the approximate length of an operator's windows, or 0 if it has none.
 func reach(o *plan.Operator) time.Duration {
 	w := o.Windows
 	switch {

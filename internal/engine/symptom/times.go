@@ -7,10 +7,11 @@ import (
 )
 
 const (
-	// year is in milliseconds. Seconds since the epoch that are read as milliseconds lie in January 1970.
+	// year is one year in milliseconds. An event time below it is suspicious: Unix seconds that are misread as
+	// milliseconds fall in January 1970.
 	year = 365 * 24 * 3600 * 1000
-	// A single wrong time is a bad record. The times of a partition are implausible once the wrong ones outnumber the others by enoughDoubts,
-	// or if its first fewDoubts are all wrong.
+	// A single wrong time is just a bad record. A partition's times become implausible when the wrong ones outnumber the
+	// rest by enoughDoubts, or when its first fewDoubts records are all wrong.
 	fewDoubts    = 3
 	enoughDoubts = 10
 	mostDoubts   = 100
@@ -19,7 +20,8 @@ const (
 // Times compares the event times of a partition with the timestamps of its records. It needs no clock, so old records are as plausible
 // as new ones.
 type Times struct {
-	// AheadMS is the lead over its timestamp from which a time closes no windows, or 0.
+	// AheadMS is how far an event time may be ahead of its record's timestamp and still close windows. Zero means no
+	// limit.
 	AheadMS int64
 
 	records                int64
@@ -28,13 +30,14 @@ type Times struct {
 	reached, reachedBy     int64 // see Reached
 }
 
-// Reach notes that the record at an offset has moved the time of the partition.
+// Reach notes that the record at offset has advanced the partition time.
 func (t *Times) Reach(time, offset int64) {
 	t.reached = time
 	t.reachedBy = offset
 }
 
-// Reached returns the arguments of the last call of Reach. If that record is from the future, it makes the next ones late.
+// Reached returns the time and offset of the record that last advanced the partition time. If that time is in the
+// future, the following records will be late.
 func (t *Times) Reached() (time, offset int64) { return t.reached, t.reachedBy }
 
 // Add adds a record.

@@ -2,24 +2,27 @@ package symptom
 
 import "time"
 
-// These are numbers of patiences.
+// These durations are multiples of the patience. The comments assume the default of 30 seconds.
 const (
 	// usualTransaction is how long any transaction may stay open: two minutes, which is twice the default timeout of Kafka's clients.
 	usualTransaction = 4
-	// longestTransaction limits what earlier ones can teach: ten minutes.
+	// longestTransaction caps the allowance that is learned from earlier transactions: ten minutes.
 	longestTransaction = 20
-	// transactionsLast is how long that counts: two days, so that an import at night is remembered until the next one.
+	// transactionsLast is how long a slow transaction is remembered: two days, which spans the gap between nightly
+	// imports.
 	transactionsLast = 2 * 24 * 120
 )
 
-// transactions watches the open transactions in the inputs of an app, and says how much longer than usual its work may wait.
+// transactions tracks the open transactions in an app's inputs, and decides how much extra waiting they justify.
 //
-// A producer that commits every 45 seconds lets its readers wait that long, again and again, and nothing is wrong. Only time tells that from a
-// transaction that hangs. So work may wait for a transaction for two minutes, or for twice as long as an earlier one has needed to end.
+// A producer that commits every 45 seconds regularly makes its readers wait that long, and nothing is wrong. Only the
+// duration distinguishes such a transaction from a hung one. Work may therefore wait two minutes for a transaction,
+// or twice as long as an earlier transaction took.
 type transactions struct {
 	patience time.Duration
 	open     map[inputPartition]openTransaction
-	// longest is the longest time for which one was open until it ended, and endedAt the last time at which one of about that length did.
+	// longest is the duration of the longest finished transaction. endedAt is when a transaction of similar length last
+	// ended.
 	longest time.Duration
 	endedAt time.Time
 }
@@ -34,8 +37,8 @@ type openTransaction struct {
 	age    time.Duration
 }
 
-// observe takes the offsets at which transactions are open after some more time, and returns the time to add to a patience. That does not
-// shrink when a transaction ends, because its readers need a moment to show progress.
+// observe records the offsets of the currently open transactions, and returns the extra time to add to the patience.
+// The result doesn't shrink when a transaction ends, because its readers need a moment to show progress.
 func (t *transactions) observe(now time.Time, elapsed time.Duration, offsets map[inputPartition]int64) time.Duration {
 	if now.Sub(t.endedAt) > transactionsLast*t.patience {
 		t.longest = 0
@@ -58,7 +61,7 @@ func (t *transactions) observe(now time.Time, elapsed time.Duration, offsets map
 	}
 	t.open = open
 	learned := min(2*t.longest, longestTransaction*t.patience)
-	if t.longest < t.patience/3 { // an app that rests measures its offsets so rarely that any transaction can seem to last that long
+	if t.longest < t.patience/3 { // an idle app measures offsets so rarely that any transaction can appear to last this long
 		learned = 0
 	}
 	return max(learned, min(oldest, usualTransaction*t.patience))

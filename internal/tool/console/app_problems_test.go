@@ -222,7 +222,7 @@ func TestOverviewBeginsWithTheApps(t *testing.T) {
 		return len(d.Apps) == 2 && d.Apps[0].App == "billing" && d.Apps[0].State == "failing" && d.Apps[1].State == "running" &&
 			len(d.Problems) == 1 && strings.HasPrefix(d.Problems[0].Link, "/apps/billing")
 	})
-	if body := f.until("/", "Records wait in 1 partition"); !strings.Contains(body[:strings.Index(body, "Records wait")], `href="/apps/archive"`) {
+	if body := f.until("/", "Records are waiting unprocessed in 1 partition"); !strings.Contains(body[:strings.Index(body, "Records are waiting")], `href="/apps/archive"`) {
 		t.Errorf("the apps do not come before the problems: %s", body)
 	}
 }

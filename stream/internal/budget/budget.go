@@ -1,21 +1,21 @@
 // Package budget divides stream.Config.MemoryBytes among the parts of an app.
 //
-// Users cannot know how much a fetch buffer or a memtable needs, but they know the limit of their container. So they set one
-// number, and each part gets a fixed share of it:
+// Users can't know how much memory a fetch buffer or a memtable needs, but they do know their container's limit. So
+// they set one number, and each part gets a fixed share:
 //
-//	40 %   stores on disk: write buffers, open runs, and the sorting of spills
-//	10 %   write-back caches of operators, and partial aggregates
-//	10 %   records that wait for their turn in ordered operators
-//	 5 %   fetched records, at most 64 MiB; standbys and global tables get a quarter as much each
-//	 7.5 % records that are being produced
-//	 5 % uncommitted writes, and their copy during a commit; beyond that, a backlog postpones no commit
-//	the rest for the program itself, and garbage that waits for the collector
+//	40%   stores on disk: write buffers, open runs, and sorting spilled data
+//	10%   operators' write-back caches and partial aggregates
+//	10%   records that ordered operators are holding back
+//	 5%   fetched records, at most 64 MiB; standbys and global tables each get a quarter as much
+//	 7.5% records being produced
+//	 5%   uncommitted writes, and their copy during a commit; above this, a backlog can't postpone a commit
+//	rest  the program itself, and uncollected garbage
 //
-// Each part divides its share among its tasks or partitions, so it needs no more memory if there are more of them.
+// Each part divides its share among its tasks or partitions, so adding more of them doesn't increase memory use.
 //
-// The rejected alternative is one pool from which all parts take what they need. It would use the memory better. But a part
-// that waits for memory could then wait for a part that waits for it, for example a fetcher for a sorter that needs the next
-// watermark. Here an unused share is not lost either: the garbage collector runs less often.
+// A single shared pool would use memory more efficiently, but could deadlock. For example, a fetcher could wait for
+// memory held by a sorter, while the sorter waits for the fetcher's next watermark. An unused fixed share isn't
+// wasted either, because it lets the garbage collector run less often.
 package budget
 
 import (
@@ -33,7 +33,7 @@ const Smallest = 16 << 20
 // Stores returns the memory of all stores on disk.
 func (b Budget) Stores() int64 { return int64(b / 5 * 2) }
 
-// Cache returns the size of the caches of one of the tasks that a process owns.
+// Cache returns the cache size per task, given the tasks that the process owns.
 func (b Budget) Cache(p *plan.Physical, owned []plan.TaskID) int {
 	tasks := 0
 	for _, id := range owned {
@@ -44,7 +44,7 @@ func (b Budget) Cache(p *plan.Physical, owned []plan.TaskID) int {
 	return int(b/10) / max(1, tasks)
 }
 
-// Sorter returns the memory of one of the sorters of the tasks that a process owns.
+// Sorter returns the memory per sorter, given the tasks that the process owns.
 func (b Budget) Sorter(p *plan.Physical, owned []plan.TaskID) int {
 	sorters := 0
 	for _, id := range owned {
@@ -58,17 +58,17 @@ func (b Budget) Sorter(p *plan.Physical, owned []plan.TaskID) int {
 	return int(b/10) / max(1, sorters)
 }
 
-// Fetch returns the size of the records that are fetched ahead for all tasks. More than 64 MiB would not make them faster.
+// Fetch returns the size of the prefetch buffer that all tasks share. More than 64 MiB wouldn't make them faster.
 func (b Budget) Fetch() int { return int(min(b/20, 64<<20)) }
 
-// FetchCopies is Fetch for all standbys, and for all global tables.
+// FetchCopies returns the size of the prefetch buffer for standbys. Global tables get another buffer of the same size.
 func (b Budget) FetchCopies() int { return b.Fetch() / 4 }
 
-// Produce returns client.ProducerConfig.BufferBytes for each worker. A producer needs three times as much. The result is
-// at least one full batch.
+// Produce returns each worker's producer buffer size, which is at least one full batch. A producer's total memory use
+// is three times its buffer size.
 func (b Budget) Produce(workers int) int {
 	return int(min(max(b/40/Budget(workers), 1<<20), 32<<20))
 }
 
-// Uncommitted returns worker.Config.UncommittedBytes.
+// Uncommitted returns each worker's limit for uncommitted writes, in bytes.
 func (b Budget) Uncommitted(workers int) int { return int(b / 40 / Budget(workers)) }

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// checkInterval is the time between two updates of the limit of the garbage collector.
+	// checkInterval is how often the garbage collector's memory limit is updated.
 	checkInterval = 250 * time.Millisecond
 	// warnInterval is the time between two warnings that the budget is too small.
 	warnInterval = 10 * time.Minute
@@ -23,12 +23,12 @@ var enforced struct {
 	total int64
 }
 
-// Enforce makes the garbage collector keep the process within the budget until stop is called. By default, it lets the heap
-// grow to twice its live size.
+// Enforce makes the garbage collector keep the process within the budget until stop is called. Without a limit, the
+// collector lets the heap grow to twice its live size.
 //
-// A fixed limit would be dangerous. If the program needs more, for example for a large global table, the collector would run
-// all the time and take half of the processors. So the limit rises with the live memory, and a warning says so. If the
-// program has set a limit itself, as GOMEMLIMIT does, Enforce leaves it alone and only warns.
+// A fixed limit would be dangerous. If the program needed more, for example for a large global table, the collector
+// would run constantly and use half the CPU. So Enforce raises the limit along with the live heap, and logs a
+// warning. If the program has its own limit, such as GOMEMLIMIT, Enforce leaves it alone and only warns.
 func (b Budget) Enforce(log zerolog.Logger) (stop func()) {
 	adjust(int64(b))
 	done := make(chan struct{})
@@ -72,7 +72,7 @@ func adjust(change int64) (total, limit int64) {
 	return enforced.total, limit
 }
 
-// limitFor returns the limit of the garbage collector. It leaves room for garbage of a quarter of the live heap.
+// limitFor returns the garbage collector's memory limit. It allows at least 25% of the live heap for garbage.
 func limitFor(budget, live, overhead int64) int64 { return max(budget, live+live/4+overhead) }
 
 // inUse returns the size of the heap after the last collection, and the memory of the runtime that no collection frees.

@@ -22,14 +22,15 @@ var ownLimit = sync.OnceValue(func() int64 {
 	return 0
 })
 
-// defaultOf is Default for a limit of the garbage collector, or 0, and a root directory.
+// defaultOf derives the default budget from gcLimit, if it isn't 0, or else from the memory limits in /proc and /sys
+// under root.
 func defaultOf(gcLimit int64, root fs.FS) int64 {
 	machine, container := machineMemory(root), containerLimit(root)
 	budget := int64(1 << 30)
 	switch {
 	case gcLimit > 0:
 		budget = gcLimit
-	case container > 0 && (machine == 0 || container < machine): // cgroup v1 has a huge number instead of no limit
+	case container > 0 && (machine == 0 || container < machine): // cgroup v1 reports "no limit" as a huge number
 		budget = container / 3 * 2 // the rest is for the program's code, and for the page cache from which Badger reads
 	case machine > 0:
 		budget = machine / 4
@@ -47,8 +48,8 @@ func machineMemory(root fs.FS) int64 {
 	return 0
 }
 
-// containerLimit returns the lowest memory limit of the control group of the process and of its parents, or 0. A container
-// often sees its own group as the root, so groups whose directories are missing do not end the search.
+// containerLimit returns the lowest memory limit among the process's cgroup and its ancestors, or 0. A container
+// often sees its own cgroup as the root, so a missing directory doesn't end the search.
 func containerLimit(root fs.FS) (lowest int64) {
 	for line := range strings.Lines(read(root, "proc/self/cgroup")) {
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3) // number, controllers, group

@@ -25,7 +25,7 @@ type Requests[T any] struct {
 	done    sync.WaitGroup
 
 	mu      sync.Mutex
-	next    *result[T] // of the request that has not begun, or nil
+	next    *result[T] // for the request that hasn't started yet, or nil
 	running bool
 }
 
@@ -35,8 +35,9 @@ type result[T any] struct {
 	known chan struct{}
 }
 
-// New returns Requests that call request, with a pause of at least gap between two calls. The context of request ends with Close,
-// and not with that of a caller: others wait for the result, and a cancelled request would break a connection that they share.
+// New returns a Requests that calls request, pausing for at least gap between calls. Only Close cancels the context
+// passed to request. A single caller must not cancel it, because others are waiting for the result and share the
+// connection.
 func New[T any](gap time.Duration, request func(context.Context) (T, error)) *Requests[T] {
 	r := &Requests[T]{request: request, gap: gap}
 	r.ctx, r.stop = context.WithCancel(context.Background())

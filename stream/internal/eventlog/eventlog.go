@@ -39,7 +39,7 @@ type Log struct {
 
 func (l *Log) topic() string { return l.Entity.Name + entityinfo.EventsSuffix }
 
-// Each passes the events of a partition to a function, without the stray records.
+// Each calls each for every event in a partition. It skips duplicates and records that aren't events.
 func (l *Log) Each(ctx context.Context, p client.Partition, each func(*plan.Record) error) error {
 	var index catalog.Index
 	end, err := catalog.ReadCommitted(ctx, l.Client, p, 0, func(r *plan.Record) error { index.Add(r); return nil })
@@ -47,7 +47,7 @@ func (l *Log) Each(ctx context.Context, p client.Partition, each func(*plan.Reco
 		return err
 	}
 	if n := index.Records - index.Events; n > 0 {
-		l.Logger.Warn().Stringer("partition", p).Int64("records", n).Msg("leaving out records that are not events, or repeat the version of one")
+		l.Logger.Warn().Stringer("partition", p).Int64("records", n).Msg("leaving out records that are not events, or that repeat an event's version")
 	}
 	return offline.EachRecord(ctx, l.Client, p, 0, end, func(r *plan.Record) error {
 		if !index.Counts(r) {
@@ -57,8 +57,8 @@ func (l *Log) Each(ctx context.Context, p client.Partition, each func(*plan.Reco
 	})
 }
 
-// EachOwned passes the events of the keys that now belong to a partition to a function. It includes their events from
-// before any rescale, and keeps each key's events in order.
+// EachOwned calls each for every event whose key now belongs to p, including events from before a rescale. Each key's
+// events are delivered in order.
 func (l *Log) EachOwned(ctx context.Context, lineage checkpoint.Lineage, p client.Partition, each func(*plan.Record) error) error {
 	if len(lineage) == 0 {
 		return l.Each(ctx, p, each)
@@ -93,7 +93,7 @@ func (l *Log) Export(ctx context.Context, to io.Writer) (events int64, err error
 	for _, p := range partitions {
 		if err := l.Each(ctx, p, func(r *plan.Record) error {
 			line.Reset()
-			if json.Compact(&line, r.Value) != nil { // it only begins like an event, and an import will name it
+			if json.Compact(&line, r.Value) != nil { // invalid JSON is exported anyway; an import will report it
 				line.Write(bytes.ReplaceAll(r.Value, []byte("\n"), []byte(" ")))
 			}
 			events++
@@ -111,12 +111,13 @@ func (l *Log) Export(ctx context.Context, to io.Writer) (events int64, err error
 
 // history is what an import knows about the events of a key.
 type history struct {
-	// sums are the checksums of the events, by version. The first of them are stored, and the others are in the file.
+	// sums holds the events' checksums, by version. stored counts the events that are already in the topic. The rest are
+	// only in the file.
 	sums   []uint64
 	stored int64
-	// time is that of the last event.
+	// time is the last event's time.
 	time time.Time
-	// problem is why no event can be added to the stored ones, or nil.
+	// problem, if not nil, explains why the key's stored events can't be extended.
 	problem error
 }
 
@@ -141,7 +142,7 @@ func (l *Log) Import(ctx context.Context, lines io.ReadSeeker) (added int64, err
 			return 0, fmt.Errorf("nothing was imported, because app %q records the events: %w", last.App, err)
 		}
 	}
-	// This ends an earlier import, so that the topic does not change while it is read.
+	// Creating the writer fences any earlier import, so the topic won't change while it is read.
 	w, err := offline.NewWriter(ctx, l.Client, offline.WriterConfig{Codec: record.CodecSnappy, TransactionalID: name + "-import"})
 	if err != nil {
 		return 0, err
@@ -167,7 +168,7 @@ func (l *Log) Import(ctx context.Context, lines io.ReadSeeker) (added int64, err
 		_, err = catalog.Replace(ctx, l.Client, name, begun, catalog.Entry{App: last.App, Program: program})
 	}
 	if err != nil {
-		return 0, fmt.Errorf("the import is not complete, and the app does not start before that: run it again: %w", err)
+		return 0, fmt.Errorf("the import is not complete, and the app won't start until it is: run it again: %w", err)
 	}
 	if added > 0 {
 		l.warnIfSaga()
@@ -175,7 +176,7 @@ func (l *Log) Import(ctx context.Context, lines io.ReadSeeker) (added int64, err
 	return added, nil
 }
 
-// check reads the stored events and the lines. It returns the program for the next catalog entry.
+// check validates the file against the stored events. It returns the program description for the next catalog entry.
 func (im *importing) check(ctx context.Context, last catalog.Entry, lines io.ReadSeeker) (*catalog.Program, error) {
 	program, misread, err := (&catalog.Guard{Client: im.Client, Entity: im.Entity}).Succeed(ctx, last, true)
 	if err != nil {
@@ -235,7 +236,8 @@ func (im *importing) history(key string) *history {
 	return im.keys[key]
 }
 
-// createTopics creates the topics of the events, the outcomes and the catalog unless they exist, and returns the partitions of the events.
+// createTopics creates the event, outcome and catalog topics if necessary. It returns the event topic's partition
+// count.
 func (l *Log) createTopics(ctx context.Context) (int32, error) {
 	commands := l.Entity.Name + "-commands"
 	found, err := l.Client.Topics(ctx, commands, l.topic())

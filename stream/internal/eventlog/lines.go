@@ -34,7 +34,7 @@ type (
 // eachLine passes each note and each event in the file to a function, in the file's order.
 func (im *importing) eachLine(ctx context.Context, file io.ReadSeeker, eachNote noteFunc, each eventFunc) error {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
-		return fmt.Errorf("the lines are read twice, so they must be in a file: %w", err)
+		return fmt.Errorf("the input is read twice, so it must be a seekable file: %w", err)
 	}
 	var start, end int64 // of the current line
 	s := bufio.NewScanner(file)
@@ -87,7 +87,7 @@ func (im *importing) eachLineByTime(ctx context.Context, file io.ReadSeeker, eac
 	return nil
 }
 
-// takeLine passes a line to one of two functions, and returns its [lineRef.timeMS].
+// takeLine decodes a line and passes it to eachNote or each. It returns the time by which the line is sorted.
 func (im *importing) takeLine(ctx context.Context, line []byte, eachNote noteFunc, each eventFunc) (timeMS int64, err error) {
 	if err := ctx.Err(); err != nil {
 		return 0, err

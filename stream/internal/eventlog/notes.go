@@ -32,7 +32,7 @@ type pendingWork struct {
 	Timeouts int `json:"timeouts"`
 	Calls    int `json:"calls"`
 	Parked   int `json:"parked"`
-	// TopicID identifies the topic that holds the work. An import next to that topic loses nothing.
+	// TopicID identifies the topic that holds the work. If the importing entity still has that topic, nothing is lost.
 	TopicID string `json:"topic_id"`
 }
 
@@ -90,7 +90,7 @@ func (l *Log) countPending(ctx context.Context) (pendingWork, error) {
 	return pendingWork{Timeouts: counts["timeout"], Calls: counts["call"], Parked: counts["parked"], TopicID: plantopic.TopicID(topic.ID)}, nil
 }
 
-// checkNote returns an error if a note is damaged, or says that the import would lose pending work.
+// checkNote returns an error if a note is damaged, or if it shows that the import would lose pending work.
 func (l *Log) checkNote(ctx context.Context, n note) error {
 	if n.Decided != nil {
 		_, err := n.Decided.decode()
@@ -111,7 +111,8 @@ func (l *Log) checkNote(ctx context.Context, n note) error {
 	return nil
 }
 
-// warnIfSaga tells the user that imported keys wait for nothing. A file from another tool has no note that would say so.
+// warnIfSaga warns that imported keys have no pending timeouts, calls or commands. checkNote isn't enough, because a
+// file from another tool contains no notes.
 func (l *Log) warnIfSaga() {
 	waits := func(t entityinfo.Type) bool { return t.Kind == "timeout" || t.Kind == "call" || t.Kind == "outcome" }
 	if slices.ContainsFunc(l.Entity.Types, waits) {

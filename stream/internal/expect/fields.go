@@ -14,10 +14,12 @@ import (
 // RecentValues is the number of a topic's values that [Fields] remembers.
 const RecentValues = 500
 
-// absentFrom is the number of consecutive values that must lack a field, if there are that many.
+// absentFrom is how many consecutive values must lack a field before it is suspect. If fewer values have been seen,
+// all of them must lack it.
 const absentFrom = 100
 
-// These limit the memory for one value. An object with more members is a map, and its names mean nothing.
+// These constants limit the memory used per value. An object with more than mostMembers members is assumed to be a
+// map rather than a struct.
 const mostElements, mostMembers = 4, 200
 
 // Fields finds the fields of a struct that are misspelled, or that the producer has renamed.
@@ -39,7 +41,8 @@ type Fields struct {
 // mostHistories limits the memory if a producer keeps inventing names.
 const mostHistories = 10_000
 
-// LookBack reads a bounded number of a topic's values, from as far back as it can. It passes each partition's values in their order.
+// LookBack reads a bounded number of a topic's values, starting as far back as it can. It delivers each partition's
+// values in order.
 type LookBack func(each func(partition int, value []byte)) error
 
 // object is a JSON object that was decoded into a struct.
@@ -174,8 +177,9 @@ func (f *Fields) Missing(lookBack LookBack) (found []string, err error) {
 	return found, nil
 }
 
-// noteReturns updates the histories of fields that occur again. If the replacement has gone, the producer was repaired, and a
-// relapse will be a new suspect. Otherwise the field may just be too rare for the look back to have found it.
+// noteReturns updates the histories of fields that have reappeared. If the replacement is gone, the producer was
+// fixed, so the history is dropped and a relapse will be examined afresh. Otherwise the field may simply be so rare
+// that the [LookBack] missed it.
 func (f *Fields) noteReturns(recent map[*shape.Object][]object) {
 	for s, h := range f.histories {
 		var hasField, hasReplacement bool

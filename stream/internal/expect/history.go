@@ -17,7 +17,8 @@ type suspect struct {
 // Suppose that the last 500 orders lack "coupon" and have "status". If earlier orders had a coupon now and then, the field is
 // just rare. But if they always had one until "status" appeared, it was renamed.
 type history struct {
-	// eventTypes are those of the recent objects with the replacement. hasOtherTypes is set if the topic has further ones.
+	// eventTypes holds the event types of the recent objects that contain the replacement. hasOtherTypes is set if the
+	// topic has other types too.
 	eventTypes    map[string]bool
 	hasOtherTypes bool
 	// hadField is set if any object had the field, and hadBoth if one also had the replacement.

@@ -27,7 +27,7 @@ type Judge struct{ checks []*check }
 // check is the state for one expectation.
 type check struct {
 	plan.Expectation
-	// sources are the topics with whose offsets the operator's tasks commit.
+	// sources lists the topics whose committed offsets carry the operator's tallies.
 	sources []string
 	// upstream has the topics whose records can reach the operator. See [plan.Physical.Upstream].
 	upstream [][]string
@@ -159,11 +159,11 @@ func (c *check) judgeSilence(s *progress.Snapshot, tally checkpoint.Tally) strin
 	return fmt.Sprintf("the last record was %v ago, at %s", lasted.Round(time.Second), plan.TimeText(tally.Last))
 }
 
-// silence tells a missing record from one that waits in a backlog.
+// silence distinguishes a missing record from one that is waiting in a backlog.
 //
-// Suppose that the app was down for an hour while its producer kept writing. The last counted record is an hour old, but the
-// producer is fine. So a silence only counts once the app has processed everything that was upstream when the record became
-// overdue. These are fixed offsets, so the wait also ends in an app that always has some lag.
+// Suppose that the app was down for an hour while its producer kept writing. The last counted record is an hour old,
+// but the producer is fine. So a silence counts only after the app has processed everything that was upstream when
+// the record became overdue. Those offsets are fixed, so the wait ends even if the app always has some lag.
 type silence struct {
 	since int64
 	// stages are the upstream topics that remain to be passed, and ends the offsets to reach in the first stage.
@@ -184,7 +184,7 @@ func (q *silence) isConfirmed(s *progress.Snapshot) bool {
 		}
 		for topic, ends := range q.ends {
 			for i, p := range s.Topics[topic] {
-				caughtUp := p.End != progress.Unknown && p.Processed >= p.End // a recreated topic may never reach its former end
+				caughtUp := p.End != progress.Unknown && p.Processed >= p.End // a recreated topic may never reach its previous end
 				if i < len(ends) && p.Processed < ends[i] && !caughtUp {
 					return false
 				}

@@ -25,15 +25,15 @@ const retryPause = time.Second
 
 // Config configures a [Topic].
 type Config struct {
-	// Cluster has the settings of the connection, StartTimeout, ReplicationFactor and Logger.
+	// Cluster supplies the connection settings, StartTimeout, ReplicationFactor and Logger.
 	Cluster stream.Config
 	Name    string
-	// Settings are those of the topic if it has to be created.
+	// Settings configures the topic if it has to be created.
 	Settings map[string]string
-	// Check gets the settings that the topic has, before it is read. It can be nil.
+	// Check, if not nil, validates the topic's actual settings before the topic is read.
 	Check func(map[string]client.ConfigEntry) error
-	// Apply gets each record, on one goroutine. The record is valid only during the call. After an error, it gets the same record
-	// again, and no later one.
+	// Apply is called for each record, from a single goroutine. The record is valid only during the call. If Apply fails,
+	// it is retried with the same record until it succeeds.
 	Apply func(*plan.Record) error
 }
 
@@ -180,7 +180,8 @@ func (t *Topic) progress() (next int64, changed <-chan struct{}, problem error) 
 	return t.next, t.changed, t.problem
 }
 
-// Sync waits until all records are applied that any process had appended before the call. Concurrent calls share their requests.
+// Sync waits until this process has applied every record that was appended before the call. Concurrent calls share
+// their requests.
 func (t *Topic) Sync(ctx context.Context) error {
 	_, err := t.syncs.Fresh(ctx)
 	return t.explain(err)

@@ -1,27 +1,30 @@
-// Package included waits until the results of an app include the records before a position.
+// Package included implements read-your-writes: it waits until an app's results include the input records before a
+// position.
 //
 // # The problem
 //
-// A client has written a record, and wants to read a table that is computed from it. On its way there, the record can pass
-// repartition topics and the tasks of other processes, and be combined with other records. Nothing in these topics says which input
-// it came from. And the app may never be idle, so it does not help to wait until all of its topics are read to their ends.
+// A client has written a record, and wants to read a table computed from it. On the way to that table, the record may
+// pass through repartition topics and other processes, and be combined with other records. Nothing in those topics
+// identifies the original input. Waiting until every topic has been read to its end doesn't work either, because the
+// app may never be idle.
 //
-// # The proof
+// # Proofs
 //
-// A [progress.Wait] follows the results from topic to topic in a series of snapshots. This package gets the snapshots, and keeps
-// the finished proofs.
+// A [progress.Wait] follows the results from topic to topic, using a series of offset snapshots. A finished wait is
+// called a proof. This package fetches the snapshots and caches the proofs.
 //
-// A query does not use the committed offsets of its last stage. A store gets its writes only after the transaction has ended, and a
-// process that has lost its task without noticing never gets them. So the query takes the offsets to the task, which compares
-// them with what its store has.
+// For a query, committed offsets aren't enough in the last stage. A store applies its writes only after the
+// transaction has ended, and a process that has lost its task without noticing never applies them. So the query sends
+// the required offsets to the task, which compares them with what its store has applied.
 //
 // # Costs
 //
-// All waiters share their snapshots, so the number of requests does not depend on the number of waiters. There are none while nobody
-// waits. A finished proof also covers all earlier positions, which then need only a snapshot that is at most a second old.
+// Waiters share snapshots, so the number of requests doesn't depend on the number of waiters. While nobody waits,
+// there are no requests. A proof also covers all earlier positions, which then need only a snapshot that is at most a
+// second old.
 //
-// The rejected design is to pass the offsets of the inputs through the repartition topics, like watermarks. It would save the snapshots,
-// but every app would pay for it at every commit, whether or not someone waits.
+// An alternative would be to pass input offsets through the repartition topics, like watermarks. That would avoid the
+// snapshots, but every app would pay for it at every commit, whether or not anyone is waiting.
 package included
 
 import (
@@ -43,7 +46,7 @@ import (
 )
 
 const (
-	// readGap is the least pause between two snapshots, and longestPause the longest while someone waits.
+	// readGap and longestPause are the minimum and maximum pause between snapshots while someone is waiting.
 	readGap      = 2 * time.Millisecond
 	longestPause = 256 * time.Millisecond
 	// snapshotLife is the time for which a snapshot is trusted to show the present layout.
@@ -76,17 +79,17 @@ type Tracker struct {
 	proofs map[route][]*proof // the oldest first
 }
 
-// route is the way from an input to the sources of a sub-topology, or to everything if to is "".
+// route is the path from an input topic to a sub-topology's sources. If to is "", it covers everything downstream.
 type route struct{ from, to string }
 
 // proof is a finished wait, with the layout to which its offsets refer.
 type proof struct {
 	*progress.Wait
 	layout *layout
-	began  time.Time // of First
+	began  time.Time // when the read of Wait.First began
 }
 
-// New returns a tracker for the processes of an app. read returns a snapshot with the ends of some topics.
+// New returns a tracker for use inside the app. read must return a snapshot with the given topics' end offsets.
 func New(app string, flow deploy.Flow, read func(ctx context.Context, topics []string) (*progress.Snapshot, error)) *Tracker {
 	t := &Tracker{app: app, flow: flow, read: read, proofs: map[route][]*proof{}}
 	t.views = coalesce.New(readGap, t.readView)
@@ -111,8 +114,9 @@ func (t *Tracker) Await(ctx context.Context, at progress.Position) error {
 	return err
 }
 
-// Arrive waits until the results of the records before a position have arrived in the sources of a sub-topology. It returns
-// positions in these sources, and perhaps in other topics. A store includes the results when its task has processed those that it reads.
+// Arrive waits until the results of the records before at have reached the given source topics. It returns positions
+// in those topics, and possibly in others. A store includes the results once its task has passed the positions in the
+// partitions that it reads.
 func (t *Tracker) Arrive(ctx context.Context, at progress.Position, sources []string) ([]progress.Position, error) {
 	ends, err := t.follow(ctx, at, sources)
 	return append(slices.Clip(ends), at), err
@@ -138,7 +142,8 @@ func (t *Tracker) viewFor(ctx context.Context, at progress.Position) (v *view, e
 	return v, nil
 }
 
-// follow returns the ends of the stages after the first one.
+// follow waits until the results of the records before at have reached the topics in to, or the whole app if to is
+// nil. It returns the end positions of the downstream stages.
 func (t *Tracker) follow(ctx context.Context, at progress.Position, to []string) (ends []progress.Position, err error) {
 	v, err := t.viewFor(ctx, at)
 	if err != nil {
@@ -176,8 +181,8 @@ func (t *Tracker) follow(ctx context.Context, at progress.Position, to []string)
 	}
 }
 
-// untilNextRead returns the pause of a waiter, which grows with the time for which it has waited. Pauses end at round times, so that
-// waiters continue together and share one snapshot.
+// untilNextRead returns how long a waiter should pause. The longer it has waited, the longer the pause. Pauses end at
+// aligned times, so that waiters wake together and share one snapshot.
 func untilNextRead(began, now time.Time) time.Duration {
 	step := longestPause
 	for step > now.Sub(began)/16 {
@@ -189,7 +194,8 @@ func untilNextRead(began, now time.Time) time.Duration {
 	return now.Truncate(step).Add(step).Sub(now)
 }
 
-// recall returns a proof that covers a position, or nil. It prefers old ones, whose last stage is most likely in the stores.
+// recall returns a cached proof that covers a position, or nil. It prefers the oldest, because the stores are most
+// likely to have applied its offsets already.
 func (t *Tracker) recall(r route, l *layout, at progress.Position) *proof {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -21,11 +21,11 @@ type view struct {
 	began time.Time
 }
 
-// layout is what offsets refer to. Snapshots share a layout until the plan changes, or a topic is deleted, created or enlarged.
-// Snapshots with different layouts cannot be combined.
+// layout identifies the plan and the topics that a snapshot's offsets refer to. It changes when the plan changes, or
+// when a topic is deleted, created or given more partitions. Snapshots with different layouts can't be combined.
 type layout struct {
 	flow   deploy.Flow
-	topics map[string]topicVersion // those of flow that exist
+	topics map[string]topicVersion // the flow's existing topics
 }
 
 type topicVersion struct {
@@ -39,7 +39,7 @@ type planVersion struct {
 	end int64
 }
 
-// readView asks the cluster. Only one call runs at a time.
+// readView reads a new view from the cluster. Only one call runs at a time.
 func (t *Tracker) readView(ctx context.Context) (*view, error) {
 	began := time.Now()
 	if t.client != nil {

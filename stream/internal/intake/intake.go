@@ -11,14 +11,15 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// chunkBytes returns the memory up to which a feed decodes further batches. It is smaller if many partitions share the
-// buffer of the fetcher.
+// chunkBytes returns the target size of a decoded chunk. Chunks are smaller if many partitions share the fetcher's
+// buffer.
 func chunkBytes(share int) int { return min(256<<10, max(2<<10, share/4)) }
 
-// spareRecords has the memory of chunks that are processed, so that a feed without a chunk needs none.
+// spareRecords pools the buffers of processed chunks, so that an idle feed holds no memory.
 var spareRecords = sync.Pool{New: func() any { return new(client.Records) }}
 
-// Intake fetches partitions and passes the results to their feeds. One goroutine uses it, and all of its feeds.
+// Intake fetches partitions and passes the results to their feeds. An Intake and its feeds must be used from a single
+// goroutine.
 type Intake struct {
 	fetcher *client.Fetcher
 	judge   Judge
@@ -27,16 +28,16 @@ type Intake struct {
 	fetched []*client.Fetched // reused
 }
 
-// Judge decides about batches that cannot be read.
+// Judge decides what happens to unreadable batches.
 type Judge interface {
-	// Unreadable reports whether a reader may skip a batch. Otherwise the reader waits and fetches it again, unless there is an
-	// error. Unreadable must not block.
+	// Unreadable reports whether a reader may skip a batch. If it returns false and no error, the reader pauses and
+	// refetches the batch. Unreadable must not block.
 	Unreadable(reader any, damage *client.UnreadableError) (skip bool, err error)
-	// Passed is called when a reader no longer waits.
+	// Passed is called when a reader is no longer waiting at an unreadable batch.
 	Passed(reader any)
 }
 
-// The pause before a batch that cannot be read is fetched again doubles from the first to the longest.
+// Minimum and maximum of the exponential backoff for refetching an unreadable batch.
 const firstPause, longestPause = 250 * time.Millisecond, 5 * time.Second
 
 // New returns an intake without feeds.
@@ -47,7 +48,7 @@ func New(fetcher *client.Fetcher, judge Judge) *Intake {
 // Ready receives a value if Take has something to do.
 func (in *Intake) Ready() <-chan struct{} { return in.inbox.Ready() }
 
-// Add starts to fetch a partition from an offset of the topic with this id. Other feeds can read the same partition.
+// Add starts fetching p at offset from. topic is the expected topic ID. Several feeds may read the same partition.
 func (in *Intake) Add(p client.Partition, topic [16]byte, from int64, reset client.Reset) *Feed {
 	f := &Feed{intake: in, Partition: p, next: from, cursor: in.fetcher.OpenOf(topic, p, from, reset, in.inbox)}
 	in.feeds[f.cursor] = f
@@ -81,14 +82,14 @@ type Feed struct {
 	intake  *Intake
 	cursor  *client.Cursor
 	next    int64         // offset after the last chunk
-	pause   time.Duration // the last one before a batch was fetched again, or 0
+	pause   time.Duration // current backoff for an unreadable batch, or 0
 	backlog []*client.Fetched
 	inUse   []*client.Fetched // records aliases their bytes
 	records *client.Records   // nil without a chunk
 	held    int               // memory of records, and of the batch that is partly decoded
-	share   int               // of the fetcher, when records were decoded
+	share   int               // the fetcher's Share when records was decoded
 	chunk   worker.Chunk
-	// unreadable is the error of the records after the chunk.
+	// unreadable is set if the batch after the current chunk can't be read.
 	unreadable *client.UnreadableError
 }
 
@@ -113,8 +114,9 @@ func (f *Feed) Next() (*worker.Chunk, error) {
 	return &f.chunk, nil
 }
 
-// meetDamage skips the batch that cannot be read, or fetches it again later. In both cases it drops what was fetched behind the
-// batch. That also renews the list of aborted transactions, because the batch can be the marker that ends one.
+// meetDamage either skips an unreadable batch or schedules a refetch. In both cases it drops everything fetched after
+// the batch. Fetching that data again also refreshes the list of aborted transactions, which matters if the damaged
+// batch was a transaction marker.
 func (f *Feed) meetDamage() (*worker.Chunk, error) {
 	in := f.intake
 	damage := f.unreadable

@@ -1,16 +1,17 @@
-// Package keys finds out from a sample of keys whether the producers of a topic use the partitioner of Kafka's clients.
+// Package keys samples a topic's keys to determine whether its producers use Kafka's default partitioner.
 //
-// A key in another partition than Kafka's partitioner would choose proves nothing, because the topic may have had fewer
-// partitions when the record was written. But for some keys, Kafka's partitioner would not choose the partition with any
-// number of partitions. These strays show that a producer uses another partitioner.
+// A key is misplaced if Kafka's partitioner would choose a different partition for it. That alone proves nothing,
+// because the topic may have had fewer partitions when the record was written. But some misplaced keys don't fit any
+// smaller partition count either. These keys are called strays, and they show that a producer uses a different
+// partitioner.
 //
-// To find out which one, the package weighs each misplaced key. A partitioner that was not used predicts the partition
-// of a key by chance, with a probability of 1/n for n partitions. The weight is the ratio of the probabilities with and
-// without that partitioner. The package names a partitioner when the product of all weights reaches 1/falseName (Wald's
-// sequential probability ratio test, 1945). The probability that this happens by chance is below falseName, however many
-// keys the sample has.
+// To identify that partitioner, the package applies Wald's sequential probability ratio test (1945). With n
+// partitions, a wrong candidate predicts a key's partition with probability 1/n. Each misplaced key gets a weight:
+// the likelihood of its partition if the candidate was used, divided by the likelihood if it wasn't. A candidate is
+// named when the product of the weights reaches 1/falseName. The probability of that happening by chance is below
+// falseName, regardless of the sample size.
 //
-// [Oldest] answers the opposite question: whether misplaced keys are from the time when the topic had fewer partitions.
+// [Oldest] answers the opposite question: whether misplaced keys date from a time when the topic had fewer partitions.
 package keys
 
 import (
@@ -25,11 +26,11 @@ const (
 	// falseName limits the probability that a sample names the wrong partitioner. It is low, because an app takes
 	// samples for years.
 	falseName = 1e-11
-	// follows is the expected share of misplaced keys that a partitioner predicts if it was used. A few records may have
-	// an explicit partition.
+	// follows is the fraction of misplaced keys that the right partitioner is expected to predict. It is below 1 because
+	// producers may choose a few records' partitions explicitly.
 	follows = 0.98
-	// fewStrays is the number of strays that is necessary to name a partitioner. manyStrays is the number for an unknown
-	// partitioner, and then they must also be one in strayShare of all keys.
+	// Naming a known partitioner takes at least fewStrays strays. Reporting an unknown partitioner takes manyStrays,
+	// which must also make up at least 1/strayShare of all keys.
 	fewStrays  = 8
 	manyStrays = 32
 	strayShare = 10
@@ -64,7 +65,7 @@ func (s *Sample) Add(key []byte, partition, partitions int32) (complete bool) {
 		*s = Sample{partitions: partitions, seen: make(map[uint64]struct{})}
 	}
 	s.records++
-	if len(key) == 0 { // producers choose a random partition, and librdkafka does so also for an empty key
+	if len(key) == 0 { // a nil key goes to a random partition, and in librdkafka so does an empty key
 		return s.complete()
 	}
 	hash := client.KeyHash(key)
@@ -79,7 +80,7 @@ func (s *Sample) Add(key []byte, partition, partitions int32) (complete bool) {
 	return s.complete()
 }
 
-// misplaced weighs a key for which Kafka's partitioner, which uses the remainder of hash, would choose another partition.
+// misplaced updates the weights for a key that Kafka's partitioner would have put in a different partition.
 func (s *Sample) misplaced(key []byte, hash, partition int32) {
 	chance := 1 / float64(s.partitions)
 	for i, other := range others {
@@ -110,8 +111,8 @@ func (s *Sample) named() plan.Partitioner {
 	return plan.KafkaHash
 }
 
-// Partitioner returns the partitioner of the producers. It returns plan.OtherHash for an unknown one, and plan.KafkaHash
-// also if the sample is too small.
+// Partitioner returns the producers' partitioner, or plan.OtherHash if it is unrecognized. If the sample is too small
+// to tell, it returns plan.KafkaHash.
 func (s *Sample) Partitioner() plan.Partitioner {
 	name := s.named()
 	if name == plan.KafkaHash && s.strays >= manyStrays && s.strays*strayShare >= len(s.seen) {

@@ -12,7 +12,8 @@ const (
 	// oldestKeys and oldestRecords limit the sample of one partition.
 	oldestKeys    = 64
 	oldestRecords = 1024
-	// falseResize limits the probability that the keys of another partitioner pass for those of Kafka's. An app takes this sample once.
+	// falseResize limits the probability of mistaking a different partitioner for added partitions. An app takes this
+	// sample only once.
 	falseResize = 1e-6
 )
 
@@ -28,17 +29,17 @@ const (
 // choose it explicitly.
 type Oldest struct {
 	partitions int32
-	hashes     [][]int32 // of the different keys of each partition, in their order
+	hashes     [][]int32 // each partition's distinct keys, in order of appearance
 	records    []int
 	all        Sample
 }
 
-// NewOldest returns an empty sample for a topic that has a number of partitions now.
+// NewOldest returns an empty sample for a topic with the given current partition count.
 func NewOldest(partitions int32) *Oldest {
 	return &Oldest{partitions: partitions, hashes: make([][]int32, partitions), records: make([]int, partitions)}
 }
 
-// Add adds the key of the next record of a partition, which can be nil. It reports whether the sample of that partition is complete.
+// Add adds a partition's next key, which may be nil. It reports whether that partition's sample is complete.
 func (o *Oldest) Add(key []byte, partition int32) (complete bool) {
 	o.records[partition]++
 	o.all.Add(key, partition, o.partitions)
@@ -64,15 +65,15 @@ func (o *Oldest) MayBeResized() bool {
 	return moved > 0 && strays == 0
 }
 
-// IsResized reports whether the topic has almost certainly got more partitions after its first records. A few records may have an
-// explicit partition.
+// IsResized reports whether partitions were almost certainly added after the topic's first records were written. It
+// tolerates a few records with explicitly chosen partitions.
 func (o *Oldest) IsResized() bool {
 	moved, strays := o.misplaced()
 	return moved >= fewStrays && strays*strayShare <= moved && o.weight() >= -math.Log(falseResize)
 }
 
-// misplaced counts the keys that Kafka's partitioner would put elsewhere now: those that fit fewer partitions, and the others. A key
-// that is written to all partitions counts once.
+// misplaced counts the keys that Kafka's partitioner would now put elsewhere. moved counts those that fit a smaller
+// partition count, and strays counts the rest. A key that appears in several partitions counts once.
 func (o *Oldest) misplaced() (moved, strays int) {
 	seen := map[int32]bool{}
 	for p, hashes := range o.hashes {
@@ -91,8 +92,8 @@ func (o *Oldest) misplaced() (moved, strays int) {
 	return moved, strays
 }
 
-// weight returns the logarithm of how unlikely the runs at the beginnings of the partitions are for another partitioner. It takes the
-// best run of each partition, so it has to divide by the number of runs that it has tried.
+// weight returns the negative log probability that a different partitioner produced the partitions' initial runs by
+// chance. It picks each partition's best run, so it corrects for the number of runs tried.
 func (o *Oldest) weight() (sum float64) {
 	for p, hashes := range o.hashes {
 		if len(hashes) == 0 {

@@ -12,20 +12,22 @@ import (
 )
 
 const (
-	// fewSplits is the number of keys that must have come in two partitions. One or two can be records that somebody has written by hand.
+	// fewSplits is how many keys must appear in two partitions before that is reported. One or two could be records that
+	// someone wrote by hand.
 	fewSplits = 3
 	// keysOfBatch is how many keys of each fetched batch are examined.
 	keysOfBatch = 16
 )
 
-// splits finds keys that come in two partitions of a topic.
+// splits detects keys that appear in two partitions of a topic. It is safe for concurrent use.
 //
-// An app that reads only one topic is right with any partitioner, so another one than Kafka's is no problem by itself. But if a producer changes
-// it, or two producers have different ones, the state of a key is split over two tasks. No statistics are needed to see that, so it needs
-// fewer keys than a [Sample]. It is safe for concurrent use.
+// An app that reads only one topic works with any partitioner, as long as it is used consistently. But if a producer
+// changes its partitioner, or two producers disagree, a key's state is split across two tasks. Detecting that
+// requires no statistics, so it takes fewer keys than a [Sample].
 type splits struct {
 	mu sync.Mutex
-	// places has some keys by their hashes. Those that have not come since swept make room for others at the next sweep.
+	// places maps the hashes of sampled keys to their partitions. Each sweep evicts the keys that haven't been seen since
+	// the previous one.
 	places map[uint64]place
 	swept  time.Time
 	found  int
@@ -36,7 +38,7 @@ type place struct {
 	recent, split bool
 }
 
-// add examines records of a partition, and reports whether they have completed the proof. It does that only once.
+// add examines a partition's records. It returns true once, when it has found fewSplits split keys.
 func (s *splits) add(now time.Time, partition, partitions int32, records []plan.Record) (proven bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -76,8 +78,8 @@ func (s *splits) sweep(now time.Time) {
 	}
 }
 
-// isStray reports whether Kafka's partitioner would not choose a partition for a key, also if the topic had fewer. After a rescale, the
-// records of a key are in its former and in its new partition.
+// isStray reports whether Kafka's partitioner would never put key in partition, even if the topic had fewer
+// partitions. Smaller counts matter because a rescale leaves a key's records in both its old and its new partition.
 func isStray(key []byte, partition, partitions int32) bool {
 	return partition < partitions && !fitsFewer(int32(client.KeyHash(key)&0x7fffffff), partition, partitions+1)
 }

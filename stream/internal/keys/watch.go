@@ -9,24 +9,25 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// sampleInterval is the time between two samples of the keys of a topic. A producer with another partitioner can start
-// at any time.
+// sampleInterval is how often a topic's keys are sampled. Sampling repeats because a producer with a different
+// partitioner can start at any time.
 const sampleInterval = 10 * time.Minute
 
-// confirmAfter is the time until the next sample if one has an unknown partitioner. By then the app knows of added partitions.
+// confirmAfter is the delay before resampling when a sample suggests an unknown partitioner. It gives the app time to
+// learn of added partitions.
 const confirmAfter = 30 * time.Second
 
-// Watch checks samples of the keys of a topic, and reports if the producers use another partitioner than Kafka's
-// clients. A sample has keys of all partitions that this process reads. Watch is safe for concurrent use.
+// Watch periodically samples a topic's keys, and reports producers that don't use Kafka's default partitioner. A
+// sample covers all partitions that this process reads. Watch is safe for concurrent use.
 type Watch struct {
 	topic string
 	// found is called once. by is plan.OtherHash if the partitioner is not known.
 	found func(topic string, by plan.Partitioner)
-	// split is called once if keys come in several partitions.
+	// split is called once if the same keys appear in several partitions.
 	split  func(topic string)
 	splits splits
 
-	next atomic.Int64 // begin of the next sample, in nanoseconds since the epoch
+	next atomic.Int64 // start of the next sample, in Unix nanoseconds
 
 	mu     sync.Mutex
 	sample Sample
@@ -73,9 +74,10 @@ func (w *Watch) conclude(now time.Time) {
 	w.found(w.topic, by)
 }
 
-// Watches returns a [Watch] for each source topic of a plan whose keys must be in the partitions that Kafka's clients choose.
-// found is called at most once for each topic, with plan.OtherHash if the partitioner is not known. So is split, if the records
-// of a key come in several partitions.
+// Watches returns a [Watch] for each source topic that must be partitioned by Kafka's default partitioner.
+//
+// found reports a different partitioner, or plan.OtherHash for an unrecognized one. split reports keys that appear in
+// several partitions. Each is called at most once per topic.
 func Watches(p *plan.Physical, found func(topic string, by plan.Partitioner), split func(topic string)) map[string]*Watch {
 	watches := make(map[string]*Watch)
 	for _, sub := range p.SubTopologies {

@@ -1,8 +1,10 @@
-// Package lives has only tests. They generate the life of an app, and compare its results with those of the reference model.
+// Package lives contains only tests. They generate random app lifecycles, called lives, and compare the app's results
+// with the reference model's.
 //
-// An app is restarted, deployed again, rescaled and reset in any order, while records wait in it, and each of these steps can be killed.
-// Tests that people write cover one step at a time. So here each step is described once, in the list in steps_test.go, and a seed combines some of
-// them with a generated program. A step is either refused before it changes anything, or the results stay those of the model.
+// An app can be restarted, redeployed, rescaled and reset in any order while records are in flight, and each step can
+// be killed halfway. Handwritten tests cover only one step at a time. Here, steps_test.go describes each step once,
+// and a seed selects a sequence of steps and a generated program. Every step must either be refused before it changes
+// anything, or keep the results equal to the model's.
 //
-// docs/contributing/generator.md shows how to run lives, and how to add a step.
+// docs/contributing/generator.md shows how to run the tests and how to add a step.
 package lives

@@ -355,7 +355,7 @@ func replayAndDiff(l *life) {
 	l.must(err)
 	unchanged()
 	differs, unknown := report.Verdict()
-	if differs && !strings.Contains(report.String(), "The same program can give other results") {
+	if differs && !strings.Contains(report.String(), "The same program can give different results") {
 		l.t.Fatalf("the same program differs:\n%v", report)
 	}
 	if differs || unknown != "" {

@@ -1,5 +1,6 @@
-// Package longevity has the tests of what takes months in production: an upgrade of Leat, and a load that never ends.
+// Package longevity tests what takes months to happen in production: Leat upgrades and sustained load.
 //
-// Both run a broker with one app of each kind: a job, an event-sourced service and a metrics rollup. One test opens the data that
-// each release has written, see docs/reference/versions.md. The other one checks that nothing grows for ever.
+// Both tests run a broker with a stream job, an event-sourced service and a metrics rollup. The upgrade test opens
+// the data written by each release (see docs/reference/versions.md). The load test checks that nothing grows without
+// bound.
 package longevity

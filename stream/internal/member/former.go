@@ -11,11 +11,12 @@ import (
 	"github.com/leatlog/leat/internal/engine/assign"
 )
 
-// memberFile is the file in the state directory that describes the group membership of the process to its next start.
-// It is not synced: without it, the next start only waits longer.
+// memberFile is the file in the state directory that records the process's group membership for its next start. It
+// isn't synced, because losing it only makes the next start slower.
 const memberFile = "member.json"
 
-// joining implements client.GroupConfig.Joining. It replaces the member in the state directory with this one.
+// joining implements client.GroupConfig.Joining. It removes the state directory's previous member from the group, and
+// saves the new member ID.
 func (m *Member) joining(ctx context.Context, member string) {
 	if m.cfg.StateDir == "" {
 		return
@@ -23,7 +24,7 @@ func (m *Member) joining(ctx context.Context, member string) {
 	path := filepath.Join(m.cfg.StateDir, memberFile)
 	m.replacing.Do(func() {
 		if err := m.removeFormer(ctx, path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			m.log.Warn().Err(err).Str("file", path).Msg("reading the former member failed; its tasks may wait for the session timeout")
+			m.log.Warn().Err(err).Str("file", path).Msg("could not read the previous member ID; its tasks may wait for the session timeout")
 		}
 	})
 	if member == "" {
@@ -41,9 +42,11 @@ func (m *Member) joining(ctx context.Context, member string) {
 	}
 }
 
-// removeFormer removes the last user of the state directory from the group. That process has ended, because this one
-// has locked the directory, unless the directory is a copy. If the original runs and does not answer, it joins again.
-// In both cases the leader of the group finds the copy (see stopSharing).
+// removeFormer removes the state directory's previous user from the group, unless it still answers.
+//
+// This process holds the directory's lock, so the previous user can only be alive if the directory is a copy. A live
+// process that is removed by mistake will simply rejoin. Either way, the group leader will detect the copy (see
+// stopSharing).
 func (m *Member) removeFormer(ctx context.Context, path string) error {
 	content, err := os.ReadFile(path)
 	if err != nil {
@@ -59,8 +62,8 @@ func (m *Member) removeFormer(ctx context.Context, path string) error {
 		return nil
 	}
 	if m.removeMember(ctx, former, "restarted") {
-		m.log.Info().Str("member", former.Member).Msg("removed the former member of this process from the group")
-		m.abortTransactions(ctx, former, m.cfg.Workers) // the workers of this process have aborted the others
+		m.log.Info().Str("member", former.Member).Msg("removed this process's previous member from the group")
+		m.abortTransactions(ctx, former, m.cfg.Workers) // this process's workers have already aborted the lower-numbered ones
 	}
 	return nil
 }

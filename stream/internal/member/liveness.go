@@ -42,7 +42,7 @@ func newLivenessListener(address string) (*LivenessListener, error) {
 	return l, nil
 }
 
-// Endpoint returns what a watcher needs to know.
+// Endpoint returns the address and token that a watcher needs.
 func (l *LivenessListener) Endpoint() livenessEndpoint {
 	return livenessEndpoint{Address: l.listener.Addr().String(), Token: l.token}
 }

@@ -13,12 +13,13 @@ import (
 const (
 	// connectTimeout limits the time for a connection and its greeting.
 	connectTimeout = 5 * time.Second
-	// The pause between two connections doubles from minPause to maxPause while they fail.
+	// Minimum and maximum of the exponential backoff between failed connection attempts.
 	minReconnectPause = 5 * time.Millisecond
 	maxReconnectPause = 10 * time.Second
 )
 
-// livenessEndpoint identifies a [LivenessListener]. The token is not a secret. It tells the listener from others at the same address.
+// livenessEndpoint identifies a [LivenessListener]. The token isn't secret. It only distinguishes the listener from
+// others that reuse its address.
 type livenessEndpoint struct {
 	Address, Token string
 }

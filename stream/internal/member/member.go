@@ -1,12 +1,12 @@
-// Package member makes a process a member of the consumer group of its app. It tells the leader of the group what this process
-// has, computes assignments if it is the leader, and applies them to the workers and standbys. Package assign makes the
-// decisions and explains them.
+// Package member manages a process's membership in its app's consumer group. It reports the process's tasks and local
+// state to the group leader, computes assignments when this process is the leader, and applies assignments to the
+// workers and standbys. The assignment algorithm is in package assign.
 //
-// It also shortens the time for which the tasks of a dead process have no owner. It removes such a process from the group
-// and aborts its transactions, instead of waiting for their timeouts. See docs/contributing/decisions/failover.md.
+// The package also speeds up failover. It removes a dead process from the group and aborts its transactions without
+// waiting for their timeouts. See docs/contributing/decisions/failover.md.
 //
-// A worker's transactional id is <app>:<process>-<worker>. The state directory keeps the process id, so a restarted
-// process aborts its previous transactions at once.
+// A worker's transactional ID is <app>:<process>-<worker>. The process ID is kept in the state directory, so a
+// restarted process aborts its previous transactions immediately.
 package member
 
 import (
@@ -38,28 +38,30 @@ type Config struct {
 	Client  *client.Client
 	Topics  *topics.Manager
 	Monitor *monitor.Monitor
-	// Disk has the stores. If it knows their checkpoints, the leader of the group prefers this process for their tasks.
+	// Disk holds the stores. If it has checkpoints for a task, the group leader prefers to assign that task to this
+	// process.
 	Disk state.Backend
 	// Goal has the settings for assignments. The member adds the tasks.
 	Goal assign.Goal
-	// FormerTimeout limits the wait for an answer of the last user of StateDir. Its address may no longer exist.
+	// FormerTimeout limits the wait for StateDir's previous user to answer, since its address may no longer exist.
 	FormerTimeout time.Duration
 	// BeforeStores is called for each assignment, after the plan is recorded and before tasks or standbys open their stores.
 	BeforeStores func(context.Context) error
 	// BeforeTasks is called once, before the process runs its first task.
 	BeforeTasks func(context.Context) error
-	// These are those of stream.Config.
+	// These fields are copied from stream.Config.
 	InstanceID, StateDir, LivenessListen string
 	SessionTimeout, TransactionTimeout   time.Duration
 	Workers                              int
 	ExactlyOnce                          bool
 }
 
-// Parts are what an assignment is applied to. They need the group themselves, so they are created after the member.
+// Parts holds the components that carry out an assignment. They depend on the group, so they are created after the
+// Member.
 type Parts struct {
 	Runners  []*runner.Runner
 	Standbys *standby.Set
-	// Address is the query address of this process, and SetOwners gets those of all tasks.
+	// Address is this process's query address. SetOwners is called with the owners of all tasks after each assignment.
 	Address   string
 	SetOwners func([]assign.Owner)
 }
@@ -74,22 +76,22 @@ type Member struct {
 	parts     Parts
 	log       zerolog.Logger
 	stopping  atomic.Bool
-	fenced    atomic.Bool     // a worker has closed tasks that placement still has
+	fenced    atomic.Bool     // a worker has closed tasks that placement still lists
 	wasAway   atomic.Bool     // the group has removed or refused this process since its last assignment
-	replacing sync.Once       // removes the former member of the state directory
+	replacing sync.Once       // removes the state directory's previous member
 	open      context.Context // ends with Close
 	close     context.CancelFunc
 	watching  sync.WaitGroup
 
-	// Only the goroutine of the group uses these. assignedBy is the layout of the last assignment. running is the context of Run, and
-	// prepared is set after Config.BeforeTasks.
+	// Only the group's goroutine uses these fields. running is the context passed to Run. prepared is set once
+	// Config.BeforeTasks has succeeded. assignedBy is the layout of the last assignment.
 	running    context.Context
 	prepared   bool
 	assignedBy *assign.Layout
 	watched    map[assign.Peer]context.CancelFunc
 
-	// updating is taken before mu and before the locks of the monitor. It keeps the monitor's list of tasks equal to
-	// placement. mu is never held during a call of another package.
+	// updating keeps the monitor's task list in sync with placement. Acquire it before mu and before the monitor's locks.
+	// Never hold mu while calling another package.
 	updating  sync.Mutex
 	mu        sync.Mutex
 	process   string           // part of the transactional ids, see processID
@@ -109,7 +111,7 @@ func New(cfg Config) (m *Member, err error) {
 	}
 	m.open, m.close = context.WithCancel(context.Background())
 	read, _, _ := cfg.Plan.Topics(cfg.App)
-	for _, t := range cfg.Topics.Manifest().Repartitions { // a group forgets old offsets of other topics, and sinks need theirs
+	for _, t := range cfg.Topics.Manifest().Repartitions { // a group expires the offsets of unsubscribed topics, but sinks need theirs
 		read = append(read, t.Topic)
 	}
 	m.Group = cfg.Client.NewGroup(client.GroupConfig{
@@ -120,8 +122,8 @@ func New(cfg Config) (m *Member, err error) {
 	return m, nil
 }
 
-// Run joins the group and applies its assignments until ctx ends. Then it leaves the group, so that other processes get
-// the tasks without a delay. It passes an error that ends the membership to the monitor.
+// Run joins the group and applies assignments until ctx ends. It then leaves the group, so that other processes can
+// take over the tasks immediately. Fatal errors are reported to the monitor.
 func (m *Member) Run(ctx context.Context, parts Parts) {
 	m.parts = parts
 	m.running = ctx
@@ -156,7 +158,7 @@ func (m *Member) Reassign() {
 	m.Group.Rejoin()
 }
 
-// Tasks returns the tasks of this process with their workers. The map does not change.
+// Tasks maps this process's tasks to their workers. The map is never modified.
 func (m *Member) Tasks() assign.Placement {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -173,7 +175,7 @@ func (m *Member) update(change func()) {
 	m.cfg.Monitor.SetOwned(m.Tasks().Tasks())
 }
 
-// eachRunner begins something on all runners, and then waits for all of them.
+// eachRunner starts an operation on every runner, and then waits for all of them to finish.
 func (m *Member) eachRunner(begin func(i int, r *runner.Runner) (wait func())) {
 	var waits []func()
 	for i, r := range m.parts.Runners {

@@ -15,8 +15,8 @@ import (
 // LivenessOff is the value of Config.LivenessListen that opens no port.
 const LivenessOff = "off"
 
-// listenForPeers opens the port that shows the other processes that this one is alive. A static member has none, because
-// its tasks wait for it.
+// listenForPeers opens the port that shows other processes that this one is alive. A static member doesn't open one,
+// because its tasks should stay assigned while it restarts.
 func (m *Member) listenForPeers() error {
 	if m.cfg.LivenessListen == LivenessOff || m.cfg.InstanceID != "" {
 		return nil
@@ -48,7 +48,7 @@ func (m *Member) endpoint() assign.Endpoint {
 	return assign.Endpoint{}
 }
 
-// watchPeers watches the processes of an assignment until the next one, and removes those that die from the group. See
+// watchPeers replaces the set of watched processes. If one of them dies, it is removed from the group. See
 // docs/contributing/decisions/failover.md.
 func (m *Member) watchPeers(members []assign.Peer) {
 	for peer, cancel := range m.watched {
@@ -71,7 +71,7 @@ func (m *Member) watchPeers(members []assign.Peer) {
 	}
 }
 
-// watch reports whether a process has ended before ctx.
+// watch blocks until peer dies or ctx ends, and reports whether peer died.
 func (m *Member) watch(ctx context.Context, peer assign.Peer) bool {
 	log := m.log.With().Str("process", peer.Process).Str("address", peer.Liveness.Address).Logger()
 	reached, warned := false, false
@@ -92,19 +92,20 @@ func (m *Member) watch(ctx context.Context, peer assign.Peer) bool {
 	return ended
 }
 
-// remove removes a process that has ended from the group.
+// remove evicts a dead process from the group and aborts its transactions.
 func (m *Member) remove(peer assign.Peer) {
-	// All processes try this, and only the one that succeeds continues. None does if the process has left by itself.
+	// Every process tries the removal, and only the one that succeeds continues. If the peer left cleanly, none succeeds.
 	if !m.removeMember(m.open, peer, "refused") {
 		return
 	}
 	m.log.Warn().Str("process", peer.Process).Str("address", peer.Liveness.Address).
-		Msg("removed a process that refuses connections from the group; its tasks move now")
+		Msg("removed a process from the group because it refuses connections; reassigning its tasks")
 	m.Group.Rejoin()
 	m.abortTransactions(m.open, peer, 0)
 }
 
-// removeTimeout limits each request about a process that has ended. The timeouts of the cluster have the same effect later.
+// removeTimeout limits each request that cleans up after a dead process. If a request fails, the cluster's own
+// timeouts will clean up later.
 const removeTimeout = 10 * time.Second
 
 // removeMember removes another process from the group and reports whether it was a member. This is safe even if the
@@ -122,8 +123,8 @@ func (m *Member) removeMember(ctx context.Context, peer assign.Peer, reason stri
 	return removed
 }
 
-// abortTransactions aborts the open transactions of another process, from firstWorker on. They block the offsets of its
-// tasks and all consumers of committed records.
+// abortTransactions aborts the open transactions of peer's workers, starting with firstWorker. Until they end, those
+// transactions block the tasks' offsets and all read-committed consumers.
 func (m *Member) abortTransactions(ctx context.Context, peer assign.Peer, firstWorker int) {
 	if !m.cfg.ExactlyOnce {
 		return

@@ -23,9 +23,9 @@ func (m *Member) Process() string {
 	return m.process
 }
 
-// processID returns the id of this process within the app. The transactional ids of the workers begin with it, so that a process
-// which restarts with the same id can abort its own open transactions at once. The id is the InstanceID, or the one in the state
-// directory, or random.
+// processID returns this process's ID within the app. It uses InstanceID if set, then the ID in the state directory,
+// and otherwise a random ID. The ID is part of the workers' transactional IDs, so a process that restarts with the
+// same ID can abort its open transactions immediately.
 func (m *Member) processID() (string, error) {
 	switch {
 	case m.cfg.InstanceID != "":

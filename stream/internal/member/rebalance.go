@@ -18,9 +18,9 @@ import (
 	"github.com/leatlog/leat/stream/internal/runner"
 )
 
-// protocol returns the name of the group protocol with a hash of the tasks: the sub-topologies and the topics that each
-// of them reads. A group has members of one protocol at a time, so programs with different tasks never share them.
-// The same holds for programs with another [deploy.Manifest.Structure].
+// protocol returns the group protocol's name, which includes a hash of the sub-topologies, their source topics and
+// the [deploy.Manifest.Structure]. A group admits only one protocol at a time, so incompatible programs never run
+// side by side.
 func (m *Member) protocol() string {
 	h := fnv.New64a()
 	for i := range m.cfg.Plan.SubTopologies {
@@ -48,8 +48,8 @@ func (m *Member) awaitOthers(err error) {
 	m.cfg.Monitor.Report(err)
 }
 
-// held returns the standbys of this process, and how many changelog offsets it has of the state of each task: everything
-// for running tasks, the progress of standbys, and the checkpoints of other stores on disk.
+// held returns this process's standbys, and how much of each task's changelog it has applied locally. A running task
+// is fully caught up. A standby reports its progress, and any other store on disk reports its checkpoint.
 func (m *Member) held() (standbys []plan.TaskID, out []assign.Restored) {
 	_, reached := m.parts.Standbys.Following()
 	standbys = slices.SortedFunc(maps.Keys(reached), assign.CompareTasks)
@@ -84,8 +84,8 @@ func (m *Member) held() (standbys []plan.TaskID, out []assign.Restored) {
 // endsTimeout limits how long an assignment waits for the ends of the changelogs.
 const endsTimeout = 5 * time.Second
 
-// changelogEnds returns the sum of the changelog ends of each task with state. If the cluster does not answer, it uses
-// the highest offset that a member has.
+// changelogEnds returns each stateful task's changelog end offsets, summed over its stores. If the cluster doesn't
+// answer, it falls back to the highest offset that any member has reported.
 func (m *Member) changelogEnds(ctx context.Context, members []assign.Member) map[plan.TaskID]uint64 {
 	ends := make(map[plan.TaskID]uint64)
 	var partitions []client.Partition
@@ -207,10 +207,14 @@ func (m *Member) lead(ctx context.Context, joined []client.Member) ([]client.Ass
 	return out, nil
 }
 
-// assigned applies an assignment. It first commits and closes the tasks that leave, then opens the new ones, and then
-// starts the standbys, which may follow tasks that have just left. It returns true to request another assignment if this
-// process has given up tasks that wait for a new owner, if it replaces a process that died before it could request
-// one, or if the other processes must learn its new id.
+// assigned applies an assignment. It commits and closes the revoked tasks, opens the new tasks, and finally starts
+// the standbys, which may follow tasks that were just revoked.
+//
+// It requests another rebalance if:
+//
+//   - this process has given up tasks that need a new owner,
+//   - it replaces a process that died before requesting that rebalance, or
+//   - its ID has changed.
 func (m *Member) assigned(userData []byte) (rejoin bool, err error) {
 	if m.stopping.Load() {
 		return false, nil
@@ -236,7 +240,7 @@ func (m *Member) assigned(userData []byte) (rejoin bool, err error) {
 		return false, err
 	}
 	layout := m.cfg.Topics.Layout()
-	change := m.Tasks().Place(told.Tasks, m.cfg.Workers, func(id plan.TaskID) bool { // it reads more partitions than before
+	change := m.Tasks().Place(told.Tasks, m.cfg.Workers, func(id plan.TaskID) bool { // reopen a task whose set of partitions has changed
 		return m.assignedBy != layout && !slices.Equal(m.cfg.Topics.Reads(m.assignedBy, id), m.cfg.Topics.Reads(layout, id))
 	})
 	m.assignedBy = layout
@@ -288,11 +292,11 @@ func (m *Member) lost(err error) {
 	m.update(func() { m.placement = nil })
 }
 
-// Fenced is called when a worker has closed its tasks, because the group has refused its offsets. All workers commit as
-// the same member, so the process gives up all tasks before it joins again.
+// Fenced is called when a worker has closed its tasks because the group rejected its offsets. All workers commit as
+// the same member, so the process must give up all of its tasks before rejoining.
 //
-// The goroutine of the group does that. It may be applying an assignment right now, so a change of the placement from
-// here could be overwritten, or remove tasks that the worker is about to open.
+// Fenced leaves that to the group's goroutine, which may be applying an assignment right now. If Fenced changed the
+// placement itself, the change could be overwritten, or could remove tasks that a worker is about to open.
 func (m *Member) Fenced() {
 	m.fenced.Store(true)
 	m.Group.Rejoin()

@@ -11,15 +11,15 @@ import (
 	"github.com/leatlog/leat/internal/engine/deploy"
 )
 
-// version tells people which program this process runs. The build alone is not enough, because flags can change the topology. Nor is the
-// plan, because it does not show the functions.
+// version identifies the running program for display. It needs both the build and the plan: flags can change the
+// topology within one build, and the plan doesn't reflect changes inside functions.
 func (m *Member) version() assign.Version {
-	manifest, _ := deploy.NewManifest(m.cfg.Plan, m.cfg.App, nil).Encode() // the start has encoded it
+	manifest, _ := deploy.NewManifest(m.cfg.Plan, m.cfg.App, nil).Encode() // can't fail: the same manifest was encoded at startup
 	info, _ := debug.ReadBuildInfo()
 	return assign.Version{Build: buildOf(cmp.Or(info, &debug.BuildInfo{})), Plan: fmt.Sprintf("%.4x", sha256.Sum256(manifest))}
 }
 
-// buildOf returns the version of the main module, and its commit unless the version has that.
+// buildOf returns the main module's version, followed by the commit if the version doesn't already include it.
 func buildOf(info *debug.BuildInfo) string {
 	text := cmp.Or(info.Main.Version, "(devel)")
 	for _, s := range info.Settings {

@@ -9,14 +9,15 @@ import (
 )
 
 const (
-	// A process is catching up if it has had a lag of at least catchUpLag offsets, and input older than behindAfter, for
-	// behindAfter. A fast app can have a large lag between two commits, but its input is never old.
+	// catchUpLag is the minimum lag, in offsets, at which a process counts as catching up. Its input must also be older
+	// than behindAfter, and both conditions must last that long. The age matters because a fast app can build up a large
+	// lag between two commits.
 	catchUpLag = 1000
-	// speedSpan is the time over which the speed is an average.
+	// speedSpan is the period over which the catch-up speed is averaged.
 	speedSpan = 30 * time.Second
 )
 
-// catchUp estimates how far a process has got with a backlog.
+// catchUp estimates a process's progress through a backlog.
 type catchUp struct {
 	// recent has the measurements of about the last speedSpan, oldest first. It is empty without a backlog.
 	recent        []lagAt
@@ -29,8 +30,8 @@ type lagAt struct {
 	lag int64
 }
 
-// observe takes a measurement of the lag, and reports whether it is time for a log line. behind says whether a task has old
-// input. The lines become rarer, down to one a minute.
+// observe records a lag measurement and reports whether a log line is due. behind says whether any task has old
+// input. Log lines gradually slow down to one per minute.
 func (r *catchUp) observe(now time.Time, lag int64, behind bool) bool {
 	if lag < catchUpLag || !behind {
 		*r = catchUp{}
@@ -62,7 +63,8 @@ func (r *catchUp) current() *report.CatchUp {
 	return new(r.progress)
 }
 
-// ObserveLag takes the lag of all tasks of this process in offsets. It logs the progress with a backlog.
+// ObserveLag records the total lag of this process's tasks, in offsets. While there is a backlog, it logs the
+// progress.
 func (m *Monitor) ObserveLag(now time.Time, lag int64) {
 	behind := slices.ContainsFunc(m.Owned(), func(id plan.TaskID) bool { return m.Task(id).behind(now) })
 	m.mu.Lock()

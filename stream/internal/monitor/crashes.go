@@ -8,16 +8,17 @@ import (
 	"github.com/leatlog/leat/internal/engine/symptom"
 )
 
-// crashes describes the processes before this one. One that keeps crashing looks healthy from each start until the next error. So after two
-// crashes in a row, it has a problem until it has clearly outlived the process before it.
+// crashes describes this process's crashed predecessors. A process in a crash loop looks healthy after every start.
+// So after two crashes in a row, it reports a problem until it has clearly outlived its predecessor.
 type crashes struct {
 	inRow int
-	// lived is how long the last one has run, and started is the start of this one.
+	// lived is how long the previous process ran. started is when this process started.
 	lived   time.Duration
 	started time.Time
 }
 
-// StartedAfterCrash notes that the inRow processes before this one have failed or were killed, the last one after it had run for some time.
+// StartedAfterCrash notes that the previous inRow processes failed or were killed. lived is how long the last of them
+// ran.
 func (m *Monitor) StartedAfterCrash(inRow int, lived time.Duration) {
 	m.Metrics.afterCrash.WithLabelValues().SetToCurrentTime()
 	m.mu.Lock()

@@ -7,7 +7,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/status"
 )
 
-// maxDecisionLabels limits the series of an entity. The name of an error can come from a record, if a function passes a rejection on.
+// maxDecisionLabels limits the number of metric series per entity. If a function forwards a rejection, the error name
+// comes from a record, so the set of names is unbounded.
 const maxDecisionLabels = 256
 
 // decisionFlow counts the messages of an entity with the same type and result.

@@ -15,20 +15,20 @@ import (
 )
 
 const (
-	// observeFor is how long after a request the operators examine records at every opportunity. Without requests they do
-	// so once in backgroundInterval, which is enough to find hot keys.
+	// For observeFor after a status request, operators sample records at every opportunity. Otherwise they sample once
+	// per backgroundInterval, which is enough to find hot keys.
 	observeFor, backgroundInterval = time.Minute, time.Second
 	// rateSeconds is the time over which rates are averaged.
 	rateSeconds = 5
 	// keptSamples and keptKeys limit the memory for an operator.
 	keptSamples = 20
 	keptKeys    = 64
-	// recentRecords is the number of examined records after which the earlier ones count half.
+	// recentRecords is the number of sampled records at which the weight of all earlier samples is halved.
 	recentRecords = 1024
 )
 
-// flow collects the figures of the operators of all tasks. The workers push them, so that a request never waits for a worker. It
-// is safe for concurrent use.
+// flow collects operator statistics from all tasks. Workers push their statistics, so a status request never waits
+// for a worker. It is safe for concurrent use.
 type flow struct {
 	mu        sync.Mutex
 	operators map[operatorID]*operatorFlow
@@ -38,7 +38,7 @@ type flow struct {
 	decided   *prometheus.CounterVec
 }
 
-// operatorID distinguishes the two halves of a repartition.
+// operatorID includes the sub-topology, because a repartition's writer and reader share a name.
 type operatorID struct {
 	sub  int
 	name string
@@ -49,19 +49,19 @@ type operatorFlow struct {
 	unmatched uint64
 	// unwatched counts the input records since Watch last looked.
 	unwatched uint64
-	// spent is the time in seconds for timed records.
+	// timed is the number of records whose processing was timed, and spent is their total time in seconds.
 	spent, timed float64
-	// keys has the estimated number of records of the most frequent keys, among keyed records.
+	// keys estimates the record count for each of the most frequent keys. keyed is the estimate for all keys together.
 	keys  map[string]float64
 	keyed float64
-	// examined is the number of keys on which that estimate rests.
+	// examined is the number of sampled keys behind the estimates.
 	examined float64
 	// hot describes the hot key that was found at hotAt.
 	hot   string
 	hotAt time.Time
 	// rollups has the latest figures of a metrics rollup, by the partition of the task.
 	rollups map[int32]*rollupinfo.Figures
-	// decisions are those of an event-sourced entity.
+	// decisions counts messages if the operator is an event-sourced entity.
 	decisions map[entityinfo.Decision]*decisionFlow
 }
 
@@ -89,7 +89,7 @@ func (m *meter) add(now time.Time, n uint64) {
 	m.total += n
 }
 
-// rate leaves out the current second, which is not complete.
+// rate returns the recent events per second, excluding the current, incomplete second.
 func (m *meter) rate(now time.Time) float64 {
 	var n uint64
 	for _, s := range m.seconds {
@@ -100,8 +100,8 @@ func (m *meter) rate(now time.Time) float64 {
 	return float64(n) / rateSeconds
 }
 
-// collect takes the figures of the operators of a task, and tells them what to examine next. If due is set, they examine
-// records even without a request.
+// collect gathers statistics from a task's operators, and tells them what to sample next. If due is set, they sample
+// even if there has been no recent request.
 func (f *flow) collect(now time.Time, task plan.TaskID, operators plan.Observable, due bool) {
 	sub := task.SubTopology
 	f.mu.Lock()
@@ -170,7 +170,7 @@ func (o *operatorFlow) add(now time.Time, figures plan.OperatorFigures) {
 	o.spent += figures.Spent.Seconds()
 	o.timed += float64(figures.Timed)
 	for _, key := range figures.Keys {
-		// Each task examines the same number of records, so those of a busy task stand for more.
+		// Every task samples the same number of records, so a busy task's samples must weigh more.
 		weight := float64(figures.In) / float64(len(figures.Keys))
 		o.keys[key] += weight
 		o.keyed += weight

@@ -24,7 +24,7 @@ type freshness struct {
 type freshSource struct {
 	partition client.Partition
 	committed int64
-	// split tells how far a task that a rescale has made has got in the partition of its parent.
+	// split tracks the progress in the parent partition, if a rescale created this task.
 	split checkpoint.Split
 	fresh progress.Freshness
 }
@@ -49,8 +49,8 @@ func (f *freshness) commit(offsets map[client.Partition]checkpoint.Commit) {
 	}
 }
 
-// AwaitApplied waits until the stores include the records of a partition before an offset, and reports whether that happened before ctx
-// ended. It returns the offset that they have reached. It does not wait for a partition that the task does not read.
+// AwaitApplied waits until the stores have applied p's records before offset, and returns the offset reached. ok is
+// false if ctx ended first. If the task doesn't read p, AwaitApplied returns immediately.
 func (f *freshness) AwaitApplied(ctx context.Context, p client.Partition, offset int64) (applied int64, ok bool) {
 	for {
 		applied, moved := f.lacks(p, offset)
@@ -65,7 +65,8 @@ func (f *freshness) AwaitApplied(ctx context.Context, p client.Partition, offset
 	}
 }
 
-// lacks returns the offset in a partition and a channel for the next commit, or no channel if the task has reached an offset there.
+// lacks checks whether the task has reached offset in p. If not, it returns the current offset and a channel that is
+// closed at the next commit. Otherwise the channel is nil.
 func (f *freshness) lacks(p client.Partition, offset int64) (applied int64, moved <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

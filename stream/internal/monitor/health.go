@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// Health has the fields of stream.Health, which documents them.
+// Health is a snapshot of a process's condition. See stream.Health for the fields.
 type Health struct {
 	App            string                 `json:"app"`
 	State          report.State           `json:"state"`

@@ -1,6 +1,6 @@
 package monitor
 
-// These are the log messages of an app that package program has to know, so that its log says each thing once.
+// These log messages are exported so that package program can recognize them and avoid reporting the same event twice.
 const (
 	WaitingMessage = "waiting for processes with another topology; this one will take over when they have stopped"
 	ReadyMessage   = "the app is ready"

@@ -61,7 +61,7 @@ type Metrics struct {
 // problemMetric is the metric leat_stream_problem. It calls the function at each scrape, so it always agrees with the health.
 type problemMetric func() Health
 
-var problemDesc = prometheus.NewDesc("problem", "1 for each problem that the health of this process lists.", []string{"kind", "subject", "severity"}, nil)
+var problemDesc = prometheus.NewDesc("problem", "1 for each problem that this process currently reports.", []string{"kind", "subject", "severity"}, nil)
 
 // Describe implements prometheus.Collector.
 func (problemMetric) Describe(to chan<- *prometheus.Desc) { to <- problemDesc }
@@ -78,7 +78,7 @@ func newMetrics(r prometheus.Registerer, app string, health func() Health, flow 
 	own := prometheus.WrapRegistererWith(prometheus.Labels{"app": app}, prometheus.WrapRegistererWithPrefix(metricPrefix, registry))
 	own.MustRegister(problemMetric(health), rollupMetrics{flow})
 	f := promauto.With(own)
-	f.NewGauge(prometheus.GaugeOpts{Name: "start_time_seconds", Help: "Time at which the process has created the app, in seconds since the epoch."}).SetToCurrentTime()
+	f.NewGauge(prometheus.GaugeOpts{Name: "start_time_seconds", Help: "Time at which the process created the app, in seconds since the epoch."}).SetToCurrentTime()
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
 		return f.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
 	}
@@ -90,20 +90,20 @@ func newMetrics(r prometheus.Registerer, app string, health func() Health, flow 
 		records:     counter("records_total", "Number of processed records.", "task"),
 		emitted:     counter("emitted_records_total", "Number of records written to topics.", "task"),
 		dropped:     counter("dropped_records_total", "Number of records that operators dropped.", "operator", "reason"),
-		decided:     counter("entity_messages_total", "Number of commands and other messages of an event-sourced entity, by what has become of them.", "entity", "kind", "type", "result", "error"),
-		outOfOrder:  counter("out_of_order_records_total", "Number of records that reached a task with an ordered operator after their turn.", "topic"),
+		decided:     counter("entity_messages_total", "Number of commands and other messages that an event-sourced entity has handled, by result.", "entity", "kind", "type", "result", "error"),
+		outOfOrder:  counter("out_of_order_records_total", "Number of records that reached an ordered operator's task too late to be processed in order.", "topic"),
 		disordered:  counter("disordered_records_total", "Number of records that were further out of order than their source has declared.", "operator"),
 		lost:        counter("lost_records_total", "Number of offsets that were not processed, because the cluster lost the records or they cannot be read.", "topic", "partition"),
-		Lag:         gauge("lag_records", "Number of offsets between the last commit and the end of a source partition, with those behind open transactions.", "topic", "partition"),
+		Lag:         gauge("lag_records", "Number of offsets between the last commit and the end of a source partition, including those blocked by open transactions.", "topic", "partition"),
 		streamTime:  gauge("stream_time_seconds", "Event time of a task in seconds since the epoch.", "task"),
 		watermark:   gauge("watermark_seconds", "Watermark of a topic in a task, in seconds since the epoch.", "task", "topic"),
-		calls:       gauge("pending_calls", "Number of calls of asynchronous operators and entities that run or wait for their next attempt.", "task"),
-		parked:      gauge("parked_messages", "Number of messages of an entity that wait because their key has failed.", "task", "entity"),
-		Denied:      counter("query_denied_total", "Number of requests without the token and of failed TLS handshakes at the query port.").WithLabelValues(),
+		calls:       gauge("pending_calls", "Number of calls by asynchronous operators and entities that are in flight or waiting for a retry.", "task"),
+		parked:      gauge("parked_messages", "Number of entity messages that are parked because their key has failed.", "task", "entity"),
+		Denied:      counter("query_denied_total", "Number of query port requests without a valid token, plus failed TLS handshakes.").WithLabelValues(),
 		restoreLeft: gauge("restore_left_records", "Number of changelog offsets that a store still has to restore.", "task", "store"),
-		behind:      gauge("behind_seconds", "Age of the oldest input that a task may not have committed, which is the latency of the task and the staleness of queries.", "task"),
-		afterCrash:  gauge("start_after_crash_time_seconds", "Time at which the process has started, if the one before it was not stopped regularly."),
-		busy:        counter("busy_seconds_total", "Time that a worker spent on a task, without commits.", "task"),
+		behind:      gauge("behind_seconds", "Age of the oldest input that a task may not have committed yet. It measures the task's latency and the staleness of queries.", "task"),
+		afterCrash:  gauge("start_after_crash_time_seconds", "Time at which the process started, if the previous process did not stop cleanly."),
+		busy:        counter("busy_seconds_total", "Time that a worker spent on a task, excluding commits.", "task"),
 		failures:    counter("task_failures_total", "Number of failures after which a task continued at its last commit.", "task"),
 		hits:        counter("cache_hits_total", "Number of rows that an operator found in its cache.", "task", "store"),
 		misses:      counter("cache_misses_total", "Number of rows that an operator read from its store.", "task", "store"),
@@ -112,21 +112,21 @@ func newMetrics(r prometheus.Registerer, app string, health func() Health, flow 
 		storeBytes:  gauge("store_bytes", "Estimated size of a store.", "task", "store"),
 		SinkRecords: counter("sink_records_total", "Number of records that the target of a sink has confirmed.", "sink"),
 		SinkErrors:  counter("sink_failures_total", "Number of failures after which a sink tried again.", "sink"),
-		SinkLag:     gauge("sink_lag_records", "Number of offsets that wait for the target of a sink.", "sink", "partition"),
+		SinkLag:     gauge("sink_lag_records", "Number of offsets that a sink has yet to write to its target.", "sink", "partition"),
 
 		SourceRecords: counter("source_records_total", "Number of records that a source has committed to its topic.", "source"),
 		SourceErrors:  counter("source_failures_total", "Number of failures of a source.", "source"),
 		SourceFigures: gauge("source_figure", "A number that a source reports. The figure's name ends with its unit.", "source", "figure"),
 
 		commits: f.NewHistogram(prometheus.HistogramOpts{
-			Name: "commit_seconds", Help: "Duration of the commits of a worker.", Buckets: prometheus.ExponentialBuckets(0.0005, 2, 14),
+			Name: "commit_seconds", Help: "Duration of worker commits.", Buckets: prometheus.ExponentialBuckets(0.0005, 2, 14),
 		}),
 		tasks:      gauge("tasks", "Number of tasks of this process.").WithLabelValues(),
-		Standbys:   gauge("standbys", "Number of tasks of other processes whose state this process copies.").WithLabelValues(),
-		StandbyLag: gauge("standby_lag_records", "Number of changelog offsets that the copy of a store lacks.", "task", "store"),
-		resets:     counter("resets_total", "Number of source partitions and stores that began again, because their topic was deleted and created again.", "topic"),
-		OutOfSpace: gauge("out_of_space", "1 while tasks wait for free space on the disk of their stores.").WithLabelValues(),
-		Spilled:    gauge("spilled_bytes", "Size of the records that wait for their turn on disk, because they do not fit into memory.").WithLabelValues(),
+		Standbys:   gauge("standbys", "Number of tasks for which this process keeps a standby copy.").WithLabelValues(),
+		StandbyLag: gauge("standby_lag_records", "Number of changelog offsets that a standby store has yet to apply.", "task", "store"),
+		resets:     counter("resets_total", "Number of source partitions and stores that started over because their topic was deleted and recreated.", "topic"),
+		OutOfSpace: gauge("out_of_space", "1 while tasks are waiting for free disk space.").WithLabelValues(),
+		Spilled:    gauge("spilled_bytes", "Size of the records that are held back for ordering and were written to disk because they do not fit in memory.").WithLabelValues(),
 		Watched:    gauge("watched_processes", "Number of other processes whose liveness port this process has reached.").WithLabelValues(),
 		Removed:    counter("removed_processes_total", "Number of processes that this process removed from the group before their session timeout.", "reason"),
 	}
@@ -146,7 +146,7 @@ func (m *Metrics) forget(id plan.TaskID) {
 	}
 }
 
-// addTo adds the figures that are metrics to a status, so that both always agree.
+// addTo copies metric values into s, so that the status and the metrics always agree.
 func (m *Metrics) addTo(s *status.Status) error {
 	families, err := m.registry.Gather()
 	calls := map[string]int64{}
@@ -187,8 +187,8 @@ func (m *Metrics) addTo(s *status.Status) error {
 	return err
 }
 
-// AddFigures adds the figures of operators, sources, stores and tasks to a status. The operators examine records for a
-// minute after this call.
+// AddFigures adds operator, source, store and task statistics to s. It also makes the operators sample records more
+// often for the next minute.
 func (m *Monitor) AddFigures(s *status.Status) error {
 	now := time.Now()
 	m.flow.addTo(now, &s.Graph)

@@ -19,7 +19,7 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// Config configures a [Monitor]. The first fields are those of stream.Config.
+// Config configures a [Monitor]. The fields up to ExpectedProblems come from stream.Config.
 type Config struct {
 	App       string
 	Log       zerolog.Logger
@@ -27,13 +27,13 @@ type Config struct {
 	OnState   func(from, to report.State)
 	OnRestore func(report.RestoreProgress)
 	OnError   func(error)
-	// ExpectedProblems is that of stream.Config too.
+	// ExpectedProblems lists the problems to suppress, as "kind" or "kind:subject".
 	ExpectedProblems []string
 
 	Plan *plan.Physical
-	// AddHealth adds what only other parts of the app know to a health. It can be nil.
+	// AddHealth, if not nil, fills in the health fields that other parts of the app own.
 	AddHealth func(*Health)
-	// AddWork does the same for the work that can make no progress. It can be nil.
+	// AddWork, if not nil, adds the work in other parts of the app that should be checked for stalls.
 	AddWork func(*symptom.Process)
 }
 
@@ -41,7 +41,8 @@ type Config struct {
 type Monitor struct {
 	Log     zerolog.Logger
 	Metrics *Metrics
-	// Seen is [client.Fetcher.Seen] for the sources of tasks. Set it before the first task starts.
+	// Seen returns the end offset that the tasks' fetcher last saw in a partition, and when. Set it before the first task
+	// starts.
 	Seen func(client.Partition) (end int64, at time.Time, known bool)
 
 	cfg       Config
@@ -50,8 +51,8 @@ type Monitor struct {
 	steady    steady
 	fatal     chan error
 
-	// listen is held during the calls of the user's listeners, so that they come one at a time and in order. It is taken
-	// before mu, which is not held during the calls. So a listener can ask for the state or the health.
+	// listen serializes calls to the user's callbacks. Acquire it before mu. mu isn't held during a callback, so
+	// callbacks may ask for the state or the health.
 	listen sync.Mutex
 
 	mu         sync.RWMutex
@@ -103,7 +104,7 @@ func New(cfg Config) (*Monitor, error) {
 	return m, nil
 }
 
-// Close logs the last late records. It unregisters the metrics, so that another app can use the same id.
+// Close logs any pending summaries. It also unregisters the metrics, so that another app can use the same ID.
 func (m *Monitor) Close() {
 	m.logSummaries(time.Now(), true)
 	if m.cfg.Metrics != nil {
@@ -119,10 +120,10 @@ func (m *Monitor) Fail(err error) {
 	}
 }
 
-// Fatal receives the error of Fail.
+// Fatal returns a channel that receives the error passed to Fail.
 func (m *Monitor) Fatal() <-chan error { return m.fatal }
 
-// Report passes an error to the health and to Config.OnError.
+// Report records err as the last error and passes it to Config.OnError.
 func (m *Monitor) Report(err error) {
 	m.mu.Lock()
 	m.lastError = &report.HealthError{Time: time.Now(), Message: err.Error()}
@@ -139,7 +140,7 @@ func (m *Monitor) Report(err error) {
 func (m *Monitor) Dropped(operator string, reason plan.DropReason, err error) {
 	m.Metrics.dropped.WithLabelValues(operator, string(reason)).Inc()
 	if reason == plan.DropUnmatched && err == nil {
-		return // an inner join is meant to leave out some records, so only its share can be a problem
+		return // an inner join is meant to drop some records; only too high a share is a problem
 	}
 	m.incidents.countDrop(operator, reason)
 	kind := problemOfDrop[reason]
@@ -149,19 +150,19 @@ func (m *Monitor) Dropped(operator string, reason plan.DropReason, err error) {
 	if _, summed := summaries[kind]; err != nil && !summed {
 		m.Seldom(operator+" "+string(reason), func(times int) {
 			m.Log.Warn().Err(err).Str("operator", operator).Str("reason", string(reason)).Int("records", times).
-				Msg("operators drop records; this is the last one, and dropped_records_total counts all")
+				Msg("an operator is dropping records; this is the latest, and dropped_records_total counts them all")
 		})
 	}
 }
 
-// noted is the time of the last log line about something frequent, and the number of times since then.
+// noted records when a frequent event was last logged, and how often it has occurred since.
 type noted struct {
 	at    time.Time
 	times int
 }
 
-// Seldom limits frequent log lines. It calls tell at most every ten seconds for the same event, with the number of times
-// since the last call.
+// Seldom rate-limits log lines. It calls tell at most once every ten seconds per event name, passing the number of
+// occurrences since the previous time.
 func (m *Monitor) Seldom(what string, tell func(times int)) {
 	m.mu.Lock()
 	n := m.noted[what]
@@ -182,7 +183,7 @@ func (m *Monitor) Seldom(what string, tell func(times int)) {
 	}
 }
 
-// Unreadable reports offsets that cannot be read, and that are skipped with an operator's permission. err names them.
+// Unreadable reports unreadable offsets that are being skipped because an administrator ran `leat app skip`.
 func (m *Monitor) Unreadable(topic string, first, last int64, err error) {
 	var where *client.UnreadableError
 	if errors.As(err, &where) {
@@ -205,12 +206,12 @@ func (m *Monitor) Warn(operator string, err error) {
 		return
 	}
 	m.Seldom(operator, func(int) {
-		m.Log.Warn().Err(err).Str("operator", operator).Msg("warning of an operator")
+		m.Log.Warn().Err(err).Str("operator", operator).Msg("an operator reported a warning")
 		m.Report(fmt.Errorf("operator %q: %w", operator, err))
 	})
 }
 
-// Lost reports lost records after which the app continues.
+// Lost reports that the cluster has lost records and the app is continuing without them.
 func (m *Monitor) Lost(p client.Partition, from, to int64) {
 	m.Metrics.lost.WithLabelValues(p.Topic, strconv.Itoa(int(p.Partition))).Add(float64(max(to-from, from-to)))
 	err := &report.LostRecordsError{Topic: p.Topic, Partition: p.Partition, From: from, To: to}
@@ -240,7 +241,7 @@ func (m *Monitor) Reset(topic string, err error) {
 	m.Report(err)
 }
 
-// FoundSplitKeys reports that the records of one key come in several partitions of a topic.
+// FoundSplitKeys reports that records with the same key appear in several partitions of a topic.
 func (m *Monitor) FoundSplitKeys(topic string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -248,14 +249,13 @@ func (m *Monitor) FoundSplitKeys(topic string) {
 	m.split = append(m.split, status.Problem{Kind: status.MisplacedKeys, Subject: topic, Detail: detail})
 }
 
-// FoundPartitioner reports that the producers of a topic use another partitioner than Kafka's clients.
+// FoundPartitioner reports that a topic's producers don't use Kafka's default partitioner.
 func (m *Monitor) FoundPartitioner(topic string, by plan.Partitioner) {
 	m.mu.Lock()
 	m.misplaced[topic] = by
 	m.mu.Unlock()
 	if by == plan.OtherHash {
-		m.Log.Info().Str("topic", topic).Msg("the producers of this topic use another partitioner than Kafka's clients; " +
-			"if you join it with topics of other producers, add topology.PartitionedBy(topology.OtherHash) to its From")
+		m.Log.Info().Str("topic", topic).Msg("this topic's producers don't use Kafka's default partitioner; if you join it with other producers' topics, add topology.PartitionedBy(topology.OtherHash) to its From")
 		return
 	}
 	err := &report.PartitionerError{Topic: topic, Partitioner: string(by)}

@@ -8,20 +8,21 @@ import (
 	"github.com/leatlog/leat/internal/engine/symptom"
 )
 
-// offsets has the measurements of all topics that the app reads, also those of other processes.
+// offsets holds the measured offsets of every topic that the app reads, including partitions owned by other processes.
 type offsets struct {
 	symptom.Offsets
 	// waiting has an element for each partition, by topic.
 	waiting map[string][]waitingSince
 }
 
-// waitingSince says that a partition had this end at a time, and that the app has not reached it yet.
+// waitingSince records an end offset that the app hasn't reached yet, and when that offset was seen.
 type waitingSince struct {
 	end int64
 	at  time.Time
 }
 
-// ObserveOffsets takes a measurement of all topics that the app reads. The monitor keeps the map.
+// ObserveOffsets records the measured offsets of all topics that the app reads. The monitor takes ownership of the
+// map.
 func (m *Monitor) ObserveOffsets(now time.Time, topics map[string][]symptom.Partition) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -69,8 +70,9 @@ func (m *Monitor) Processed(topic string) (offsets []int64) {
 	return offsets
 }
 
-// WaitedUpstream returns how long a record is known to have waited in front of the repartition topics of a sub-topology. Its tasks
-// cannot see that: to them, such a topic just has no new records.
+// WaitedUpstream returns the longest time that a record is known to have been waiting upstream of a sub-topology's
+// repartition topics. The sub-topology's own tasks can't see this delay: to them, the topics simply have no new
+// records.
 func (m *Monitor) WaitedUpstream(sub int) (longest time.Duration) {
 	stages := m.cfg.Plan.Upstream(m.cfg.App, sub, func(s plan.Source) bool { return s.Internal })
 	m.mu.RLock()

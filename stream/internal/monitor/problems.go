@@ -24,10 +24,11 @@ import (
 const (
 	// lossLasts is how long records that were dropped, lost or out of order remain a problem after the last of them.
 	lossLasts = time.Hour
-	// fewestOutOfOrder is the number of records out of order from which they are a problem. They are processed all the same, and one
-	// slow request of a producer is enough for a few. Those are only logged and counted.
+	// fewestOutOfOrder is the minimum number of out-of-order records to report as a problem. Smaller numbers are only
+	// logged and counted, because one slow produce request can cause a few, and the records are processed anyway.
 	fewestOutOfOrder = 10
-	// fewestSourceFailures is the number of consecutive failures from which a source has a problem. They take about three seconds.
+	// fewestSourceFailures is how many times in a row a source must fail before it is reported. That takes about three
+	// seconds.
 	fewestSourceFailures = 6
 	// summaryInterval is the least time between two log lines about the late records of an operator.
 	summaryInterval = time.Minute
@@ -35,8 +36,8 @@ const (
 	longestGrace = 365 * 24 * time.Hour
 )
 
-// problemOfDrop has the reasons for which a dropped record is a problem. Dead letters are one for as long as they wait, and
-// the other reasons are the purpose of their operator.
+// problemOfDrop maps drop reasons to problem kinds. Dead letters aren't listed, because they are reported separately
+// for as long as they wait. The other unlisted reasons are intentional drops.
 var problemOfDrop = map[plan.DropReason]string{
 	plan.DropLate: status.LateRecords, plan.DropClosed: status.LateRecords, plan.DropError: status.SkippedRecords,
 	plan.DropNullKey: status.RecordsLackKey, plan.DropUnmatched: status.UnmatchedRecords,
@@ -44,24 +45,23 @@ var problemOfDrop = map[plan.DropReason]string{
 	rollupinfo.DropUnorderedSample: status.CollidingSamples, rollupinfo.DropOldSample: status.LateSamples, rollupinfo.DropCollision: status.CollidingSamples,
 }
 
-// summaries has the kinds of problems that the log sums up, with the field for their subject and the message.
+// summaries lists the problem kinds that are logged as periodic summaries. Each entry gives the log field for the
+// subject, and the message.
 var summaries = map[string]struct{ subject, message string }{
 	status.LateRecords:    {"operator", "late records are missing from the results; this one was furthest behind"},
 	status.ExpiredResults: {"topic", "results are older than the retention of their topic, so the cluster is about to delete them: raise retention.ms of the topic"},
 	status.EarlyLookups:   {"operator", "records found no match, because the table's rows are later than they are"},
-	status.Disorder:       {"operator", "records were too far behind later ones of their partition; sort them with topology.Disorder at their source"},
-	status.OutOfOrder: {"topic", "records arrived after later ones of other partitions, so a replay can have other results; " +
-		"if their producer is slow, increase Config.OrderDelay, and if a table that is read with From is newer than its stream, use topology.LoadFirst; " +
-		"if another app writes the topic, look for a process of that app which was stuck"},
+	status.Disorder:       {"operator", "records were too far out of order within their partition; sort them with topology.Disorder at their source"},
+	status.OutOfOrder:     {"topic", "records arrived after newer records from other partitions, so a replay may give different results; if their producer is slow, increase Config.OrderDelay; if a table read with From is newer than its stream, use topology.LoadFirst; if another app writes the topic, check whether one of its processes was stuck"},
 }
 
-// incidents remembers the problems that consist of single records. It is safe for concurrent use.
+// incidents tracks problems that affect individual records, such as drops. It is safe for concurrent use.
 type incidents struct {
 	mu sync.Mutex
 	of map[incidentKey]*incident
 	// drops counts the dropped records since Watch last looked.
 	drops map[dropKey]uint64
-	// grown is the input that last got more partitions, at the time grownAt.
+	// grown is the input to which partitions were most recently added, at grownAt.
 	grown   string
 	grownAt time.Time
 }
@@ -97,14 +97,16 @@ type incident struct {
 	last, logged  time.Time
 }
 
-// tally sums up records. example is the cause of the one that lacked the most grace, or else of a recent one.
+// tally summarizes the records affected by a problem. For late records, example describes the one that missed its
+// grace period by the most. Otherwise it describes a recent record.
 type tally struct {
 	records    int64
 	partitions []int32 // the source partitions of late records, in order
 	missing    time.Duration
 	example    string
 	exampleAt  time.Time
-	// reached is the turn of the example if that is a late record, and blamed describes the record that had moved its partition so far.
+	// If the example is a late record, reached is the partition time at which it arrived. blamed describes the record
+	// that advanced the partition to that time.
 	reached plan.Turn
 	blamed  string
 }
@@ -123,7 +125,7 @@ func (t *tally) add(now time.Time, records int64, cause error) {
 			t.partitions = slices.Insert(t.partitions, at, late.Stamp.Partition)
 		}
 	}
-	if replace { // not later, because the error of a user function can refer to the memory of its record
+	if replace { // format it now, because a user's error may refer to the record's memory
 		t.example = describeCause(cause)
 		t.exampleAt = now
 	}
@@ -156,7 +158,8 @@ func (in *incidents) note(now time.Time, kind, subject string, records int64, ca
 	}
 }
 
-// blame looks for records from the future that have made others late. It finds those that tasks of this process have read.
+// blame looks for records with future timestamps that have made other records late. It sees only records that this
+// process has read.
 func (in *incidents) blame(now time.Time, tasks []symptom.Task) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -189,7 +192,8 @@ func (in *incidents) problems(now time.Time) (problems []status.Problem) {
 	return problems
 }
 
-// logSummaries logs the summaries that are due, or all of them at the end of the app. The first one is due at once.
+// logSummaries logs the summaries that are due. If all is set, as at shutdown, it logs every pending summary. A
+// problem's first summary is due immediately.
 func (m *Monitor) logSummaries(now time.Time, all bool) {
 	m.incidents.mu.Lock()
 	defer m.incidents.mu.Unlock()
@@ -228,7 +232,8 @@ func isHint(kind string) bool {
 	return status.Explain([]status.Problem{{Kind: kind}})[0].Severity == status.Hint
 }
 
-// PartitionsAdded notes that an input has got more partitions, which explains records for closed windows.
+// PartitionsAdded notes that partitions were added to an input. That can explain why records arrive for closed
+// windows.
 func (m *Monitor) PartitionsAdded(topic string) {
 	m.incidents.mu.Lock()
 	defer m.incidents.mu.Unlock()
@@ -253,7 +258,8 @@ func (m *Monitor) SetDeadLetters(topic string, p *status.Problem) {
 	}
 }
 
-// SetUnreadable replaces the partitions whose readers wait at a batch that cannot be read. The errors name the ways out.
+// SetUnreadable replaces the set of partitions that are blocked by an unreadable batch. Each error should include a
+// remedy.
 func (m *Monitor) SetUnreadable(partitions map[client.Partition]error) {
 	var problems []status.Problem
 	for _, p := range slices.SortedFunc(maps.Keys(partitions), client.Partition.Compare) {
@@ -269,7 +275,8 @@ func (m *Monitor) SetUnreadable(partitions map[client.Partition]error) {
 	m.unreadable = problems
 }
 
-// SetStreaks replaces the streaks of a task or of a partition of a sink. The long ones are problems.
+// SetStreaks replaces a task's or sink partition's streaks of consecutive failures. Long streaks are reported as
+// problems.
 func (m *Monitor) SetStreaks(owner string, streaks ...plan.Streak) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -303,7 +310,7 @@ func (m *Monitor) noteAgents(task string, agents []plan.AgentFigures) (waiting i
 	return waiting
 }
 
-// problems returns all problems of the process. h is its health without them.
+// problems returns all of the process's problems. The other fields of h must already be filled in.
 func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	recent := slices.DeleteFunc(m.incidents.problems(now), func(p status.Problem) bool {
 		return p.Kind == status.LateRecords && m.readsLate(p.Subject)
@@ -343,7 +350,7 @@ func (m *Monitor) readsLate(operator string) bool {
 	})
 }
 
-// standstills returns the states in which parts of the process are known to wait for a person.
+// standstills returns a problem for each part of the process that is known to need human intervention.
 func (h *Health) standstills() (problems []status.Problem) {
 	add := func(kind, subject string, count int64, detail string) {
 		problems = append(problems, status.Problem{Kind: kind, Subject: subject, Count: count, Detail: detail})
@@ -384,24 +391,26 @@ func (h *Health) standstills() (problems []status.Problem) {
 	return problems
 }
 
-// A key is hot if it has at least half of the input of an operator in all processes, and hotFactor times as many records as the next key. Equal
-// shares of a few keys are no skew, and neither is a single key, as in a total over all records. Below hotRate records per
-// second, or with fewer than hotSamples examined records, the skew does not matter or may be chance.
+// A key is hot if it accounts for at least half of an operator's input across all processes, and has hotFactor times
+// as many records as the next key. A few keys with equal shares aren't hot, and neither is a lone key, as in a grand
+// total. Below hotRate records per second, skew doesn't matter. With fewer than hotSamples samples, it could be
+// chance.
 const (
 	hotFactor  = 3
 	hotRate    = 100
 	hotSamples = 128
 )
 
-// SetInputShares sets which part, from 0 to 1, of the input of each sub-topology goes to this process. Only sub-topologies
-// with a share can have hot keys. The monitor keeps the map.
+// SetInputShares sets the fraction of each sub-topology's input that this process receives. Hot keys are reported
+// only for sub-topologies in the map. The monitor takes ownership of the map.
 func (m *Monitor) SetInputShares(shares map[int]float64) {
 	m.flow.mu.Lock()
 	defer m.flow.mu.Unlock()
 	m.flow.shares = shares
 }
 
-// findHotKey returns a description of the hot key of an operator, or "". This process gets the part here of its input.
+// findHotKey describes the operator's hot key, or returns "". here is the fraction of the operator's input that this
+// process receives.
 func (o *operatorFlow) findHotKey(now time.Time, here float64) string {
 	if o.examined < hotSamples || len(o.keys) < 2 || o.in.rate(now) < hotRate {
 		return ""

@@ -136,7 +136,7 @@ func TestAFewRecordsOutOfOrderAreOnlyLogged(t *testing.T) {
 		m.OutOfOrder("orders")
 	}
 	m.logSummaries(time.Now(), false)
-	if len(m.Health().Problems) > 0 || !strings.Contains(log.String(), "records arrived after later ones") {
+	if len(m.Health().Problems) > 0 || !strings.Contains(log.String(), "records arrived after newer records") {
 		t.Errorf("the problems are %+v, and the log is %s", m.Health().Problems, log)
 	}
 	m.OutOfOrder("orders")

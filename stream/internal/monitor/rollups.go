@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/status"
 )
 
-// Rollups returns the latest figures of the tasks of metrics rollups, by operator and in the order of their partitions.
+// Rollups returns each rollup operator's latest figures, one entry per task in partition order.
 func (m *Monitor) Rollups() map[string][]*rollupinfo.Figures {
 	m.flow.mu.Lock()
 	defer m.flow.mu.Unlock()
@@ -100,10 +100,10 @@ func (p *ruleProgress) stuckRules(now time.Time, f *flow) (problems []status.Pro
 type rollupMetrics struct{ flow *flow }
 
 var (
-	resultAgeDesc = prometheus.NewDesc("rollup_result_age_seconds", "Time since the end of the last window that a rule of a rollup has closed.",
+	resultAgeDesc = prometheus.NewDesc("rollup_result_age_seconds", "Time since the end of a rollup rule's last closed window.",
 		[]string{"operator", "rule", "task"}, nil)
-	windowDesc = prometheus.NewDesc("rollup_window_seconds", "Length of the shortest windows of a rule of a rollup.", []string{"operator", "rule", "task"}, nil)
-	resetsDesc = prometheus.NewDesc("rollup_counter_resets_total", "Number of resets of the counters in the input of a rollup.", []string{"operator", "task"}, nil)
+	windowDesc = prometheus.NewDesc("rollup_window_seconds", "Length of a rollup rule's shortest window.", []string{"operator", "rule", "task"}, nil)
+	resetsDesc = prometheus.NewDesc("rollup_counter_resets_total", "Number of counter resets in a rollup's input.", []string{"operator", "task"}, nil)
 )
 
 // Describe implements prometheus.Collector.

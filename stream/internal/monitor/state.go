@@ -50,7 +50,7 @@ func (m *Monitor) SetAssigned(assigned bool) { m.update(func() { m.assigned = as
 // SetWaitsForOthers sets whether the group keeps this process out, because it has processes of another version.
 func (m *Monitor) SetWaitsForOthers(waits bool) { m.update(func() { m.waits = waits }) }
 
-// WasReady reports whether all tasks of the process have run, or it has waited for others.
+// WasReady reports whether the process has ever been running, or waiting for another version to stop.
 func (m *Monitor) WasReady() bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

@@ -9,12 +9,13 @@ import (
 	"github.com/leatlog/leat/internal/engine/status"
 )
 
-// lasts returns how long a problem is listed after its cause has gone. That has to be longer than the patience: if a service answers once
-// in a while, the next stall begins at once, but is found only after that time.
+// lasts returns how long a problem stays listed after its cause is gone. That must exceed the patience. If a service
+// answers only occasionally, a new stall begins right after each answer but takes that long to detect.
 func lasts(patience time.Duration) time.Duration { return patience * 3 / 2 }
 
-// measured has the kinds of problems that can come and go by themselves. Only these are held. Most other problems end
-// when a person fixes them, and that person should see the effect at once. Problems about single records last an hour anyway.
+// measured lists the problem kinds that can come and go by themselves. Only these stay listed after their cause is
+// gone. Most other problems end when someone fixes them, and that person should see the effect immediately. Problems
+// about individual records last an hour anyway.
 var measured = []string{
 	status.FailingTasks, status.StuckProcess, status.StuckTasks, status.StuckCalls, status.StuckInput, status.StuckSink, status.StuckTime,
 	status.FallingBehind, status.ImplausibleTime, status.FailingCalls, status.OutOfSpace,
@@ -35,7 +36,7 @@ type lastSeen struct {
 	at time.Time
 }
 
-// hold takes the problems whose causes are there now, and adds those whose causes have gone a short time ago.
+// hold returns the present problems, plus those that ended recently.
 func (s *steady) hold(now time.Time, present []status.Problem) []status.Problem {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -29,7 +29,7 @@ type watch struct {
 	finder   *symptom.Stalls
 	// losses is indexed by operator.
 	losses map[string]*symptom.Losses
-	// logged has the problems whose beginning is in the log.
+	// logged holds the titles of the ongoing problems that have been logged.
 	logged map[incidentKey]string
 	rules  ruleProgress
 }
@@ -59,13 +59,13 @@ func (w *watch) look(now time.Time) {
 	found = append(found, w.rules.stuckRules(now, &w.flow)...)
 	w.mu.Lock()
 	found = slices.DeleteFunc(append(found, w.findings...), w.isSilenced)
-	if stopping { // a stop cures nothing
+	if stopping { // stopping doesn't resolve any problem
 		found = withEarlier(found, w.symptoms)
 	}
 	w.stalls = stalls
 	w.symptoms = found
 	w.mu.Unlock()
-	w.logChanges(found, w.Health().Problems) // which also lets steady see each problem, however rarely others ask
+	w.logChanges(found, w.Health().Problems) // calling Health also keeps steady up to date if nobody else asks
 }
 
 // workDuringStop returns the work that a stopping process must still finish: its sinks, and the tasks that its workers are running.
@@ -86,7 +86,8 @@ func withEarlier(found, earlier []status.Problem) []status.Problem {
 	return all
 }
 
-// work returns the state of the process, and updates the metric that a stuck worker could not.
+// work returns the process's current state. It also updates the behind_seconds metric, which a stuck worker couldn't
+// do.
 func (w *watch) work(now time.Time) *symptom.Process {
 	w.mu.RLock()
 	work := &symptom.Process{
@@ -109,7 +110,7 @@ func (w *watch) work(now time.Time) *symptom.Process {
 		if r := w.Task(t.ID); r != nil {
 			t.Standing, t.Standings = r.lastStanding()
 			w.Metrics.behind.WithLabelValues(t.ID.String()).Set(max(0, now.Sub(cmp.Or(r.AsOf(), r.since)).Seconds()))
-			if w.Task(t.ID) == nil { // it has just left
+			if w.Task(t.ID) == nil { // the task was closed in the meantime
 				w.Metrics.behind.DeleteLabelValues(t.ID.String())
 			}
 		}
@@ -120,7 +121,7 @@ func (w *watch) work(now time.Time) *symptom.Process {
 	return work
 }
 
-// problemsOf leaves out the stalls that a problem with a more exact remedy explains.
+// problemsOf converts stalls to problems. It omits stalls that a more specific problem already explains.
 func (w *watch) problemsOf(stalls []symptom.Stall, work *symptom.Process) (problems []status.Problem) {
 	w.mu.RLock()
 	unreadable := w.unreadable
@@ -215,9 +216,8 @@ func implausibleTimes(work *symptom.Process) (problems []status.Problem) {
 	return problems
 }
 
-// misplacedKeys returns the topics whose producers use another partitioner, if their tasks read another topic too. Alone, such a topic
-// still has all records of a key in one partition. If the other topic has the same partitioner, they fit. It also returns the
-// topics that have records of a key in several partitions.
+// misplacedKeys reports topics whose keys are split across partitions, and topics that use a different partitioner
+// from their tasks' other inputs. A non-default partitioner is harmless if all of a task's inputs use it.
 func (w *watch) misplacedKeys() (problems []status.Problem) {
 	w.mu.RLock()
 	defer w.mu.RUnlock()

@@ -21,13 +21,14 @@ const sizesInterval = 5 * time.Second
 
 // RunningTask is a task that runs in this process.
 type RunningTask struct {
-	// Sub is its sub-topology, and Engines has the committed state of each of Sub.Stores.
+	// Sub is the task's sub-topology. Engines holds the committed state of each store in Sub.Stores.
 	Sub     *plan.SubTopology
 	Engines []state.Reader
 	freshness
 	since time.Time // when it began to run
 
-	// telling protects what the worker tells other goroutines. standing is its last one, and standings counts them.
+	// telling guards the fields that the worker publishes to other goroutines. standing is the worker's latest report,
+	// and standings counts the reports.
 	telling    sync.Mutex
 	standing   *symptom.Standing
 	standings  int64

@@ -9,16 +9,16 @@ import (
 	"github.com/leatlog/leat/internal/engine/worker"
 )
 
-// behindAfter is the age of uncommitted input from which a task does not keep up.
+// behindAfter is how old a task's uncommitted input must be for the task to count as lagging.
 const behindAfter = 5 * time.Second
 
-// OutOfOrder counts a record that an ordered task has got after its turn.
+// OutOfOrder counts a record that reached an ordered task too late to be processed in order.
 func (m *Monitor) OutOfOrder(topic string) {
 	m.Metrics.outOfOrder.WithLabelValues(topic).Inc()
 	m.incidents.note(time.Now(), status.OutOfOrder, topic, 1, nil)
 }
 
-// behind reports whether a task does not keep up with its input. A task that does not run is nil, and is behind.
+// behind reports whether the task is lagging. A nil task isn't running, so it counts as lagging.
 func (r *RunningTask) behind(now time.Time) bool { return r == nil || now.Sub(r.AsOf()) >= behindAfter }
 
 // noteWatermarks publishes the watermarks of the operators of a task.
@@ -47,9 +47,9 @@ func (m *Monitor) addWatermarks(now time.Time, g *status.Graph) {
 		if r != nil {
 			r.telling.Lock()
 			watermarks = append(watermarks, r.watermarks...)
-			behind = behind && r.standing.Awaits == "" // otherwise the cause is in front of the task
+			behind = behind && r.standing.Awaits == "" // otherwise the cause is upstream
 			r.telling.Unlock()
-		} else { // it holds back all tasks behind it
+		} else { // a task that isn't running holds back all downstream tasks
 			for _, s := range m.cfg.Plan.SubTopologies[id.SubTopology].Sources {
 				if s.Timed {
 					watermarks = append(watermarks, plan.OperatorWatermark{Operator: s.Operator, Time: plan.NoTime, Needed: true, Writer: -1})

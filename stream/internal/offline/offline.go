@@ -1,4 +1,4 @@
-// Package offline has what a reset, a rescale and savepoints need to work on the topics of an app that is stopped.
+// Package offline provides the topic operations that resets, rescales and savepoints perform on a stopped app.
 package offline
 
 import (
@@ -16,7 +16,7 @@ import (
 
 // CheckStopped returns an error if an app has members.
 func CheckStopped(ctx context.Context, c *client.Client, app string) error {
-	if _, err := c.CommittedSoFar(ctx, app, nil); err != nil { // it waits for the coordinator, which a new Kafka has only on demand
+	if _, err := c.CommittedSoFar(ctx, app, nil); err != nil { // waits for the coordinator, which a new Kafka cluster creates on demand
 		return err
 	}
 	group, err := c.DescribeGroup(ctx, app)
@@ -44,8 +44,9 @@ func AbortFeed(ctx context.Context, c *client.Client, app, name string) error {
 	return c.Fence(ctx, plan.FeedTransactionalID(app, name), time.Minute)
 }
 
-// CheckDeletable returns an error if the user may not delete some topics. The user of an app may delete only a part of its topics, so a
-// reset or a restore asks first. It would otherwise stop halfway, and leave an app that cannot start.
+// CheckDeletable returns an error unless the client is authorized to delete all of the topics. An app's own
+// credentials cover only some of its topics. Without this check, a reset or a restore could stop halfway and leave an
+// app that can't start.
 func CheckDeletable(ctx context.Context, c *client.Client, names []string) error {
 	if len(names) == 0 {
 		return nil
@@ -58,7 +59,7 @@ func CheckDeletable(ctx context.Context, c *client.Client, names []string) error
 		client.ErrNotAuthorized, strings.Join(denied, ", "))
 }
 
-// poll is how often the functions here look whether topics have come or gone.
+// poll is how often to check whether a topic has appeared or disappeared.
 const poll = 50 * time.Millisecond
 
 // DeleteTopics deletes topics and waits until they are gone, so that the app does not find them at its next start.
@@ -66,7 +67,8 @@ func DeleteTopics(ctx context.Context, c *client.Client, names ...string) error 
 	if len(names) == 0 {
 		return nil
 	}
-	// The request of a command that was interrupted can still be under way. Other errors can hide behind that one, so the rest is deleted singly.
+	// An interrupted command's delete request may still be in flight, causing ErrUnknownTopic. That error can mask
+	// others, so retry the topics one by one.
 	if err := c.DeleteTopics(ctx, names...); errors.Is(err, client.ErrUnknownTopic) {
 		for _, name := range names {
 			if err := c.DeleteTopics(ctx, name); err != nil && !errors.Is(err, client.ErrUnknownTopic) {
@@ -88,7 +90,7 @@ func DeleteTopics(ctx context.Context, c *client.Client, names ...string) error 
 // CreateTopic creates a topic as an app would, unless it exists, and waits until the cluster lists it.
 func CreateTopic(ctx context.Context, c *client.Client, t client.NewTopic) (*client.Topic, error) {
 	for err := client.ErrTopicExists; ; {
-		if err != nil { // Kafka also returns this for a topic that it is still deleting
+		if err != nil { // Kafka also returns ErrTopicExists for a topic that it is still deleting
 			if err = plantopic.Create(ctx, c, t); err != nil && !errors.Is(err, client.ErrTopicExists) {
 				return nil, err
 			}

@@ -37,13 +37,13 @@ type Writer struct {
 	bytes   int
 }
 
-// NewWriter returns a writer, and fences the last one.
+// NewWriter returns a writer. It fences any previous writer with the same transactional ID.
 func NewWriter(ctx context.Context, c *client.Client, cfg WriterConfig) (*Writer, error) {
 	producer, err := c.NewProducer(ctx, client.ProducerConfig{Codec: cfg.Codec, TransactionalID: cfg.TransactionalID, TransactionTimeout: transactionTimeout})
 	return &Writer{cfg: cfg, producer: producer}, err
 }
 
-// Write writes a record with a value, which is nil for a tombstone, to some partitions.
+// Write writes r to the given partitions, using value instead of r.Value. A nil value is a tombstone.
 func (w *Writer) Write(ctx context.Context, topic string, r *plan.Record, value []byte, partitions ...int32) (err error) {
 	to := w.producer.Known(topic)
 	if to == nil {

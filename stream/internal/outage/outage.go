@@ -1,5 +1,5 @@
-// Package outage waits until a serde works again, for code outside of tasks. A task does not block for that: it fails, and
-// its worker tries the record again after a pause.
+// Package outage retries temporary serde failures for code that runs outside tasks. Tasks don't use it, because they
+// must not block. They fail instead, and their worker retries the record after a pause.
 package outage
 
 import (
@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/pause"
 )
 
-// The pause between two attempts doubles from the first to the longest.
+// Minimum and maximum of the exponential backoff between attempts.
 const firstPause, longestPause = 100 * time.Millisecond, 5 * time.Second
 
 // CanPass reports whether an error may go away while this process waits.
@@ -22,8 +22,8 @@ func CanPass(err error) bool {
 	return errors.Is(err, plan.ErrTemporary) && !errors.Is(err, plan.ErrOutdated)
 }
 
-// Outlast calls try until [CanPass] is false for its error, and returns that error. It passes temporary errors to waiting, which can be nil.
-// If ctx ends first, the result wraps both the error of ctx and the last temporary one.
+// Outlast calls try until it succeeds or fails permanently (see [CanPass]). It reports each temporary error to
+// waiting, which may be nil. If ctx ends first, the result wraps both ctx.Err and the last temporary error.
 func Outlast(ctx context.Context, waiting func(error), try func() error) error {
 	for d := firstPause; ; d = min(2*d, longestPause) {
 		err := try()
@@ -44,8 +44,8 @@ func Log(log zerolog.Logger) func(error) {
 	return func(err error) { log.Warn().Err(err).Msg("a record cannot be decoded now; trying again") }
 }
 
-// Recode passes records to recode, which can be nil. It removes the key of an invalid record, so that tables ignore it, and
-// passes the error to invalid. It fails if ctx ends while it waits, or if there is no registry.
+// Recode applies recode, which may be nil, to each record. If a record is invalid, Recode clears its key so that
+// tables will ignore it, and calls invalid. It fails if ctx ends during a retry, or if there is no schema registry.
 func Recode(ctx context.Context, recode plan.Recoder, records []plan.Record, waiting, invalid func(error)) error {
 	if recode == nil {
 		return nil

@@ -1,6 +1,6 @@
-// Package poller reads the snapshots of progress for a process. Its parts ask for them at different times and for different topics:
-// the tasks twice a second, the metric of the lag less often, and a client that waits as fast as possible. Only one read runs at a
-// time, and it serves all that are waiting.
+// Package poller reads offset snapshots for a whole process. Components need snapshots at different rates and for
+// different topics: tasks twice a second, the lag metric less often, and a waiting client as fast as possible. Only
+// one read runs at a time, and it serves all waiting callers.
 package poller
 
 import (
@@ -25,15 +25,17 @@ const (
 	retryPause = 100 * time.Millisecond
 )
 
-// Poller is safe for concurrent use. After Close, its methods return [coalesce.ErrClosed].
+// Poller combines concurrent snapshot requests into shared reads. It is safe for concurrent use. After Close, its
+// methods return [coalesce.ErrClosed].
 type Poller struct {
-	// Complete, unless it is nil, adds to each snapshot what the offsets do not say. Set it before the first read.
+	// Complete, if not nil, extends each snapshot with information that the offsets don't contain. Set it before the
+	// first read.
 	Complete func(*progress.Snapshot) *progress.Snapshot
 
 	reads *coalesce.Requests[*progress.Snapshot]
 
 	mu      sync.Mutex
-	queries map[*plantopic.Query]bool // of the callers that wait
+	queries map[*plantopic.Query]bool // one per waiting caller
 }
 
 // New returns the poller of an app. It sends requests only while a caller waits.
@@ -74,7 +76,8 @@ func (p *Poller) Try(ctx context.Context, q plantopic.Query) (*progress.Snapshot
 	return p.reads.Fresh(ctx)
 }
 
-// Ends returns a snapshot that began after the call, with all ends of the topics that exist. It waits until an outage is over.
+// Ends returns a fresh snapshot with the end offsets of the given topics, if they exist. If a partition has no
+// leader, Ends waits for one.
 func (p *Poller) Ends(ctx context.Context, topics []string) (*progress.Snapshot, error) {
 	for {
 		s, err := p.Try(ctx, plantopic.Query{Ends: topics})

@@ -19,7 +19,7 @@ import (
 // Off is the value of Config.Query.Listen that opens no port.
 const Off = "off"
 
-// Port has the settings of the query port. They are the fields of stream.Config that begin with Query.
+// Port holds the query port's settings, from stream.Config.Query.
 type Port struct{ Listen, Advertise, Token, KeyStore, TrustStore string }
 
 func (p Port) credentials() status.Credentials {
@@ -53,7 +53,7 @@ func (p Port) advertised(listening net.Addr) string {
 	return cmp.Or(p.Advertise, listening.String())
 }
 
-// Published returns the address of a query port of this app in the form of the group's metadata.
+// Published formats a query port's address for the group's metadata.
 func (p Port) Published(address string) string {
 	if address != "" && p.KeyStore != "" {
 		return status.TLSPrefix + address
@@ -61,8 +61,8 @@ func (p Port) Published(address string) string {
 	return address
 }
 
-// withholdsRecords reports whether the query port shows only figures. If the cluster protects the records, a port that the user
-// has not asked for must not give them to every account of the machine.
+// withholdsRecords reports whether the query port must show only statistics. If the cluster requires credentials, an
+// unsecured port that was opened by default must not expose records to every local user.
 func (q *Service) withholdsRecords() bool {
 	return q.cfg.SecuredCluster && q.cfg.Port.Listen == "" && !q.cfg.Port.secured()
 }
@@ -118,7 +118,7 @@ func (q *Service) guard(next http.Handler) http.Handler {
 		case asked.Has("app") && asked.Get("app") != q.cfg.App, asked.Has("process") && asked.Get("process") != q.cfg.Process():
 			q.refuse(w, http.StatusMisdirectedRequest, "other-process", "the address belongs to another process")
 		case q.withholdsRecords() && r.URL.Path != status.StatusPath && r.URL.Path != status.HealthPath:
-			q.refuse(w, http.StatusForbidden, "withheld", "the cluster of the app is secured, but its query port is not: set Config.Query.Token or Query.KeyStore")
+			q.refuse(w, http.StatusForbidden, "withheld", "the app's cluster is secured, but its query port is not: set Config.Query.Token or Query.KeyStore")
 		default:
 			next.ServeHTTP(w, r)
 		}

@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/stream/internal/monitor"
 )
 
-// holdTime is how long a task holds a request whose positions it lacks. Then the caller looks for the owner again, because
-// the task may have moved.
+// holdTime is how long a request waits for a task to reach the requested positions. After that, the caller looks up
+// the owner again, in case the task has moved.
 const holdTime = 250 * time.Millisecond
 
 // Include makes a request wait until its store includes the results of the records before some input positions.
@@ -68,7 +68,7 @@ func (q *Service) sources(sub int) (topics []string) {
 	return topics
 }
 
-// hold waits for a short time until the stores of a task in this process include the positions of a request.
+// hold waits up to holdTime for a local task's stores to reach the positions in req.After.
 func hold(ctx context.Context, t *monitor.RunningTask, req Request) error {
 	if len(req.After) == 0 {
 		return nil
@@ -83,8 +83,8 @@ func hold(ctx context.Context, t *monitor.RunningTask, req Request) error {
 	return nil
 }
 
-// mayRead reports whether a task can have to process the records before a position. After a rescale, it also reads a lower partition
-// of its inputs, see [checkpoint.Split].
+// mayRead reports whether a task might read the partition of at. After a rescale, a task also reads a lower-numbered
+// partition of its inputs. See [checkpoint.Split].
 func (q *Service) mayRead(task plan.TaskID, at progress.Position) bool {
 	isInput := func(s plan.Source) bool { return !s.Internal && s.Name == at.Topic }
 	return at.Partition == task.Partition || (at.Partition < task.Partition && slices.ContainsFunc(q.cfg.Plan.Of(task).Sources, isInput))

@@ -27,22 +27,24 @@ import (
 const (
 	// browseRows is the number of rows on a page of the console.
 	browseRows = 50
-	// browseBudget is the number of rows after which a page ends, even if few of them have matched.
+	// browseBudget is the maximum number of rows scanned for one page, however few of them match.
 	browseBudget = 100_000
 )
 
 var errParameter = errors.New("invalid parameter")
 
-// browsing is a request for rows as text. It asks all partitions even for one key, so the partitioner does not matter.
+// browsing is a console request for a store's rows as text. It searches all partitions, even for a single key, so it
+// works with any partitioner.
 type browsing struct {
 	sub      *plan.SubTopology
 	spec     state.Spec
 	format   *plan.RowFormat
 	calendar *plan.Calendar
-	// slices is nil unless the rows are slices. They are shown as they are, because a page of windows would need all of them.
+	// slices is set if the store's rows are time slices. They are shown unmerged, because a page of windows would require
+	// reading all of them.
 	slices  *slicing.Store
 	request Request
-	// key is encoded, and nil for all keys. prefix applies to the text of keys.
+	// key is the encoded key to look up, or nil for all keys. prefix filters keys by their text form.
 	key    []byte
 	prefix string
 	// from and to are inclusive limits in milliseconds.
@@ -51,7 +53,7 @@ type browsing struct {
 	cursor *Row
 }
 
-// store answers with status.Rows, from whichever processes have them.
+// store serves a page of [status.Rows], collected from the processes that own the store's partitions.
 func (q *Service) store(w http.ResponseWriter, r *http.Request) {
 	var rows status.Rows
 	b, err := newBrowsing(q.cfg.Plan, r.URL.Query())
@@ -101,7 +103,7 @@ func (b *browsing) parse(parameters url.Values) (err error) {
 	if text := parameters.Get("cursor"); text != "" {
 		raw, err := hex.DecodeString(text)
 		if err != nil || len(raw) < 4 {
-			return fmt.Errorf("cursor is %q: use the field next of the previous page", text)
+			return fmt.Errorf("cursor is %q: use the previous page's \"next\" field", text)
 		}
 		b.cursor = &Row{partition: int32(binary.BigEndian.Uint32(raw)), Key: raw[4:]}
 	}

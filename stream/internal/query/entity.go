@@ -52,7 +52,7 @@ func (q *Service) readEntity(ctx context.Context, parameters url.Values) (out st
 		return out, fmt.Errorf("%w: the app has no entity %q", ErrNoStore, e.name)
 	case err != nil || before < 1:
 		return out, fmt.Errorf("%w: before is %q: use a version", errParameter, parameters.Get("before"))
-	case strings.Contains(key, "\t"): // it separates the parts of the keys of rows
+	case strings.Contains(key, "\t"): // row keys use tabs as separators
 		return out, fmt.Errorf("%w: the key of an entity cannot contain a tab", errParameter)
 	case len(parameters["id"]) > status.ListedOutcomes:
 		return out, fmt.Errorf("%w: ask for at most %d ids", errParameter, status.ListedOutcomes)
@@ -70,7 +70,7 @@ func (q *Service) readEntity(ctx context.Context, parameters url.Values) (out st
 	)
 }
 
-// rows returns the first req.Limit rows of the store with a suffix.
+// rows returns up to req.Limit rows from the entity's store with the given name suffix.
 func (e entityReader) rows(ctx context.Context, suffix string, partition int32, req Request) (rows []Row, err error) {
 	req.Store = e.name + suffix
 	req.Task = plan.TaskID{SubTopology: e.sub.ID, Partition: partition}
@@ -114,7 +114,7 @@ func (e entityReader) readState(ctx context.Context, partition int32, key string
 		return err
 	}
 	format := e.sub.RowFormat(e.name + status.StatesSuffix)
-	// The serde reads the state of another program as the empty one, because the entity has to compute it again.
+	// If a different model computed the state, the serde decodes it as empty, because the entity must recompute it.
 	if text, version, model := status.ParseState(value); format.Value != nil && strings.Contains(format.Value(value), strconv.Quote(model)) {
 		out.State = text
 		out.StateVersion = version
@@ -170,7 +170,8 @@ func (e entityReader) readOutcomes(ctx context.Context, partition int32, key str
 	return nil
 }
 
-// keysWith returns the first pending row of a kind for some keys. It skips their other rows, of which one key can have thousands.
+// keysWith lists up to status.ListedPending keys that have pending rows of the given kind. It returns only each key's
+// first row, because one key can have thousands.
 func (e entityReader) keysWith(ctx context.Context, kind string) (list status.PendingList, err error) {
 	for partition := range e.counts[e.sub.ID] {
 		for from := kind + "\t"; ; {

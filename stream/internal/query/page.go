@@ -22,8 +22,8 @@ const (
 	// PageRows and pageBytes limit the size of a page.
 	PageRows  = 256
 	pageBytes = 1 << 20
-	// seekAfter is the number of rows of other keys that readPage skips before it seeks the next window of the key. A
-	// new iterator costs as much as some rows.
+	// seekAfter is how many non-matching rows readPage scans before it seeks to the key's next window. Seeking needs a
+	// new iterator, which costs more than scanning a few rows.
 	seekAfter = 64
 )
 
@@ -32,7 +32,8 @@ type Request struct {
 	App   string
 	Task  plan.TaskID
 	Store string
-	// Identity is the result of identify in the asking process, or "" to accept any store with the name.
+	// Identity is the store identity that the caller expects (see identify). If it is "", any store with the name is
+	// accepted.
 	Identity string `json:",omitempty"`
 	// From and To limit the keys: From <= key < To. If they are nil, there is no limit.
 	From, To []byte
@@ -48,8 +49,8 @@ type Request struct {
 	// Positions are the input positions from [Request.Include]. The asking process normally converts them to After. A
 	// process that hasn't joined the app leaves that to the owner, whose version may have other repartition topics.
 	Positions []progress.Position `json:",omitempty"`
-	// arrived keeps that conversion for all pages and attempts of a query. Otherwise each attempt would wait for later
-	// offsets, and a lagging task would never reach them. An app and its rebuild each have their own conversion.
+	// arrived caches the converted Positions across all pages and attempts of a query. Otherwise each attempt would wait
+	// for later offsets, and a lagging task would never reach them. An app and its rebuild have separate entries.
 	arrived map[*Service][]progress.Position
 	// After has positions in the task's sources that the store must include.
 	After []progress.Position `json:",omitempty"`
@@ -73,10 +74,10 @@ type Page struct {
 	// More is true if there can be more rows. Then Next is the From of the next request, or its To in reverse order.
 	More bool   `json:"more"`
 	Next []byte `json:"next,omitempty"`
-	// Clock is the row of statekey.VersionClockKey. It has the time of a versioned store, which determines the versions that
-	// are too old.
+	// Clock is a versioned store's current time, as stored under statekey.VersionClockKey. It determines which versions
+	// have expired.
 	Clock []byte `json:"clock,omitempty"`
-	// Retained is the result of slicing.Store.Retained for a store with slices.
+	// Retained is the retention cutoff of a store that holds time slices. See slicing.Store.Retained.
 	Retained int64 `json:"retained,omitempty"`
 }
 
@@ -97,7 +98,7 @@ func (q *Service) local(ctx context.Context, req Request) (Page, error) {
 		return Page{}, fmt.Errorf("%w: task %s has no store %q", ErrNoStore, req.Task, req.Store)
 	}
 	if req.MaxStaleness > 0 {
-		// The rows, which are read later, are at least as fresh.
+		// Check the staleness before reading, so that the rows are at least this fresh.
 		asOf := t.AsOf()
 		if asOf.IsZero() {
 			return Page{}, fmt.Errorf("%w: task %s has not caught up since it was opened", ErrStale, req.Task)
@@ -127,7 +128,7 @@ func (q *Service) absent(id plan.TaskID) error {
 	return &report.NotOwnerError{Task: id, Address: q.ownerElsewhere(id)}
 }
 
-// readPage copies rows of an engine.
+// readPage copies one page of matching rows out of a store.
 func readPage(engine state.Reader, kind state.Kind, req Request) (Page, error) {
 	var p Page
 	if kind == state.Versioned {
@@ -190,7 +191,7 @@ func readPage(engine state.Reader, kind state.Kind, req Request) (Page, error) {
 	return p, err
 }
 
-// split returns the time at the start of a key of the store, and what follows it of the user's key.
+// split splits a stored key into its time prefix and the user's key.
 func (req *Request) split(kind state.Kind, key []byte) (time, part []byte) {
 	part = KeyPart(kind, key)
 	time = key[:len(key)-len(part)]
@@ -212,15 +213,15 @@ func (req *Request) wants(kind state.Kind, key []byte) bool {
 	return true
 }
 
-// seek returns the limit at which to continue after a row of another key.
+// seek returns the scan bound that skips from a non-matching row to the next place where req.Key could be.
 func (req *Request) seek(kind state.Kind, key []byte) []byte {
 	time, part := req.split(kind, key)
 	at := bytes.Clone(time)
 	order := bytes.Compare(part, req.Key)
 	switch {
-	case req.Reverse && order > 0 && req.slices != nil: // behind the times that follow the key
+	case req.Reverse && order > 0 && req.slices != nil: // just past all of the key's time suffixes
 		return append(append(at, req.Key...), 0x80)
-	case req.Reverse && order > 0: // the key in the same window, which the limit includes
+	case req.Reverse && order > 0: // just past the key in the same window
 		return append(append(at, req.Key...), 0)
 	case req.Reverse:
 		return at
@@ -242,7 +243,7 @@ func nextTime(next []byte) []byte {
 	return bytes.Repeat([]byte{0xff}, len(next)+1) // there is no later time
 }
 
-// KeyPart returns the user's key in a key of a store.
+// KeyPart extracts the user's key from a stored key.
 func KeyPart(kind state.Kind, stored []byte) []byte {
 	switch kind {
 	case state.Window:
@@ -290,7 +291,8 @@ func (r *Reader) head(ctx context.Context) (Row, bool, error) {
 	return r.page.Rows[0], true, nil
 }
 
-// NextRow removes the first row, or in reverse order the last one, of several tasks.
+// NextRow merges the readers' rows. Each call consumes and returns the row with the smallest key, or the largest if
+// reverse is set.
 func NextRow(ctx context.Context, readers []*Reader, reverse bool) (best Row, found bool, err error) {
 	var from *Reader
 	for _, r := range readers {

@@ -52,7 +52,7 @@ func snapshotProfile(w http.ResponseWriter, r *http.Request) {
 		if r.FormValue("gc") == "1" {
 			runtime.GC()
 		}
-		_ = profile.WriteTo(w, debug) // the client has left
+		_ = profile.WriteTo(w, debug) // fails only if the client has disconnected
 	}
 }
 

@@ -82,7 +82,7 @@ func isCertificateError(err error) bool {
 	return errors.As(err, new(*tls.CertificateVerificationError))
 }
 
-// refusal returns the error in a response.
+// refusal converts an error response to an error.
 func refusal(task plan.TaskID, address string, code int, answer []byte) error {
 	var said status.Error
 	if err := json.Unmarshal(answer, &said); err != nil {

@@ -11,7 +11,7 @@ import (
 
 // Permanent errors. Package stream documents them.
 var (
-	ErrNotRunning = errors.New("stream: the app does not run")
+	ErrNotRunning = errors.New("stream: the app is not running")
 	ErrNoStore    = errors.New("stream: the app has no such store")
 )
 

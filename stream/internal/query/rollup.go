@@ -7,10 +7,10 @@ import (
 	"github.com/leatlog/leat/internal/engine/rollupinfo"
 )
 
-// maxMatch limits a selector, which tasks apply to their results.
+// maxMatch is the maximum length of a series selector, in bytes.
 const maxMatch = 2000
 
-// survey answers with the rollupinfo.Survey of the tasks that have one, and asks them for the next.
+// survey serves the combined [rollupinfo.Survey] of this process's tasks, and asks each task to start a new one.
 func (q *Service) survey(w http.ResponseWriter, r *http.Request) {
 	sum := &rollupinfo.Survey{}
 	now := time.Now().UnixMilli()

@@ -1,6 +1,6 @@
-// Package query answers interactive queries. It reads pages of encoded rows from the stores of this process, asks the owner
-// for those of other processes, and serves the query port, which also reports the health and what the console shows. Package
-// stream adds the types of keys and values.
+// Package query answers interactive queries. It reads pages of encoded rows from local stores, and forwards requests
+// for other partitions to their owners. It also serves the query port, which provides the app's health and the
+// console's data. The typed query API is in package stream.
 package query
 
 import (
@@ -31,11 +31,11 @@ import (
 const (
 	// maxQueryBytes limits a request. Keys can be as large as in records.
 	maxQueryBytes = 8 << 20
-	// stopQueries is the time that open queries have when the app ends.
+	// stopQueries is how long in-flight queries may continue after the app stops.
 	stopQueries = time.Second
 )
 
-// rowsPath is the path for queries of other processes. Package status has the other paths.
+// rowsPath is the endpoint for queries from other processes. The other paths are defined in package status.
 const rowsPath = "/rows"
 
 // queryReasons contains the errors that a response can name.
@@ -95,18 +95,19 @@ type Service struct {
 	// listeners is nil unless the port sends replies to the clients of entities.
 	listeners worker.Listeners
 
-	mu     sync.RWMutex           // never held during a call of another part
+	mu     sync.RWMutex           // never held while calling another component
 	owners map[plan.TaskID]string // query addresses of all tasks of the app
 }
 
-// storeInfo has a store's sub-topology and the result of identify.
+// storeInfo holds a store's sub-topology, and the string that identifies its contents across deploys.
 type storeInfo struct {
 	sub      int
 	identity string
 }
 
-// identify returns a text that two versions of an app share if the deploy keeps a store's rows. A deploy replaces the
-// changelog otherwise. It doesn't check stores without a changelog, so for those the whole structure must match.
+// identify returns a string that stays the same across a deploy if the deploy keeps the store's rows. The changelog's
+// name serves that purpose, because a deploy that doesn't keep the rows replaces the changelog. Deploys don't check
+// stores without a changelog, so for those the app's whole structure must match.
 func identify(m *deploy.Manifest, name string) string {
 	for _, s := range m.Stores {
 		if s.Name == name && s.Changelog != "" {
@@ -182,7 +183,7 @@ func (q *Service) serveReplies(mux *http.ServeMux) {
 	q.listeners = server
 }
 
-// Listeners returns the value for [worker.Config.Listeners].
+// Listeners returns the clients that are listening for entity replies, or nil if the port doesn't serve replies.
 func (q *Service) Listeners() worker.Listeners { return q.listeners }
 
 // Address returns the address, HOST:PORT, at which other processes reach the query port, or "" if there is none.

@@ -61,8 +61,8 @@ func (q *Service) allRows(ctx context.Context, req Request, partitions []int32) 
 	}
 }
 
-// windows is Rows for a store with slices. The process that asks reads all slices of the windows, and merges them. If the owners
-// did that, they would have to begin again for each page.
+// windows yields the windows of a store that holds time slices. It fetches all the slices and merges them locally. If
+// the owners did the merging, they would have to start over for every page.
 func (q *Service) windows(ctx context.Context, s *slicing.Store, req Request, partitions []int32) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		from, _, _ := statekey.SplitWindowKey(req.From)

@@ -71,7 +71,8 @@ func taskStatus(h *monitor.Health) []status.Task {
 	return tasks
 }
 
-// withhold removes the texts of errors. It replaces them, because the app shares them.
+// withhold hides the error messages in h. It replaces the structs instead of modifying them, because they are shared
+// with the app.
 func withhold(h *monitor.Health) {
 	hide := func(f **report.FailureHealth) {
 		if *f != nil {

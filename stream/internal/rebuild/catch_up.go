@@ -17,9 +17,9 @@ const (
 
 // CatchUp decides when a rebuild has nearly caught up.
 //
-// A rebuild never reaches the cut of a busy app, and a fixed number of records would mean milliseconds for one app and
-// minutes for another. So CatchUp measures laps. Each lap ends when the rebuild reaches the targets from the lap's start,
-// and a short lap means that the cutover will be short too.
+// A rebuild never quite reaches a busy app's committed offsets. A fixed lag threshold wouldn't work either, since it
+// could mean milliseconds for one app and minutes for another. So CatchUp measures laps. A lap ends when the rebuild
+// reaches the offsets that were current at the lap's start. If laps are short, the cutover will be short too.
 type CatchUp struct {
 	// Stages is the number of the rebuild's sub-topologies. A lap only proves that records have advanced by one stage,
 	// so it takes more than that many short laps in a row to show that the last stage can process them.
@@ -27,7 +27,7 @@ type CatchUp struct {
 	shortLaps int
 
 	last Status
-	// targets end the current lap, which has taken lapPolls so far.
+	// targets holds the offsets at which the current lap ends. lapPolls counts the lap's polls so far.
 	targets  Offsets
 	lapPolls int
 	// stillPolls counts the polls since a task in Status.Sorting last processed a record.

@@ -52,7 +52,7 @@ type Follower struct {
 	planRead int64
 }
 
-// Offsets has an offset for each of some partitions.
+// Offsets maps partitions to offsets.
 type Offsets map[client.Partition]int64
 
 // New returns a follower that has no cut until the first [Follower.Poll].
@@ -68,8 +68,8 @@ func (f *Follower) App() string { return f.app }
 // Cut implements [task.Config.Cut].
 func (f *Follower) Cut() *task.Cut { return f.cut.Load() }
 
-// FirstCheckpoint returns the checkpoint with which the rebuild starts in an input partition. With it, the rebuild loads
-// the same records first as the serving app did, and gives them the same turns.
+// FirstCheckpoint returns the rebuild's initial checkpoint for an input partition. It makes the rebuild preload the
+// same records as the serving app did, and process them in the same order.
 func (f *Follower) FirstCheckpoint(ctx context.Context, p client.Partition) (checkpoint.Checkpoint, error) {
 	serving, err := plantopic.ReadOffsets(ctx, f.cfg.Client, f.cfg.Serving.App)
 	first := serving.Checkpoint(p).ForReplay()
@@ -86,7 +86,8 @@ func (f *Follower) ServingCommits(ctx context.Context) (deploy.Commits, error) {
 func (f *Follower) advance(ctx context.Context) (*cut.Position, *progress.Snapshot, error) {
 	f.reading.Lock()
 	defer f.reading.Unlock()
-	// The rebuild's offsets are read first. So without a head start, they are past the cut only if the serving app has gone back.
+	// Read the rebuild's offsets first. Then, unless it has a head start, they can be past the cut only if the serving
+	// app was rewound.
 	own, err := f.snapshot(ctx, f.app, f.rebuild.OwnTopics, nil)
 	if err != nil {
 		return nil, nil, err
@@ -151,22 +152,23 @@ func (f *Follower) EndAtCut(ctx context.Context, s *progress.Snapshot) (*progres
 	return position.EndAtCut(s), true
 }
 
-// Status says how far a rebuild is.
+// Status describes a rebuild's progress.
 type Status struct {
 	// Cut has the serving app's input offsets.
 	Cut Offsets
 	// Targets has the cut, and the ends of the rebuild's own repartition topics. Committed has the rebuild's offsets in
 	// the same partitions.
 	Targets, Committed Offsets
-	// Sorting has the latest turn of each task that holds back records in one of the rebuild's repartition topics.
+	// Sorting holds the position in the processing order of each task that is holding back records from one of the
+	// rebuild's repartition topics.
 	Sorting map[client.Partition]plan.Turn
 	// ServingIsOutdated is set if the serving program has stopped at an input record that it can't read.
 	ServingIsOutdated bool
 	// Complete is set if the rebuilt changelogs hold the results of all records below the cut.
 	Complete bool
-	// Gap is the result of [cut.Position.CheckSeamless].
+	// Gap, if not nil, explains why a cutover at this point wouldn't be seamless. See [cut.Position.CheckSeamless].
 	Gap error
-	// Outcome is the result of [cut.Position.Outcome].
+	// Outcome holds what the app must record when it adopts the rebuild. See [cut.Position.Outcome].
 	Outcome deploy.Outcome
 }
 

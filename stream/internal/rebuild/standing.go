@@ -14,7 +14,7 @@ type Standing struct {
 	cut    Offsets
 }
 
-// Standing returns the standing as of the last observed status.
+// Standing summarizes the rebuild's progress as of the last call to Observe.
 func (c *CatchUp) Standing(stores []string, caughtUp bool, now time.Time) *Standing {
 	return &Standing{Report: report.Rebuild{Stores: stores, Progress: c.Progress(now), CaughtUp: caughtUp}, cut: c.last.Cut}
 }

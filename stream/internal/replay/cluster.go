@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/pause"
 )
 
-// This file has what the worker needs of an [engine]: worker.Topics, Cluster, Producer, Host and Observer.
+// This file makes [engine] implement the worker's dependencies: worker.Topics, Cluster, Producer, Host and Observer.
 
 func (e *engine) Layout() *assign.Layout          { return e.layout }
 func (e *engine) PlanID() state.LogID             { return state.LogID{} }
@@ -80,7 +80,7 @@ type inputFeed struct {
 	topic   string
 	fetched *intake.Feed // nil at the end
 	end     int64
-	// ended is set once the last chunk is delivered, and waits if the last call of Next has found nothing.
+	// ended is set once the last chunk has been delivered. waits is set if the last call to Next found no records.
 	ended, waits bool
 }
 
@@ -129,7 +129,7 @@ func (e *engine) Output(topic string) worker.Output {
 	return scratchOutput{e.scratch.logs[topic], e.layout.Partitions[topic]}
 }
 
-// CommitOffsets already commits them: if the transaction fails after that, so does the replay.
+// CommitOffsets applies the offsets immediately. That is safe, because a failed transaction fails the whole replay.
 func (e *engine) CommitOffsets(_ context.Context, encoded map[client.Partition]client.Offset) error {
 	offsets, err := plantopic.DecodeOffsets(e.App, encoded)
 	if err != nil {
@@ -186,7 +186,7 @@ func (finished) Wait()      {}
 func (e *engine) Jitter() float64 { return 0 }
 func (e *engine) Fenced()         {}
 
-// Start runs the work at once. It only opens empty stores.
+// Start runs work synchronously. In a replay, the work only opens empty stores, so it is quick.
 func (e *engine) Start(work func()) worker.Job {
 	work()
 	return finished{}
@@ -240,7 +240,7 @@ func (e *engine) Warn(operator string, err error) {
 
 func (e *engine) Dropped(operator string, reason plan.DropReason, err error) {
 	if reason == plan.DropProvisional || reason == plan.DropDuplicate || reason == plan.DropUnmatched {
-		return // that is what the operator is for
+		return // these drops are intentional
 	}
 	for _, d := range e.report.drops {
 		if d.operator == operator && d.reason == reason {

@@ -27,15 +27,16 @@ type comparison struct {
 	*output
 	summary *summary
 	loop    bool
-	// These describe the topic of the deployed app, by partition. written and closed are the greatest timestamp and the greatest
-	// extent.closes that its records prove. deleted is the event time up to which retention may have deleted some.
+	// These fields describe the deployed app's output topic, by partition. written is the highest timestamp, and closed
+	// is the highest extent.closes among its records. deleted is the event time up to which retention may have deleted
+	// records.
 	written, closed, deleted []int64
 }
 
 // examine prints or compares the results of an output.
 func (r *replay) examine(ctx context.Context, o *output) (err error) {
 	if r.Diff && o.Target != nil {
-		r.note("Sink %q is not compared, because the cluster does not keep what it has got. Without --diff, the replay prints its records.", o.name)
+		r.note("Sink %q is not compared, because the cluster does not keep what was written to it. Without --diff, the replay prints its records.", o.name)
 		return nil
 	}
 	c := &comparison{replay: r, output: o, summary: &summary{name: o.name}, loop: r.graph.isLoop(o.topic)}
@@ -68,7 +69,7 @@ func (r *replay) examine(ctx context.Context, o *output) (err error) {
 	}
 	err = match(deployed.all(), replayed.all(), c.equal, func(old, replay *row) error {
 		c.count(old, replay)
-		r.progress().Str("output", o.name).Int64("results", c.summary.sum(equal, numOutcomes)).Msg("the replay compares results")
+		r.progress().Str("output", o.name).Int64("results", c.summary.sum(equal, numOutcomes)).Msg("replay: comparing results")
 		return ctx.Err()
 	})
 	return cmp.Or(err, deployed.err, replayed.err)
@@ -91,7 +92,8 @@ func (c *comparison) readSettings(ctx context.Context) error {
 	return err
 }
 
-// keeps reports whether a record can matter for the results in the range. A later record of a table replaces an earlier one.
+// keeps reports whether a record can affect the results in the range. Every table record can, because it may replace
+// an earlier row.
 func (c *comparison) keeps(r *plan.Record) bool {
 	return c.table || (r.Timestamp >= c.Range.From && r.Timestamp < c.Range.To)
 }
@@ -103,9 +105,9 @@ func (c *comparison) readReplayed(ctx context.Context, into *rows) error {
 			if err = cmp.Or(err, ctx.Err()); err != nil {
 				return err
 			}
-			c.progress().Str("output", c.name).Msg("the replay sorts its results")
+			c.progress().Str("output", c.name).Msg("replay: sorting results")
 			for i := range chunk.Records {
-				// Without Diff the input ends at TO, so windows before it can be open although they have all their records.
+				// Without Diff, the input stops at Range.To, so an earlier window can be complete even though it is still open.
 				if r := &chunk.Records[i]; c.keeps(r) && err == nil {
 					err = into.add(r, r.Offset >= l.final && (c.Diff || c.Range.To == latest))
 				}
@@ -127,7 +129,7 @@ func (c *comparison) readDeployed(ctx context.Context, into *rows) error {
 	c.written = slices.Repeat([]int64{earliest}, n)
 	c.closed = slices.Repeat([]int64{earliest}, n)
 	c.deleted = slices.Repeat([]int64{earliest}, n)
-	// A join of streams emits its pairs at once, so they do not show how far it has emitted the records without a partner.
+	// A stream-stream join emits matches immediately, so its output doesn't show how far it has emitted unmatched records.
 	waits := c.extent(0, nil).closes > 0 && all(upstream(c.writers...), func(n *node) bool {
 		return n.Holds != prop.HoldsUnmatched && !(n.Holds == prop.HoldsWindows && n.Emits == prop.Records)
 	})
@@ -151,8 +153,9 @@ func (c *comparison) readDeployed(ctx context.Context, into *rows) error {
 	return cmp.Or(c.findDeleted(ctx), into.flush())
 }
 
-// findDeleted estimates the event time up to which retention has deleted results: the greatest of those with which the
-// partitions begin now. A partition without records can have lost any result.
+// findDeleted estimates the event time up to which retention has deleted results. It uses the latest timestamp among
+// the truncated partitions' first records. If a truncated partition is empty, any of its results may have been
+// deleted.
 func (c *comparison) findDeleted(ctx context.Context) error {
 	starts, err := c.offsets(ctx, c.topic, client.EarliestOffset, false)
 	if err != nil {
@@ -178,12 +181,12 @@ func (c *comparison) findDeleted(ctx context.Context) error {
 		}
 	}
 	if bound > earliest {
-		c.summary.doubts = append(c.summary.doubts, fmt.Sprintf("retention has deleted its beginning, which is taken to have had no results after %s", plan.TimeText(bound)))
+		c.summary.doubts = append(c.summary.doubts, fmt.Sprintf("retention has deleted its oldest records, and the replay assumes that none of them was later than %s", plan.TimeText(bound)))
 	}
 	return nil
 }
 
-// extentOf returns the extent of a result.
+// extentOf returns the range of input that a result depends on.
 func (c *comparison) extentOf(r *plan.Record) extent {
 	var window *serde.Window
 	if c.codec.Windowed && r.Key != nil {
@@ -198,8 +201,9 @@ func (c *comparison) extentOf(r *plan.Record) extent {
 	return c.extent(max(0, r.Timestamp), window)
 }
 
-// place returns why a row cannot be compared, or equal if it can. inside reports whether it belongs to the range. That includes a
-// row of a table that has got its first records in the range, and its last one later.
+// place returns the reason why a row can't be compared, or the outcome equal if it can. inside reports whether the
+// row belongs to the replayed range. A table row does if its first updates fall in the range, even if its last update
+// is later.
 func (c *comparison) place(r *row, replayed bool) (_ outcome, inside bool) {
 	e := c.extentOf(&r.Record)
 	inside = r.Timestamp >= c.Range.From && (r.Timestamp < c.Range.To || (replayed && e.first < c.Range.To))
@@ -216,7 +220,7 @@ func (c *comparison) place(r *row, replayed bool) (_ outcome, inside bool) {
 	return equal, inside
 }
 
-// count counts a result. One of the rows can be nil.
+// count classifies a pair of rows and adds the outcome to the summary. Either row may be nil, but not both.
 func (c *comparison) count(old, replay *row) {
 	result := equal
 	counts := false
@@ -240,7 +244,7 @@ func (c *comparison) count(old, replay *row) {
 	}
 }
 
-// judge compares two rows whose input both sides have.
+// judge compares two rows whose input both the deployed app and the replay have processed.
 func (c *comparison) judge(old, replay *row) outcome {
 	switch {
 	case old.exists() && replay.exists() && c.equal(old, replay):
@@ -325,7 +329,7 @@ func (c *comparison) isJSON(r *row) bool {
 	return strings.HasPrefix(strings.TrimPrefix(c.ValueFormat, "typed("), "json(") && json.Valid(r.Value)
 }
 
-// keyText returns the key of a row for people, and the time of a record of a stream.
+// keyText formats a row's key for display. For a stream record, it appends the timestamp.
 func (c *comparison) keyText(r *row) string {
 	text := "null"
 	if r.Key != nil {
@@ -341,7 +345,7 @@ func (c *comparison) keyText(r *row) string {
 	return text
 }
 
-// valueText returns the value of a row for people, or "" if the row does not exist.
+// valueText formats a row's value for display. It returns "" if the row doesn't exist.
 func (c *comparison) valueText(r *row) string {
 	switch {
 	case !r.exists():

@@ -5,29 +5,31 @@ import (
 	"github.com/leatlog/leat/internal/engine/watermark"
 )
 
-// cut has the offsets of a partition from begin to before end.
+// cut is the offset range [begin, end) that the replay processes in one partition.
 type cut struct{ begin, end int64 }
 
-// cutter gets the records of a partition in order, and finds the cut for a range.
+// cutter scans a partition's records in order to find the offsets that cover a range of event time.
 //
-// The cut has every record whose event time is in the range. It begins with the record that had set the partition time before the
-// first of them. So the partition time is that of the deployed app throughout, and the same records are late.
+// The resulting cut contains every record whose event time is in the range. It starts a little earlier, at the last
+// record that advanced the partition time before the range. That gives the replay the same partition time as the
+// deployed app, so the same records are late.
 type cutter struct {
 	cut
 	times Range
-	// until is a partition time that the cut reaches if it can.
+	// until extends the cut until the partition time reaches this value, if there are enough records.
 	until  int64
 	guards plan.Guards
 	// processed is the offset that the deployed app has committed.
 	processed int64
 
 	time watermark.PartitionTime
-	// records is the number of records in the cut, and since that from its beginning on.
+	// records is the number of records in the cut. since counts all records scanned since the cut's beginning.
 	records, since int64
-	// first is the event time of the first record, passed the partition time at processed, and unprocessed the least event time
-	// from there on.
+	// first is the first record's event time. passed is the partition time at the deployed app's committed offset.
+	// unprocessed is the earliest event time from that offset on.
 	first, passed, unprocessed int64
-	// seen is set after the first record, and begun after the first one of the range. skipped is set if a record is before the cut.
+	// seen is set once any record has been scanned, and begun once the range has been reached. skipped is set if a record
+	// precedes the cut.
 	seen, begun, skipped bool
 }
 
@@ -76,10 +78,10 @@ func (c *cutter) addSnapshotRow(r *plan.Record) {
 	}
 }
 
-// add adds the times of a partition to those of its topic. skipped is set if the cutter has not got its first records, which are
-// before from. truncated is set if the cluster has deleted records.
+// add merges one partition's times into the input. skipped is set if the cutter didn't scan the partition's first
+// records, whose times are before from. truncated is set if the cluster has deleted records.
 //
-// Nothing tells the event times of deleted records. They are taken to be no later than that of the first one that is left.
+// The deleted records' event times are unknown. They are assumed to be no later than the first remaining record's.
 func (in *input) add(c *cutter, from int64, skipped, truncated bool) {
 	in.truncated = in.truncated || truncated
 	if skipped || c.skipped {

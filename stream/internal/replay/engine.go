@@ -25,12 +25,12 @@ import (
 )
 
 const (
-	// never is the duration of intervals and timeouts that a replay does not use.
+	// never disables the intervals and timeouts that a replay doesn't use.
 	never = 100 * 365 * 24 * time.Hour
 	// commitInterval limits the uncommitted writes, which are in memory.
 	commitInterval = 100 * time.Millisecond
-	// quietPolls is the number of polls without any work after which further ones change nothing. A task lets its watermarks pass
-	// idle partitions two polls after it has remembered them, and that can happen twice in a row.
+	// quietPolls is how many consecutive polls must find no work before the tasks count as finished. A task needs two
+	// polls to advance its watermarks past idle partitions, and may have to do so twice in a row.
 	quietPolls = 6
 )
 
@@ -38,10 +38,10 @@ const (
 type phase int
 
 const (
-	// reading: an input partition is idle as soon as its cut is processed, because no further record can come. The topics that
-	// get the results of the replay are not.
+	// In the reading phase, an input partition becomes idle once its cut is processed, because no more records can
+	// arrive. Topics that the replay itself writes don't become idle yet.
 	reading phase = iota
-	// ending: those are idle too.
+	// In the ending phase, the topics that the replay writes become idle too.
 	ending
 	// draining: ordered tasks stop waiting for windows that only the clock would close, see plan.Progress.ReplayEnded.
 	draining
@@ -68,7 +68,7 @@ type engine struct {
 	warned   map[string]bool
 	returned chan returnedCall
 	slots    callslots.Pool
-	// moved is when a task has last made progress, and retryAt when the last failed one tries again, or zero.
+	// moved is when any task last made progress. retryAt is when the last failed task will retry, or zero.
 	moved, retryAt time.Time
 	// problem is the last error from which the worker tries to recover. broken is an error of the scratch topics.
 	problem, broken error
@@ -113,8 +113,8 @@ func (r *replay) process(ctx context.Context) error {
 	return e.run(ctx)
 }
 
-// createTopics creates the scratch topics that tasks read, and those whose results are wanted. The records for all others are
-// discarded: changelogs and dead letters.
+// createTopics creates scratch topics for the tasks' internal inputs and for the selected outputs. Records for any
+// other topic, such as a changelog or a dead-letter topic, are discarded.
 func (r *replay) createTopics(ctx context.Context) error {
 	topics, _, _ := r.Plan.Topics(r.App)
 	topics = slices.DeleteFunc(topics, func(topic string) bool {
@@ -165,7 +165,7 @@ func (r *replay) loadGlobals(ctx context.Context, backend state.Backend) (map[st
 	return readers, nil
 }
 
-// newTrackers returns trackers that wait for no producer and no idle time.
+// newTrackers returns progress trackers with no order delay and no idle timeout.
 func newTrackers(p *plan.Physical, app string) map[int]*progress.Tracker {
 	bounded := &plan.Physical{SubTopologies: slices.Clone(p.SubTopologies)}
 	for i := range bounded.SubTopologies {
@@ -212,7 +212,7 @@ func (e *engine) run(ctx context.Context) error {
 	return e.settle(ctx)
 }
 
-// settle steps the worker until it has nothing to do, and waits for nothing outside of the engine.
+// settle runs the worker until it has no work left and isn't waiting for a fetch, a call or a retry.
 func (e *engine) settle(ctx context.Context) error {
 	for quiet := 0; ; {
 		worked, err := e.step(ctx)
@@ -258,7 +258,7 @@ func (e *engine) step(ctx context.Context) (worked bool, err error) {
 		for p := range e.committed {
 			left += e.end(p) - e.committed[p].Offset
 		}
-		event.Int64("offsets_left", left).Msg("the replay processes records")
+		event.Int64("offsets_left", left).Msg("replay: processing records")
 	}
 	return worked || e.commits != commits, err
 }
@@ -297,7 +297,7 @@ func (e *engine) end(p client.Partition) int64 {
 	return e.scratch.log(p).committed
 }
 
-// poll proves how far the tasks have got.
+// poll updates each sub-topology's progress from the committed offsets.
 func (e *engine) poll() {
 	now := time.Now().UnixMilli()
 	for sub, tracker := range e.trackers {
@@ -313,7 +313,7 @@ func (e *engine) poll() {
 			}
 		}
 		proven := tracker.Observe(snapshot)
-		// The input has not stopped, the replay just ends. So no window closes and no row expires by the clock.
+		// The end of a replay isn't the end of the real input, so wall time must not close windows or expire rows.
 		proven.Complete = 0
 		proven.ReplayEnded = e.phase >= draining
 		e.proven[sub] = proven

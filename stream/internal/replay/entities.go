@@ -20,15 +20,15 @@ import (
 	"github.com/leatlog/leat/stream/internal/eventlog"
 )
 
-// The decisions of an entity cannot be compared, because they depend on the moment at which they were made. But no deploy decides old commands
-// again. What it does is to compute the states from the stored events, so a comparison does the same. It always takes all events of a key, up to
-// the version of the deployed state.
+// An entity's decisions can't be compared, because they depend on when they were made. A deploy never reruns old
+// commands anyway. It only recomputes states from the stored events, so the comparison does the same. It always
+// applies all of a key's events, up to the deployed state's version.
 
-// statesOf returns the name of the store with the states of an entity, which is also that of their comparison.
+// statesOf returns the name of an entity's state store. The report lists the entity under that name.
 func statesOf(e *entityinfo.Entity) string { return e.Name + "-states" }
 
-// chooseEntities returns the entities whose states are to be compared, and the other names among Config.Topics. It removes what entities
-// write from the outputs.
+// chooseEntities splits Config.Topics into the entities whose states will be compared and the remaining names. It
+// also removes the outputs that entities write from the graph.
 func (r *replay) chooseEntities() (entities []*entityinfo.Entity, others []string) {
 	others = slices.Clone(r.Topics)
 	if !r.Diff {
@@ -51,21 +51,22 @@ func (r *replay) takesCommands(in *input) bool {
 	return slices.ContainsFunc(r.Plan.Entities, func(e entityinfo.Entity) bool { return in.Name == e.Name+"-commands" })
 }
 
-// folding is the comparison for one key.
+// folding recomputes one key's state from its events, for comparison with the deployed state.
 type folding struct {
 	// These are the fields of the deployed state, if there is one.
 	Epoch   int64
 	Version int64
 	State   json.RawMessage
 
-	// state is the result of the first folded events, and replayed its JSON at Version.
+	// state is the state so far, and folded is the number of events applied. replayed is the state's JSON as of Version.
 	state    any
 	folded   int64
 	replayed []byte
 	err      error
 }
 
-// compareStates compares the states of an entity. It has those of one partition in memory.
+// compareStates compares an entity's deployed states with recomputed ones. It holds one partition's states in memory
+// at a time.
 func (r *replay) compareStates(ctx context.Context, e *entityinfo.Entity) error {
 	s := &summary{name: statesOf(e), table: true}
 	r.report.outputs = append(r.report.outputs, s)
@@ -103,7 +104,7 @@ func (r *replay) compareStates(ctx context.Context, e *entityinfo.Entity) error 
 			}
 			r.report.records++
 			if r.report.records%4096 == 0 {
-				r.progress().Stringer("partition", p).Int64("offset", event.Offset).Msg("the replay computes states")
+				r.progress().Stringer("partition", p).Int64("offset", event.Offset).Msg("replay: computing entity states")
 			}
 			keys[string(event.Key)].add(e.Code, event.Value)
 			return nil
@@ -143,7 +144,7 @@ func (r *replay) deployedStates(ctx context.Context, e *entityinfo.Entity, p cli
 	return states, explainAccess(p.Topic, err)
 }
 
-// add applies the next event. Those after the deployed state can only show that the program fails.
+// add applies the next event. Events beyond the deployed state's version aren't compared, but can still reveal errors.
 func (f *folding) add(code entityinfo.Code, event []byte) {
 	if version, _ := statekey.EventVersion(event); f.err == nil && version != f.folded+1 {
 		f.err = fmt.Errorf("event %d is missing", f.folded+1)
@@ -185,6 +186,6 @@ func parseJSON(data []byte) reflect.Value {
 	var tree any
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.UseNumber()
-	_ = d.Decode(&tree) // an encoder has written it
+	_ = d.Decode(&tree) // can't fail: data comes from a JSON encoder
 	return reflect.ValueOf(tree)
 }

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// tolerance is the fraction of the greater one by which two floating-point numbers can differ and be equal. For numbers below 1 it
-// is an absolute difference, because sums that should be 0 rarely are.
+// tolerance is the relative difference up to which two floating-point numbers count as equal. For magnitudes below 1
+// it is an absolute difference, because sums that should be exactly 0 rarely are.
 type tolerance float64
 
 func (t tolerance) equalFloats(a, b float64) bool {
@@ -18,7 +18,7 @@ func (t tolerance) equalFloats(a, b float64) bool {
 	return !math.IsInf(a, 0) && !math.IsInf(b, 0) && math.Abs(a-b) <= float64(t)*max(1, math.Abs(a), math.Abs(b))
 }
 
-// equalNumbers compares numbers of JSON. Two integers must be the same, because they can be ids.
+// equalNumbers compares two JSON numbers. Integers must match exactly, because they may be IDs.
 func (t tolerance) equalNumbers(a, b json.Number) bool {
 	if a == b {
 		return true

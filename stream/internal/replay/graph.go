@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// graph has the operators of a plan, each with those before it.
+// graph holds a plan's operators, each linked to its upstream operators.
 type graph struct {
 	inputs  []*input
 	outputs []*output
@@ -21,9 +21,9 @@ type graph struct {
 // node is an operator.
 type node struct {
 	plan.Operator
-	// flows send it records. It looks up rows in tables.
+	// flows lists the operators that send records to this one. tables lists the tables in which it looks up rows.
 	flows, tables []*node
-	// stores are those of a processor. Other processors can write them, too.
+	// stores lists a processor's stores. Other processors may write to them too.
 	stores []*node
 	// input is set for the source of an input topic.
 	input *input
@@ -37,14 +37,14 @@ type input struct {
 	plan.Source
 	codec *plan.Codec
 	node  *node
-	// table is set if it fills a table, which needs the records before the range.
+	// table is set if the topic feeds a table, which also needs the records before the range.
 	table bool
-	// pastEnd is set if its records after the range can change results in it. A record that is out of order gets its turn after
-	// later ones, and finds them in the table that it looks up, or in the store of a processor.
+	// pastEnd is set if records after the range can change results within it. An out-of-order record is processed after
+	// newer records, so it can see their effects in a table or a processor's store.
 	pastEnd bool
-	// since is the event time from which the replay has all records. It is earliest if it has all that there ever were.
+	// since is the event time from which the replay's input is complete. It equals earliest if nothing is missing.
 	since int64
-	// newest is the greatest time of its partitions. passed is the least one at the offsets that the deployed app has committed.
+	// newest is the highest partition time. passed is the lowest partition time at the deployed app's committed offsets.
 	newest, passed int64
 	// compacted is set if the cluster compacts the topic, and truncated if it has deleted its beginning.
 	compacted, truncated bool
@@ -54,7 +54,7 @@ type input struct {
 type output struct {
 	plan.Topic
 	codec *plan.Codec
-	// name is that of the topic or the sink, and topic the full name of the topic.
+	// name is the topic's or sink's name in the report. topic is the full topic name.
 	name, topic string
 	writers     []*node
 	// table is set if only the last record of each key counts.
@@ -66,7 +66,7 @@ func newGraph(p *plan.Physical, app string) *graph {
 	nodes := map[string]*node{}
 	for _, s := range p.SubTopologies {
 		for _, o := range s.Operators {
-			if nodes[o.Name] == nil || len(o.Inputs) > 0 { // the reader of a repartition has it too, without its inputs
+			if nodes[o.Name] == nil || len(o.Inputs) > 0 { // a repartition also appears on its reading side, without inputs
 				nodes[o.Name] = &node{Operator: o, graph: g}
 			}
 			for _, store := range s.Stores {
@@ -125,7 +125,7 @@ func (g *graph) addOutput(t plan.Topic, fullName string, writer *node) {
 	g.writers[fullName] = append(g.writers[fullName], writer)
 }
 
-// keep removes the outputs that are not named, unless none is.
+// keep removes all outputs except the named ones. If names is empty, it keeps them all.
 func (g *graph) keep(names []string) error {
 	var known []string
 	for _, o := range g.outputs {
@@ -140,7 +140,7 @@ func (g *graph) keep(names []string) error {
 	return nil
 }
 
-// markInputs marks the inputs of which the operator needs more than the range.
+// markInputs marks the inputs from which the operator needs records outside the range.
 func (n *node) markInputs() {
 	for _, before := range upstream(n.tables...) {
 		if in := before.input; in != nil {
@@ -156,7 +156,7 @@ func (n *node) markInputs() {
 	}
 }
 
-// upstream returns some operators and all before them.
+// upstream returns the given operators and everything upstream of them.
 func upstream(last ...*node) []*node {
 	found := slices.Clone(last)
 	for i := 0; i < len(found); i++ {
@@ -169,7 +169,8 @@ func upstream(last ...*node) []*node {
 	return found
 }
 
-// isLoop reports whether the records of a topic lead to further records in it. Another producer must then write the first ones.
+// isLoop reports whether a topic's records can flow back into the same topic. If so, another producer must write its
+// first records.
 func (g *graph) isLoop(topic string) bool {
 	for topics, i := []string{topic}, 0; i < len(topics); i++ {
 		for _, n := range upstream(g.writers[topics[i]]...) {
@@ -185,7 +186,7 @@ func (g *graph) isLoop(topic string) bool {
 	return false
 }
 
-// feed notes that an input gets the results of the replay, and no recorded ones.
+// feed makes an input read the replay's own results instead of the recorded topic.
 func (g *graph) feed(in *input) {
 	in.node.input = nil
 	if !g.isLoop(in.Name) {
@@ -198,7 +199,7 @@ func all(nodes []*node, f func(*node) bool) bool {
 	return !slices.ContainsFunc(nodes, func(n *node) bool { return !f(n) })
 }
 
-// keepsRows reports whether the operator emits one record with the same key for each that it gets.
+// keepsRows reports whether the operator emits exactly one record per input record, with the same key.
 func (n *node) keepsRows() bool { return n.Emits == prop.OneEach && !n.ChangesKey() }
 
 // leavesTable reports whether the operator turns the updates of a table into a stream.
@@ -209,14 +210,15 @@ func (n *node) isFinal() bool {
 	return n.Final() || (n.Emits == prop.MappedRows && n.flows[0].isFinal())
 }
 
-// hasRows reports whether a record of the operator replaces the earlier ones with its key. That holds for the updates of a table.
-// It also holds for the results of closed windows while their keys have the window, because they replace provisional results.
+// hasRows reports whether each of the operator's records replaces earlier records with the same key. That is true of
+// table updates. It is also true of final window results if the key includes the window, because they replace
+// provisional results.
 func (n *node) hasRows(windowed bool) bool {
 	switch {
 	case n.leavesTable():
 		return (windowed && n.Emits == prop.Updates) || !n.flows[0].isFinal()
 	case n.Emits == prop.OneEach || n.Emits == prop.Subset:
-		return n.flows[0].hasRows(windowed && !n.ChangesKey()) // with new keys, several rows can get the same one
+		return n.flows[0].hasRows(windowed && !n.ChangesKey()) // after re-keying, several rows can share a key
 	}
 	return false
 }
@@ -226,7 +228,7 @@ func (o *output) comesFromEntity() bool {
 	return slices.ContainsFunc(upstream(o.writers...), func(n *node) bool { return n.spec.Kind == state.Events })
 }
 
-// mixesKeys reports whether records with the same key can reach the output on different ways.
+// mixesKeys reports whether records with the same key can reach the output along different paths.
 func (o *output) mixesKeys() bool {
 	return len(o.writers) > 1 || slices.ContainsFunc(upstream(o.writers...), func(n *node) bool {
 		return n.ChangesKey() || len(n.flows) > 1 || (n.input != nil && n.input.Partitioner != plan.KafkaHash)
@@ -238,10 +240,10 @@ func (o *output) isCompactedStream() bool {
 	return o.table && !all(o.writers, func(n *node) bool { return n.hasRows(o.codec.Windowed) })
 }
 
-// doubts returns the reasons why the results of the same program can differ for an output.
+// doubts lists the reasons why even an unchanged program could produce different results for this output.
 func (o *output) doubts() (doubts []string) {
 	add := func(format string, arguments ...any) { doubts = append(doubts, fmt.Sprintf(format, arguments...)) }
-	var direct []*node // their updates reach the output as they are
+	var direct []*node // operators whose updates reach the output one for one
 	for _, n := range o.writers {
 		for n.keepsRows() {
 			n = n.flows[0]
@@ -254,7 +256,7 @@ func (o *output) doubts() (doubts []string) {
 	for _, n := range upstream(o.writers...) {
 		switch in := n.input; {
 		case n.leavesTable() && !n.flows[0].isFinal() && !(o.table && n.Emits == prop.Updates && slices.Contains(direct, n)):
-			add("the single updates of %q reach further operators, and which ones a table emits depends on its commits", n.flows[0].Name)
+			add("the individual updates of %q reach downstream operators, and which updates a table emits depends on when it commits", n.flows[0].Name)
 		case n.Calls == prop.GlobalLookup:
 			add("%q looks up the %s as it is now, and not as it was", n.Name, n.Detail)
 		case n.Calls == prop.ForAnswers:

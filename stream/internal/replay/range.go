@@ -10,10 +10,10 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// earliest and latest are before and after all event times. They leave room to add the sizes of windows.
+// earliest and latest lie before and after all event times. Window sizes can be added to them without overflow.
 const earliest, latest int64 = math.MinInt64 / 4, math.MaxInt64 / 4
 
-// Range has the event times from From to before To, in milliseconds since the Unix epoch.
+// Range is the half-open range [From, To) of event time, in milliseconds since the Unix epoch.
 type Range struct{ From, To int64 }
 
 // ParseRange parses FROM..TO. Each side is a date, a time with or without a zone, or a duration before now. The default zone is

@@ -1,42 +1,44 @@
-// Package replay runs a topology over input that a cluster has recorded, and changes nothing there. It prints the results, or
-// compares them with those that the deployed app has written. docs/guides/replay.md describes it for users.
+// Package replay runs a topology over input recorded in a cluster, without changing the cluster. It prints the
+// results, or compares them with the deployed app's. See docs/guides/replay.md for the user's view.
 //
 // # The steps
 //
-//	survey    reads the input once to find the offsets of a range of event time, and how far the deployed app has got
-//	engine    runs all tasks in one worker; it fetches the input from the cluster and writes to scratch logs on disk
-//	compare   sorts the results of both sides in stores on disk, and merges them
+//	survey    reads the input once, to map the time range to offsets and find the deployed app's progress
+//	engine    runs all tasks in one worker, reading from the cluster and writing to scratch logs on disk
+//	compare   sorts both sides' results in stores on disk, and merges them
 //
-// The worker is the one that apps run. This package gives it a [worker.Cluster] whose producer has no connection, so no mistake
-// in an operator can write to a topic. It starts no sink and joins no group. Package memcluster does the same for tests, but
-// keeps every record in memory.
+// The worker is the same one that apps run. This package gives it a [worker.Cluster] whose producer has no
+// connection, so even a faulty operator can't write to a topic. A replay starts no sinks and joins no group. Package
+// memcluster does the same for tests, but keeps every record in memory.
 //
 // # What can be compared
 //
-// The deployed app has seen input before the range and after it, and may not have seen all of it yet. So many results differ
-// although the program is the same. The replay keeps one invariant:
+// The deployed app has seen input from before and after the range, and may not have finished the range itself. Many
+// results would therefore differ even if the program were unchanged. The replay maintains one invariant: it processes
+// every recorded input record whose event time is in the range, with the same stamp that the deployed app gave it.
+// Records aren't sorted by event time, so it must also process some records outside the range.
 //
-//	It processes every recorded input record whose event time is in the range, with the stamp that the deployed app gave it.
+// A result is comparable if all the input it depends on lies within the range and has been processed by the deployed
+// app. Operators declare which event times their results depend on (see [node.trace]). Every other result is counted
+// as not comparable, with a reason, even if both sides agree.
 //
-// Records are not sorted by event time, so that takes some records outside of the range, too. A result can then be compared if
-// all input that it depends on lies in the range, and the deployed app has processed that input. The operators say on which
-// event times a result depends, see [node.trace]. All other results are counted with their reason, even if they are equal.
-//
-// The deployed app may be running, so the survey asks in this order: its committed offsets, the ends of its outputs, the ends of
-// its inputs. The outputs then have all results of the input before the committed offsets, and none of the input after the ends.
-// The records in between are under way, and the earliest of their event times is the horizon of the comparison.
+// The deployed app may be running, so the survey reads its committed offsets first, then its outputs' end offsets,
+// and finally its inputs' end offsets. The outputs then contain every result for input before the committed offsets,
+// and none for input after the end offsets. The records in between are in flight. Their earliest event time is the
+// comparison's horizon.
 //
 // # Rejected designs
 //
-// The range could be one of Kafka timestamps, which the cluster can look up. But results have event times, so nothing would tell
-// which results of the deployed app belong to the range.
+// The range could use Kafka timestamps, which the cluster can look up. But results carry event times, so there would
+// be no way to tell which of the deployed app's results belong to the range.
 //
-// The stores could begin with the state that the deployed app had at the start of the range. But compaction has removed that
-// state from the changelogs, and the new program would not have computed the same.
+// The stores could start with the deployed app's state at the beginning of the range. But compaction has removed that
+// state from the changelogs, and the new program might have computed a different state.
 //
-// A topic that the app writes and reads could always get the results of the replay. But the records of other producers would be
-// missing, and the order in which tasks fill the topic decides which records are late. So its readers get the recorded topic. If
-// the results for that topic are equal, nothing is lost by that, and otherwise the difference is reported there.
+// If the app both writes and reads a topic, its readers could always receive the replay's results. But other
+// producers' records would be missing, and the order in which tasks write the topic determines which records are
+// late. So the readers receive the recorded topic. If the replay's results for that topic are equal, this makes no
+// difference. Otherwise, the report shows the differences for that topic.
 package replay
 
 import (
@@ -67,18 +69,18 @@ type Config struct {
 	Plan   *plan.Physical
 	Client *client.Client
 	Range  Range
-	// Topics are the outputs to print or compare, with the names of their operators for sinks. The default is all.
+	// Topics lists the outputs to print or compare. Sinks are identified by operator name. The default is all outputs.
 	Topics []string
 	// Diff compares the results. Otherwise they are written to Results.
 	Diff    bool
 	Results io.Writer
-	// Tolerance is that of floating-point numbers, see [tolerance]. Examples is the number of differences of each kind and output
-	// in the report.
+	// Tolerance is the relative difference allowed between floating-point numbers. Examples is how many differences the
+	// report shows for each kind and output.
 	Tolerance float64
 	Examples  int
-	// Dir is the directory in which the replay creates its own, and removes it at the end.
+	// Dir is where the replay creates its temporary directory.
 	Dir string
-	// MemoryBytes is that of stream.Config.
+	// MemoryBytes is the memory budget, or 0 for the default.
 	MemoryBytes int64
 	// Timeout is how long the tasks wait for calls, retries and fetches while none of them makes progress.
 	Timeout time.Duration
@@ -92,16 +94,17 @@ type replay struct {
 	graph   *graph
 	report  *Report
 	scratch *scratch
-	// topics has the metadata of the topics that exist, and own the topics that get the results of the replay instead of recorded ones.
+	// topics holds the metadata of existing topics. own marks the inputs that read the replay's results instead of
+	// recorded records.
 	topics map[string]*client.Topic
 	own    map[string]bool
 	layout *assign.Layout
-	// divided has the first positions in the events of rescaled entities.
+	// divided holds the starting positions in the event topics of rescaled entities.
 	divided plantopic.Offsets
 	// cuts are the offsets to process.
 	cuts     map[client.Partition]cut
 	deployed deployed
-	// skips are the batches that the app may skip, unless skipsUnknown is the error of their look-up.
+	// skips lists the batches that the app may skip. skipsUnknown is set if the list couldn't be read.
 	skips        plantopic.Skips
 	skipsUnknown error
 	// unavailable is the first temporary error of a serde outside of the tasks.
@@ -109,7 +112,7 @@ type replay struct {
 	logged      time.Time
 }
 
-// Run runs a replay. It sends the cluster only requests that read.
+// Run runs a replay. It never writes to the cluster.
 func Run(ctx context.Context, cfg Config) (_ *Report, err error) {
 	r := &replay{
 		Config: cfg, budget: budget.Budget(cmp.Or(cfg.MemoryBytes, budget.Default())), graph: newGraph(cfg.Plan, cfg.App),
@@ -153,8 +156,8 @@ func Run(ctx context.Context, cfg Config) (_ *Report, err error) {
 	return r.report, r.unavailable
 }
 
-// failed reports whether a serde has failed. A record that cannot be decoded just now would falsify the report, so such an error
-// ends the replay later.
+// failed reports whether the serde error err is non-nil. A temporary decoding failure would make the report wrong, so
+// failed saves such an error, and the replay will end with it.
 func (r *replay) failed(err error) bool {
 	if r.unavailable == nil && errors.Is(err, plan.ErrOutdated) {
 		r.unavailable = err
@@ -195,7 +198,7 @@ func (r *replay) read(ctx context.Context, p client.Partition, from, to int64, e
 	return explainAccess(p.Topic, r.readRange(ctx, p, from, to, true, func(record *plan.Record) error {
 		records++
 		if records%4096 == 0 {
-			r.progress().Stringer("partition", p).Int64("offset", record.Offset).Int64("end", to).Msg("the replay reads a topic")
+			r.progress().Stringer("partition", p).Int64("offset", record.Offset).Int64("end", to).Msg("replay: reading a topic")
 		}
 		return cmp.Or(each(record), r.unavailable)
 	}))

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/security/printable"
 )
 
-// outcome is what the comparison says about one result.
+// outcome classifies one result of a comparison.
 type outcome int
 
 const (
@@ -18,7 +18,7 @@ const (
 	different
 	missing
 	added
-	// All others are reasons why it cannot be compared.
+	// The remaining outcomes are reasons why a result can't be compared.
 	cutAtStart
 	cutAtEnd
 	stillOpen
@@ -36,12 +36,12 @@ var outcomes = [numOutcomes]struct{ name, meaning string }{
 	missing:     {name: "missing"},
 	added:       {name: "new"},
 	cutAtStart:  {"cut at the start", "they can depend on input from before the replay"},
-	cutAtEnd:    {"cut at the end", "they can depend on input from TO on"},
+	cutAtEnd:    {"cut at the end", "they can depend on input from after the range"},
 	stillOpen:   {"still open", "the input ends before they are final"},
 	unprocessed: {"not processed yet", "the deployed app has not processed all of their input"},
-	unwritten:   {"perhaps not written yet", "the deployed app lacks them, but may just not have got that far"},
+	unwritten:   {"perhaps not written yet", "the deployed app lacks them, but may simply not have reached them yet"},
 	expired:     {"deleted", "retention has deleted that part of the topic"},
-	foreign:     {"perhaps of other producers", "the replay lacks them, but the topic is also an input that others write"},
+	foreign:     {"perhaps from other producers", "the replay lacks them, but the topic is also an input that others write"},
 	uncomputed:  {"without a deployed state", "the deployed app has not used these keys since an import, a reset or a change of the state"},
 }
 
@@ -65,13 +65,13 @@ type summary struct {
 	table    bool
 	counts   [numOutcomes]int64
 	examples []example
-	// doubts are the reasons why the same program can give other results.
+	// doubts lists the reasons why even an unchanged program could produce different results.
 	doubts []string
 	// obstacle is why nothing was compared, or "".
 	obstacle string
 }
 
-// example is a difference. The value of a side without the result is "".
+// example shows one difference. If a side lacks the result, its value is "".
 type example struct {
 	outcome               outcome
 	key, deployed, replay string
@@ -85,7 +85,7 @@ type drop struct {
 	first    string
 }
 
-// sum returns the number of results with the outcomes from first to before end.
+// sum returns the number of results whose outcome is in [first, end).
 func (s *summary) sum(first, end outcome) (n int64) {
 	for _, count := range s.counts[first:end] {
 		n += count
@@ -93,7 +93,7 @@ func (s *summary) sum(first, end outcome) (n int64) {
 	return n
 }
 
-// Verdict reports whether any result differs. If none does, unknown is the reason why the results need not be equal, or "".
+// Verdict reports whether any result differs. If none does but the comparison was inconclusive, unknown explains why.
 func (r *Report) Verdict() (differs bool, unknown string) {
 	var compared, missing int64
 	var reasons []string
@@ -121,7 +121,7 @@ func (r *Report) Verdict() (differs bool, unknown string) {
 	return false, ""
 }
 
-// String returns the report for people.
+// String formats the report for display.
 func (r *Report) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Replay of %s, %v: %s\n\n", r.app, r.times, counted(r.records, "input record"))
@@ -206,7 +206,7 @@ func (s *summary) details(diff bool) string {
 	}
 	for _, doubt := range s.doubts {
 		if !diff || s.sum(different, cutAtStart) > 0 {
-			fmt.Fprintf(&b, "  The same program can give other results here: %s.\n", doubt)
+			fmt.Fprintf(&b, "  The same program can give different results here: %s.\n", doubt)
 		}
 	}
 	return b.String()

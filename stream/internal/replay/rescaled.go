@@ -14,12 +14,13 @@ import (
 
 // This file deals with the inputs of an app that was rescaled.
 
-// movedKeys finds the records of an input whose keys have had another partition since a rescale. The deployed app has moved their
-// state there. The replay has the present tasks from its start, so it would keep that state apart from the later records of the key.
+// movedKeys finds input records whose keys a rescale has since moved to another partition. The deployed app moved
+// those keys' state too. The replay uses the current partitioning from the start, so it would process a key's old and
+// new records in different tasks.
 type movedKeys struct {
 	// partitions is 0 if the input was not rescaled, or no result depends on its partitions.
 	partitions int32
-	// last is the greatest event time of such a record, or earliest.
+	// last is the latest event time of any record with a moved key. It equals earliest if there is none.
 	last int64
 }
 
@@ -42,8 +43,9 @@ func (r *replay) findMoved(ctx context.Context, in *input) (*movedKeys, error) {
 	return m, nil
 }
 
-// isCompactedIn reports whether records of the input keep their keys up to an output in which only the last one of each key counts. No operator
-// then needs the partitions, but the replay could write the record from a key's former partition last.
+// isCompactedIn reports whether the input's keys pass unchanged into an output that keeps only each key's last
+// record. Partitions then matter even without state, because the replay could write a record from the key's previous
+// partition last.
 func (in *input) isCompactedIn(o *output) bool {
 	return o.isCompactedStream() && !o.mixesKeys() && slices.Contains(upstream(o.writers...), in.node)
 }
@@ -54,16 +56,16 @@ func (m *movedKeys) add(r *plan.Record, partition int32, eventTime int64) {
 	}
 }
 
-// leaveOut makes the results that can depend on moved keys count as cut at the start.
+// leaveOut excludes results that may depend on moved keys from the comparison. They are counted as cutAtStart.
 func (r *replay) leaveOut(in *input, m *movedKeys) {
 	switch {
 	case m.last == earliest:
-	case in.table: // a row counts for any later time
+	case in.table: // a table row can affect any later result
 		in.since = latest
-		r.note("Topic %q has rows from before a rescale in other partitions than their keys have now. Results that depend on it count as cut at the start.", in.Name)
+		r.note("Topic %q has rows from before a rescale whose keys now belong to other partitions. Results that depend on it count as cut at the start.", in.Name)
 	default:
 		in.since = max(in.since, m.last+1)
-		r.note("Up to %s, topic %q has records from before a rescale in other partitions than their keys have now. Results that depend on them count as cut at the start.",
+		r.note("Up to %s, topic %q has records from before a rescale whose keys now belong to other partitions. Results that depend on them count as cut at the start.",
 			plan.TimeText(m.last), in.Name)
 	}
 }

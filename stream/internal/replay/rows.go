@@ -19,30 +19,30 @@ type row struct {
 	plan.Record
 	// provisional is set for a result of a window that is still open in the replay.
 	provisional bool
-	// Rows are sorted by id. Those with the same group stand for the same result, and those with the same id are equal if they are
-	// records of a stream. See [rows] for the layout.
+	// Rows are sorted by id. Rows with the same group are candidates for pairing. Stream records with the same id are
+	// identical. See [rows] for the layout.
 	id, group []byte
-	// decoded is its value in the form in which it is compared, or nil until that is needed.
+	// decoded caches the decoded value. It is nil until first needed.
 	decoded *any
 }
 
-// rows sorts the results of one side in a store. Its keys are:
+// rows sorts one side's results by writing them to a store with these keys:
 //
-//	row of a table        | 0 | key |
-//	record of a stream    | 1 | timestamp | key | hash of the value | sequence number |
+//	table row        | 0 | key |
+//	stream record    | 1 | timestamp | key | value hash | sequence number |
 //
-// So the last record of a key remains of a table, and every record of a stream. The id of a record of a stream leaves out the
-// sequence number, and its group the hash too. A record without a key always counts as one of a stream. Values are a flag and a
-// batch with one record.
+// The store therefore keeps a table's last record per key, but every record of a stream. A stream record's id omits
+// the sequence number, and its group also omits the hash. A record without a key is always treated as a stream
+// record. Each stored value is the provisional flag, followed by a one-record batch.
 type rows struct {
 	store   state.Engine
 	table   bool
 	batch   state.Batch
 	builder *record.Builder
 	count   uint64
-	// These are reused.
+	// key and value are reusable buffers.
 	key, value []byte
-	// err is that of all.
+	// err is the error, if any, that ended the last iteration.
 	err error
 }
 
@@ -112,23 +112,23 @@ func (s *rows) all() iter.Seq[*row] {
 
 func (r *row) ofTable() bool { return r.id[0] == 0 }
 
-// exists reports whether there is a result, which is not so for a deleted row of a table. r can be nil.
+// exists reports whether r is a result, meaning that it is neither nil nor a deleted table row.
 func (r *row) exists() bool { return r != nil && (r.Value != nil || !r.ofTable()) }
 
-// maxUnmatched limits the records of a stream that have the same time and key, and wait in memory for a partner that is equal only
-// within the tolerance or in its decoded form.
+// maxUnmatched limits how many stream records with the same time and key are buffered while waiting for an inexact
+// match. An inexact match has different bytes, but is equal after decoding or within the tolerance.
 const maxUnmatched = 1000
 
-// match merges the sorted rows of both sides, and calls pair for each result until that returns an error. A side without the
-// result is nil. The records of streams are a multiset: equal ones are paired first, and then those that are left with the same
-// time and key.
+// match merges both sides' sorted rows and calls pair for each result, stopping at the first error. If one side lacks
+// the result, its argument is nil. Streams are compared as multisets: equal records are paired first, and then any
+// leftovers with the same time and key.
 func match(deployed, replayed iter.Seq[*row], equal func(a, b *row) bool, pair func(deployed, replayed *row) error) error {
 	nextOld, stopOld := iter.Pull(deployed)
 	defer stopOld()
 	nextNew, stopNew := iter.Pull(replayed)
 	defer stopNew()
 	var group []byte
-	var olds, news []*row // of the group, without a partner
+	var olds, news []*row // the current group's unpaired rows
 	a, _ := nextOld()
 	b, _ := nextNew()
 	for a != nil || b != nil {

@@ -16,8 +16,8 @@ import (
 // batchBytes is the size at which a batch of records or rows goes to its store.
 const batchBytes = 64 << 10
 
-// scratch has the topics that the replay writes. Their partitions are stores, so they share the memory of the other stores, and
-// go to disk when that is full.
+// scratch holds the topics that the replay writes. Each partition is a store, so it shares the stores' memory budget
+// and overflows to disk.
 type scratch struct {
 	backend state.Backend
 	logs    map[string][]*log // by topic
@@ -62,11 +62,11 @@ func (s *scratch) each(f func(*log) error) error {
 
 func (s *scratch) close() error { return s.each(func(l *log) error { return l.store.Close() }) }
 
-// log is a partition. Its store has record batches, each under the offset after its last record.
+// log is a scratch partition. Its store holds record batches, keyed by their end offsets.
 type log struct {
 	store state.Engine
 	next  *record.Builder
-	// written is the offset after the batches in the store. Readers see those before committed.
+	// written is the end offset of the stored batches. Readers see only the records before committed.
 	written, committed int64
 	// final is the offset from which the records are provisional results.
 	final int64
@@ -163,7 +163,7 @@ func (f *logFeed) Next() (*worker.Chunk, error) {
 
 func (f *logFeed) Close() {}
 
-// appendRecords appends the records of a batch without compression. Their keys and values alias the batch.
+// appendRecords appends the records of an uncompressed batch. Their keys and values alias the batch.
 func appendRecords(records []plan.Record, encoded []byte) ([]plan.Record, error) {
 	batch, _, err := record.Parse(encoded)
 	if err != nil {

@@ -18,15 +18,15 @@ import (
 // deployed is what the survey knows of the deployed app.
 type deployed struct {
 	committed plantopic.Offsets
-	// ends are those of its outputs.
+	// ends holds the end offsets of the app's outputs.
 	ends map[client.Partition]int64
-	// horizon is the earliest event time of the records that it has not processed.
+	// horizon is the earliest event time among the records that the app hasn't processed.
 	horizon int64
-	// watermark is the time up to which its tasks behind repartition topics have emitted all results.
+	// watermark is the time up to which the tasks downstream of repartition topics have emitted all their results.
 	watermark int64
-	// holding is the least time that an input partition has reached whose task holds results for later.
+	// holding is the lowest input time among the tasks that are holding back results.
 	holding int64
-	// unseen is set if records can be under way although horizon does not show them.
+	// unseen is set if there may be records in flight that horizon doesn't account for.
 	unseen bool
 }
 
@@ -116,11 +116,12 @@ func (r *replay) findTopics(ctx context.Context) (err error) {
 	return err
 }
 
-// chooseRecords decides what the readers of a topic get that the app also writes.
+// chooseRecords handles an input that the app also writes. Its readers receive the recorded topic, or the replay's
+// own results if that topic is empty.
 func (r *replay) chooseRecords(ctx context.Context, in *input) error {
 	ends, err := r.offsets(ctx, in.Name, client.LatestOffset, false)
 	if slices.ContainsFunc(slices.Collect(maps.Values(ends)), func(end int64) bool { return end > 0 }) {
-		r.note("The app writes and reads topic %q. Its readers get the recorded records, so a change before it does not show behind it.", in.Name)
+		r.note("The app writes and reads topic %q. Its readers get the recorded records, so a change upstream of the topic won't show downstream.", in.Name)
 		return err
 	}
 	r.own[in.Name] = true
@@ -128,7 +129,7 @@ func (r *replay) chooseRecords(ctx context.Context, in *input) error {
 	return err
 }
 
-// offsets is client.ListOffsets for all partitions of a topic.
+// offsets looks up an offset in each of a topic's partitions. It returns nil if the topic doesn't exist.
 func (r *replay) offsets(ctx context.Context, topic string, at int64, committed bool) (map[client.Partition]int64, error) {
 	if r.topics[topic] == nil {
 		return nil, nil
@@ -154,11 +155,11 @@ func (r *replay) findDeployed(ctx context.Context) (err error) {
 	d.committed, err = plantopic.ReadOffsets(ctx, r.Client, r.App)
 	switch {
 	case errors.Is(err, client.ErrNotAuthorized):
-		r.note("It is not known how far the deployed app has got, because that needs the permission Describe on group %q.", r.App)
+		r.note("The deployed app's progress is unknown, because reading it needs the permission Describe on group %q.", r.App)
 	case err != nil:
 		return err
 	case len(d.committed) == 0:
-		r.note("It is not known how far the deployed app has got, because group %q has no offsets.", r.App)
+		r.note("The deployed app's progress is unknown, because group %q has no offsets.", r.App)
 	}
 	for _, o := range r.graph.outputs {
 		ends, err := r.offsets(ctx, o.topic, client.LatestOffset, false)
@@ -189,7 +190,7 @@ func (r *replay) findDeployed(ctx context.Context) (err error) {
 	return nil
 }
 
-// findUnderWay looks at the records of a repartition topic that the deployed app has not processed.
+// findUnderWay lowers the horizon and watermark to account for unprocessed records in a repartition topic.
 func (r *replay) findUnderWay(ctx context.Context, source *plan.Source) error {
 	d := &r.deployed
 	ends, err := r.offsets(ctx, source.FullName(r.App), client.LatestOffset, false)
@@ -201,7 +202,7 @@ func (r *replay) findUnderWay(ctx context.Context, source *plan.Source) error {
 		if due := o.Checkpoint.Input.Due(); due != 0 {
 			d.watermark = min(d.watermark, due-1)
 		}
-		// An open transaction can hide committed records, so this includes all.
+		// Read uncommitted records too, because an open transaction would hide the committed records after it.
 		err = r.readRange(ctx, p, o.Offset, end, false, func(record *plan.Record) error {
 			if _, isWatermark := plan.WatermarkRecordOf(record); !isWatermark {
 				d.horizon = min(d.horizon, record.Timestamp)
@@ -212,7 +213,8 @@ func (r *replay) findUnderWay(ctx context.Context, source *plan.Source) error {
 	return err
 }
 
-// surveyInput finds the cuts and the times of an input. until is that of [cutter].
+// surveyInput finds the offsets to replay in an input, and the input's times. It extends each cut until the partition
+// time reaches until.
 func (r *replay) surveyInput(ctx context.Context, in *input, until int64) error {
 	times := r.Range
 	if in.table && times.From > earliest {
@@ -275,13 +277,14 @@ func (r *replay) surveyInput(ctx context.Context, in *input, until int64) error 
 		in.add(c, times.From, from > starts[p], truncated[p] && policy != "compact")
 	}
 	if in.truncated && in.since > r.Range.From {
-		r.note("Retention has deleted the beginning of topic %q. The replay takes it to be complete from %s on.", in.Name, plan.TimeText(in.since))
+		r.note("Retention has deleted the beginning of topic %q. The replay assumes that it is complete from %s on.", in.Name, plan.TimeText(in.since))
 	}
 	r.leaveOut(in, moved)
 	return r.divideEvents(ctx, in)
 }
 
-// beginnings returns the first offsets of an input that count, and whether the cluster has deleted records that did.
+// beginnings returns the first relevant offset in each of an input's partitions, and whether the cluster has deleted
+// relevant records before it.
 func (r *replay) beginnings(ctx context.Context, in *input) (starts map[client.Partition]int64, truncated map[client.Partition]bool, err error) {
 	if starts, err = r.offsets(ctx, in.Name, client.EarliestOffset, false); err != nil {
 		return nil, nil, err

@@ -8,26 +8,29 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// span is what a result needs of the records at one place in the topology.
+// span describes the records that a result depends on, at one point in the topology.
 type span struct {
-	// It depends on the records with event times from first to last, or on the fact that there are none.
+	// first and last bound the event times that the result depends on, inclusive. The absence of records in that range
+	// matters too.
 	first, last int64
-	// closes is the watermark at which it is emitted, or 0 if it does not wait for one.
+	// closes is the watermark at which the result is emitted, or 0 if it is emitted immediately.
 	closes int64
-	// window is the one in the key of the result, until the span has passed the operator that made it.
+	// window is the window in the result's key. It is nil upstream of the operator that created the window.
 	window *serde.Window
 }
 
-// extent is what a result needs of the input topics, and what they have.
+// extent describes the input that a result depends on, and how much of that input is available.
 type extent struct {
 	first, last, closes int64
-	// cut is set if it depends on records that the replay does not have.
+	// cut is set if the result depends on records from before the replay's input.
 	cut bool
-	// newest and passed are those of the inputs whose records flow into it, see [input].
+	// newest is the maximum [input.newest] and passed the minimum [input.passed] among the inputs that flow into the
+	// result.
 	newest, passed int64
 }
 
-// extent returns the extent of a result with a timestamp. window is that of its key, or nil.
+// extent returns the input that a result with the given timestamp depends on. window is the window in the result's
+// key, or nil.
 func (o *output) extent(timestamp int64, window *serde.Window) extent {
 	e := extent{first: timestamp, last: timestamp, newest: earliest, passed: latest}
 	for _, n := range o.writers {
@@ -36,12 +39,12 @@ func (o *output) extent(timestamp int64, window *serde.Window) extent {
 	return e
 }
 
-// trace follows a result back from an operator to the inputs, and widens its span on the way. For example, a count of the hour
-// from 12:00 with the timestamp 12:40 and a grace of five minutes depends on the records from 12:00 to 12:59:59.999, and closes at
-// 13:05. If these come from a join within a minute, it depends on their input from 11:59.
+// trace follows a result upstream from an operator to the inputs, widening its span along the way. For example, an
+// hourly count with timestamp 12:40 and five minutes of grace depends on the records from 12:00 to 12:59:59.999, and
+// closes at 13:05. If those records come from a one-minute join, the count depends on the join's input from 11:59 on.
 //
-// A span may be too wide, which makes a result not comparable. It must not be too narrow, because that reports a difference that
-// does not exist. Each operator declares how far back it looks.
+// A span that is too wide only makes a result incomparable. A span that is too narrow would cause false differences.
+// Each operator declares how far back it looks.
 func (n *node) trace(s span, flows bool, e *extent) {
 	s = n.widen(s)
 	if in := n.input; in != nil {
@@ -54,7 +57,7 @@ func (n *node) trace(s span, flows bool, e *extent) {
 			e.passed = min(e.passed, in.passed)
 		}
 	}
-	if len(n.stores) > 0 { // a processor behind any other input can have written them
+	if len(n.stores) > 0 { // a processor fed by any other input may have written to the stores
 		e.cut = e.cut || slices.ContainsFunc(n.graph.inputs, func(in *input) bool { return in.since > earliest })
 	}
 	for _, before := range n.flows {
@@ -65,7 +68,7 @@ func (n *node) trace(s span, flows bool, e *extent) {
 	}
 }
 
-// widen returns the span at the input of the operator for one at its output.
+// widen converts a span at the operator's output to the corresponding span at its input.
 func (n *node) widen(s span) span {
 	switch {
 	case n.Past == prop.InWindows:
@@ -131,7 +134,7 @@ func widenByWindows(s span, w *plan.Windows) span {
 	return s
 }
 
-// firstStart returns the start of the first tumbling, hopping or calendar window that has a time.
+// firstStart returns the start of the first tumbling, hopping or calendar window that contains time.
 func firstStart(w *plan.Windows, time int64) int64 {
 	switch {
 	case time <= 0:
@@ -144,7 +147,7 @@ func firstStart(w *plan.Windows, time int64) int64 {
 	return ((time-w.SizeMS)/w.AdvanceMS + 1) * w.AdvanceMS
 }
 
-// lastEnd returns the end of the last such window.
+// lastEnd returns the end of the last tumbling, hopping or calendar window that contains time.
 func lastEnd(w *plan.Windows, time int64) int64 {
 	if w.Calendar != nil {
 		return w.Calendar.Window(time).End

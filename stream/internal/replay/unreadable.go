@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// findSkips looks up what `leat app skip` has allowed. Most replays need none of that, so an error counts only at a batch that
-// cannot be read.
+// findSkips loads the offset ranges that `leat app skip` has allowed. Most replays don't need them, so a failure is
+// reported only if the replay hits an unreadable batch.
 func (r *replay) findSkips(ctx context.Context) {
 	skips, err := plantopic.ReadSkips(ctx, r.Client, r.App)
 	r.skips = skips
@@ -34,7 +34,7 @@ func (r *replay) Unreadable(_ any, damage *client.UnreadableError) (skip bool, e
 // Passed implements intake.Judge.
 func (r *replay) Passed(any) {}
 
-// readRange is [client.Client.ReadRange] without the batches that the app may skip.
+// readRange reads a range of records, skipping the unreadable batches that the app may skip.
 func (r *replay) readRange(ctx context.Context, p client.Partition, from, to int64, committed bool, each func(*plan.Record) error) error {
 	for {
 		err := r.Client.ReadRange(ctx, p, from, to, committed, each)

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// The pause before a client dials an unreachable owner again doubles from firstRedial to longestRedial.
+	// Minimum and maximum of the exponential backoff for redialing an unreachable owner.
 	firstRedial, longestRedial = 100 * time.Millisecond, time.Minute
 	// maxFrameBytes is well above the largest reply.
 	maxFrameBytes = 8 << 20
@@ -38,10 +38,10 @@ type Config struct {
 	Log  zerolog.Logger
 }
 
-// Client has the streams from one entity's owners. It is safe for concurrent use.
+// Client maintains reply streams from the processes that own an entity's partitions. It is safe for concurrent use.
 //
-// What the client knows about owners is only a hint. If a task has moved, the new owner doesn't know the stream's ID, so
-// it answers through the topic and adds its own address.
+// The client's list of owners is only a hint. If a task has moved, the new owner won't know the stream's ID, so it
+// replies through the topic and includes its own address.
 type Client struct {
 	cfg     Config
 	http    *status.Client

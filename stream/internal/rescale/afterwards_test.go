@@ -261,7 +261,7 @@ func TestSecondRescaleBeforeTheInputIsRead(t *testing.T) {
 	r.grow(2*after, "events")
 	r.write(round("events", "x", 4, 2*after)...)
 	_, err := r.tryRescale(2 * after)
-	r.wantError(err, "from before its last rescale: put a Repartition behind its source")
+	r.wantError(err, "from before its last rescale: put a Repartition after its source")
 
 	r.build(func(events, _ func() *text) *text {
 		return events().Repartition("again").GroupByKey().Reduce("all", join).Stream()

@@ -17,7 +17,7 @@ import (
 
 // This file checks the contents of the topics before anything is changed.
 
-// refusal is something in an input that prevents a split.
+// refusal explains why an input can't be split, and what to do about it.
 type refusal struct{ what, do string }
 
 func (r refusal) Error() string { return r.what + ": " + r.do }
@@ -26,10 +26,11 @@ func (r *rescale) resetAdvice() string {
 	return fmt.Sprintf("start the app over with `leat app reset %s`", r.App)
 }
 
-// runFirst returns advice for which the app has to run, unless it cannot.
+// runFirst completes advice that requires running the app. If the app can't run, it prepends the step that will make
+// it runnable.
 func (r *rescale) runFirst(do string) string {
 	if r.stuck {
-		return "put a Repartition behind the source whose topic has more partitions, so that the app can run again. Then " + do + ", and rescale that program"
+		return "put a Repartition after the source whose topic has more partitions, so that the app can run again. Then " + do + ", and rescale that program"
 	}
 	return do
 }
@@ -37,7 +38,7 @@ func (r *rescale) runFirst(do string) string {
 // catchUpAdvice is the way out if an input has unprocessed records that can't be shared.
 func (r *rescale) catchUpAdvice() string {
 	if r.stuck {
-		return "put a Repartition behind its source, or " + r.resetAdvice()
+		return "put a Repartition after its source, or " + r.resetAdvice()
 	}
 	return "run the app with its present partitions until it has caught up"
 }
@@ -76,7 +77,7 @@ func (r *rescale) committed(ctx context.Context) (plantopic.Offsets, error) {
 	}
 	committed, err := plantopic.DecodeOffsets(r.App, fetched)
 	if err == nil && !committed.HasCheckpoint() {
-		err = fmt.Errorf("the cluster has no committed offsets of the app, so they do not fit its state: %s", r.resetAdvice())
+		err = fmt.Errorf("the cluster has no committed offsets to match the app's state: %s", r.resetAdvice())
 	}
 	return committed, err
 }
@@ -103,7 +104,8 @@ func (r *rescale) checkPermission(ctx context.Context) error {
 	return nil
 }
 
-// checkComplete returns an error if an internal topic has lost records from some offsets on. The new partitions would not show that.
+// checkComplete returns an error if an internal topic has lost records at or after the offsets in from. After the
+// copy, the loss would be undetectable in the new partitions.
 func (r *rescale) checkComplete(ctx context.Context, topic string, count int32, from plantopic.Offsets) error {
 	starts, err := r.Client.ListOffsets(ctx, partitionsOf(topic, 0, count), client.EarliestOffset, false)
 	for p, start := range starts {
@@ -157,7 +159,7 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed plantopi
 			if hashed := client.PartitionOf(record.Key, r.work.To); hashed != p.Partition && hashed%s.From != p.Partition {
 				return refusal{
 					fmt.Sprintf("the record at %s@%d is not where Kafka's partitioner puts its key with %d or %d partitions", p, record.Offset, s.From, r.work.To),
-					"put a Repartition behind its source, or " + r.resetAdvice(),
+					"put a Repartition after its source, or " + r.resetAdvice(),
 				}
 			}
 			return nil
@@ -169,10 +171,12 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed plantopi
 	return nil
 }
 
-// maxSuspects limits the memory of checkRows. An earlier rescale leaves many rows of other partitions in a changelog, with tombstones behind them.
+// maxSuspects limits checkRows's memory. After an earlier rescale, a changelog holds many rows that look misplaced
+// until their tombstones are read.
 const maxSuspects = 100_000
 
-// checkRows returns an error if the rows of a store are not what its operator has declared.
+// checkRows returns an error if a store's rows can't be redistributed, for example because they aren't in their keys'
+// partitions.
 func (r *rescale) checkRows(ctx context.Context, s *store, committed plantopic.Offsets) error {
 	rows := r.rowsOf(s)
 	if rows.routing.Owner == nil {

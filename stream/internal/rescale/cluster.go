@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/offline"
 )
 
-// partitionsOf returns the partitions of a topic from first to before end.
+// partitionsOf returns a topic's partitions in the range [first, end).
 func partitionsOf(topic string, first, end int32) (partitions []client.Partition) {
 	for p := first; p < end; p++ {
 		partitions = append(partitions, client.Partition{Topic: topic, Partition: p})
@@ -25,7 +25,7 @@ func (r *rescale) ends(ctx context.Context, partitions []client.Partition) (ends
 	return ends, err
 }
 
-// eachRecord is [offline.EachRecord]. It ends the transaction when that is full.
+// eachRecord reads the committed records between two offsets, and commits the output transaction whenever it fills up.
 func (r *rescale) eachRecord(ctx context.Context, p client.Partition, from, to int64, each func(*plan.Record) error) error {
 	return offline.EachRecord(ctx, r.Client, p, from, to, func(record *plan.Record) error {
 		if err := each(record); err != nil || r.out == nil || !r.out.IsFullAfter(record) {

@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/pause"
 )
 
-// entity is an event-sourced entity that gets more partitions.
+// entity is an event-sourced entity that is being rescaled.
 type entity struct {
 	Name string `json:"name"`
 	From int32  `json:"from"`
@@ -97,8 +97,8 @@ func (r *rescale) entitySteps() []step {
 	return steps
 }
 
-// awaitSenders waits until commands go to their keys' new partitions. The new tasks inherit those that were sent until
-// then. An entity refuses a command that reaches the previous partition later.
+// awaitSenders gives command senders time to notice the new partitions. The new tasks inherit any commands sent until
+// then. If a command reaches its key's previous partition after that, the entity will refuse it.
 func (r *rescale) awaitSenders(ctx context.Context) error {
 	if !pause.For(ctx, r.SenderDelay) {
 		return ctx.Err()

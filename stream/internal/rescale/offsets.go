@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// noteOffsets records the offsets and the ends that later steps change. The offsets come first: after that, no transaction of the app
-// can commit any more.
+// noteOffsets saves the committed offsets and end offsets before later steps change them. It reads the committed
+// offsets first, because that waits for the app's last transactions to end.
 func (r *rescale) noteOffsets(ctx context.Context) error {
 	if err := r.Stopped(ctx); err != nil {
 		return err
@@ -97,7 +97,7 @@ func (r *rescale) family(from, parent int32) (family []int32) {
 	return family
 }
 
-// heir returns the partition that takes over a key, which can be nil, from a parent.
+// heir returns the partition that inherits a key from parent. A nil key stays in the parent.
 func (r *rescale) heir(from, parent int32, key []byte) int32 {
 	if key == nil {
 		return parent
@@ -139,8 +139,8 @@ func (r *rescale) shareInput(ctx context.Context, s *source, parent int32) error
 	return nil
 }
 
-// moveRecords copies the records of a repartition topic that are not processed, and sets the offsets of the copies. What an
-// interrupted attempt has copied is before these offsets.
+// moveRecords copies a repartition topic's unprocessed records to their new partitions, and points the tasks' offsets
+// at the copies. Copies left by an interrupted attempt lie before those offsets, so they are never read.
 func (r *rescale) moveRecords(ctx context.Context, s *source) error {
 	all := partitionsOf(s.Topic, 0, r.work.To)
 	begins, err := r.ends(ctx, all)
@@ -183,7 +183,7 @@ func (r *rescale) moveRecords(ctx context.Context, s *source) error {
 }
 
 func (r *rescale) copyRecords(ctx context.Context, s *source, parent int32, from, to int64, in checkpoint.Input) error {
-	var marker *plan.Record // the last watermark record, which each heir gets in front of its next record
+	var marker *plan.Record // the latest watermark record, written to each heir before its next record
 	marked := map[int32]*plan.Record{}
 	return r.eachRecord(ctx, client.Partition{Topic: s.Topic, Partition: parent}, from, to, func(record *plan.Record) error {
 		if _, isWatermark := plan.WatermarkRecordOf(record); isWatermark {

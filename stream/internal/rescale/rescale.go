@@ -25,7 +25,8 @@ type Config struct {
 	Plan   *plan.Physical
 	Client *client.Client
 	Log    zerolog.Logger
-	// Partitions is the new number. AddToInputs and DryRun are those of admin.RescaleOptions.
+	// Partitions is the new partition count. AddToInputs allows adding partitions to input topics. DryRun only runs the
+	// checks.
 	Partitions          int32
 	AddToInputs, DryRun bool
 	// These come from stream.Config.
@@ -40,11 +41,12 @@ type Config struct {
 	TransactionBytes int
 	// SenderDelay is how long the senders of commands may need to notice added partitions.
 	SenderDelay time.Duration
-	// SaveInterval is the least time between two records of the progress within a step. Each start of the app reads past all of them.
+	// SaveInterval is the minimum time between progress records within a step. They should be rare, because the app has
+	// to read past them at every start.
 	SaveInterval time.Duration
 }
 
-// Report is documented at admin.RescaleReport.
+// Report lists the rescaled topics and any warnings. See admin.RescaleReport.
 type Report struct {
 	Topics   []string `json:"topics"`
 	Warnings []string `json:"warnings,omitempty"`
@@ -53,17 +55,18 @@ type Report struct {
 // ErrNoPlan means that the app has not run yet, or has neither stores nor internal topics.
 var ErrNoPlan = errors.New("the cluster has no plan of the app")
 
-// work is what a rescale has to do, and how far it has got. It is a record of the plan topic, which counts only while the manifest is marked.
+// work holds a rescale's plan and progress. It is stored in the plan topic, and is valid only while the manifest's
+// Rescaling flag is set.
 type work struct {
 	To      int32     `json:"to"`
 	Sources []*source `json:"sources"`
 	Stores  []*store  `json:"stores"`
-	// Entities are those whose events are split. Their other topics are among the sources and stores.
+	// Entities lists the entities whose events are split. Their other topics are in Sources and Stores.
 	Entities []entity `json:"entities,omitempty"`
-	// Done is the number of completed steps, and Next the position in a changelog at which the next one continues.
+	// Done is the number of completed steps. Next is the changelog position at which the current step resumes.
 	Done int    `json:"done"`
 	Next cursor `json:"next"`
-	// Since is a wall time, in milliseconds since the Unix epoch, before which no row of the present store was copied.
+	// Since is a lower bound on when the current store's copy began, in milliseconds since the Unix epoch.
 	Since int64 `json:"since"`
 }
 
@@ -114,10 +117,10 @@ type rescale struct {
 	manifest *deploy.Manifest
 	work     work
 	warnings []string
-	// stuck is set if the app cannot run before the rescale, because an input of its state already has more partitions.
+	// stuck is set if the app can't run until it is rescaled, because partitions were already added to a stateful input.
 	stuck bool
 	out   *offline.Writer
-	saved time.Time // of the progress
+	saved time.Time // when the progress was last saved
 }
 
 // Run rescales an app, or completes a rescale that was interrupted. If there is nothing to do, the app may be running.
@@ -140,7 +143,7 @@ func (r *rescale) run(ctx context.Context) (err error) {
 			return err
 		}
 		defer r.out.Close()
-		// Another rescale may have continued until now. It is fenced, so what the cluster says from here on is final.
+		// Another rescale may have made progress in the meantime. Now that it is fenced, reread the state.
 		if err := r.prepare(ctx); err != nil || len(r.work.Sources) == 0 {
 			return err
 		}
@@ -154,7 +157,7 @@ func (r *rescale) run(ctx context.Context) (err error) {
 		return nil
 	}
 	if err := r.runSteps(ctx); err != nil {
-		return fmt.Errorf("the rescale is not complete, and the app does not start before that: run it again, unless another process has taken it over: %w", err)
+		return fmt.Errorf("the rescale is not complete, and the app won't start until it is: run it again, unless another process has taken it over: %w", err)
 	}
 	return nil
 }
@@ -238,8 +241,8 @@ func (r *rescale) runSteps(ctx context.Context) error {
 	return r.finish(ctx)
 }
 
-// save commits what was written, and then records the progress, and the manifest unless that is nil. These are two transactions, because
-// readers of the plan topic also see aborted records.
+// save commits the pending writes, and then stores the progress and the manifest, which may be nil. It needs two
+// transactions, because the plan topic's readers also see aborted records.
 func (r *rescale) save(ctx context.Context, manifest []byte) error {
 	if err := r.out.Commit(ctx); err != nil {
 		return err
@@ -269,8 +272,8 @@ func (r *rescale) endTransaction(ctx context.Context) error {
 	return r.save(ctx, nil)
 }
 
-// setFlag sets the flag in the manifest that keeps the app from starting. Each attempt writes the flag and the progress again
-// before it builds on them: what it has read can be an aborted record, which compaction removes.
+// setFlag sets the manifest flag that keeps the app from starting. Every attempt rewrites the flag and the progress,
+// because it may have read them from aborted records, which compaction will remove.
 func (r *rescale) setFlag(ctx context.Context) error {
 	r.manifest.Rescaling = r.work.To
 	manifest, err := r.manifest.Encode()
@@ -280,10 +283,11 @@ func (r *rescale) setFlag(ctx context.Context) error {
 	if err := r.save(ctx, manifest); err != nil || r.work.Done > 0 {
 		return err
 	}
-	return r.Stopped(ctx) // it may have started since the last check, without seeing the flag
+	return r.Stopped(ctx) // the app may have started since the last check, without seeing the flag
 }
 
-// addPartitions also stops a process that has read the manifest just before the flag: it checks its topics before it assigns tasks.
+// addPartitions grows the topics to the new partition count. This also stops any process that read the manifest just
+// before the flag was set, because a process checks its topics before it assigns tasks.
 func (r *rescale) addPartitions(ctx context.Context) error {
 	small, err := r.smallTopics(ctx)
 	if err != nil || len(small) == 0 {
@@ -314,8 +318,8 @@ func (r *rescale) commitOffsets(ctx context.Context) error {
 	return r.Client.CommitOffsets(ctx, r.App, offsets)
 }
 
-// finish writes the new numbers to the manifest and clears the flag. That is not a transaction, because the app can start as soon as the
-// record exists, and an abort must not bring the flag back.
+// finish writes the new partition counts to the manifest and clears the flag. It doesn't use a transaction, because
+// the app can start as soon as the record exists, and an abort must not bring the flag back.
 func (r *rescale) finish(ctx context.Context) error {
 	m := *r.manifest
 	split := r.work.topics()

@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/offline"
 )
 
-// rows finds the owners of the records of a changelog.
+// rows determines which key owns each record in a changelog.
 type rows struct {
 	kind    state.Kind
 	routing plan.Routing
@@ -53,7 +53,7 @@ func (r *rescale) eachRow(ctx context.Context, s *store, each func(parent int32,
 	rows := r.rowsOf(s)
 	next := &r.work.Next
 	if rows.routing.IfWaiting {
-		return nil // nothing waits
+		return nil // checkRows has verified that no records are waiting in the store
 	}
 	for ; next.Partition < s.From; *next = (cursor{Partition: next.Partition + 1}) {
 		p := client.Partition{Topic: s.Topic, Partition: next.Partition}
@@ -72,8 +72,9 @@ func (r *rescale) eachRow(ctx context.Context, s *store, each func(parent int32,
 	return nil
 }
 
-// copyLife is the time after which an interrupted copy begins again. By then, compaction can have removed the tombstone of a row that
-// was copied. Changelogs keep tombstones for a week, and Kafka's default is a day.
+// copyLife is the age at which an interrupted copy starts over instead of resuming. After a long pause, compaction
+// may have removed the tombstone for a row that was already copied. Changelogs keep tombstones for a week, but
+// Kafka's default is only a day.
 const copyLife = 12 * time.Hour
 
 // copyRows copies the records of each parent to the new partitions of its family.

@@ -11,12 +11,12 @@ import (
 	"github.com/leatlog/leat/internal/engine/plantopic"
 )
 
-// This file decides which topics are split. It reads only numbers of partitions and offsets.
+// This file decides which topics to split. It reads only partition counts and offsets.
 
-// sizes has numbers of partitions by topic: those with which the app ran last, and those that the cluster has now.
+// sizes holds each topic's partition count, as of the app's last run and now.
 type sizes struct{ ran, now map[string]int32 }
 
-// ranWith returns the numbers of partitions in the manifest.
+// ranWith returns the partition counts recorded in the manifest.
 func (r *rescale) ranWith() map[string]int32 {
 	ran := map[string]int32{}
 	for _, t := range slices.Concat(r.manifest.Topics, r.manifest.Repartitions) {
@@ -25,18 +25,19 @@ func (r *rescale) ranWith() map[string]int32 {
 	return ran
 }
 
-// checkPlan returns an error unless the program has the stores and topics of the one that ran last. It tells the owners of their rows.
+// checkPlan returns an error unless the program has the same stores and topics as the one that ran last. The rescale
+// relies on the program to tell which key owns each stored row.
 func (r *rescale) checkPlan() error {
 	for _, d := range deploy.Compare(r.manifest, deploy.NewManifest(r.Plan, r.App, r.ranWith())) {
 		if d.Class != deploy.Safe {
-			return fmt.Errorf("the topology is not the one that ran last (operator %q: %s): rescale with the former program, and deploy this one afterwards",
+			return fmt.Errorf("the topology is not the one that ran last (operator %q: %s): rescale with the previous program, and deploy this one afterwards",
 				d.Operator, d.What)
 		}
 	}
 	return nil
 }
 
-// survey sets the work, or returns all reasons against it.
+// survey fills in r.work, or returns every reason to refuse the rescale.
 func (r *rescale) survey(ctx context.Context) error {
 	read, _, changelogs := r.Plan.Topics(r.App)
 	topics, err := r.Client.Topics(ctx, slices.Compact(slices.Sorted(slices.Values(slices.Concat(read, changelogs))))...)
@@ -82,7 +83,7 @@ func addCommand(topic string, total int32) string {
 	return fmt.Sprintf("`leat topic add-partitions %s --total %d`", topic, total)
 }
 
-// surveyTogether adds sources that must have the same number of partitions to the work, with the stores of their sub-topology.
+// surveyTogether adds a set of co-partitioned sources to the work, along with their sub-topology's stores.
 func (r *rescale) surveyTogether(sub *plan.SubTopology, sources []plan.Source, n sizes) error {
 	to, from := r.Partitions, n.ran[sources[0].FullName(r.App)]
 	grown := slices.ContainsFunc(sources, func(s plan.Source) bool { return n.now[s.FullName(r.App)] != n.ran[s.FullName(r.App)] })
@@ -129,7 +130,7 @@ func immovableIn(sub *plan.SubTopology) error {
 	return errors.Join(refusals...)
 }
 
-// keeps returns the reason why a source is not to get the new number of partitions, or "".
+// keeps explains why a source must keep its current partition count, or returns "".
 func (r *rescale) keeps(s plan.Source, n sizes) string {
 	switch name, to := s.FullName(r.App), r.Partitions; {
 	case n.now[name] > to:
@@ -144,24 +145,25 @@ func (r *rescale) keeps(s plan.Source, n sizes) string {
 	return ""
 }
 
-// checkSource returns an error if a source cannot be split together with others that had from partitions.
+// checkSource returns an error if a source can't be split along with its co-partitioned sources. from is their
+// previous partition count.
 func (r *rescale) checkSource(s plan.Source, from int32, n sizes) error {
 	switch name, to := s.FullName(r.App), r.Partitions; {
 	case n.ran[name] != from, s.Internal && n.now[name] != from:
 		return fmt.Errorf("topic %s does not have the %d partitions of the tasks that read it, so they cannot be split: start the app over with `leat app reset %s`",
 			name, from, r.App)
 	case to%from != 0 && !s.Internal && n.now[name] == to:
-		return fmt.Errorf("the %d tasks that read topic %s can only be split evenly, but it already has %d partitions: put a Repartition behind its source, "+
-			"start the app, and then rescale to a multiple of %[1]d, such as %[4]d", from, name, to, plan.RoundUpPartitions(from, to))
+		return fmt.Errorf("the %d tasks that read topic %s can only be split evenly, but it already has %d partitions: put a Repartition after its source, start the app, and then rescale to a multiple of %[1]d, such as %[4]d", from, name, to, plan.RoundUpPartitions(from, to))
 	case to%from != 0:
 		return fmt.Errorf("the %d tasks that read topic %s can only be split evenly: rescale to a multiple of %[1]d, such as %[3]d", from, name, plan.RoundUpPartitions(from, to))
 	case !s.Internal && s.Partitioner != plan.KafkaHash:
-		return fmt.Errorf("topic %s has another partitioner than Kafka's, so the tasks of its keys are not known: put a Repartition behind its source", name)
+		return fmt.Errorf("topic %s doesn't use Kafka's partitioner, so Leat can't tell which task will receive each key: put a Repartition after its source", name)
 	}
 	return nil
 }
 
-// surveySingly is surveyTogether for a sub-topology whose sources do not depend on each other.
+// surveySingly considers each of a sub-topology's sources separately. It is for sources that needn't be
+// co-partitioned.
 func (r *rescale) surveySingly(ctx context.Context, sub *plan.SubTopology, sources []plan.Source, n sizes) error {
 	var refusals []error
 	for _, s := range sources {
@@ -176,8 +178,8 @@ func (r *rescale) surveySingly(ctx context.Context, sub *plan.SubTopology, sourc
 	return errors.Join(refusals...)
 }
 
-// surveyInput is for an input of tasks without state. They can simply begin to read added partitions. Splitting them keeps the order of
-// the unread records of each key, so that is done where it is possible.
+// surveyInput handles an input that is read by stateless tasks. Those tasks could simply start reading the new
+// partitions. But splitting them keeps each key's unread records in order, so surveyInput does that where possible.
 func (r *rescale) surveyInput(ctx context.Context, s plan.Source, n sizes) error {
 	to := r.Partitions
 	if why := r.keeps(s, n); why != "" {
@@ -203,7 +205,7 @@ func (r *rescale) surveyInput(ctx context.Context, s plan.Source, n sizes) error
 	case to%input.From != 0:
 		err = refusal{what: fmt.Sprintf("%d is not a multiple of %d", to, input.From)}
 	case s.Partitioner != plan.KafkaHash:
-		err = refusal{what: "it has another partitioner than Kafka's"}
+		err = refusal{what: "it doesn't use Kafka's partitioner"}
 	default:
 		err = r.checkUnread(ctx, input, committed)
 	}
@@ -220,5 +222,5 @@ func (r *rescale) surveyInput(ctx context.Context, s plan.Source, n sizes) error
 	return nil
 }
 
-// worksByKey reports whether it matters for the tasks of a sub-topology which keys they get.
+// worksByKey reports whether a sub-topology's results depend on which task receives each key.
 func worksByKey(sub *plan.SubTopology) bool { return len(sub.Stores) > 0 || len(sub.Copartitioned) > 0 }

@@ -54,7 +54,8 @@ func (c *cluster) FetchInherited(p client.Partition, topic [16]byte, from int64)
 	return c.intake.Add(p, topic, from, client.ResetNearest)
 }
 
-// sourceFeed explains lost records, and shows the records to the manager of topics, and the keys to their watch.
+// sourceFeed wraps a source's feed. It adds remedies to errors about lost records, and lets the topic manager and the
+// partitioner check observe the fetched records.
 type sourceFeed struct {
 	*intake.Feed
 	cfg        *worker.Config
@@ -65,7 +66,8 @@ type sourceFeed struct {
 
 func (f *sourceFeed) Next() (*worker.Chunk, error) {
 	chunk, err := f.Feed.Next()
-	// After that error of an input, the worker opens its tasks again. Then it shows whether their offsets have gone back, too.
+	// For an external input, pass the error on. The worker will reopen its tasks, which reveals whether their committed
+	// offsets were rolled back too.
 	if outside, ok := errors.AsType[*client.OffsetError](err); ok && f.topics.Internal(f.Partition.Topic) {
 		lost := &report.LostRecordsError{Topic: f.Partition.Topic, Partition: f.Partition.Partition, From: outside.Offset, To: outside.Start}
 		if outside.Offset > outside.End {
@@ -94,7 +96,7 @@ func (c *cluster) ReplaceProducer(ctx context.Context) (worker.Producer, error) 
 	if err != nil {
 		return nil, err
 	}
-	// The app waits for a deleted topic. Its manager of topics reports that as a problem.
+	// Wait for a deleted topic to be recreated. The topic manager reports the problem meanwhile.
 	err = c.lookUpTopics(ctx, p)
 	for errors.Is(err, client.ErrUnknownTopic) && pause.For(ctx, time.Second) {
 		err = c.lookUpTopics(ctx, p)
@@ -107,7 +109,8 @@ func (c *cluster) ReplaceProducer(ctx context.Context) (worker.Producer, error) 
 	return producer{p, c.cfg}, nil
 }
 
-// lookUpTopics prepares a producer for all topics that the app writes. It does nothing while those may not exist.
+// lookUpTopics loads the producer's metadata for every topic that the app writes. It does nothing until the topic
+// manager has settled, because the topics may not exist yet.
 func (c *cluster) lookUpTopics(ctx context.Context, p *client.Producer) error {
 	if !c.cfg.Topics.IsSettled() {
 		return nil
@@ -119,8 +122,8 @@ func (c *cluster) lookUpTopics(ctx context.Context, p *client.Producer) error {
 // abort unblocks a task that waits for room in the buffer of the producer. It is safe for concurrent use.
 func (c *cluster) abort() { c.producer.Load().Abort() }
 
-// abortTimeout limits the abort of a transaction when the app ends. Otherwise, the cluster aborts it after the
-// transaction timeout.
+// abortTimeout limits the attempt to abort a transaction at shutdown. If the attempt fails, the cluster will abort
+// the transaction when it times out.
 const abortTimeout = 2 * time.Second
 
 // close closes the producer. It aborts the open transaction first, so that the next owners of the tasks need not wait

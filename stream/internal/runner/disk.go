@@ -11,12 +11,13 @@ import (
 	"github.com/leatlog/leat/stream/internal/pause"
 )
 
-// spaceInterval is the time between two checks of a task that waits for free space.
+// spaceInterval is how often a waiting task checks for free disk space.
 const spaceInterval = 100 * time.Millisecond
 
-// Disk implements [worker.Disk], and reports while tasks wait. It is safe for concurrent use.
+// Disk implements [worker.Disk]. It tells the monitor when tasks are waiting for free space. It is safe for
+// concurrent use.
 type Disk struct {
-	// Backend has the stores. Some backends cannot tell whether they have space, and then they always do.
+	// Backend holds the stores. A backend that can't report its free space is assumed to have room.
 	Backend state.Backend
 	Monitor *monitor.Monitor
 	// Timeout is the time after which AwaitRoom fails.
@@ -53,7 +54,8 @@ func (d *Disk) AwaitRoom(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// countWaiting changes the number of tasks that wait for space. It reports the first one, and when none waits any longer.
+// countWaiting adjusts the number of tasks waiting for space. It reports when the first task starts waiting and when
+// the last one stops.
 func (d *Disk) countWaiting(change int, full error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

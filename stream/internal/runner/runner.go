@@ -36,7 +36,7 @@ type Config struct {
 	// Keys checks the partitioners of source topics, see [keys.Watches].
 	Keys  map[string]*keys.Watch
 	Codec record.Codec
-	// ProduceBytes is client.ProducerConfig.BufferBytes for each worker.
+	// ProduceBytes is the size of each worker's producer buffer.
 	ProduceBytes int
 	// StopTimeout limits the last commit, and the commit before tasks move.
 	StopTimeout time.Duration
@@ -54,13 +54,14 @@ type Runner struct {
 	index int
 	log   zerolog.Logger
 
-	// Only the goroutine of Run uses these, apart from the methods of the worker that allow more.
+	// Only Run's goroutine uses these fields, except through methods that are safe for concurrent use.
 	worker    *worker.Worker
 	cluster   *cluster
 	stopped   bool
 	stopError error
 
-	// goroutine is how the stack trace of Run begins. It is set before the worker runs a task.
+	// goroutine is the stack trace header of Run's goroutine, such as "goroutine 42 ". It is set before the worker runs a
+	// task.
 	goroutine string
 
 	wake  chan struct{}
@@ -69,14 +70,15 @@ type Runner struct {
 	abandoned chan struct{}
 	hang      error
 
-	// mu is never held during a call of another package.
+	// mu is never held while calling another package.
 	mu     sync.Mutex
 	posted []func()
-	ctx    context.Context // of the worker's steps; it ends when the process loses its tasks
+	ctx    context.Context // for the worker's steps; canceled when the process loses its tasks
 	cancel context.CancelFunc
 }
 
-// New returns a runner whose worker has a producer. That aborts the transaction of the last run of this process.
+// New returns a runner and creates its worker's producer, which aborts any transaction left open by the process's
+// previous run.
 func New(ctx context.Context, cfg *Config, index int) (*Runner, error) {
 	r := &Runner{
 		cfg: cfg, index: index, log: cfg.Monitor.Log.With().Int("worker", index).Logger(),
@@ -146,7 +148,7 @@ func (r *Runner) post(f func()) {
 	r.WakeUp()
 }
 
-// WakeUp ends the present or next sleep of the worker.
+// WakeUp interrupts the worker's current or next sleep.
 func (r *Runner) WakeUp() {
 	select {
 	case r.wake <- struct{}{}:
@@ -154,8 +156,8 @@ func (r *Runner) WakeUp() {
 	}
 }
 
-// do is post for something that should not wait for the end of a time slice. wait returns when f has run, or the worker has
-// stopped or been abandoned.
+// do runs f on the worker's goroutine, cutting the current time slice short. wait blocks until f has run, or until
+// the worker has stopped or been abandoned.
 func (r *Runner) do(f func()) (wait func()) {
 	done := make(chan struct{})
 	r.post(func() {
@@ -213,7 +215,7 @@ func (r *Runner) Rest() (wait func()) {
 	})
 }
 
-// BeginDrain runs [worker.Worker.BeginDrain].
+// BeginDrain asks the worker to start draining. See [worker.Worker.BeginDrain].
 func (r *Runner) BeginDrain() (wait func()) {
 	return r.do(func() {
 		if err := r.worker.BeginDrain(r.context()); err != nil {
@@ -243,7 +245,8 @@ func (r *Runner) Lose() (wait func()) {
 // Reopen opens all tasks again, with a producer that has the present transactional id.
 func (r *Runner) Reopen() (wait func()) { return r.do(r.worker.Reopen) }
 
-// EmitOpen runs [worker.Worker.EmitOpen] and waits for it.
+// EmitOpen makes a sub-topology's tasks emit provisional results for their open windows, and waits until they are
+// done.
 func (r *Runner) EmitOpen(sub int, results *task.Provisional) error {
 	result := make(chan error, 1)
 	r.do(func() { result <- r.worker.EmitOpen(r.context(), sub, results) })()
@@ -255,7 +258,8 @@ func (r *Runner) EmitOpen(sub int, results *task.Provisional) error {
 	}
 }
 
-// AtRest returns [worker.Worker.AtRest], or false if the worker has stopped.
+// AtRest asks the worker whether it is at rest (see [worker.Worker.AtRest]). It returns false if the worker has
+// stopped.
 func (r *Runner) AtRest() bool {
 	var rests atomic.Bool // an abandoned worker may still set it later
 	r.do(func() { rests.Store(r.worker.AtRest()) })()
@@ -268,7 +272,7 @@ func (r *Runner) Pause(paused bool) {
 	r.WakeUp()
 }
 
-// TopicsChecked takes the result of a check of the topics, see topics.Manager.Checked.
+// TopicsChecked tells the worker about added partitions and recreated topics. See topics.Manager.Checked.
 func (r *Runner) TopicsChecked(found map[string]*client.Topic, recreated []*client.Topic) {
 	r.post(func() {
 		r.cluster.producer.Load().Grow(found)

@@ -11,7 +11,8 @@ import (
 // maxTraceBytes limits the stack traces of all goroutines together.
 const maxTraceBytes = 64 << 20
 
-// Busy returns the task that the worker is running, and the function for [symptom.Task.Trace]. trace is nil between tasks.
+// Busy returns the task that the worker is running, and a function that captures its stack. trace is nil between
+// tasks.
 func (r *Runner) Busy() (id plan.TaskID, trace func() symptom.Trace) {
 	t := r.worker.CurrentTask()
 	if t == nil {

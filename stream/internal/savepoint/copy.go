@@ -17,23 +17,25 @@ import (
 	"github.com/leatlog/leat/stream/internal/offline"
 )
 
-// places translates the offsets that the apps have stored of a partition, while its records pass by in their order.
+// places maps the offsets that the apps have stored for one partition to the offsets in the restored copy. It is
+// filled in as the records are copied in order.
 type places struct {
-	open []int64 // in order
+	open []int64 // old offsets that aren't translated yet, ascending
 	now  map[int64]int64
 }
 
-// before reports whether a place that is not translated yet lies before the record with this former offset.
+// before reports whether any untranslated offset is at or before the given old offset.
 func (p *places) before(offset int64) bool { return p != nil && len(p.open) > 0 && p.open[0] <= offset }
 
-// pass translates those places. next is the offset after the copy of the previous record.
+// pass maps every untranslated offset up to the given old offset to next, which is the new offset after the
+// previously copied record.
 func (p *places) pass(offset, next int64) {
 	for ; p.before(offset); p.open = p.open[1:] {
 		p.now[p.open[0]] = next
 	}
 }
 
-// findPlaces asks which offsets have to be translated.
+// findPlaces collects the offsets that need translating.
 func (r *restore) findPlaces() error {
 	all := r.copies(func(p client.Partition, offset int64) int64 {
 		if r.places[p] == nil {
@@ -59,8 +61,8 @@ func (r *restore) findPlaces() error {
 
 var errEnough = errors.New("enough records")
 
-// follow compares the records of a partition from an offset on with the next saved ones, until either end. It returns the offset after
-// the last of them.
+// follow checks that a partition's records, starting at from, match the next saved records. It stops when either side
+// runs out, and returns the offset after the last match.
 func (r *restore) follow(ctx context.Context, p client.Partition, from int64, saved *partReader) (next int64, err error) {
 	next = from
 	err = offline.EachRecord(ctx, r.Client, p, from, offline.ToEnd, func(found *plan.Record) error {
@@ -83,7 +85,7 @@ func (r *restore) follow(ctx context.Context, p client.Partition, from int64, sa
 	return next, err
 }
 
-// fill writes the records of a partition, behind those of an earlier attempt.
+// fill writes a partition's saved records, resuming after any that an earlier attempt wrote.
 func (r *restore) fill(ctx context.Context, t *topic, partition int) (err error) {
 	p := t.partition(partition)
 	saved, err := openPart(r.Dir, t, partition)
@@ -158,7 +160,8 @@ func (r *restore) noteSinks() error {
 	return nil
 }
 
-// formerOf returns the metadata whose Limit bounds the records of a partition that the target of its sink can have. It returns the zero value for other topics.
+// formerOf returns a sink partition's checkpoint from before the restore. The sink's target may already have the
+// records below its Limit. For other topics, formerOf returns the zero value.
 func (r *restore) formerOf(t *topic, p client.Partition) (former checkpoint.Sink) {
 	if t.Kind != sink {
 		return former
@@ -176,7 +179,7 @@ func (r *restore) formerOf(t *topic, p client.Partition) (former checkpoint.Sink
 	return former
 }
 
-// findInMirror translates the places of a partition that another program has copied.
+// findInMirror translates the stored offsets for a partition that was copied by a mirroring tool.
 func (r *restore) findInMirror(ctx context.Context, t *topic, partition int) error {
 	p := t.partition(partition)
 	at := t.Parts[partition]
@@ -262,14 +265,15 @@ func (r *restore) findInMirror(ctx context.Context, t *topic, partition int) err
 	return err
 }
 
-// search looks for the last records of a savepoint among those of a mirror.
+// search locates a savepoint's last records in a mirrored partition.
 type search struct {
 	tail []uint64
-	// partial is set if the retention of the mirror may have deleted the first of them.
+	// partial is set if the mirror's retention may have deleted the beginning of tail.
 	partial bool
 
 	recent []uint64
-	// read counts the records. matches has that number for the first matches, and last for the last copy of the last record.
+	// read counts the records scanned. matches holds that count at the first two matches of tail. last holds it at the
+	// latest occurrence of tail's final record.
 	read, last int
 	matches    []int
 }
@@ -287,7 +291,7 @@ func (s *search) add(fingerprint uint64) {
 	}
 }
 
-// end returns the number of records up to the end of the saved ones.
+// end returns the number of records scanned up to the end of the match. It fails unless the match is unique.
 func (s *search) end() (int, error) {
 	switch {
 	case s.last == 0:
@@ -300,8 +304,8 @@ func (s *search) end() (int, error) {
 	return s.last, nil
 }
 
-// missingKeys returns the keys of the saved records that a vault lacks. A person must not get a second key, so it returns an error if the
-// vault also has keys that the savepoint lacks.
+// missingKeys returns the record keys that are in the savepoint but not in the cluster's vault. If each side has keys
+// that the other lacks, it returns an error, because merging them could give one person two encryption keys.
 func (r *restore) missingKeys(ctx context.Context, t *topic) (map[string]bool, error) {
 	missing := map[string]bool{}
 	foreign := false
@@ -342,8 +346,9 @@ func (r *restore) fillVault(ctx context.Context, t *topic) error {
 	return r.out.Commit(ctx)
 }
 
-// rewindLetters makes those dead letters wait that waited at the save. Later ones come from records that the app will process again, so
-// a redrive would count them twice. The progress of redrives is only an offset, so it moves to the end, and the letters are appended.
+// rewindLetters restores the set of dead letters that were waiting at the time of the save. Later letters come from
+// records that the app will reprocess, so redriving them would count those records twice. Redrive progress is just an
+// offset, so rewindLetters moves it to the topic's end and appends the letters that should still be waiting.
 func (r *restore) rewindLetters(ctx context.Context, t *topic) error {
 	ends, err := r.Client.ListOffsets(ctx, r.found[t.Name].All(), client.LatestOffset, false)
 	if err != nil {
@@ -379,7 +384,7 @@ func (r *restore) rewindLetters(ctx context.Context, t *topic) error {
 					if source, _, _ := plan.RouteOf(about); letter.Offset < from || string(about[plan.HeaderApp]) != a.ID || r.kept[source] != kept {
 						return nil
 					}
-					again := *letter // with its id, a redrive would take it for a copy of one that is done
+					again := *letter // drop the ID, or a redrive would skip the letter as a duplicate
 					again.Headers = slices.DeleteFunc(slices.Clone(letter.Headers), func(h plan.Header) bool { return h.Key == plan.HeaderID })
 					return r.out.Write(ctx, t.Name, &again, again.Value, p.Partition)
 				}

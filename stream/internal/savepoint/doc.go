@@ -1,41 +1,50 @@
-// Package savepoint writes a stopped app to a directory, and starts it from there. See admin.Save and admin.Restore.
+// Package savepoint saves a stopped app to a directory and restores it from there. See admin.Save and admin.Restore.
 //
-// # What an app is
+// # What is saved
 //
-// All that a stopped app knows is in its cluster: changelogs, the unread ends of its repartition topics and of the topics of its sinks, the
-// plan topic, and its committed offsets, whose metadata has event time and the state of the sorters. They were committed together, so
-// copying them while no process runs gives a consistent savepoint. It needs no topology, and never holds more than a few batches.
+// A stopped app's entire state is in its cluster: the changelogs, the unread records in repartition and sink topics,
+// the plan topic, and the committed offsets with their checkpoints. These were committed together, so copying them
+// while no process is running gives a consistent savepoint. The copy doesn't need the topology, and holds only a few
+// batches in memory.
 //
 // # Offsets
 //
-// A copy of a topic has other offsets, because it lacks the markers of transactions and what was aborted, compacted or deleted. So the
-// file of a topic has each record with its former offset. A restore first asks which offsets the app has stored anywhere, by
-// translating them with a function that only notes them. While it writes the records, it learns the new value of each, and then it translates again.
+// A copied topic has different offsets, because it omits transaction markers and aborted, compacted or deleted
+// records. The savepoint therefore stores each record's original offset. A restore translates the app's stored
+// offsets in two passes. The first pass only collects them. The restore learns their new values while it writes the
+// records, and the second pass substitutes those values.
 //
-// Turns also contain the offsets of inputs, to order records with the same time. They are in rows, in repartition topics and in the outputs
-// that other apps read, and cannot be found there. So they stay, and the task adds a number to its new offsets that puts them behind all
-// former ones ([checkpoint.Input.Shift]).
+// Turns (positions in the processing order) also contain input offsets, to break ties between records with the same
+// time. They are embedded in rows, repartition topics and outputs, where a restore can't find them. So they stay
+// unchanged, and each task adds a constant to its new offsets so that they sort after all the old ones
+// ([checkpoint.Input.Shift]).
 //
-// A mirror has written its copy itself. The savepoint therefore has fingerprints of the last processed records. The restore looks for them,
-// followed by all unread records, and refuses unless it finds them exactly once.
+// If a mirroring tool has copied an input, the restore has to find the app's position in that copy. The savepoint
+// stores fingerprints of the last processed records for this purpose. The restore searches for those records followed
+// by all unread records, and refuses unless it finds exactly one match.
 //
-// The target of a sink keeps its position under the id of a topic, and may be ahead of the offset in the group. Only the program can ask it.
-// So the copies of the records that it may have carry their former place, and the writer leaves out those that it has ([checkpoint.WithFormer]).
+// A sink's target stores its position by topic ID, and may be ahead of the group's committed offset. Only the user's
+// program can query the target. So each copied record that the target might already have carries its original
+// position, which lets the sink skip duplicates ([checkpoint.WithFormer]).
 //
-// # The same cluster
+// # Restoring on the same cluster
 //
-// There, the inputs keep their offsets, and a restore only replaces the app's own topics. They get new ids, so no state directory is taken
-// for valid. Entities are not rewound, because callers have been told what they decided. Neither is anything that is connected with them:
-// a part that went back would send its commands and calls again, and one behind a part that did not would miss records.
+// On the same cluster, the inputs keep their offsets, and a restore replaces only the app's own topics. Those get new
+// IDs, which invalidates all state directories. Entities aren't rewound, because their callers have already seen the
+// outcomes. Neither is anything connected to an entity. A rewound part would repeat its commands and calls, or would
+// miss records from an upstream part that wasn't rewound.
 //
 // # Interruptions
 //
-// The index is the last file of a savepoint, and without it the directory can be written again. The first step of a restore is a
-// [plantopic.Mark] that keeps the app from starting, and the last one clears it. A second attempt replaces the app's own topics again. It
-// never deletes another topic, because others may have written to it since: it compares what is there with the savepoint, and continues behind it.
+// A save writes the index file last. A directory without an index can be overwritten.
+//
+// A restore first writes a [plantopic.Mark] that keeps the app from starting, and clears it at the end. A second
+// attempt replaces the app's own topics again. It never deletes any other topic, because other producers may have
+// written to it. Instead, it checks the existing records against the savepoint and resumes after them.
 //
 // # Rejected designs
 //
-// A savepoint of a running app would have to read each changelog as of one commit, but compaction removes those records. Padding the new
-// topics so that all offsets stay the same would write a record for each one that the app has ever read.
+// Saving a running app would require reading each changelog as of one commit, but compaction removes those records.
+// Padding the new topics to preserve their offsets would mean writing one record for every record that the app has
+// ever read.
 package savepoint

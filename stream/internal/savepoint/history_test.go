@@ -211,7 +211,7 @@ func TestBackupIsOlderThanAReset(t *testing.T) {
 	c.run(to.topology())
 	c.goBack()
 	c.send("b")
-	c.refuses(to.topology(), "older than the sink or than a reset", "--accept-lost-records")
+	c.refuses(to.topology(), "predates the sink or a reset", "--accept-lost-records")
 	c.accepting(to.topology())
 	c.send("c")
 	c.run(to.topology())

@@ -26,17 +26,17 @@ type index struct {
 	ID      string    `json:"id"`
 	Time    time.Time `json:"time"`
 	Cluster string    `json:"cluster"`
-	// Retired is set if the apps do not run on that cluster any more.
+	// Retired is set if the save has barred the apps from running on the source cluster.
 	Retired bool `json:"retired"`
-	// Apps begins with the one that the user has named.
+	// Apps lists the saved apps, starting with the one that the user named.
 	Apps   []*app   `json:"apps"`
 	Topics []*topic `json:"topics"`
 }
 
-// app is what the cluster knows of an app, apart from the records of its topics.
+// app holds an app's saved manifest, offsets and other metadata.
 type app struct {
 	ID string `json:"id"`
-	// PlanID is the id of its plan topic, and Manifest nil if it has not run since a reset.
+	// PlanID is the plan topic's ID. Manifest is nil if the app hasn't run since it was reset.
 	PlanID   []byte           `json:"plan_id,omitempty"`
 	Manifest *deploy.Manifest `json:"manifest"`
 	Offsets  []offset         `json:"offsets"`
@@ -94,7 +94,7 @@ func (a *app) plan() *deploy.Manifest {
 	return a.Manifest
 }
 
-// kind is the role of a topic for the apps. If it is several things, the first of these counts.
+// kind is a topic's role in the saved apps. If a topic has several roles, the first one in this list applies.
 type kind string
 
 const (
@@ -117,7 +117,7 @@ type topic struct {
 	Name string `json:"name"`
 	ID   []byte `json:"id"`
 	Kind kind   `json:"kind"`
-	// App is the first app that uses it, or "".
+	// App is the first app that uses the topic, or "".
 	App      string            `json:"app,omitempty"`
 	Settings map[string]string `json:"settings"`
 	File     string            `json:"file,omitempty"`
@@ -126,8 +126,8 @@ type topic struct {
 
 // part is a partition of a topic.
 type part struct {
-	// The savepoint has the records from the offset From to End. Those from Unread on are not processed by all apps. Start is the first
-	// offset that the partition had.
+	// Start is the partition's first offset at the time of the save. The savepoint holds the records in [From, End).
+	// Unread is the first offset that some app hasn't processed.
 	Start  int64 `json:"start"`
 	From   int64 `json:"from"`
 	Unread int64 `json:"unread"`
@@ -135,7 +135,8 @@ type part struct {
 	// Before has the fingerprints of the last records before Unread, and Since the timestamp of the first of them.
 	Before []byte `json:"before,omitempty"`
 	Since  int64  `json:"since,omitempty"`
-	// The records are Bytes bytes at the position At in the file, with this SHA-256.
+	// Records is the number of saved records. At, Bytes and Sum are their position, length and SHA-256 in the topic's
+	// file.
 	Records int64  `json:"records"`
 	At      int64  `json:"at,omitempty"`
 	Bytes   int64  `json:"bytes,omitempty"`
@@ -175,7 +176,7 @@ type envelope struct {
 	Index json.RawMessage `json:"savepoint"`
 }
 
-// write completes a savepoint.
+// write writes the index file, which marks the savepoint as complete.
 func (x *index) write(dir string) error {
 	encoded, err := json.MarshalIndent(x, "", " ")
 	if err != nil {
@@ -198,7 +199,8 @@ func (x *index) write(dir string) error {
 	return nil
 }
 
-// createFile creates a file that only its owner can read, because it can have keys and personal data.
+// createFile creates a file that only its owner can read, because a savepoint may contain encryption keys and
+// personal data.
 func createFile(name string) (*os.File, error) {
 	return os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 }

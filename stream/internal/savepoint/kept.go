@@ -13,14 +13,20 @@ import (
 // operatorKey and storeKey.
 type kept map[string]bool
 
-// Operators without a name of their own are numbered, so two plans can give the same name to different ones.
+// operatorKey identifies an operator within one manifest. Unnamed operators are numbered, so the same name can mean
+// different operators in two plans.
 func operatorKey(m *deploy.Manifest, name string) string {
 	return fmt.Sprintf("operator %p %s", m, name)
 }
 func storeKey(name string) string { return "store " + name }
 
-// findKept returns everything that is connected with a permanent store in one of the plans, with an operator that writes to the input of such
-// a store, or with calls that react to the topic of one. Merely reading that topic does not count, so projections are rewound.
+// findKept returns the parts that must not be rewound. That is everything connected, in any of the plans, to:
+//
+//   - a permanent store,
+//   - an operator that writes to a permanent store's input, or
+//   - calls that are triggered by a permanent store's topic.
+//
+// Merely reading a permanent store's topic doesn't count, so projections are rewound.
 func findKept(plans ...*deploy.Manifest) kept {
 	links := map[string][]string{}
 	link := func(a, b string) {
@@ -102,7 +108,7 @@ func (k kept) mergeHeadStarts(saved, present deploy.HeadStart) deploy.HeadStart 
 	return merged
 }
 
-// merge returns the manifest of an app whose kept parts are those of the present plan, and whose other parts are those of the saved one.
+// merge combines two manifests. It takes the kept parts from present, and everything else from saved.
 func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
 	m := *saved
 	m.Topics = slices.Clone(m.Topics)
@@ -153,7 +159,7 @@ func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
 	return &m
 }
 
-// outputs describes what the parts of a plan that are not kept write for others, as [deploy.Manifest.Outputs] does.
+// outputs lists the topics and sinks that a plan's rewound parts write to, in the format of [deploy.Manifest.Outputs].
 func (k kept) outputs(m *deploy.Manifest) (outputs []string) {
 	for i, t := range slices.Concat(m.Topics, m.Repartitions) {
 		switch {

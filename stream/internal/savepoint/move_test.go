@@ -268,7 +268,7 @@ func TestRefusalsOfAMove(t *testing.T) {
 	c.run(joined())
 	c.expect(c.values(out.Name), "ab")
 
-	old.planRefuses(joined(), "take the move back with `leat app restore "+dir+"`")
+	old.planRefuses(joined(), "undo the move with `leat app restore "+dir+"`")
 	old.restore(dir)
 	old.run(joined())
 	old.expect(old.values(out.Name), "a ab")

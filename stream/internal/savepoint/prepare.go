@@ -16,7 +16,8 @@ import (
 	"github.com/leatlog/leat/stream/internal/offline"
 )
 
-// This file decides what a restore does with each topic, and finds all reasons against it. It changes nothing.
+// This file decides what a restore will do with each topic, and collects any reasons to refuse it. It doesn't write
+// to the cluster.
 
 func (r *restore) prepare(ctx context.Context) (err error) {
 	r.index, err = readIndex(r.Dir)
@@ -24,7 +25,7 @@ func (r *restore) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	if first := r.Apps[0].ID; r.App != "" && r.App != first {
-		return fmt.Errorf("the savepoint is one of app %q: restore it with that AppID, because its topics have the id in their names", first)
+		return fmt.Errorf("the savepoint belongs to app %q: restore it with that AppID, because the ID is part of its topic names", first)
 	}
 	if err := r.verify(ctx, r.Dir); err != nil {
 		return err
@@ -65,7 +66,7 @@ func (r *restore) prepare(ctx context.Context) (err error) {
 	if !r.report.Moved {
 		var plans []*deploy.Manifest
 		for _, a := range r.apps {
-			a.Manifest = a.plan() // findKept knows plans by their addresses
+			a.Manifest = a.plan() // findKept identifies plans by pointer
 			plans = append(plans, a.Manifest, r.present[a.ID].manifest)
 		}
 		r.kept = findKept(plans...)
@@ -100,7 +101,8 @@ func (r *restore) checkReadable(a *app) error {
 		"but give up its other state, restore it with --accept-lost-records and then run `leat app reset %s`", problem, a.ID)
 }
 
-// isSameCluster reports whether the cluster is the one of the save. Two clusters can have the same id, so the id of a topic must match too.
+// isSameCluster reports whether the savepoint was taken on this cluster. Two clusters can share an ID, so at least
+// one topic ID must match too.
 func (r *restore) isSameCluster() bool {
 	same := func(name string, id []byte) bool {
 		return r.found[name] != nil && string(r.found[name].ID[:]) == string(id)
@@ -109,7 +111,8 @@ func (r *restore) isSameCluster() bool {
 		slices.ContainsFunc(r.Topics, func(t *topic) bool { return same(t.Name, t.ID) }))
 }
 
-// readPresent reads what the cluster has of an app, and refuses to replace another app with the same id.
+// readPresent reads an app's current metadata from the cluster. It refuses to overwrite an unrelated app with the
+// same ID.
 func (r *restore) readPresent(ctx context.Context, a *app) (err error) {
 	now := &present{}
 	now.History, err = plantopic.ReadHistory(ctx, r.Client, a.ID)
@@ -157,12 +160,12 @@ func (r *restore) readPresent(ctx context.Context, a *app) (err error) {
 	case r.report.Moved && ran && !isOurs && state != plantopic.Retired && state != plantopic.Restoring:
 		return fmt.Errorf("app %q has run on this cluster, but the savepoint comes from another one: to replace it, run `leat app reset %[1]s` first", a.ID)
 	case !r.report.Moved && state == plantopic.Retired:
-		r.warn("app %s has moved to another cluster: stop it there for good, because it now continues here, without what it has done there", a.ID)
+		r.warn("app %s has moved to another cluster: stop it there for good, because it will now continue here, without the progress that it made there", a.ID)
 	}
 	return nil
 }
 
-// announce reports what is written again, and what is kept.
+// announce adds to the report which outputs will be written again and which stores won't be rewound.
 func (r *restore) announce() {
 	for _, a := range r.apps {
 		now := r.present[a.ID]
@@ -187,8 +190,7 @@ func (r *restore) announce() {
 		} else if advanced {
 			r.report.Outputs = append(r.report.Outputs, outputs...)
 			if tables := slices.DeleteFunc(a.plan().TableOutputs(), func(o string) bool { return !slices.Contains(outputs, o) }); len(tables) > 0 {
-				r.warn("a row that the app has changed or deleted since the save stays so in %s until its key gets an update: "+
-					"if the changes were wrong, deploy the program with a new topic or sink for the table, which gets all of its rows", strings.Join(tables, ", "))
+				r.warn("rows that the app has changed or deleted since the save are not rolled back in %s until their keys are updated again: if the changes were wrong, deploy the program with a new topic or sink for the table, which will receive all of its rows", strings.Join(tables, ", "))
 			}
 		}
 		for _, m := range []*deploy.Manifest{a.plan(), now.manifest} {
@@ -201,17 +203,16 @@ func (r *restore) announce() {
 	}
 	switch outputs := strings.Join(r.report.Outputs, ", "); {
 	case r.report.Moved && !r.Retired:
-		r.warn("the savepoint was made without --retire, so the app can still run on its former cluster: stop it there for good. "+
-			"What it has decided and written there since %s happens again here: %s", plan.TimeText(r.Time.UnixMilli()), outputs)
+		r.warn("the savepoint was made without --retire, so the app can still run on its previous cluster: stop it there for good. Whatever it has decided and written there since %s will be repeated here: %s", plan.TimeText(r.Time.UnixMilli()), outputs)
 	case outputs != "":
 		r.warn("the app will write again what it has written since %s, to %s", plan.TimeText(r.Time.UnixMilli()), outputs)
 	}
 	if len(r.report.Kept) > 0 {
-		r.warn("entities and what is connected with them are not rewound, so these stores stay as they are: %s", strings.Join(r.report.Kept, ", "))
+		r.warn("entities and everything connected to them are not rewound, so these stores stay as they are: %s", strings.Join(r.report.Kept, ", "))
 	}
 }
 
-// findDeleted finds the internal topics that are replaced, or that only a later plan has.
+// findDeleted lists the internal topics to delete: those that will be replaced, and those added since the save.
 func (r *restore) findDeleted() {
 	own := map[string]bool{}
 	for _, a := range r.apps {
@@ -333,11 +334,11 @@ func (t *topic) remedyIfOccupied() string {
 	if t.Kind != input {
 		return restoreElsewhere
 	}
-	return fmt.Sprintf("%s. Only if the topic is a mirror, and the former cluster still has all of its records, you can instead stop its producers "+
-		"and the mirror, save the app there again, remove the copy here with `leat topic delete %s`, and restore the new savepoint", restoreElsewhere, t.Name)
+	return fmt.Sprintf("%s. If the topic is a mirror and the original cluster still has all of its records, you can instead stop its producers and the mirror, save the app there again, remove the copy here with `leat topic delete %s`, and restore the new savepoint", restoreElsewhere, t.Name)
 }
 
-// prepareCopy decides about a topic that is not the saved one. The restore writes its records, unless a mirror has done that.
+// prepareCopy handles a topic that is missing on this cluster or isn't the one that was saved. The restore will write
+// its records, unless a mirror already has.
 func (r *restore) prepareCopy(ctx context.Context, t *topic, now *client.Topic) error {
 	records, _ := t.size()
 	positioned := t.Kind != other && t.Kind != vault
@@ -384,7 +385,7 @@ func (r *restore) prepareCopy(ctx context.Context, t *topic, now *client.Topic) 
 	case t.Kind == permanent:
 		return fmt.Errorf("topic %s has records here, and they may not fit the state of the savepoint: %s", t.Name, remedy)
 	case t.Kind == other:
-		r.warn("topic %s has records here, so it does not get those of the savepoint", t.Name)
+		r.warn("topic %s has records here, so the savepoint's records are not written to it", t.Name)
 		return nil
 	}
 	for i := range t.Parts {
@@ -407,7 +408,7 @@ func (r *restore) checkSettings(ctx context.Context, t *topic) error {
 	value := func(name string) string { return all[t.Name][name].Value }
 	limit := func(text string) uint64 {
 		n, _ := strconv.ParseInt(text, 10, 64)
-		return uint64(n) // -1 is the largest
+		return uint64(n) // -1 (unlimited) becomes the largest value
 	}
 	deletes := strings.Contains(value("cleanup.policy"), "delete")
 	for name, wrong := range map[string]bool{

@@ -19,13 +19,14 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// The file of a topic has a zstd stream for each partition with records. In that, all numbers are varints, and a length of -1 means nil:
+// A topic's file contains one zstd stream per non-empty partition. Within a stream, all numbers are varints, and a
+// length of -1 means nil:
 //
 //	record   | length of the rest | offset | timestamp | key | value | header | header | ...
 //	header   | key | value |
 //	key      | length | bytes |
 
-// partWriter writes the records of one partition after the other.
+// partWriter writes a topic's file, one partition at a time.
 type partWriter struct {
 	file    *os.File
 	written int64
@@ -113,7 +114,7 @@ func (x *index) verify(ctx context.Context, dir string) error {
 
 // partReader reads the records of a partition.
 type partReader struct {
-	file    *os.File // nil if there are none
+	file    *os.File // nil if the partition has no records
 	decoder *zstd.Decoder
 	in      *bufio.Reader
 	left    int64

@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/offline"
 )
 
-// RestoreReport is documented at admin.RestoreReport.
+// RestoreReport describes what a restore did. See admin.RestoreReport for the fields.
 type RestoreReport struct {
 	Apps              []string
 	Saved             time.Time
@@ -37,23 +37,24 @@ type restore struct {
 	// cluster is the id of the cluster, and found has its topics.
 	cluster string
 	found   map[string]*client.Topic
-	// apps are those to restore, and present has what the cluster has of each.
+	// apps lists the apps to restore. present holds each app's current metadata on the cluster.
 	apps    []*app
 	present map[string]*present
 	kept    kept
 	mark    plantopic.Mark
 	// sinks is mark.Sinks, decoded.
 	sinks map[client.Partition]checkpoint.Sink
-	// replaced are the own topics to write, and filled the others. rewound are topics of dead letters on the same cluster.
+	// replaced lists the internal topics to recreate, and filled lists the other topics to write. rewound lists the
+	// dead-letter topics to rewind on the same cluster.
 	replaced, filled, rewound []*topic
-	// places has the offsets that the apps have stored of each partition, and the new ones.
+	// places maps each partition's stored offsets to their new values.
 	places map[client.Partition]*places
 	ids    map[string][16]byte
 	cut    map[string]bool
 	out    *offline.Writer
 }
 
-// present is what a cluster has of an app before a restore.
+// present holds an app's metadata on the cluster before the restore.
 type present struct {
 	plantopic.History
 	manifest *deploy.Manifest // never nil
@@ -62,7 +63,7 @@ type present struct {
 	decoded plantopic.Offsets
 }
 
-// Restore starts the apps of a savepoint from it, or completes a restore that was interrupted.
+// Restore restores a savepoint's apps to the cluster, or completes an interrupted restore.
 func Restore(ctx context.Context, cfg Config) (RestoreReport, error) {
 	r := &restore{Config: cfg, present: map[string]*present{}, places: map[client.Partition]*places{}, ids: map[string][16]byte{}, cut: map[string]bool{}}
 	if err := r.prepare(ctx); err != nil {
@@ -75,7 +76,7 @@ func Restore(ctx context.Context, cfg Config) (RestoreReport, error) {
 		return r.report, fmt.Errorf("nothing was changed: %w", err)
 	}
 	if err := r.run(ctx); err != nil {
-		return r.report, fmt.Errorf("the restore is not complete, and the app does not start before that: run it again: %w", err)
+		return r.report, fmt.Errorf("the restore is not complete, and the app won't start until it is: run it again: %w", err)
 	}
 	return r.report, nil
 }
@@ -145,7 +146,7 @@ func (r *restore) begin(ctx context.Context) (err error) {
 		if err := plantopic.WriteMark(ctx, r.Client, a.ID, r.mark, r.Now()); err != nil {
 			return err
 		}
-		if err := offline.CheckStopped(ctx, r.Client, a.ID); err != nil { // it has started since, and not seen the mark
+		if err := offline.CheckStopped(ctx, r.Client, a.ID); err != nil { // the app may have started before the mark was written
 			return err
 		}
 	}
@@ -174,8 +175,9 @@ func (r *restore) writeTopic(ctx context.Context, t *topic) error {
 	return r.out.Commit(ctx)
 }
 
-// firstSettings returns the settings with which a topic is created. They let it take any record as it is. A topic that does not belong
-// to the app is not compacted yet, so that a second attempt finds all records of the first one.
+// firstSettings returns the settings for creating a topic. They make it accept every record unchanged. A topic that
+// the app doesn't own starts out uncompacted, so that a retried restore will find all the records from the first
+// attempt.
 func (t *topic) firstSettings() map[string]string {
 	settings := plantopic.Config("delete")
 	for name, first := range settings {
@@ -193,7 +195,7 @@ func (t *topic) firstSettings() map[string]string {
 	return settings
 }
 
-// applySettings gives the topics that the restore has created the settings that they had.
+// applySettings applies the saved settings to the topics that the restore created.
 func (r *restore) applySettings(ctx context.Context) error {
 	for _, name := range r.mark.Created {
 		t := r.topic(name)
@@ -304,7 +306,8 @@ func (r *restore) commitOffsets(ctx context.Context, a *app) error {
 	return r.Client.CommitOffsets(ctx, a.ID, offsets)
 }
 
-// finish clears the marks. That of the first app decides whether the restore is complete, so it is the last one.
+// finish marks the apps as restored. It marks the first app last, because that app's mark determines whether the
+// restore is complete.
 func (r *restore) finish(ctx context.Context) error {
 	mark := plantopic.Mark{State: plantopic.Restored, Savepoint: r.ID, Dir: r.Dir, Sinks: r.mark.Sinks}
 	rand.Read(mark.Restore[:])

@@ -44,7 +44,7 @@ type Scope struct {
 	Apps, Topics                      []string
 }
 
-// TopicReport is documented at admin.SavedTopic.
+// TopicReport describes one saved topic. See admin.SavedTopic for the fields.
 type TopicReport struct {
 	Topic   string `json:"topic"`
 	Kind    string `json:"kind"`
@@ -57,14 +57,14 @@ func (t *topic) report() TopicReport {
 	return TopicReport{t.Name, string(t.Kind), records, bytes}
 }
 
-// SaveReport is documented at admin.SaveReport.
+// SaveReport describes a savepoint's contents. See admin.SaveReport for the fields.
 type SaveReport struct {
 	Apps     []string
 	Topics   []TopicReport
 	Warnings []string
 }
 
-// ErrNoApp means that the cluster has no data of the app.
+// ErrNoApp means that the cluster has no data for the app.
 var ErrNoApp = errors.New("the cluster has no data of the app")
 
 // save is a Save in progress.
@@ -72,12 +72,13 @@ type save struct {
 	Config
 	Scope
 	index
-	// found has all topics of the cluster. marks has the present mark of each app, and skips its permissions to skip damaged batches.
+	// found holds all of the cluster's topics. marks holds each app's current mark. skips lists the damaged batches that
+	// the apps may skip.
 	found    map[string]*client.Topic
 	marks    map[string]plantopic.Mark
 	skips    plantopic.Skips
-	whole    map[string]bool // the topics of which all records are saved
-	events   map[string]bool // the topics with the events of entities
+	whole    map[string]bool // topics that are saved in full
+	events   map[string]bool // entities' event topics
 	warnings []string
 }
 
@@ -139,7 +140,8 @@ func (s *save) run(ctx context.Context) error {
 	return s.index.write(s.Dir)
 }
 
-// inspectDir returns the savepoint in the directory if this one would be the same, or else the files of an interrupted one.
+// inspectDir examines the target directory. If it already holds an identical savepoint, inspectDir returns its index.
+// Otherwise it returns the files left by an interrupted save. Any other content is an error.
 func (s *save) inspectDir() (complete *index, leftovers []string, err error) {
 	entries, err := os.ReadDir(s.Dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -166,7 +168,7 @@ func (x *index) isSameAs(y *index) bool {
 }
 
 func (a *app) isSameAs(b *app) bool {
-	first, _ := a.plan().Encode() // they were decoded
+	first, _ := a.plan().Encode() // can't fail: both manifests were decoded from this format
 	second, _ := b.plan().Encode()
 	return string(first) == string(second) && slices.EqualFunc(a.Offsets, b.Offsets, offset.isSameAs) && (len(a.Notes)+len(b.Notes) == 0 || reflect.DeepEqual(a.Notes, b.Notes))
 }
@@ -205,7 +207,7 @@ func (s *save) copyPart(ctx context.Context, w *partWriter, t *topic, i int, p *
 			return nil
 		})
 	}
-	var events catalog.Index // a restore writes all records in transactions, which would make stray ones count
+	var events catalog.Index // filters out stray records, which the restore's transactions would make authoritative
 	if err == nil && s.events[t.Name] {
 		err = s.read(ctx, t, i, p.From, p.End, func(r *plan.Record) error { events.Add(r); return nil })
 	}
@@ -245,7 +247,8 @@ func (s *save) read(ctx context.Context, t *topic, partition int, from, to int64
 // contextRecords is the number of fingerprints by which a restore recognizes a position in a mirror.
 const contextRecords = 128
 
-// noteBefore sets Before and Since. Of a compacted topic it takes only the last record, because a mirror is compacted at other times.
+// noteBefore fingerprints the last processed records, setting part.Before and part.Since. For a compacted topic it
+// uses only the last record, because a mirror is compacted at different times.
 func (s *save) noteBefore(ctx context.Context, t *topic, partition int) error {
 	p := t.Parts[partition]
 	wanted := contextRecords
@@ -271,7 +274,7 @@ func (s *save) noteBefore(ctx context.Context, t *topic, partition int) error {
 	return nil
 }
 
-// retire marks the apps if the user has asked for that, and makes sure that none has run during the save.
+// retire marks the apps as retired, if requested. In any case, it checks that none of them ran during the save.
 func (s *save) retire(ctx context.Context) error {
 	mark := func(of func(app string) plantopic.Mark) error {
 		for _, a := range s.index.Apps {
@@ -311,7 +314,7 @@ func (s *save) checkUnchanged(ctx context.Context) error {
 	return nil
 }
 
-// findLateRecords warns of inputs whose producers have not stopped for a move.
+// findLateRecords warns about inputs that received records during the save.
 func (s *save) findLateRecords(ctx context.Context) error {
 	for _, t := range s.index.Topics {
 		if t.Kind != input && t.Kind != vault {
@@ -332,7 +335,7 @@ func (s *save) findLateRecords(ctx context.Context) error {
 			}
 		}
 		if late {
-			s.warn("topic %s has got records during the save, which the savepoint lacks: unless a mirror copies them, stop its producers and save again", t.Name)
+			s.warn("topic %s received records during the save, which the savepoint lacks: unless a mirror copies them, stop its producers and save again", t.Name)
 		}
 	}
 	return nil

@@ -18,9 +18,9 @@ import (
 	"github.com/leatlog/leat/stream/internal/offline"
 )
 
-// This file decides which topics a savepoint has, and which of their records.
+// This file decides which topics and records go into a savepoint.
 
-// survey fills the index, apart from what only the records tell.
+// survey fills in the index, except for the fields that are computed while the records are copied.
 func (s *save) survey(ctx context.Context) (err error) {
 	s.Cluster, err = s.Client.ClusterID(ctx)
 	if err != nil {
@@ -90,7 +90,8 @@ func (s *save) findApps(ctx context.Context) ([]string, error) {
 	return append([]string{s.App}, slices.DeleteFunc(slices.Compact(more), func(id string) bool { return id == s.App })...), nil
 }
 
-// readApp reads the offsets and the plan topic of a stopped app. The offsets come first: after that, no transaction of the app can commit.
+// readApp reads a stopped app's offsets and plan topic. It reads the offsets first, because that waits for the app's
+// last transactions to end.
 func (s *save) readApp(ctx context.Context, id string) (a *app, h plantopic.History, err error) {
 	if err := offline.CheckStopped(ctx, s.Client, id); err != nil {
 		return nil, h, fmt.Errorf("app %q: %w", id, err)
@@ -128,7 +129,7 @@ func (s *save) readApp(ctx context.Context, id string) (a *app, h plantopic.Hist
 	return a, h, err
 }
 
-// sources returns the topics from which the state of an app has come, and those that it reads now.
+// sources returns the topics that the app reads, plus those that fed its retired stores.
 func (a *app) sources() (names []string) {
 	m := a.plan()
 	for _, t := range slices.Concat(m.Topics, m.Repartitions, m.RetiredRepartitions) {
@@ -145,13 +146,14 @@ func (a *app) sources() (names []string) {
 	return names
 }
 
-// needsOffsets reports whether the offsets of a topic belong to a savepoint. An input that the app has stopped reading can be large.
+// needsOffsets reports whether a topic's offsets should be saved. Inputs that the app no longer reads are left out,
+// because they can be large.
 func (a *app) needsOffsets(name string) bool {
 	return a.Manifest == nil || slices.Contains(a.Manifest.OwnTopics(), name) ||
 		slices.ContainsFunc(a.sources(), func(source string) bool { return name == source || name == plan.RedriveTopic(a.ID, source) })
 }
 
-// readNotes returns the records of a plan topic that stay true in a copy of the app.
+// readNotes returns the plan topic records that remain valid in a copy of the app.
 func readNotes(ctx context.Context, c *client.Client, id string) (map[string]string, error) {
 	notes := map[string]string{}
 	err := offline.EachRecord(ctx, c, client.Partition{Topic: plan.ManifestTopicName(id)}, 0, offline.ToEnd, func(r *plan.Record) error {
@@ -242,7 +244,7 @@ func (s *save) addApp(ctx context.Context, id string) error {
 		s.add(name, other, id, true)
 	}
 	if a.Manifest == nil && !s.WholeCluster {
-		s.warn("app %q has not run since its reset, so the cluster does not know its outputs, dead letters and global tables: name those that are to move with --topic", id)
+		s.warn("app %q has not run since its reset, so the cluster does not know its outputs, dead letters and global tables: name the ones to include with --topic", id)
 	}
 	return err
 }
@@ -258,7 +260,8 @@ func (s *save) addPosition(ctx context.Context, app, input string) error {
 	return offline.AbortFeed(ctx, s.Client, app, name)
 }
 
-// add adds a topic if it exists. whole asks for all of its records, and not only the unread ones.
+// add adds a topic to the savepoint if it exists. If whole is set, all of its records are saved, not just the unread
+// ones.
 func (s *save) add(name string, k kind, app string, whole bool) {
 	found := s.found[name]
 	if found == nil {
@@ -283,7 +286,8 @@ func isHeartbeat(r *plan.Record) bool {
 	return strings.HasPrefix(string(r.Key), entityinfo.VaultHeartbeat)
 }
 
-// findVaults adds the vaults that the apps have opened. They are not a part of a plan, but their heartbeats name the apps.
+// findVaults adds the vaults that the apps have opened. Plans don't list vaults, but a vault's heartbeats name the
+// apps that use it.
 func (s *save) findVaults(ctx context.Context, apps []string) error {
 	for _, name := range slices.Sorted(maps.Keys(s.found)) {
 		t := s.topic(name)
@@ -291,7 +295,7 @@ func (s *save) findVaults(ctx context.Context, apps []string) error {
 		if len(s.found[name].Partitions) != 1 || s.found[name].Internal || hasKnownRole {
 			continue
 		}
-		settings, _ := s.Client.TopicConfigs(ctx, name) // who may open a vault may also read them
+		settings, _ := s.Client.TopicConfigs(ctx, name) // anyone who may open a vault may also read its settings
 		if settings[name]["cleanup.policy"].Value != "compact" || settings[name]["message.timestamp.type"].Value != "LogAppendTime" {
 			continue
 		}
@@ -307,8 +311,7 @@ func (s *save) findVaults(ctx context.Context, apps []string) error {
 			return err
 		case len(users) > 0 && (t != nil || slices.ContainsFunc(users, func(user string) bool { return slices.Contains(apps, user) })):
 			s.add(name, vault, s.App, true)
-			s.warn("the savepoint has the keys of vault %s, and erasure cannot reach them there: "+
-				"keep it only as long as you may, and after a restore on another cluster repeat the erasures since the save", name)
+			s.warn("the savepoint has the keys of vault %s, and erasure cannot reach them there: keep it no longer than your data retention rules allow, and if you restore it on another cluster, repeat the erasures made since the save", name)
 		case slices.Contains(users, ""):
 			s.warn("vault %s is left out, because it was opened without the id of this app: if the app needs it, add --topic %[1]s", name)
 		}
@@ -316,7 +319,7 @@ func (s *save) findVaults(ctx context.Context, apps []string) error {
 	return nil
 }
 
-// essential are the settings that a topic keeps on another cluster even if they come from the defaults of this one.
+// essential lists the topic settings that are always saved, even if they are just this cluster's defaults.
 var essential = []string{"cleanup.policy", "max.message.bytes", "message.timestamp.type", "retention.bytes", "retention.ms"}
 
 func (s *save) noteSettings(ctx context.Context) error {
@@ -337,7 +340,7 @@ func (s *save) noteSettings(ctx context.Context) error {
 	return err
 }
 
-// noteRanges sets the offsets of the parts.
+// noteRanges determines the offset range to save in each partition.
 func (s *save) noteRanges(ctx context.Context) error {
 	var all []client.Partition
 	for _, t := range s.index.Topics {
@@ -447,7 +450,7 @@ func (s *save) noteUnread(ctx context.Context, a *app) error {
 		at := s.topic(p.Topic).Parts[p.Partition]
 		at.Unread = max(at.Start, min(at.Unread, offset))
 	}
-	for _, store := range m.Stores { // only changelogs of windows and sessions lose their beginning regularly
+	for _, store := range m.Stores { // only window and session changelogs are truncated in normal operation
 		if t := s.topic(store.Changelog); t != nil && store.Kind != "window" && store.Kind != "session" {
 			if i := slices.IndexFunc(t.Parts, func(p *part) bool { return p.Start > 0 }); i >= 0 && !s.AcceptLostRecords {
 				return lost(t.partition(i))

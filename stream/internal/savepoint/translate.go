@@ -15,19 +15,20 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// This file has all places in which an app stores an offset or the id of a topic.
+// This file translates every offset and topic ID that an app stores.
 
-// copies tells where the records of a savepoint are now.
+// copies maps a savepoint's topics and offsets to their restored copies.
 type copies struct {
 	cluster string
-	// ids has the ids of the topics whose records have other offsets than at the save. cut has those that lack the records before them.
+	// ids holds the new ID of each topic whose offsets differ from the saved ones. cut marks the copies that lack the
+	// original's oldest records.
 	ids map[string][16]byte
 	cut map[string]bool
-	// to returns the offset that follows the copies of all records before an offset.
+	// to translates an original offset. The result is the offset just past the copies of all earlier records.
 	to func(p client.Partition, offset int64) int64
 }
 
-// translate returns an app as it continues with copies of its topics. It does not change the app.
+// translate returns a copy of a whose offsets and topic IDs refer to the restored topics.
 func (x *index) translate(a *app, c copies) (*app, error) {
 	out := &app{ID: a.ID, Notes: maps.Clone(a.Notes)}
 	shifts := x.shifts(a, c)
@@ -65,7 +66,7 @@ func (a *app) commits() deploy.Commits {
 	return commits
 }
 
-// all translates an offset for each partition.
+// all translates a topic's offsets, which are indexed by partition.
 func (c copies) all(topic string, offsets []int64) (translated []int64) {
 	for i, offset := range offsets {
 		translated = append(translated, c.to(client.Partition{Topic: topic, Partition: int32(i)}, offset))
@@ -73,7 +74,7 @@ func (c copies) all(topic string, offsets []int64) (translated []int64) {
 	return translated
 }
 
-// byTopic returns a copy of some topics' offsets, in which those of the copied topics are translated.
+// byTopic returns a copy of offsets in which the copied topics' entries are translated.
 func (c copies) byTopic(offsets map[string][]int64) map[string][]int64 {
 	translated := maps.Clone(offsets)
 	for topic := range offsets {
@@ -84,8 +85,8 @@ func (c copies) byTopic(offsets map[string][]int64) map[string][]int64 {
 	return translated
 }
 
-// shifts returns [checkpoint.Input.Shift] for each copied input. All of its partitions get the same, because after a rescale
-// a task also reads that of another one.
+// shifts computes [checkpoint.Input.Shift] for each copied input. All of an input's partitions share one shift,
+// because after a rescale a task also reads its parent's partition.
 func (x *index) shifts(a *app, c copies) map[string]int64 {
 	shifts := map[string]int64{}
 	for _, o := range a.Offsets {
@@ -121,7 +122,7 @@ func (x *index) translateOffset(o *offset, id [16]byte, shift int64, c copies) (
 
 // translateNotes translates where the sources began, and how far dead letters were redriven.
 func (x *index) translateNotes(a *app, c copies) error {
-	// Both are objects with the id of a topic and offsets.
+	// Both kinds of note are JSON objects with a topic ID and offsets.
 	translate := func(name string, note json.RawMessage) (json.RawMessage, error) {
 		var fields map[string]json.RawMessage
 		var b plantopic.Beginning
@@ -167,7 +168,7 @@ func (x *index) translateNotes(a *app, c copies) error {
 // redrivenKey returns the key of the note in which package redrive keeps its progress.
 func redrivenKey(app, topic string) string { return app + "/redriven/" + topic }
 
-// redriven returns the offsets of the first dead letters that wait, according to such a note.
+// redriven decodes a redrive progress note, and returns the offset of the first waiting dead letter in each partition.
 func redriven(note string, t *topic, partitions int) ([]int64, error) {
 	offsets := make([]int64, partitions)
 	if note == "" {

@@ -14,14 +14,14 @@ import (
 	"github.com/leatlog/leat/topology/sink"
 )
 
-// maxBatch is the largest number of records in one call of a target.
+// maxBatch is the maximum number of records in one write to a target.
 const maxBatch = 10_000
 
-// batchSize finds the size of batches that a target can take. A batch can fail because it needs longer than a timeout of the
-// database allows, and would then fail for ever. Errors do not reliably show that, so every failure makes the batches smaller.
+// batchSize adapts the batch size to what a target can handle. A batch that exceeds a database's timeout would fail
+// on every retry. Errors don't reliably identify that case, so every failure shrinks the batches.
 type batchSize struct {
 	limit     int
-	successes int // of batches near the limit, since it has changed
+	successes int // successful batches near the limit since it last changed
 }
 
 func (b *batchSize) failed(records int) {
@@ -30,7 +30,7 @@ func (b *batchSize) failed(records int) {
 	}
 }
 
-// stored lets the limit grow again. It does so slowly, because finding the limit costs a timeout.
+// stored records a successful write. The limit grows back slowly, because each overshoot costs a timeout.
 func (b *batchSize) stored(records int) {
 	const successesToGrow = 16
 	if records > b.limit/2 {
@@ -41,9 +41,11 @@ func (b *batchSize) stored(records int) {
 	}
 }
 
-// share is the memory of the decoded records of a writer. A few compressed kilobytes can have many megabytes of records, and a
-// sink has a writer for each partition. So a writer needs one of a few permits to decode, and keeps it while memory is short.
-// Each sink has its own permits, so that a slow target does not delay another.
+// share accounts for the memory of one writer's decoded records.
+//
+// A few compressed kilobytes can expand to many megabytes, and a sink has one writer per partition. To bound the
+// total, a writer needs one of a few permits to decode, and keeps the permit while memory is short. Each sink has its
+// own permits, so a slow target doesn't delay other sinks.
 type share struct {
 	fetcher   *client.Fetcher
 	permits   chan struct{}
@@ -79,7 +81,8 @@ func (s *share) releasePermit() {
 	}
 }
 
-// writeFetched writes the records of fetches. It combines them, so that a slow target gets larger batches.
+// writeFetched writes fetched records to the target. It combines several fetches, so a slow target receives larger
+// batches.
 func (w *writer) writeFetched(ctx context.Context, fetched []*client.Fetched) error {
 	memory := share{fetcher: w.cfg.Fetcher, permits: w.permits}
 	defer memory.hold(0)
@@ -109,7 +112,8 @@ func (w *writer) writeFetched(ctx context.Context, fetched []*client.Fetched) er
 	return nil
 }
 
-// writeDecoded writes decoded records. end is that of the partition when they were fetched, so a backlog is announced only once.
+// writeDecoded writes a batch of decoded records. end is the partition's end offset at the time of the fetch.
+// Announcing that offset covers a whole backlog with one commit.
 func (w *writer) writeDecoded(ctx context.Context, batch *client.Records, end int64, memory *share) error {
 	if batch.Next <= w.position.Load() {
 		return nil
@@ -127,7 +131,8 @@ func (w *writer) writeDecoded(ctx context.Context, batch *client.Records, end in
 	return w.write(ctx, records, batch.Next)
 }
 
-// write advances the position to an offset. It halves batches that are too large or contain a rejected record.
+// write writes records and advances the target's position to the given offset. If a batch is too large or contains a
+// rejected record, write splits it in half.
 func (w *writer) write(ctx context.Context, records []plan.Record, to int64) error {
 	if to <= w.position.Load() {
 		return nil
@@ -147,7 +152,7 @@ func (w *writer) write(ctx context.Context, records []plan.Record, to int64) err
 	return w.write(ctx, records[half:], to)
 }
 
-// isRejection reports whether an error of a target is the fault of a record.
+// isRejection reports whether a target's error was caused by a bad record.
 func isRejection(err error) bool {
 	return errors.Is(err, sink.ErrRejected) && !errors.Is(err, plan.ErrTemporary)
 }
@@ -178,7 +183,8 @@ func (w *writer) writeOne(ctx context.Context, r plan.Record, to int64) error {
 	return ctx.Err()
 }
 
-// drop continues without a record. The dead letter comes first, so a failure can repeat it, but cannot lose it.
+// drop skips a rejected record. It writes the dead letter before advancing the position, so a failure can duplicate
+// the letter but never lose it.
 func (w *writer) drop(ctx context.Context, r plan.Record, to int64, cause error) error {
 	reason := plan.DropError
 	if w.letters != nil {
@@ -191,10 +197,10 @@ func (w *writer) drop(ctx context.Context, r plan.Record, to int64, cause error)
 	return w.store(ctx, nil, to)
 }
 
-// letter returns the dead letter of a record. A redrive passes it to the operator of the sink, which writes it to the end of the
-// topic of the sink again.
+// letter builds a record's dead letter. A redrive will pass it to the sink's operator, which appends it to the sink's
+// topic again.
 func (w *writer) letter(r plan.Record, cause error) plan.Record {
-	// the writer can keep them after an error
+	// Copy the data, because the dead-letter writer may retain it after an error.
 	r.Key = slices.Clone(r.Key)
 	r.Value = slices.Clone(r.Value)
 	own, redrives := plan.CutRedrives(r.Headers)
@@ -222,8 +228,9 @@ func (w *writer) letter(r plan.Record, cause error) plan.Record {
 	return r
 }
 
-// via returns plan.HeaderVia. The operator of a sink has no state, so any task of its sub-topology will do. All letters of a
-// partition go to the same one, which keeps those of a key in order.
+// via returns the plan.HeaderVia value, which routes a redriven letter to a task. A sink operator is stateless, so
+// any task in its sub-topology will do. All of a partition's letters go to the same task, which keeps each key's
+// letters in order.
 func (w *writer) via() string {
 	source := w.cfg.Plan.SubTopologies[w.sub].Sources[0].FullName(w.cfg.App)
 	return plan.Via(source, w.partition.Partition%max(1, w.cfg.Topics.Layout().Partitions[source]))
@@ -241,7 +248,8 @@ func (w *writer) store(ctx context.Context, records []plan.Record, to int64) err
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
 	if err := w.writeTraced(w.log.WithContext(ctx), from, to, records); err != nil {
-		// An ordered target gets the same batch again, so it has to divide its batches itself. It only needs enough time for them.
+		// An ordered target is always retried with the same batch, so it must split large batches itself. Only a timeout
+		// shrinks them.
 		mayBeTooLarge := w.server == nil || ctx.Err() != nil
 		if mayBeTooLarge && !isRejection(err) && !errors.Is(err, sink.ErrFenced) {
 			w.size.failed(len(records))

@@ -60,7 +60,7 @@ func (v *view) partition(p client.Partition) progress.Partition {
 	return progress.Partition{}
 }
 
-// watermark returns the least watermark that the readers of some sources have promised for a topic.
+// watermark returns the lowest watermark that the tasks reading sources have committed for their output topic.
 func (v *view) watermark(topic string, sources []string) int64 {
 	tasks := 1
 	for _, source := range sources {
@@ -75,8 +75,8 @@ func (v *view) watermark(topic string, sources []string) int64 {
 
 // round is one attempt to raise the floor.
 type round struct {
-	// covered is the end of the writer's partition when the round began. The round proves nothing about later records, so the floor
-	// stays at or below ceiling, the greatest time that the writer has seen before that offset.
+	// covered is the end of the writer's partition when the round began. ceiling is the latest time that the writer has
+	// seen before that offset. The round says nothing about later records, so it can't raise the floor above ceiling.
 	covered, ceiling int64
 	notBefore        time.Time
 	// isFirst is set if the server has no floor yet. Such a round skips the delay, and ends as soon as it has found the earliest record.
@@ -94,7 +94,8 @@ type round struct {
 // goal is the offset that a partition's reader has to reach.
 type goal struct {
 	end int64
-	// watermark is what the partition's writers had promised. The task must also have emitted the results that it makes due.
+	// watermark is the upstream tasks' watermark when the goal was set. The reader must also have emitted all results
+	// that are due by then.
 	watermark int64
 	// calling identifies the work that the task had begun but not finished when it reached the end, such as closing many windows.
 	// That work is done once progress.Partition.Calling changes.

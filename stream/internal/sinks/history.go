@@ -13,9 +13,11 @@ import (
 	"github.com/leatlog/leat/topology/sink"
 )
 
-// This file makes sure that the position in a target counts the records that the topic has now. [checkpoint.Sink] explains how.
+// This file checks that a target's stored position still refers to the records that are in the topic.
+// [checkpoint.Sink] explains how.
 
-// readCommitted returns the offset and the metadata that the group has for the partition in the topic with this id.
+// readCommitted returns the partition's committed offset and checkpoint. It ignores a commit that was made for a
+// different topic ID.
 func (w *writer) readCommitted(ctx context.Context, topic [16]byte) (int64, checkpoint.Sink, error) {
 	offsets, err := w.cfg.Client.CommittedOffsets(ctx, w.cfg.App, []client.Partition{w.partition})
 	if err != nil {
@@ -47,7 +49,7 @@ func (w *writer) findPosition(ctx context.Context) (position int64, err error) {
 	if _, now, err := w.readCommitted(ctx, w.topic); err != nil {
 		return 0, err
 	} else if now != w.metadata {
-		return w.findPosition(ctx) // the last owner of the partition has still been writing
+		return w.findPosition(ctx) // the partition's previous owner was still writing
 	}
 	if err := w.checkOthers(ctx); err != nil {
 		return 0, err
@@ -72,7 +74,7 @@ func (w *writer) findPosition(ctx context.Context) (position int64, err error) {
 	return shared, nil
 }
 
-// sharedUntil returns the offset up to which a target with this position is known to have the records of the topic.
+// sharedUntil returns the offset up to which the target and the topic are known to agree, given the target's position.
 func (w *writer) sharedUntil(ctx context.Context, position int64) (int64, error) {
 	if position == w.metadata.Begin {
 		return position, nil
@@ -86,16 +88,17 @@ func (w *writer) sharedUntil(ctx context.Context, position int64) (int64, error)
 	switch shared := min(position, w.metadata.Limit); {
 	case err != nil:
 		return 0, err
-	case found != 0 && found != last.Fingerprint: // only the topic has gone back, by an unknown distance
+	case found != 0 && found != last.Fingerprint: // the topic was rolled back by an unknown amount, but the group's offsets weren't
 		return w.cfg.Client.ListOffset(ctx, w.partition, client.EarliestOffset)
-	case end < shared && w.beyondEnd: // otherwise the answer can come from a broker that has just lost the lead
+	case end < shared && w.beyondEnd: // without the fetcher's confirmation, end could come from a stale leader
 		return end, nil
 	default:
 		return shared, nil
 	}
 }
 
-// checkFormer fails the app if the target lacks records that it had got before the present id, and that the topic does not have.
+// checkFormer fails the app if the target has lost records that it received under the previous topic ID. The current
+// topic can't supply them again.
 func (w *writer) checkFormer(ctx context.Context) error {
 	former := w.metadata.Former
 	position, err := w.formerPosition(ctx, former.ID)
@@ -111,8 +114,8 @@ func (w *writer) checkFormer(ctx context.Context) error {
 	return nil
 }
 
-// checkOthers fails the app if the target has got records from a topic of this sink that the cluster knows nothing of. The cluster was then
-// restored from a backup that is older than the sink or than a reset, or it is another cluster.
+// checkOthers fails the app if the target holds this sink's records under a topic ID that the cluster doesn't know.
+// Either this is a different cluster, or it was restored from a backup that predates the sink or a reset.
 func (w *writer) checkOthers(ctx context.Context) error {
 	if w.Target.TopicIDs == nil {
 		return nil
@@ -134,8 +137,7 @@ func (w *writer) checkOthers(ctx context.Context) error {
 	}
 	isSuccessor := w.metadata.Limit == 0 && (w.replaced || w.cfg.Topics.IsRenewed(w.partition.Topic))
 	if err == nil && others > w.metadata.Others && !isSuccessor {
-		err = w.accept(lost, "the target has got records from this sink of which the cluster knows nothing: it is another cluster, or was restored "+
-			"from a backup that is older than the sink or than a reset, so the target could get results twice", "to write the results, whatever the target has")
+		err = w.accept(lost, "the target has received records from this sink that the cluster knows nothing about: it is another cluster, or was restored from a backup that predates the sink or a reset, so the target could receive results twice", "to write the results regardless of what the target already has")
 	}
 	if err == nil {
 		w.metadata.Others = others
@@ -155,7 +157,7 @@ func (w *writer) accept(lost *report.LostRecordsError, what, purpose string) err
 	return err
 }
 
-// announce commits that the target is about to get the records before an offset.
+// announce records in the checkpoint that the target is about to receive the records before limit.
 func (w *writer) announce(ctx context.Context, limit int64) error {
 	if limit <= w.metadata.Limit {
 		return nil
@@ -167,7 +169,7 @@ func (w *writer) announce(ctx context.Context, limit int64) error {
 	return w.commit(ctx)
 }
 
-// formerPosition returns the position that the target has under another id.
+// formerPosition returns the position that the target has stored under a previous topic ID.
 func (w *writer) formerPosition(ctx context.Context, id string) (int64, error) {
 	if position, known := w.formers[id]; known || w.inGroup {
 		return position, nil
@@ -181,7 +183,8 @@ func (w *writer) formerPosition(ctx context.Context, id string) (int64, error) {
 	return position, err
 }
 
-// dropWritten removes the records that the target had got before a savepoint copied them to this topic.
+// dropWritten filters out the records that the target had already received before a savepoint copied them to this
+// topic.
 func (w *writer) dropWritten(ctx context.Context, records []plan.Record) ([]plan.Record, error) {
 	rest := records[:0]
 	for _, r := range records {

@@ -1,7 +1,8 @@
-// Package sinks writes the topics of topology.Stream.ToSink to their targets. For a task, such a sink is an output to an internal
-// topic. A goroutine for each partition reads the committed records and passes them to the target, so a slow database never
-// delays a commit. Sinks need no group of their own, because each partition belongs to the process that has the task with
-// the same number.
+// Package sinks delivers the records from topology.Stream.ToSink to their targets.
+//
+// Tasks write those records to an internal topic. One goroutine per partition reads the committed records and passes
+// them to the target, so a slow database never delays a commit. Sinks don't need their own consumer group, because
+// each partition belongs to the process that runs the task with the same number.
 package sinks
 
 import (
@@ -28,11 +29,11 @@ import (
 )
 
 const (
-	// assignInterval is how often the sinks follow the assignment of tasks.
+	// assignInterval is how often the sinks check for changes in the task assignment.
 	assignInterval = 100 * time.Millisecond
 	// drainTimeout is how long a stopping app waits for its targets.
 	drainTimeout = 5 * time.Second
-	// measureTimeout limits the lookup of the ends of the topics.
+	// measureTimeout limits the lookup of the sink topics' end offsets.
 	measureTimeout = 5 * time.Second
 )
 
@@ -107,13 +108,13 @@ func (s *Sinks) Close() error {
 	return errors.Join(failed...)
 }
 
-// sinkTopic is a topic with a target.
+// sinkTopic is the internal topic that buffers a sink's records.
 type sinkTopic struct {
 	plan.Sink
 	sub     int            // the sub-topology that writes the topic
 	letters *client.Writer // nil without a dead-letter topic
 	server  *server        // nil unless the target is sink.Ordered
-	permits chan struct{}  // has a value for each [share] that has a permit
+	permits chan struct{}  // semaphore for decoding; see [share]
 }
 
 // Start runs the sinks. Call stop after the last commit of the workers, while the process is still in the group.
@@ -178,7 +179,7 @@ func (s *Sinks) runOnly(owned map[client.Partition]*sinkTopic) {
 	s.writers.Store(&writers)
 }
 
-// measure looks up the ends of the partitions. The fetcher does not know them while a target is down.
+// measure looks up the partitions' end offsets, because the fetcher doesn't update them while a target is down.
 func (s *Sinks) measure(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
@@ -190,7 +191,7 @@ func (s *Sinks) measure(ctx context.Context) error {
 	return err
 }
 
-// drain waits until the targets that work have all records, and stops the writers.
+// drain waits briefly for the healthy targets to receive all records, and then stops the writers.
 func (s *Sinks) drain() {
 	ctx, cancel := context.WithTimeout(context.Background(), min(drainTimeout, s.cfg.StopTimeout))
 	defer cancel()
@@ -203,7 +204,7 @@ func (s *Sinks) drain() {
 		w.stop()
 		h = w.health()
 		if w.opened && h.Position > w.committed {
-			_ = w.commit(ctx) // the next writer commits it, too
+			_ = w.commit(ctx) // if this fails, the next writer will commit the position
 		}
 		if h.Lag > 0 || err != nil {
 			w.log.Warn().Err(err).Int64("lag", h.Lag).Msg("the sink has not caught up; its records wait for another process or the next start")

@@ -7,10 +7,11 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// writeTraced passes a batch to the target.
+// writeTraced writes a batch to the target, with tracing if it is enabled.
 //
-// A batch has the records of many traces, and a span can belong to only one. With links instead, no trace would show when its row was
-// stored. So each trace gets a span of its own for the whole write. The target gets the context of the last one.
+// A batch contains records from many traces, but a span belongs to only one. Span links wouldn't show in each trace
+// when its row was stored. So each trace gets its own span that covers the whole write. The target receives the last
+// span's context.
 func (w *writer) writeTraced(ctx context.Context, from, to int64, records []plan.Record) (err error) {
 	batch := plan.SinkBatch{Partition: w.id, From: from, To: to, Repeated: to <= w.repeat.until, Records: records}
 	if w.cfg.Tracer == nil {

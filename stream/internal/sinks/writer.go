@@ -24,7 +24,7 @@ import (
 const (
 	// targetTimeout limits each call of a target.
 	targetTimeout = time.Minute
-	// longestRetryAfter limits the pause for which a target can ask, so that a wrong date does not stop a sink for ever.
+	// longestRetryAfter caps the retry delay that a target can request, so that a wrong date can't stop a sink forever.
 	longestRetryAfter = time.Hour
 	// checkInterval is how often positions are checked, and the lag is measured.
 	checkInterval = time.Second
@@ -46,9 +46,9 @@ type writer struct {
 	failure       atomic.Pointer[report.FailureHealth]
 	waitsFor      atomic.Pointer[string]
 
-	// Only the goroutine of the writer uses the rest, until it has stopped.
+	// Until the writer has stopped, only its goroutine uses the remaining fields.
 	topic     [16]byte
-	tasks     int32 // of the sub-topology
+	tasks     int32 // number of tasks in the sub-topology
 	id        sink.Partition
 	metadata  checkpoint.Sink
 	committed int64
@@ -56,10 +56,11 @@ type writer struct {
 	replaced  bool // the topic was deleted and created again while the writer ran
 	size      batchSize
 	streak    plan.Streak
-	// opened is set while the position and the metadata belong together. A failed open leaves them apart, and they must
-	// not be committed then.
+	// opened is set while position and metadata are consistent. After a failed open they aren't, and must not be
+	// committed.
 	opened bool
-	// beyondEnd is set if the fetcher has found the position behind the end of the topic. formers has the positions of the target under other ids.
+	// beyondEnd is set if the fetcher found the position to be past the topic's end. formers caches the target's
+	// positions under previous topic IDs.
 	beyondEnd bool
 	formers   map[string]int64
 	// The records before purgeTo are deleted at purgeAt.
@@ -102,7 +103,7 @@ func (w *writer) health() report.SinkHealth {
 	return h
 }
 
-// retryAfter is an error of a target that asks for a pause.
+// retryAfter is implemented by target errors that request a delay before the next attempt.
 type retryAfter interface {
 	error
 	RetryAfter() time.Duration
@@ -132,7 +133,7 @@ func (w *writer) backOff(ctx context.Context, err error, first, longest time.Dur
 	// The monitor logs the beginning and the end of a lasting failure, unless the sink is paused.
 	if attempts == 1 || failure.PausedBy != "" {
 		w.cfg.Monitor.Seldom("sink "+w.Operator, func(times int) {
-			w.log.Warn().Err(err).Int("times", times).Msg("a sink has failed and tries again; its records wait")
+			w.log.Warn().Err(err).Int("times", times).Msg("a sink has failed and will retry; its records are kept")
 		})
 	}
 	pause.For(ctx, wait)
@@ -216,11 +217,11 @@ func (w *writer) stored(ctx context.Context) (int64, error) {
 	return max(position, w.metadata.Begin), err
 }
 
-// commit copies the position to the group, where tools and readers that wait for a position can see it. The writer reads this copy
-// only if the target has none.
+// commit copies the position to the consumer group, where tools and waiting readers can see it. The writer itself
+// uses that copy only if the target stores no position.
 //
-// A process that was suspended must neither replace the commit of its successor nor continue at its position. The commit fails if the
-// group has removed the process, and a process that has joined again knows its tasks.
+// A process that wakes up after a suspension must not overwrite its successor's commit or resume from it. If the
+// group has removed the process, the commit fails. If the process has rejoined, the ownership checks stop it.
 func (w *writer) commit(ctx context.Context) error {
 	if !w.isOwner() {
 		return errMoved
@@ -265,7 +266,8 @@ func (w *writer) check(ctx context.Context) error {
 	return nil
 }
 
-// purge deletes the records before an offset. The request names the topic, so purge checks the id first.
+// purge deletes the records before an offset. The request identifies the topic only by name, so purge first checks
+// that it hasn't been recreated.
 func (w *writer) purge(ctx context.Context, before int64) {
 	if before == 0 {
 		return
@@ -275,7 +277,7 @@ func (w *writer) purge(ctx context.Context, before int64) {
 		err = w.cfg.Client.DeleteRecords(ctx, map[client.Partition]int64{w.partition: before})
 	}
 	if err != nil && ctx.Err() == nil {
-		w.log.Warn().Err(err).Msg("deleting written records failed; the topic of the sink grows")
+		w.log.Warn().Err(err).Msg("could not delete delivered records, so the sink's topic will keep growing")
 	}
 }
 

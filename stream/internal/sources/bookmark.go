@@ -23,7 +23,8 @@ const transactionTimeout = 10 * time.Minute
 // bookmark is what each commit writes to the source's position topic, as JSON.
 type bookmark struct {
 	Format int `json:"format"`
-	// App tells source "eu-orders" of app "shop" from source "orders" of app "shop-eu", whose topics have the same names.
+	// App distinguishes source "eu-orders" of app "shop" from source "orders" of app "shop-eu", whose topics have the
+	// same names.
 	App      string `json:"app"`
 	Position []byte `json:"position,omitempty"`
 	// Loaded is set once the first snapshot has ended.

@@ -35,7 +35,8 @@ type feed struct {
 	plan.Feed
 	cfg *Config
 	log zerolog.Logger
-	// fedUntil is the source's value in progress.Snapshot.Fed. It is 0 unless a session runs.
+	// fedUntil is the time up to which the source has committed all of its input (see progress.Snapshot.Fed). It is 0
+	// unless a session is running.
 	fedUntil atomic.Int64
 	// committedStreak counts the consecutive rejected records before the committed position. Only the session uses it.
 	committedStreak plan.Streak
@@ -76,7 +77,7 @@ func (f *feed) run(ctx context.Context) {
 	}
 }
 
-// release forgets what the source's next owner will report.
+// release clears the source's status and metrics, because its next owner will report them.
 func (f *feed) release() {
 	f.mu.Lock()
 	f.status = report.SourceHealth{Figures: map[string]float64{}}
@@ -134,7 +135,7 @@ func (f *feed) lastingFailure() error {
 	return nil
 }
 
-// setState records that the source works.
+// setState sets the source's state and clears any failure.
 func (f *feed) setState(state report.SourceState) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

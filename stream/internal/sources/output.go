@@ -223,7 +223,8 @@ func (s *session) CaughtUp(asOf time.Time) error {
 	return s.caughtUpUntil(max(0, now.Add(-age).UnixMilli()))
 }
 
-// caughtUpUntil takes a value for progress.Snapshot.Fed, and publishes it once the records before it are committed.
+// caughtUpUntil notes that the source has emitted all input up to the given time. That time is published once the
+// records are committed.
 func (s *session) caughtUpUntil(until int64) error {
 	return s.do(func() error {
 		if s.open.needsCheckpoint {

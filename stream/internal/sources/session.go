@@ -200,7 +200,7 @@ func (s *session) do(step func() error) error {
 	return err
 }
 
-// commitAfter commits if that is possible, and if the last commit is at least this old.
+// commitAfter commits if possible, unless the last commit was less than age ago.
 func (s *session) commitAfter(age time.Duration) error {
 	if !s.open.canCommit() || time.Since(s.committedAt) < age {
 		return nil
@@ -259,7 +259,8 @@ func (s *session) commitWhileQuiet() {
 	}
 }
 
-// confirmCommits has its own goroutine, because a source may hold its own locks while it calls the Output.
+// confirmCommits tells the source about each committed position. It runs on its own goroutine, because a source may
+// hold its own locks while it calls the Output.
 func (s *session) confirmCommits() {
 	for {
 		select {

@@ -104,7 +104,7 @@ func (s *Sources) isOwner() bool {
 	return slices.Contains(s.cfg.Monitor.Owned(), s.cfg.Topics.Layout().Tasks[0])
 }
 
-// awaitOwnership reports whether the process has got the first task before ctx ended.
+// awaitOwnership waits until this process owns the app's first task. It returns false if ctx ends first.
 func (s *Sources) awaitOwnership(ctx context.Context) bool {
 	runningSince := time.Now()
 	explain := sync.OnceFunc(s.explainElsewhere)
@@ -128,7 +128,7 @@ func (s *Sources) explainElsewhere() {
 	}
 }
 
-// Fed returns a new map for progress.Snapshot.Fed.
+// Fed returns, by topic, the time up to which each source has committed its input. The caller owns the map.
 func (s *Sources) Fed() map[string]int64 {
 	fed := make(map[string]int64, len(s.feeds))
 	for _, f := range s.feeds {
@@ -147,8 +147,8 @@ func (s *Sources) Health() (list []report.SourceHealth) {
 	return list
 }
 
-// Finished reports whether each finite source has ended, and each other source has committed the input that it had at a time.
-// It returns an error if a source won't get there without help.
+// Finished reports whether every finite source has ended, and every other source has committed its input up to the
+// given time. It returns an error if a source can't get there without intervention.
 func (s *Sources) Finished(at time.Time) (bool, error) {
 	finished := true
 	for _, f := range s.feeds {

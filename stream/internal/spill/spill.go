@@ -1,7 +1,8 @@
-// Package spill keeps the records on disk that wait for their turn and do not fit into memory, see task.Spill.
+// Package spill provides disk storage for records that are held back for ordering and don't fit in memory. See
+// task.Spill.
 //
-// Its files have no name, so the operating system removes them when the process ends, however that happens. They are never
-// synced. Blocks are appended, and a file is closed when its last block was taken:
+// The files are unlinked as soon as they are created, so the operating system removes them however the process ends.
+// They are never synced. A file is closed once all of its blocks have been taken. Blocks are appended in this format:
 //
 //	| length (4) | CRC-32C of the bytes (4) | bytes | ...
 package spill
@@ -20,21 +21,21 @@ import (
 
 const (
 	headerSize = 8
-	// A file grows to an eighth of what is in the spill, within these bounds. Blocks are taken roughly in the order in which they were
-	// put, so little space is wasted, and a large spill needs few files.
+	// Each file grows to an eighth of the spill's total size, within these bounds, so even a large spill needs few files.
+	// Blocks are taken in roughly the order in which they were written, so little space is wasted.
 	smallestFile, largestFile = 4 << 20, 1 << 30
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Files is the spill of one task. It creates no file before the first Put.
+// Files holds one task's spilled blocks. It creates no file until the first Put.
 type Files struct {
-	// Dir is the directory, or "" for that of temporary files.
+	// Dir is the directory for the files. If it is "", the system's temporary directory is used.
 	Dir string
-	// Count, if set, is called with each change of the number of bytes in the blocks.
+	// Count, if set, is called with the change in stored bytes whenever blocks are added or removed.
 	Count func(bytes float64)
 
-	files  map[int64]*file // by number. The place of a block is that number times 2³², plus its position.
+	files  map[int64]*file // by file number; a block's address is number<<32 + position
 	last   int64
 	bytes  int64
 	buffer []byte
@@ -44,10 +45,10 @@ type file struct {
 	*os.File
 	size   int64
 	blocks int
-	named  bool // the system does not remove open files
+	named  bool // the file couldn't be unlinked while open
 }
 
-// Put implements task.Spill, as do the two methods after it.
+// Put appends a block, and returns the address to pass to Take.
 func (s *Files) Put(block []byte) (at int64, err error) {
 	f := s.files[s.last]
 	if f == nil || f.size >= min(max(s.bytes/8, smallestFile), largestFile) {
@@ -119,7 +120,7 @@ func (s *Files) create() (*file, error) {
 	return s.files[s.last], nil
 }
 
-// close ignores errors, because nothing in the file is needed any more.
+// close closes and removes a file. It ignores errors, because the contents are no longer needed.
 func (s *Files) close(number int64) {
 	f := s.files[number]
 	_ = f.Close()

@@ -28,12 +28,12 @@ import (
 )
 
 const (
-	// standbyInterval is the time between two progress reports of a standby.
+	// standbyInterval is how often an idle standby reports its progress.
 	standbyInterval = 500 * time.Millisecond
 	// standbyRetry is the pause after the first failure of a standby. It doubles each time, up to longestStandbyRetry.
 	standbyRetry        = time.Second
 	longestStandbyRetry = 30 * time.Second
-	// askAgain is the time after which a warm-up that has caught up requests another assignment again.
+	// askAgain is how often a warm-up standby that has caught up repeats its request for a rebalance.
 	askAgain = 10 * time.Second
 )
 
@@ -41,29 +41,30 @@ const (
 type Config struct {
 	// Worker opens the stores, in the same way as for a task.
 	Worker *worker.Config
-	// Fetcher has the memory of all standbys. The set closes it.
+	// Fetcher is shared by all standbys. The Set closes it.
 	Fetcher *client.Fetcher
 	Damages intake.Judge
 	Monitor *monitor.Monitor
-	// Rejoin requests another assignment. It is called when a warm-up lacks at most AcceptableLag offsets.
+	// Rejoin requests a rebalance. It is called when a warm-up standby is at most AcceptableLag offsets behind.
 	Rejoin        func()
 	AcceptableLag int64
 }
 
-// Set has the standbys of a process. One goroutine calls Settle, Follow and Close. The other methods are safe for
-// concurrent use. The lock of the set and that of a standby are never held together.
+// Set manages a process's standbys. Settle, Follow and Close must be called from one goroutine. The other methods are
+// safe for concurrent use. The set's lock and a standby's lock are never held at the same time.
 type Set struct {
 	cfg Config
-	// applying has a value for each standby that has decoded records. So their memory does not grow with the number of standbys.
+	// applying is a semaphore that limits how many standbys decode records at once, so memory use doesn't grow with the
+	// number of standbys.
 	applying chan struct{}
 
 	mu     sync.Mutex
 	copies map[plan.TaskID]*standby
-	handed map[plan.TaskID][]*changelog.Store // stores of standbys whose tasks have moved to this process, until the tasks are opened
+	handed map[plan.TaskID][]*changelog.Store // stores of promoted standbys, until their tasks claim them
 	closed bool
 }
 
-// standby follows the changelogs of the stores of a task.
+// standby keeps a copy of one task's stores by following their changelogs.
 type standby struct {
 	set    *Set
 	id     plan.TaskID
@@ -84,7 +85,7 @@ type standby struct {
 	held   uint64 // sum of the offsets that the stores have reached
 }
 
-// followed is a store of a standby.
+// followed is one of a standby's stores, with its changelog position.
 type followed struct {
 	name  string
 	store *changelog.Store
@@ -102,8 +103,8 @@ func New(cfg Config) *Set {
 	return &Set{cfg: cfg, applying: make(chan struct{}, max(2, runtime.GOMAXPROCS(0))), copies: make(map[plan.TaskID]*standby), handed: make(map[plan.TaskID][]*changelog.Store)}
 }
 
-// Settle ends the standbys that are no longer wanted. If the task of a standby comes to this process, its stores wait
-// for the task (see Claim). Otherwise they are checkpointed and closed.
+// Settle stops the standbys that are no longer wanted. If a standby's task is moving to this process, its stores stay
+// open until the task calls Claim. Otherwise they are checkpointed and closed.
 func (s *Set) Settle(wanted []assign.Standby, coming assign.Placement) {
 	s.mu.Lock()
 	var ended []*standby
@@ -133,7 +134,8 @@ func (s *Set) Settle(wanted []assign.Standby, coming assign.Placement) {
 	}
 }
 
-// Follow starts the standbys that do not run yet. The tasks that have left this process must be closed.
+// Follow starts the wanted standbys that aren't running yet. Any tasks that have left this process must be closed
+// first.
 func (s *Set) Follow(wanted []assign.Standby) {
 	for _, w := range wanted {
 		s.closeStores(s.Claim(w.Task)) // the task has left again before it was opened
@@ -161,8 +163,8 @@ func (s *Set) newStandby(id plan.TaskID) *standby {
 	return b
 }
 
-// Claim returns the stores that a standby has left for its task: all that have a changelog, in the order of the plan, or
-// none.
+// Claim hands over a promoted standby's stores to its task. It returns all of the task's stores that have a
+// changelog, in plan order, or nil if there was no standby.
 func (s *Set) Claim(id plan.TaskID) []*changelog.Store {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -171,7 +173,7 @@ func (s *Set) Claim(id plan.TaskID) []*changelog.Store {
 	return w
 }
 
-// Close ends all standbys after a checkpoint of their stores.
+// Close stops all standbys and checkpoints their stores.
 func (s *Set) Close() {
 	s.mu.Lock()
 	s.closed = true
@@ -200,7 +202,8 @@ func (b *standby) takeStores() (stores []*changelog.Store) {
 	return stores
 }
 
-// run follows the changelogs until ctx ends. Then the stores are still open if the standby is whole.
+// run follows the changelogs until ctx ends, retrying after errors. If b.whole is set when it returns, the stores are
+// still open and valid.
 func (b *standby) run(ctx context.Context) {
 	defer close(b.done)
 	for {
@@ -298,7 +301,7 @@ func (b *standby) apply(ctx context.Context) error {
 	return nil
 }
 
-// keepDue makes checkpoints: when a store has caught up for the first time, and then at each checkpoint interval.
+// keepDue checkpoints each store when it first catches up, and then once per checkpoint interval.
 func (b *standby) keepDue(now time.Time) error {
 	for _, f := range b.stores {
 		switch {
@@ -348,7 +351,8 @@ func (b *standby) tell() {
 	}
 }
 
-// Following returns the health of the standbys in order, and the sum of the offsets that the stores of each have reached.
+// Following returns the standbys' health, sorted by task, and each standby's changelog offsets, summed over its
+// stores.
 func (s *Set) Following() (health []report.StandbyHealth, reached map[plan.TaskID]uint64) {
 	s.mu.Lock()
 	copies := maps.Clone(s.copies)

@@ -12,14 +12,14 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// TakeFunc gets the next records of a partition, or an error about records that cannot be read. They are valid only during
-// the call. Its own error ends the reading.
+// TakeFunc receives a partition's next records, or an error that describes unreadable records. The records are valid
+// only during the call. Returning an error stops the reading.
 type TakeFunc func(partition int32, records []plan.Record, err error) error
 
-// Tail reads the committed records of a topic, also of partitions that the topic gets later. It is not safe for concurrent
-// use.
+// Tail reads a topic's committed records, including those in partitions that are added later. It is not safe for
+// concurrent use.
 type Tail struct {
-	// Take gets the records. Set it before the first Next.
+	// Take receives the records. Set it before the first call to Next.
 	Take TakeFunc
 
 	client  *client.Client
@@ -32,23 +32,24 @@ type Tail struct {
 	opened  time.Time
 	// partitions is the number of partitions, for other goroutines.
 	partitions atomic.Int32
-	// offsets are the next to read, and ends those after the last records at the beginning, by partition.
+	// offsets holds the next offset to read in each partition. ends holds the partitions' end offsets when the Tail was
+	// opened.
 	offsets, ends []int64
 	// fetched is the number of partitions that are being fetched. The others wait, see [OpenInKeyOrder].
 	fetched int
-	// catchUpTo is nil unless keys are kept in order. It has the partitions' ends from when the last ones were added.
+	// catchUpTo holds the end offsets as of the last time partitions were added. It is nil unless keys are kept in order.
 	catchUpTo map[client.Partition]int64
-	// only has the partitions to read, or is nil for all of them.
+	// only, if not nil, restricts reading to these partitions.
 	only []int32
 }
 
-// refreshInterval returns the interval of the look-ups of new partitions. The answer lists all partitions, with about 40 bytes each. So a
-// large topic is looked up less often, and an idle reader never needs much more than 1 kB/s for that.
+// refreshInterval returns how often to check for new partitions. Each response takes about 40 bytes per partition, so
+// large topics are checked less often. That keeps the traffic to about 1 kB/s.
 func refreshInterval(partitions int) time.Duration {
 	return max(2*time.Second, time.Duration(partitions)*time.Second/32)
 }
 
-// Open begins to read at a timestamp of client.ListOffsets.
+// Open starts reading a topic. at is a timestamp in milliseconds, [client.EarliestOffset] or [client.LatestOffset].
 func Open(ctx context.Context, c *client.Client, topic string, at int64) (*Tail, error) {
 	return open(ctx, c, topic, at, false, nil)
 }
@@ -58,14 +59,15 @@ func OpenAtEnd(ctx context.Context, c *client.Client, topic string, only []int32
 	return open(ctx, c, topic, client.LatestOffset, false, only)
 }
 
-// OpenInKeyOrder is Open for the topics of an entity. It keeps each key's records in order across rescales.
+// OpenInKeyOrder starts reading one of an entity's topics. Unlike [Open], it keeps each key's records in order across
+// rescales.
 //
-// A rescale multiplies the partitions, so a key only ever moves to a partition whose number is more than twice as high.
-// Before the tail starts a partition, it therefore catches up with the partitions from which keys could have come. That
-// needs no catalog.
+// A rescale multiplies the partition count, so a key only ever moves to a partition whose number is more than twice
+// as high. Before the tail starts a partition, it therefore catches up with every partition that its keys could have
+// come from. That requires no catalog.
 //
-// A caller can get its reply before the transaction's markers are written. To include every acknowledged command, the
-// tail isn't caught up until the transactions that were open at its beginning have ended.
+// A caller can receive its reply before the transaction's markers are written. To include every acknowledged command,
+// the tail doesn't count as caught up until the transactions that were open at its start have ended.
 func OpenInKeyOrder(ctx context.Context, c *client.Client, topic string, at int64) (*Tail, error) {
 	return open(ctx, c, topic, at, true, nil)
 }
@@ -96,7 +98,7 @@ func open(ctx context.Context, c *client.Client, topic string, at int64, inKeyOr
 			return nil, err
 		}
 	}
-	c.Outlast() // the addresses are right, so brokers that do not answer will come back
+	c.Outlast() // the addresses have proved valid, so wait out any later outage
 	t := &Tail{client: c, topic: topic, id: found.ID, inbox: client.NewInbox(), opened: time.Now(), only: only}
 	t.refresh = time.NewTicker(refreshInterval(len(partitions)))
 	if only != nil {
@@ -140,7 +142,8 @@ func (t *Tail) fetchReady() {
 	}
 }
 
-// addNewPartitions looks for partitions that the topic has got. The fetcher notices if the topic was deleted.
+// addNewPartitions checks whether partitions were added to the topic. It leaves detecting a deleted topic to the
+// fetcher.
 func (t *Tail) addNewPartitions(ctx context.Context) error {
 	topics, err := t.client.Topics(ctx, t.topic)
 	found := topics[t.topic]
@@ -163,8 +166,8 @@ func (t *Tail) addNewPartitions(ctx context.Context) error {
 // Partitions returns the number of partitions. It is safe for concurrent use.
 func (t *Tail) Partitions() int32 { return t.partitions.Load() }
 
-// Silent returns a partition whose leader has not answered for so long, and since when, or a negative number. It is safe for
-// concurrent use.
+// Silent returns a partition whose leader hasn't answered for longer than d, and the time of its last answer. It
+// returns -1 if there is no such partition. It is safe for concurrent use.
 func (t *Tail) Silent(d time.Duration) (partition int32, since time.Time) {
 	for p := range t.partitions.Load() {
 		_, at, _ := t.fetcher.Seen(client.Partition{Topic: t.topic, Partition: p})
@@ -185,7 +188,7 @@ func (t *Tail) Close() {
 	t.records.Reset()
 }
 
-// CaughtUp reports whether all records that existed at the beginning were read.
+// CaughtUp reports whether the Tail has read all records that existed when it was opened.
 func (t *Tail) CaughtUp() bool {
 	for p, end := range t.ends {
 		if t.offsets[p] < end {
@@ -195,7 +198,8 @@ func (t *Tail) CaughtUp() bool {
 	return true
 }
 
-// Next waits for records and passes them on. With untilEnd it leaves out those that did not exist at the beginning.
+// Next waits for records and passes them to Take. If untilEnd is set, it omits records written after the Tail was
+// opened.
 func (t *Tail) Next(ctx context.Context, untilEnd bool) error {
 	defer t.fetchReady()
 	select {
@@ -214,7 +218,7 @@ func (t *Tail) Next(ctx context.Context, untilEnd bool) error {
 	return nil
 }
 
-// pass passes on the records of a response.
+// pass decodes a fetch response and passes its records to Take.
 func (t *Tail) pass(f *client.Fetched, untilEnd bool) error {
 	if f.Err != nil {
 		return t.skip(f.Partition, f.Err)

@@ -79,7 +79,7 @@ func tally() (*topology.Plan, error) {
 	return t.Build()
 }
 
-// word returns the part of a value after the blank.
+// word returns the part of value after the first space.
 func word(value string) string {
 	_, word, _ := strings.Cut(value, " ")
 	return word

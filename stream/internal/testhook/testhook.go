@@ -1,4 +1,4 @@
-// Package testhook lets the tests of other packages do to an App what no program may do.
+// Package testhook gives other packages' tests access to App internals that aren't part of the public API.
 package testhook
 
 import (
@@ -8,10 +8,10 @@ import (
 
 // Package stream sets these. Each takes a *stream.App.
 var (
-	// Kill ends an App as kill -9 would: without a commit, and without a word to the group. cut is called in between and must cut
-	// its connections.
+	// Kill stops an App as kill -9 would, without committing or leaving the group. It calls cut, which must sever the
+	// app's connections.
 	Kill func(app any, cut func())
-	// SetWatchInterval sets the time between two checks of the topics. Call it before Run.
+	// SetWatchInterval sets how often the app checks its topics for changes. Call it before Run.
 	SetWatchInterval func(app any, d time.Duration)
 	// SetQueryListener serves the query port on l instead of a socket. Call it before Run.
 	SetQueryListener func(app any, l net.Listener)

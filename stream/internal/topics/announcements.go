@@ -14,7 +14,7 @@ import (
 // Most commits need no announcement, because a task with unprocessed records is reread anyway. But a task also commits when
 // only its watermark has moved, or when a timer has fired. It is safe for concurrent use.
 type announcements struct {
-	// due has a value when unsent has grown.
+	// due is signaled when an entry is added to unsent.
 	due chan struct{}
 
 	mu sync.Mutex
@@ -36,7 +36,7 @@ func newAnnouncements() *announcements {
 	}
 }
 
-// committed takes a commit of this process.
+// committed records one of this process's commits, and queues an announcement if one is needed.
 func (a *announcements) committed(p client.Partition, commit checkpoint.Commit) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -67,7 +67,7 @@ func (a *announcements) takeUnsent() []byte {
 	if len(a.unsent) == 0 {
 		return nil
 	}
-	text, _ := json.Marshal(a.unsent) // it has only strings and numbers
+	text, _ := json.Marshal(a.unsent) // can't fail: it contains only strings and numbers
 	clear(a.unsent)
 	return text
 }

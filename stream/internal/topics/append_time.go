@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// settleAppendTime makes the cluster set the timestamps in the topics for which the program has declared that. Unlike the other declared
-// settings, results depend on it.
+// settleAppendTime sets LogAppendTime on the topics for which the program has declared it. Unlike other declared
+// settings, this one is enforced, because results depend on it.
 func (m *Manager) settleAppendTime(ctx context.Context) error {
 	const setting, wanted = "message.timestamp.type", "LogAppendTime"
 	names := slices.DeleteFunc(m.usedTopics(), func(name string) bool { return !m.plan.Declared[name].AppendTime })
@@ -29,7 +29,7 @@ func (m *Manager) settleAppendTime(ctx context.Context) error {
 			continue
 		}
 		if err := m.client.AlterConfigs(ctx, client.TopicResource(name), change); err != nil {
-			return fmt.Errorf("the records of topic %q need the time at which the cluster has stored them, and the app may not change that: run\n\t%s\n%w",
+			return fmt.Errorf("topic %q needs timestamps that the cluster assigns, but the app may not change that setting: run\n\t%s\n%w",
 				name, alterCommand(name, change), err)
 		}
 		m.log.Info().Str("topic", name).Any("settings", change).Msg("changed a setting of the topic; from now on the cluster sets its timestamps")

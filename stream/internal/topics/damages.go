@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// skipsInterval is the time between two look-ups of the permissions to skip batches, while a reader waits.
+	// skipsInterval is how often to check for a new `leat app skip` while a reader is blocked.
 	skipsInterval = time.Second
 	// skipsTimeout limits a look-up, so that a cluster that does not answer cannot hide the problem.
 	skipsTimeout = 10 * time.Second
@@ -22,8 +22,9 @@ const (
 	stallsTimeout = 3 * time.Second
 )
 
-// Damages knows the batches that the readers of a process cannot read. It reports them, and finds out whether an operator lets
-// the readers skip them. It asks the cluster only while a reader waits, and is safe for concurrent use.
+// Damages tracks the unreadable batches that are blocking a process's readers. It reports them, and checks whether an
+// administrator has allowed skipping them. It contacts the cluster only while a reader is blocked. It is safe for
+// concurrent use.
 type Damages struct {
 	manager *Manager
 	found   chan struct{}
@@ -38,7 +39,7 @@ type Damages struct {
 	noted  time.Time
 }
 
-// WatchDamages starts the goroutine of a [Damages]. stop ends it.
+// WatchDamages returns a [Damages] and starts its background goroutine. Call stop to end it.
 func (m *Manager) WatchDamages() (_ *Damages, stop func()) {
 	d := &Damages{manager: m, found: make(chan struct{}, 1), waiting: make(map[any]*client.UnreadableError)}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -58,7 +59,8 @@ func (m *Manager) WatchDamages() (_ *Damages, stop func()) {
 	return d, func() { cancel(); running.Wait() }
 }
 
-// Started tells that the process has loaded its global tables. From then on, tools ask it for its problems.
+// Started signals that the process has loaded its global tables. Tools can now query it directly, so it stops writing
+// its problems to the plan topic.
 func (d *Damages) Started() { d.started.Store(true) }
 
 // Unreadable implements intake.Judge.
@@ -88,7 +90,8 @@ func (d *Damages) Passed(reader any) {
 	delete(d.waiting, reader)
 }
 
-// check reads the permissions, and reports the batches that have none. It reports whether a reader waits.
+// check reloads the allowed skips, and reports the unreadable batches that they don't cover. It returns true if any
+// reader is still blocked.
 func (d *Damages) check(parent context.Context) bool {
 	m := d.manager
 	ctx, cancel := context.WithTimeout(parent, skipsTimeout)
@@ -141,7 +144,8 @@ func (d *Damages) noteStalls(explained map[client.Partition]error) {
 	d.noted = now
 }
 
-// readSkips first creates the plan topic if the app has none, because `leat app skip` needs it.
+// readSkips returns the app's allowed skips. It creates the plan topic if necessary, because `leat app skip` writes
+// to it.
 func (d *Damages) readSkips(ctx context.Context) (plantopic.Skips, error) {
 	m := d.manager
 	topic := m.planTopic()

@@ -10,14 +10,17 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// A compacted topic keeps the deletion of a key only for delete.retention.ms, which is one day by default. If an app is stopped for a weekend,
-// compaction can remove both a row and its deletion before the app has read that. The row then stays in its tables for ever, and no offset is
-// out of range. The app cannot know what was removed. But it reports the case if it was away for that long, and records behind its position are gone.
+// A compacted topic keeps tombstones only for delete.retention.ms, which is one day by default. If an app is stopped
+// for a weekend, compaction can remove a tombstone before the app has read it. The deleted row then stays in the
+// app's tables forever, and no out-of-range error reveals the loss. The app can't know what was removed. It reports a
+// problem if it was stopped for that long and records after its committed offset are gone.
 
-// shortAbsence is the time for which an app can be away without a check. That saves the requests at each restart and rebalance.
+// shortAbsence is the downtime below which the check is skipped, to avoid extra requests at every restart and
+// rebalance.
 const shortAbsence = 10 * time.Minute
 
-// checkDeletions reports if an input may have lost deletions since the last commit of a task. It cannot keep the task from starting.
+// checkDeletions reports a problem if an input may have lost tombstones since a task's last commit. It never prevents
+// the task from starting.
 func (m *Manager) checkDeletions(ctx context.Context, p client.Partition, offset int64, committed time.Time) {
 	away := m.cfg.Now().Sub(committed)
 	if away < shortAbsence {

@@ -15,10 +15,12 @@ import (
 // drainInterval is the pause between two searches for waiting records.
 const drainInterval = 200 * time.Millisecond
 
-// AwaitDrained waits until the app has finished all records that wait for no time, and reports whether that happened before ctx ended.
+// AwaitDrained waits until the app has finished all in-flight records, except those that are waiting for time to
+// advance. It returns false if ctx ends first.
 //
-// A watermark can close a window just after a look at the app, and its results would be under way again. So the last look follows a call of
-// rest, which returns when the tasks have committed and stand still. AwaitDrained calls resume unless it reports true.
+// A watermark could close a window right after a check, putting new results in flight. So AwaitDrained calls rest,
+// which must commit and pause the tasks, and then checks again. If that check fails, it calls resume and keeps
+// waiting.
 func (m *Manager) AwaitDrained(ctx context.Context, rest, resume func()) bool {
 	for pause.For(ctx, drainInterval) {
 		waiting, horizon, drained, err := m.lookAtDrain(ctx)
@@ -36,7 +38,7 @@ func (m *Manager) AwaitDrained(ctx context.Context, rest, resume func()) bool {
 				if horizon > 0 {
 					line.Str("input_before", plan.TimeText(horizon))
 				}
-				line.Msg("the app finishes the records that wait in it, and reads only the input that they need")
+				line.Msg("draining: the app is finishing its in-flight records, and reads only the input that they need")
 			})
 		case len(waiting) > 0:
 			m.log.Warn().Str("waiting", fmt.Sprint(waiting)).Msg("the app is drained, except for records that wait for a time; the next program must keep their operators or declare them as dropped")
@@ -71,7 +73,7 @@ func (m *Manager) isDraining() bool { return m.cfg.Drain || m.drainBegun.Load() 
 
 // InFlight describes the records that a drain has yet to finish.
 type InFlight struct {
-	// Places are the places that have such records.
+	// Places lists the topics and stores that hold unfinished records.
 	Places []deploy.Place
 	// Progress is a sum of offsets that changes when the app reads a record or finishes a call.
 	Progress int64

@@ -27,7 +27,7 @@ func (m *Manager) assumeOwnEvents(counts map[string]int32) {
 	}
 }
 
-// createIfOwnEvents makes sure that an input exists and that its ID is known, if it has one of the app's own entities' events.
+// createIfOwnEvents creates topic and looks up its ID, if it is the event topic of one of the app's own entities.
 func (m *Manager) createIfOwnEvents(ctx context.Context, topic string) error {
 	if !m.isOwnEvents(topic) {
 		return nil
@@ -60,7 +60,8 @@ func (m *Manager) checkEntities(ctx context.Context) error {
 	return nil
 }
 
-// warnOfFewerPartitions reports an option Partitions that can have no effect. The guard refuses a greater number.
+// warnOfFewerPartitions warns if an entity's Partitions option is below its actual partition count, in which case the
+// option has no effect. The catalog guard refuses a value that is too high.
 func (m *Manager) warnOfFewerPartitions(e *entityinfo.Entity) {
 	has := m.Layout().Partitions[e.Name+entityinfo.CommandsSuffix]
 	if e.Partitions != 0 && e.Partitions < has {
@@ -90,8 +91,8 @@ func (m *Manager) claimEntities(ctx context.Context) error {
 	return nil
 }
 
-// expireReplies shortens the segments of a topic of replies that was created with only a retention time. Replies have copies of events
-// and states, and the default would keep them for a week.
+// expireReplies shortens segment.ms on a reply topic that was created with only a retention time. Replies contain
+// copies of events and states, and the default segment length would keep them for a week.
 func (m *Manager) expireReplies(ctx context.Context, topic string) {
 	found, err := m.client.TopicConfigs(ctx, topic)
 	if segment := found[topic]["segment.ms"]; err != nil || !segment.Default {

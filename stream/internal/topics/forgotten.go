@@ -18,8 +18,9 @@ var ErrOffsetsForgotten = errors.New("the cluster has deleted the app's committe
 
 // checkOffsets returns an error if the app has processed records but has no committed offsets.
 //
-// Every task without offsets looks at the state of the whole app. If each looked only at its own stores, a task without state could
-// start and commit. The app would then have offsets again, and the other tasks would take their inputs for new ones.
+// Every task without offsets checks the whole app's state. If each checked only its own stores, a stateless task
+// could start and commit. The app would then have offsets again, and the other tasks would mistake their inputs for
+// new ones.
 func (m *Manager) checkOffsets(ctx context.Context) error {
 	if none, err := m.hasNoOffsets(ctx, m.client.CommittedSoFar); err != nil || !none {
 		return err
@@ -74,8 +75,8 @@ func (m *Manager) checkNeverCommitted(ctx context.Context) error {
 	return fmt.Errorf("%w: the app has read topic %s before: %s", ErrOffsetsForgotten, consumed, remedy)
 }
 
-// guardedChangelogs returns the changelogs whose records are always committed together with offsets. Those of permanent stores can be
-// older than the app.
+// guardedChangelogs returns the changelogs whose records are always committed together with offsets. It excludes
+// permanent stores, whose records can predate the app.
 func (m *Manager) guardedChangelogs() (changelogs []string) {
 	for _, s := range m.Manifest().Stores {
 		if s.Changelog != "" && !s.Permanent {
@@ -94,7 +95,8 @@ func (m *Manager) inputChanged() bool {
 // offsetLookup returns the committed offsets of a group.
 type offsetLookup func(ctx context.Context, group string, partitions []client.Partition) (map[client.Partition]client.Offset, error)
 
-// hasNoOffsets reports whether the group has no offsets of any task. Sinks may have committed since these were lost.
+// hasNoOffsets reports whether no task has a committed offset. It ignores sinks, which may have committed after the
+// tasks' offsets were lost.
 func (m *Manager) hasNoOffsets(ctx context.Context, lookUp offsetLookup) (bool, error) {
 	all, err := lookUp(ctx, m.app, nil)
 	for _, sub := range m.plan.SubTopologies {
@@ -105,12 +107,14 @@ func (m *Manager) hasNoOffsets(ctx context.Context, lookUp offsetLookup) (bool, 
 	return len(all) == 0, err
 }
 
-// noteRecreation sets deploy.Manifest.EndsAtRecreation. The ids in the old manifest show that an input was deleted and created again,
-// which explains why the app has no offsets. But the new manifest has the new ids, and the next process can start before this one has
-// committed. It would take the missing offsets for forgotten ones.
+// noteRecreation records in the new manifest that the app's offsets are missing because an input was recreated.
 //
-// A flag would not do, because nothing removes it at the first commit: it would also excuse offsets that are forgotten much later.
-// So the manifest tells which part of the state needs no offsets.
+// This process can tell that from the topic IDs in the old manifest. But the new manifest has the new IDs. If another
+// process starts before this one commits, it would conclude that the offsets had expired.
+//
+// A flag wouldn't work, because nothing clears it at the first commit, so it would also hide offsets that expire much
+// later. Instead, EndsAtRecreation stores the changelogs' end offsets. Only state written after those offsets implies
+// a commit.
 func (m *Manager) noteRecreation(ctx context.Context, old, mine *deploy.Manifest) (err error) {
 	ends := old.EndsAtRecreation
 	if m.inputChanged() {
@@ -128,7 +132,7 @@ func (m *Manager) noteRecreation(ctx context.Context, old, mine *deploy.Manifest
 	return err
 }
 
-// endsOf returns the end offsets of the partitions of those topics that exist.
+// endsOf returns the named topics' end offsets, omitting topics that don't exist.
 func (m *Manager) endsOf(ctx context.Context, names []string) (map[string][]int64, error) {
 	s, err := plantopic.ReadSnapshot(ctx, m.client, m.app, plantopic.Query{Ends: names}, m.cfg.Now)
 	if err != nil || len(s.IDs) == 0 {

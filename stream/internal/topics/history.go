@@ -22,7 +22,7 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// checkHistory returns an error unless the state and the offsets of the app belong together.
+// checkHistory returns an error unless the app's state is consistent with its committed offsets.
 func (m *Manager) checkHistory(ctx context.Context) error {
 	if err := plantopic.CheckHistory(ctx, m.client, m.Manifest()); err != nil {
 		return err
@@ -117,7 +117,8 @@ func (m *Manager) checkKeptInputs(ctx context.Context) error {
 	return nil
 }
 
-// offsetReplaced reports whether a topic has another program's offset although one of the changelogs has records.
+// offsetReplaced reports whether another program has set one of a topic's offsets while the given changelogs already
+// held state.
 func (m *Manager) offsetReplaced(ctx context.Context, topic string, changelogs []string) (bool, error) {
 	if len(changelogs) == 0 {
 		return false, nil
@@ -140,7 +141,7 @@ func (m *Manager) offsetReplaced(ctx context.Context, topic string, changelogs [
 	return !running, nil
 }
 
-// checkMark returns an error if the app has moved away or is being restored since the process has started.
+// checkMark returns an error if the app has been moved away, or a restore has begun, since the process started.
 func (m *Manager) checkMark(ctx context.Context) error {
 	h, err := plantopic.ReadHistory(ctx, m.client, m.app)
 	if err != nil {
@@ -152,7 +153,7 @@ func (m *Manager) checkMark(ctx context.Context) error {
 	return h.Mark.Refusal(m.app)
 }
 
-// compareHistory adds to a comparison why no program can continue with what the cluster has of the app.
+// compareHistory adds a refusal to compared if no program could safely resume from the app's state and offsets.
 func (m *Manager) compareHistory(ctx context.Context, compared *deploy.Comparison) error {
 	if err := plantopic.CompareHistory(ctx, m.client, compared); err != nil || compared.Running == nil || compared.Refusal != "" {
 		return err
@@ -170,8 +171,8 @@ func (m *Manager) compareHistory(ctx context.Context, compared *deploy.Compariso
 	return err
 }
 
-// inputTries is how often a task asks before it believes that an input has lost records. A broker that has just lost the lead of a
-// partition can report an earlier end.
+// inputTries is how many times a task checks before it concludes that an input has lost records. A broker that has
+// just lost a partition's leadership can report a stale end offset.
 const inputTries = 5
 
 // continueInput checks the position of a task in an input topic, and notes it for [Manager.Provenance].
@@ -194,7 +195,7 @@ func (m *Manager) continueInput(ctx context.Context, p client.Partition, at work
 			return at, errors.Join(ctx.Err(), plantopic.RefuseInput(m.Manifest(), lost))
 		}
 		m.monitor.Lost(p, lost.From, lost.To)
-		// the task commits it even without new records
+		// Mark the position as uncommitted, so that the task will commit it even without new records.
 		at.Offset = lost.To
 		at.Committed = false
 		from.Last = checkpoint.Witness{}
@@ -202,7 +203,7 @@ func (m *Manager) continueInput(ctx context.Context, p client.Partition, at work
 	if at.Committed && from.At > 0 {
 		m.checkDeletions(ctx, p, at.Offset, time.Unix(from.At, 0))
 	}
-	at.Committed = at.Committed && !foreign // the task replaces the offset of another program by its own
+	at.Committed = at.Committed && !foreign // make the task overwrite an offset that another program set
 	m.inputs.mu.Lock()
 	defer m.inputs.mu.Unlock()
 	if m.inputs.of == nil {
@@ -212,13 +213,15 @@ func (m *Manager) continueInput(ctx context.Context, p client.Partition, at work
 	return at, nil
 }
 
-// inputs has the records that prove the offsets of the tasks.
+// inputs holds fingerprints of recently fetched input records. Each commit stores one, so that a later start can
+// verify that the offset still refers to the same data.
 type inputs struct {
 	mu sync.Mutex
 	of map[client.Partition]*input
 }
 
-// input has the provenance of the last commit in a partition, and some of the records that were fetched since, in their order.
+// input holds the provenance of a partition's last commit, and fingerprints of some records fetched since then, in
+// offset order.
 type input struct {
 	provenance checkpoint.Provenance
 	fetched    []checkpoint.Witness

@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// topicIDs contains the ids of the topics that the app uses. A topic that was deleted and created again has the same name, but
-// another id, and offsets and state of the old one are invalid. topicIDs is safe for concurrent use.
+// topicIDs tracks the IDs of the app's topics. A recreated topic has the same name but a new ID, which invalidates
+// the old topic's offsets and state. topicIDs is safe for concurrent use.
 type topicIDs struct {
 	cluster string // set before the workers start
 
@@ -22,7 +22,7 @@ type topicIDs struct {
 	latest map[string]state.LogID
 }
 
-// lookUpIDs looks up the ids of the cluster and of all topics of the app.
+// lookUpIDs looks up the cluster's ID and the IDs of all the app's topics.
 func (m *Manager) lookUpIDs(ctx context.Context) (err error) {
 	m.ids.cluster, err = m.client.ClusterID(ctx)
 	if err != nil {
@@ -36,7 +36,7 @@ func (m *Manager) lookUpAll(ctx context.Context) (map[string]state.LogID, error)
 	return m.lookUp(ctx, append(m.usedTopics(), plan.ManifestTopicName(m.app))...)
 }
 
-// lookUp returns the current ids of topics. Topics that do not exist are missing.
+// lookUp returns the topics' current IDs, omitting topics that don't exist.
 func (m *Manager) lookUp(ctx context.Context, names ...string) (map[string]state.LogID, error) {
 	found := make(map[string]state.LogID, len(names))
 	if len(names) == 0 {
@@ -91,8 +91,8 @@ func (m *Manager) noteSources(ctx context.Context, manifest *deploy.Manifest) er
 	return nil
 }
 
-// ranWith takes over the ids of the last run. They show which topics were deleted and created again in the meantime, even if the
-// committed offsets were deleted with the topic.
+// ranWith loads the topic IDs from the previous run's manifest. They reveal which topics have been recreated since,
+// even if the committed offsets were deleted along with the topic.
 func (t *topicIDs) ranWith(old *deploy.Manifest) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -110,14 +110,15 @@ func (m *Manager) ID(ctx context.Context, name string) (state.LogID, error) {
 	return ids[name], err
 }
 
-// LastID returns the result of the last lookup of a topic.
+// LastID returns a topic's ID as of the last lookup.
 func (m *Manager) LastID(name string) state.LogID {
 	m.ids.mu.Lock()
 	defer m.ids.mu.Unlock()
 	return m.ids.latest[name]
 }
 
-// PlanID implements worker.Topics. The restore of a savepoint keeps the plan topic, but changes this id as a reset does.
+// PlanID implements worker.Topics. The ID changes after a reset or a savepoint restore, even though a restore keeps
+// the plan topic.
 func (m *Manager) PlanID() state.LogID {
 	id := m.LastID(plan.ManifestTopicName(m.app))
 	for i, b := range m.restore {
@@ -133,7 +134,7 @@ func (t *topicIDs) changed(name string) bool {
 	return !t.first[name].Matches(t.latest[name])
 }
 
-// topicNames returns the topics of ordered partitions.
+// topicNames returns the distinct topics in a sorted list of partitions.
 func topicNames(partitions []client.Partition) []string {
 	names := make([]string, len(partitions))
 	for i, p := range partitions {

@@ -14,23 +14,24 @@ import (
 	"github.com/leatlog/leat/stream/internal/keys"
 )
 
-// An operator that works by key relies on the producers of its inputs to put all records of a key into one partition, and into the same
-// one of each input. If they have not, a count is split over two tasks, and a join misses its matches. Before an app begins to read an
-// input, it therefore looks at the first keys, and refuses to start if they show that. At this point a Repartition is all that it takes.
+// A keyed operator relies on producers to send all of a key's records to one partition, and to the same partition in
+// every input. Otherwise a count is split across two tasks, or a join misses its matches. So before an app first
+// reads an input, it samples the keys, and refuses to start if they are misplaced. At that point, adding a
+// Repartition is enough to fix it.
 //
-// An app that has already processed records of its inputs is never stopped for their keys. Its results are wrong by then, and only for
-// some records, so it reports a problem and leaves the decision to its operators. See [keys.Watch].
+// An app that has already processed input is never stopped because of its keys. The damage is done by then, and
+// affects only some records. The app reports a problem and leaves the decision to the user. See [keys.Watch].
 
 const (
-	// sampledPartitions is the number of partitions that OldestKeys reads at each end of a topic. The first ones are the oldest, and
-	// the last ones show best whether the producers use another partitioner.
+	// sampledPartitions is how many of a topic's lowest-numbered and highest-numbered partitions OldestKeys reads. The
+	// low ones are the oldest, and the high ones best reveal a different partitioner.
 	sampledPartitions = 8
 	// sampleTimeout limits how long the check of the keys can delay a start.
 	sampleTimeout = 15 * time.Second
 )
 
-// OldestKeys reads the first keys of a topic with a number of partitions. from returns the offset at which a partition begins. After
-// an error, the result has what was read before.
+// OldestKeys samples the first keys in a topic's partitions. from returns the offset at which to start in each
+// partition. On error, the result contains the keys read so far.
 func OldestKeys(ctx context.Context, c *client.Client, topic string, partitions int32, from func(client.Partition) int64) (*keys.Oldest, error) {
 	oldest := keys.NewOldest(partitions)
 	for n := range partitions {
@@ -63,7 +64,7 @@ func (m *Manager) misplacedKeys(ctx context.Context, commits deploy.Commits, reb
 func (m *Manager) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits deploy.Commits) (found []deploy.Difference) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
-	begins := func(s plan.Source) bool { // a reset commits offsets too, but no task has done so
+	begins := func(s plan.Source) bool { // count only tasks' commits, because a reset commits offsets too
 		return !s.Internal && !slices.ContainsFunc(commits[s.Name], func(c checkpoint.Commit) bool {
 			return c.Checkpoint.Task.Commits > 0 || c.Checkpoint.Input.Split.From > 0
 		})
@@ -99,7 +100,7 @@ func (m *Manager) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits
 	return found
 }
 
-// keyedSources returns the sources of a sub-topology that an operator by key reads, grouped by those whose records meet.
+// keyedSources returns the sub-topology's sources that feed keyed operators, in co-partitioned groups.
 func keyedSources(sub *plan.SubTopology) (groups [][]plan.Source) {
 	for _, indexes := range sub.Copartitioned {
 		var group []plan.Source
@@ -144,16 +145,17 @@ func (m *Manager) nextKeys(ctx context.Context, s plan.Source, commits []checkpo
 func resizedInput(s plan.Source) deploy.Difference {
 	return deploy.Difference{
 		Class: deploy.Incompatible, Operator: s.Operator,
-		What: fmt.Sprintf("topic %s has records from before it got more partitions, so two tasks would each have a part of the state of a key", s.Name),
-		Do:   "put a Repartition behind this source, or add topology.PartitionedBy(topology.OtherHash) to its From",
+		What: fmt.Sprintf("topic %s has records from before it got more partitions, so a key's state would be split between two tasks", s.Name),
+		Do:   "put a Repartition after this source, or add topology.PartitionedBy(topology.OtherHash) to its From",
 	}
 }
 
 // partitionerNames has the names of the constants in package topology.
 var partitionerNames = map[plan.Partitioner]string{plan.SaramaHash: "SaramaHash", plan.LibrdkafkaHash: "LibrdkafkaHash", plan.OtherHash: "OtherHash"}
 
-// otherPartitioners returns a difference for each source whose producers use another partitioner than Kafka's, and than those of a
-// topic that it meets. Topics that all have the same one fit together, whichever it is. partitioners has those that are known, by topic.
+// otherPartitioners returns a difference for each source that uses a non-default partitioner and disagrees with
+// another topic in its co-partitioned group. Topics that all use the same partitioner are fine, whichever it is.
+// partitioners maps topics to their partitioners, where known.
 func (m *Manager) otherPartitioners(group []plan.Source, partitioners map[string]plan.Partitioner) (found []deploy.Difference) {
 	for _, s := range group {
 		by, known := partitioners[s.Name]

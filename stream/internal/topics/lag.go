@@ -12,12 +12,12 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// lagMeter tells the monitor the lag of the tasks of this process, and their share of the input.
+// lagMeter reports this process's lag, and its share of the app's input, to the monitor.
 type lagMeter struct {
 	*Manager
 	// reported has the partitions that the metric lag_records has a value for.
 	reported map[client.Partition]lag
-	// stable has the last stable offsets, and recent the number of records that each partition has got. Older records count less.
+	// stable holds the last stable offsets. recent holds each partition's count of new records, with exponential decay.
 	stable map[client.Partition]int64
 	recent map[client.Partition]float64
 }
@@ -47,7 +47,8 @@ func (m *lagMeter) reportOffsets(r *progress.Report) {
 	m.monitor.ObserveOffsets(time.Now(), topics)
 }
 
-// withLag returns those of the partitions that exist. It reports false if one has no leader, because a sum without it would be too low.
+// withLag returns the lag of each given partition that exists. It returns false if any of them has no leader, because
+// the total would be too low.
 func withLag(r *progress.Report, partitions []client.Partition) (map[client.Partition]lag, bool) {
 	found := make(map[client.Partition]lag, len(partitions))
 	for _, p := range partitions {
@@ -76,7 +77,8 @@ func (m *lagMeter) reportLag(own map[client.Partition]lag) {
 	m.monitor.ObserveLag(time.Now(), sum)
 }
 
-// countRecent counts the new records of each partition. At first all records are new, which also suits a replay.
+// countRecent updates each partition's count of recent records. The first call counts all existing records, which is
+// right for an app that is catching up.
 func (m *lagMeter) countRecent(all map[client.Partition]lag) {
 	const decay = 0.75
 	stable := make(map[client.Partition]int64, len(all))
@@ -89,8 +91,9 @@ func (m *lagMeter) countRecent(all map[client.Partition]lag) {
 	m.recent = recent
 }
 
-// reportShares estimates which part of the input of each sub-topology goes to this process. A process sees only the keys of its own
-// partitions, and a key with 80% of those is harmless if they get a tenth of all records.
+// reportShares estimates the fraction of each sub-topology's input that this process receives. Hot-key detection
+// needs it, because a process sees only its own partitions. A key with 80% of the local records is harmless if the
+// process handles only a tenth of the input.
 func (m *lagMeter) reportShares(layout *assign.Layout, owned []plan.TaskID) {
 	records := func(tasks []plan.TaskID) (sum float64) {
 		for _, p := range m.Reads(layout, tasks...) {
@@ -104,7 +107,7 @@ func (m *lagMeter) reportShares(layout *assign.Layout, owned []plan.TaskID) {
 		all := slices.DeleteFunc(slices.Clone(layout.Tasks), ofOthers)
 		own := slices.DeleteFunc(slices.Clone(owned), ofOthers)
 		switch total := records(all); {
-		case len(all) < 2: // no distribution of keys would be better
+		case len(all) < 2: // with a single task, key skew doesn't matter
 		case len(own) == len(all):
 			shares[sub] = 1
 		case total > 0:

@@ -40,8 +40,8 @@ type topicVersion struct {
 	partitions int32
 }
 
-// lineage returns the rescales of a topic of events, of which the process knows a number of partitions. It returns
-// [catalog.ErrRescaling] while the catalog has a different number.
+// lineage returns an event topic's rescale history. partitions is the partition count that this process knows. If the
+// catalog disagrees, lineage returns [catalog.ErrRescaling].
 func (m *Manager) lineage(ctx context.Context, events string, partitions int32) (checkpoint.Lineage, error) {
 	version := topicVersion{events, m.LastID(events), partitions}
 	m.lineages.mu.Lock()
@@ -91,8 +91,8 @@ func (m *Manager) followLineages(ctx context.Context, id plan.TaskID, positions 
 	return nil
 }
 
-// divide returns the position of a task whose checkpoint lacks a rescale. It returns errUndivided if that position is
-// for an ancestor's task to decide.
+// divide computes the position of a task whose checkpoint predates a rescale. It returns errUndivided if an
+// ancestor's task must assign that position.
 func (m *Manager) divide(ctx context.Context, lineage checkpoint.Lineage, s *plan.Source, partition int32, at worker.Position) (worker.Position, error) {
 	if !s.FollowsLineage() {
 		hasSharedRecords := at.Checkpoint.Input.Split.End > 0 // from a rescale of this app

@@ -108,10 +108,11 @@ const maxPlanTries = 20
 
 // verdict is the result of comparing the plan with the recorded one.
 type verdict struct {
-	// recorded is the manifest that was found, or nil. encoded is the one to record, which has the same bytes if nothing differs.
+	// recorded is the manifest in the plan topic, or nil. encoded is the manifest to write. They are identical if nothing
+	// has changed.
 	recorded []byte
 	encoded  []byte
-	// restructures is set if no task can run before that is recorded, see [deploy.Manifest.Structure].
+	// restructures is set if the new manifest must be recorded before any task can run. See [deploy.Manifest.Structure].
 	restructures bool
 	differences  []deploy.Difference
 	manifest     *deploy.Manifest
@@ -123,7 +124,7 @@ type verdict struct {
 	rebuild *deploy.Rebuild
 }
 
-// lastManifests returns the manifests in the plan topic, the oldest first, and the end of that.
+// lastManifests returns the manifests in the plan topic, oldest first, and the topic's end offset.
 func (m *Manager) lastManifests(ctx context.Context, topicExists bool) (found [][]byte, end int64, err error) {
 	if !topicExists {
 		return nil, 0, nil
@@ -131,13 +132,13 @@ func (m *Manager) lastManifests(ctx context.Context, topicExists bool) (found []
 	return plantopic.Values(ctx, m.client, m.app, m.app, 0)
 }
 
-// settlePlan compares the plan with the recorded one again, and records it unless it is the same. If the process has no tasks, it does
-// that only if no task could run otherwise. topicExists reports whether there is a plan topic.
+// settlePlan compares the plan with the recorded one again, and records it if it has changed. A process without tasks
+// records the plan only if no task could run without it. topicExists says whether the plan topic exists.
 //
-// The order in the topic decides between programs that start at the same time: each looks at what
-// came before its own manifest, and compares again if it had not known that.
+// If several programs start at once, the order of their records in the topic decides. After writing its manifest,
+// each program checks whether another manifest got in first, and if so, compares again.
 func (m *Manager) settlePlan(ctx context.Context, topicExists, hasTasks bool) (v verdict, err error) {
-	commits, err := plantopic.ReadCommits(ctx, m.client, m.app, false) // first, so that they are not of a later plan than the one found
+	commits, err := plantopic.ReadCommits(ctx, m.client, m.app, false) // read first, so the commits can't be newer than the manifest
 	if err != nil {
 		return v, err
 	}
@@ -151,7 +152,7 @@ func (m *Manager) settlePlan(ctx context.Context, topicExists, hasTasks bool) (v
 	written := false
 	for range maxPlanTries {
 		if v, err = m.judge(ctx, found, commits, true); err != nil {
-			if written { // the other program was first, so its manifest has to be the last one
+			if written { // the other program won, so restore its manifest
 				err = errors.Join(err, write(found[len(found)-1]))
 			}
 			return v, err
@@ -185,7 +186,8 @@ func (m *Manager) settlePlan(ctx context.Context, topicExists, hasTasks bool) (v
 			before++
 		}
 		if before == 0 {
-			// Prepare has checked this too. But of two apps that start together, only now is one sure to see the plan of the other.
+			// Prepare has already checked this. But if two apps start together, only a check after the write is sure to see the
+			// conflict.
 			err := plantopic.CheckNeighbours(ctx, m.client, m.Manifest())
 			if err == nil {
 				err = plantopic.CheckNotPrunedSince(ctx, m.client, v.manifest, end)
@@ -202,7 +204,7 @@ func (m *Manager) settlePlan(ctx context.Context, topicExists, hasTasks bool) (v
 	return v, fmt.Errorf("the plan of the app was replaced %d times during the start, because other programs start with this AppID: start one of them first", maxPlanTries)
 }
 
-// logStarts says where the stores with windows begin that this deploy has added.
+// logStarts logs where the results begin for each windowed store that this deploy has added.
 func (m *Manager) logStarts(recorded *deploy.Manifest) {
 	began := recorded.Deployment().Began
 	for _, s := range recorded.Stores {
@@ -211,7 +213,7 @@ func (m *Manager) logStarts(recorded *deploy.Manifest) {
 		}
 		if time, found := began[s.Name]; found && slices.ContainsFunc(recorded.Starts, isLatest) {
 			m.log.Info().Str("operator", s.Operator).Str("until", plan.TimeText(s.Windows.PartialUntil(time))).
-				Msg("a new operator leaves out the windows that begin until this time, because it has missed some of their records")
+				Msg("a new operator leaves out the windows that begin at or before this time, because it has missed some of their records")
 		}
 	}
 }
@@ -281,7 +283,7 @@ func (m *Manager) createBeforeManifest(ctx context.Context, next *deploy.Manifes
 	return m.createInternal(ctx, wanted)
 }
 
-// comparePlans is [plantopic.Compare] with the checks that need the program's code.
+// comparePlans compares two manifests, including the checks that need the program's code.
 func (m *Manager) comparePlans(ctx context.Context, old, program *deploy.Manifest, admitted bool) (*deploy.Comparison, error) {
 	compared, err := plantopic.Compare(ctx, m.client, old, program, plantopic.CompareOptions{Admitted: admitted, Truncations: m.truncationsOf})
 	if err != nil {
@@ -301,7 +303,8 @@ func (v *verdict) take(compared *deploy.Comparison) error {
 	return nil
 }
 
-// withoutPlan is judge for an app that has recorded no plan. It returns the manifest that stands for that app.
+// withoutPlan checks the program against an app that has no recorded plan. It returns a stand-in for the missing
+// manifest.
 func (m *Manager) withoutPlan(ctx context.Context, commits deploy.Commits, admitted bool, v *verdict) (*deploy.Manifest, error) {
 	stateless, err := m.statelessPredecessor(ctx, commits)
 	if err != nil {
@@ -359,7 +362,7 @@ func (m *Manager) hasOwnTopics(ctx context.Context) (bool, error) {
 	return len(found) > 0, err
 }
 
-// judgeChange is judge for an app with a plan.
+// judgeChange compares the program with the app's recorded plan, and returns an error if the program must not run.
 func (m *Manager) judgeChange(ctx context.Context, old *deploy.Manifest, admitted bool, v *verdict) error {
 	mine := v.manifest
 	structure := old.Structure()
@@ -370,8 +373,7 @@ func (m *Manager) judgeChange(ctx context.Context, old *deploy.Manifest, admitte
 	case old.Rescaling != 0:
 		return errRescaling(old)
 	case m.hasRun && structure != mine.Structure():
-		return errors.New("a program with other stores, outputs or migrations has taken over the app while this process was not in the group: " +
-			"replace the process by that program")
+		return errors.New("a program with other stores, outputs or migrations has taken over the app while this process was not in the group: replace this process with that program")
 	}
 	m.ids.ranWith(old)
 	compared, err := m.comparePlans(ctx, old, mine, admitted)

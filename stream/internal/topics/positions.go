@@ -38,8 +38,9 @@ func (m *Manager) settleBeginnings(ctx context.Context) (plantopic.Beginnings, e
 	return plantopic.Settle(ctx, m.client, m.app, ids, func(topic string) ([]int64, error) { return m.firstBeginning(ctx, topic) }, m.cfg.Now)
 }
 
-// firstBeginning returns the ends of a topic's partitions. It returns nothing if the app has read the topic before, without
-// plan.Latest: partitions without an offset were added since then.
+// firstBeginning returns the end offsets at which a plan.Latest source should begin. It returns nil if the app has
+// already read the topic without plan.Latest. In that case, any partition without a committed offset is new and must
+// be read from its start.
 func (m *Manager) firstBeginning(ctx context.Context, topic string) (offsets []int64, err error) {
 	var partitions []client.Partition
 	for i := range m.Layout().Partitions[topic] {
@@ -56,12 +57,13 @@ func (m *Manager) firstBeginning(ctx context.Context, topic string) (offsets []i
 	return offsets, err
 }
 
-// lookupsAtOnce is the number of tasks that may ask for the offsets of a partition at the same time.
+// lookupsAtOnce limits the number of concurrent offset lookups by tasks.
 const lookupsAtOnce = 32
 
-// admit waits until a task that opens may send its next lookup, and returns a function to call after that. Thousands of tasks can open
-// together, and the heartbeats of the process must not queue behind all their requests. A lookup keeps its place for a second at most, so
-// those that wait for a leader do not stop the others.
+// admit waits until an opening task may send its next lookup. Call done when the lookup has finished.
+//
+// Thousands of tasks can open at once, and the process's heartbeats must not queue behind their requests. A lookup
+// holds its slot for at most a second, so lookups that are waiting for a leader don't block the others.
 func (m *Manager) admit(ctx context.Context) (done func()) {
 	select {
 	case <-ctx.Done():
@@ -83,7 +85,7 @@ func (m *Manager) beginAt(ctx context.Context, p client.Partition, start plan.Of
 	return max(offset, m.firstOffset(p, start)), err
 }
 
-// firstOffset returns the offset before which a source without a committed offset reads nothing.
+// firstOffset returns the lowest offset that a source may read if it has no committed offset.
 func (m *Manager) firstOffset(p client.Partition, start plan.Offset) int64 {
 	if start != plan.Latest {
 		return 0

@@ -15,31 +15,35 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// This file finds out how far the app is, for the tasks and for the metric of the lag.
+// This file measures the app's progress, for the tasks and for the lag metric.
 //
-// It asks the cluster, because a task cannot see why it gets no records. They may wait in front of a repartition topic, in a task
-// of another process. Nor can a task answer while it restores stores or waits for a user function, which is when the lag matters most.
+// The measurements come from the cluster, because a task can't see why it receives no records: they may be waiting
+// upstream of a repartition topic, in another process. A task also can't report anything while it is restoring stores
+// or blocked in a user function, which is when the lag matters most.
 //
-// The process with the first task asks for all, and sends the others a [progress.Report], see reports.go. Nothing depends on there being
-// exactly one such process. A process that gets no reports asks the cluster itself until they come again. That also covers a missing
-// permission, and a deploy in which two programs run.
+// The process that owns the first task measures for everyone, and sends the others a [progress.Report] (see
+// reports.go). Correctness doesn't depend on there being exactly one such process. A process that receives no reports
+// queries the cluster itself until they resume. That also handles missing permissions, and deploys in which two
+// programs run at once.
 
 const (
 	// outageAfter is the time after which a snapshot that has not arrived counts as an outage. It grows on a slow cluster.
 	outageAfter = 5 * time.Second
-	// reportsLateAfter is how long a process waits for a report beyond the time at which that is due.
+	// reportsLateAfter is how long a process waits for an overdue report before it measures for itself.
 	reportsLateAfter = 2 * time.Second
-	// probesFor is the longest time with nothing but probes. The commit of another process goes unnoticed if its sign is lost.
+	// probesFor is the longest time between full snapshots. Probes read only end offsets, so they miss another process's
+	// commit if its notification is lost.
 	probesFor = time.Minute
 	// commitVisibleWithin is the time that we allow a cluster to show a commit's offsets after it has confirmed the commit.
 	commitVisibleWithin = time.Second
-	// manyTasks is the number of tasks from which snapshots are incremental.
+	// manyTasks is the minimum number of tasks for using incremental snapshots.
 	manyTasks = 16
-	// roleInterval is the time after which a process notices that it has got or lost the first task.
+	// roleInterval is how often a process checks whether it owns the first task.
 	roleInterval = 100 * time.Millisecond
 )
 
-// signs collects the reasons for an early snapshot: a task has committed, or waits for a proof of order. See [progress.Signs].
+// signs collects reasons to take the next snapshot early: a task has committed, or an ordered task is waiting to
+// learn that no earlier records can arrive. See [progress.Signs].
 type signs struct {
 	committed, hurried atomic.Bool
 	given              chan struct{}
@@ -71,8 +75,8 @@ func (m *Manager) Progress(sub int) plan.Progress {
 	return plan.Progress{}
 }
 
-// Announce takes a commit of one of this process's tasks. It brings the next snapshot forward, and queues the input
-// for [Manager.MarkConsumed].
+// Announce records a commit by one of this process's tasks. It requests an early snapshot, and queues the input for
+// [Manager.MarkConsumed].
 func (m *Manager) Announce(p client.Partition, commit checkpoint.Commit) {
 	if hasManyTasks(m.Layout()) {
 		m.announced.committed(p, commit)
@@ -86,7 +90,7 @@ func (m *Manager) Announce(p client.Partition, commit checkpoint.Commit) {
 // hasManyTasks reports whether incremental snapshots are worth their fetch sessions.
 func hasManyTasks(layout *assign.Layout) bool { return len(layout.Tasks) >= manyTasks }
 
-// Hurry brings the next snapshot forward.
+// Hurry requests an early snapshot.
 func (m *Manager) Hurry() { m.signs.give(&m.signs.hurried) }
 
 // EndInput makes partitions idle as soon as they have no unread records, until resume is called.
@@ -105,13 +109,13 @@ type meter struct {
 	lag               lagMeter
 	lagAt             time.Time
 
-	// These are for the snapshots of this process. last is the last one, which ended at measuredAt. The last one that was
-	// more than a probe began at readAt.
+	// These fields are used when this process reads its own snapshots. last is the latest snapshot, which finished at
+	// measuredAt. readAt is when the latest full snapshot began, not counting probes.
 	trackers           map[int]*progress.Tracker
 	pace               *progress.Pace
 	last               *progress.Snapshot
 	measuredAt, readAt time.Time
-	// committedAt is the last time at which a snapshot followed the sign of a commit.
+	// committedAt is when a snapshot was last taken after a commit notification.
 	committedAt time.Time
 	// series reads the incremental snapshots. ownedTasks is the number of tasks that this process had at the last snapshot.
 	series           *plantopic.Series
@@ -123,8 +127,9 @@ type meter struct {
 	// A probe needs fewer requests than a complete snapshot, so each has its own timeout.
 	probeTimeout, readTimeout client.AdaptiveTimeout
 
-	// reports is nil until the app has run in several processes. The next report is overdue at lateAt. heeds has the signs that
-	// would make its sender report earlier. logAloneAt is when to log that reports are missing, or zero while they arrive.
+	// reports is nil until the app runs in more than one process. lateAt is when the next report becomes overdue.
+	// logAloneAt is when to log that reports are missing, or zero while they are arriving. heeds lists the signs that
+	// would make the sender report early.
 	reports            *reports
 	lateAt, logAloneAt time.Time
 	heeds              progress.Signs
@@ -177,9 +182,11 @@ func (m *Manager) MeasureProgress(ctx context.Context, limits progress.Limits, c
 	}
 }
 
-// role says whether other processes have tasks too, and whether this one reads the snapshots for them. A process that drains, or whose
-// input has ended, draws other conclusions than they do, and keeps to itself. But if the app has sources, their end
-// concerns all processes, and only the reports tell the others that the sources have caught up.
+// role reports whether this process shares progress reports with others, and whether it is the one that sends them.
+//
+// A process that is draining, or whose input has ended, interprets snapshots differently and measures on its own. The
+// exception is the end of input in an app with sources. Only the reports tell the other processes that the sources
+// have caught up, so sharing continues.
 func (t *meter) role() (shares, leads bool) {
 	owned, all := t.monitor.Owned(), t.Layout().Tasks
 	endsAlone := t.ending.Load() > 0 && len(t.plan.Feeds) == 0
@@ -187,7 +194,7 @@ func (t *meter) role() (shares, leads bool) {
 	return shares, shares && slices.Contains(owned, all[0])
 }
 
-// step does what is due, and returns the time until something else is.
+// step performs any work that is due, and returns how long to wait before the next step.
 func (t *meter) step(ctx context.Context) time.Duration {
 	shares, leads := t.role()
 	if shares && t.reports == nil {
@@ -233,11 +240,11 @@ func (t *meter) step(ctx context.Context) time.Duration {
 	return 0
 }
 
-// forget prepares for a time in which this process reads no snapshots.
+// forget discards the measurement state when this process stops reading its own snapshots.
 func (t *meter) forget() {
 	if t.last != nil {
-		// Its own snapshots have used up the signs of its commits. A reporting process that only probes the inputs would
-		// not notice those commits, and would hold back watermarks for up to a minute.
+		// This process's own snapshots have consumed its commit notifications, so raise one again. Otherwise a reporting
+		// process that only probes the inputs would miss those commits, and hold back watermarks for up to a minute.
 		t.signs.committed.Store(true)
 		t.last = nil
 		t.pace.Forget()
@@ -270,7 +277,7 @@ func (t *meter) receive(r *progress.Report) {
 		t.lateAt = time.Now().Add(r.Next.Pause + t.allowance + reportsLateAfter)
 		t.logAloneAt = time.Time{}
 		t.heeds = r.Next.Heeds
-		t.signs.hurried.Store(false) // tasks that still wait say so again
+		t.signs.hurried.Store(false) // tasks that are still waiting will set it again
 		t.watched.follow(r.Topics)
 		t.take(r)
 	}
@@ -336,7 +343,7 @@ func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
 	t.pace.Observe(s)
 	t.noticeAdded(s, layout)
 	r.Next = t.pace.Next(progress.Signs{})
-	if r.Next.Probe { // all is processed, so the lag needs no request
+	if r.Next.Probe { // everything is processed, so the lag is known without a request
 		r.SetLag(s.Edit(t.readsOf(layout).topics, func(_ string, _ int, p *progress.Partition) { p.Stable = p.End }))
 	} else if withLag {
 		r.SetLag(s)
@@ -350,7 +357,7 @@ func (t *meter) knowsCommits() bool {
 	return t.readAt.Sub(t.committedAt) >= commitVisibleWithin && time.Since(t.readAt) < probesFor
 }
 
-// read returns the next snapshot, and whether that has the lag.
+// read returns the next snapshot, and reports whether it includes the lag.
 func (t *meter) read(ctx context.Context, layout *assign.Layout, probe bool) (s *progress.Snapshot, withLag bool, err error) {
 	if probe && t.knowsCommits() {
 		timedOut := false

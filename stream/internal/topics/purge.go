@@ -8,7 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// purge has the offsets before which records of internal topics can be deleted, and before which they have been.
+// purge tracks the deletion of records from internal topics. Records before due can be deleted. Deletion has already
+// been requested for those before done.
 type purge struct {
 	mu        sync.Mutex
 	due, done map[client.Partition]int64
@@ -30,8 +31,7 @@ func (m *Manager) Expired(p client.Partition, before int64) {
 	}
 }
 
-// Purge deletes the records of repartition topics that the tasks have committed, and those of changelogs whose windows
-// have expired.
+// Purge deletes processed records from repartition topics, and expired windows from changelogs.
 func (m *Manager) Purge(ctx context.Context) {
 	m.purge.mu.Lock()
 	due := maps.Clone(m.purge.due)

@@ -40,7 +40,7 @@ func (m *Manager) AdoptedRebuilds() []string {
 // useRecordedChangelogs gives the plan the changelogs that earlier rebuilds have left to the app.
 func (m *Manager) useRecordedChangelogs(ctx context.Context) error {
 	recorded, err := plantopic.ReadManifest(ctx, m.client, m.app)
-	if err != nil && !errors.Is(err, deploy.ErrManifest) { // the comparison reports that one
+	if err != nil && !errors.Is(err, deploy.ErrManifest) { // the comparison will report an unreadable manifest
 		return err
 	}
 	m.plan = m.plan.WithRebuilds(recorded.Rebuilds())
@@ -143,11 +143,13 @@ func (m *Manager) isRebuilt(changelog state.LogID) bool {
 	return false
 }
 
-// endAtCut returns a snapshot as the tasks of a rebuild have to see it.
+// endAtCut adjusts a snapshot for a rebuild's tasks. Once the serving app has drained, the inputs appear to end at
+// its committed offsets.
 func (t *meter) endAtCut(ctx context.Context, s *progress.Snapshot) *progress.Snapshot {
 	s, endsAtCut := t.cfg.Follower.EndAtCut(ctx, s)
 	if endsAtCut && !t.endedAtCut {
-		// The proofs in progress are about records up to the real ends. A snapshot that hides some must not finish them.
+		// The trackers are waiting for records up to the real end offsets. Reset them, so that a snapshot that hides those
+		// records can't satisfy them.
 		for _, tracker := range t.trackers {
 			tracker.Fail()
 		}

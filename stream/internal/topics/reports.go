@@ -30,8 +30,8 @@ const (
 	hurriedKey   = "hurried"
 )
 
-// reports connects a process with [plan.ProgressTopic], and creates the topic. Only the latest report matters, so nothing queues up,
-// nothing blocks the caller, and nothing is sent again after a failure.
+// reports exchanges progress reports through [plan.ProgressTopic], creating the topic if necessary. Only the latest
+// report matters, so it never queues, blocks or resends.
 type reports struct {
 	*Manager
 	program, identity uint64
@@ -55,7 +55,7 @@ func (m *Manager) openReports(program, identity uint64) *reports {
 	return r
 }
 
-// close, arrived and hearsAnnouncements also accept nil.
+// close disconnects from the topic. Like arrived and hearsAnnouncements, it accepts a nil receiver.
 func (r *reports) close() {
 	if r != nil {
 		r.stop()
@@ -82,8 +82,8 @@ func (r *reports) ring(signs progress.Signs) {
 	}
 }
 
-// replace puts a report into a channel with one sender, in place of one that is still there. If the new report has no
-// offsets, it inherits the replaced report's offsets.
+// replace sends a report on a channel, replacing any unread report. The channel must have only one sender. If the new
+// report has no offsets, it inherits the replaced report's.
 func replace(to chan *progress.Report, report *progress.Report) {
 	select {
 	case older := <-to:
@@ -96,7 +96,7 @@ func replace(to chan *progress.Report, report *progress.Report) {
 	to <- report
 }
 
-// run connects again after each failure.
+// run stays connected to the topic until ctx ends, reconnecting after each failure.
 func (r *reports) run(ctx context.Context) {
 	for wait := time.Duration(0); pause.For(ctx, wait); {
 		err := r.connect(ctx)
@@ -141,7 +141,8 @@ func (r *reports) connect(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// take skips and logs records that can't be read. The next whole report or complete snapshot makes up for them.
+// take handles records from the progress topic. It logs and skips unreadable ones, because the next full report or
+// snapshot will make up for them.
 func (r *reports) take(_ int32, records []plan.Record, unreadable error) error {
 	if unreadable != nil {
 		r.logSkipped(unreadable)

@@ -13,7 +13,8 @@ func errRescaling(m *deploy.Manifest) error {
 	return fmt.Errorf("a rescale of the app is not complete: wait for it, or run the program with --rescale %d again", m.Rescaling)
 }
 
-// explainLayout adds the cause and the way out to an error about topics that do not fit the plan, if they did so at the last run.
+// explainLayout adds a cause and a remedy to an error about topics that no longer fit the plan, if it can tell what
+// has changed since the last run.
 func (m *Manager) explainLayout(ctx context.Context, wrong error) error {
 	if h, err := plantopic.ReadHistory(ctx, m.client, m.app); err == nil && !h.Copied && h.Mark.Refusal(m.app) != nil {
 		return h.Mark.Refusal(m.app)

@@ -12,31 +12,32 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// originFile is the file in the state directory that names the plan topic with which the directory was used last. It is not
-// synced: without it, the next start only logs more warnings.
+// originFile is the file in the state directory that records the ID of the plan topic it was last used with. It isn't
+// synced, because losing it only causes extra warnings at the next start.
 const originFile = "origin.json"
 
 // origin is the content of originFile.
 type origin struct {
 	App, Cluster, Plan string
-	// Reset are the topics that had replaced those of the stores when this directory last noticed a reset. They stay in the
-	// file, because an old store is only opened when its task comes to this process, perhaps several starts later.
+	// Reset lists the topics that replaced the stores' changelogs in the last reset. The list is saved because an old
+	// store is opened only when its task returns to this process, which may be several starts later.
 	Reset ResetTopics
 }
 
-// ResetTopics are the ids of topics that were created after a reset of the app.
+// ResetTopics lists the IDs of topics that were created after an app reset.
 type ResetTopics []string
 
-// Has reports whether a topic is one of them.
+// Has reports whether r contains the topic.
 func (r ResetTopics) Has(topic state.LogID) bool {
 	return slices.Contains(r, plantopic.TopicID(topic.Topic))
 }
 
-// findReset finds out whether the app was reset since the state directory was used. ran reports whether the plan topic was there at the start.
+// findReset detects whether the app was reset since the state directory was last used. ran says whether the plan
+// topic existed at startup.
 //
-// A store whose changelog was replaced is normally alarming, because the app has lost state. After a reset it is expected, in
-// every store of every process. The two differ in the plan topic, which a reset replaces too. The result only chooses between
-// one line in the log and a warning for each store: the stores are rebuilt in both cases.
+// A replaced changelog is normally alarming, because it means that state was lost. After a reset it is expected, for
+// every store in every process. A reset can be recognized because it also replaces the plan topic. The stores are
+// rebuilt either way, so the result only decides between one log line and a warning per store.
 func (m *Manager) findReset(ctx context.Context, ran bool) (ResetTopics, error) {
 	dir := m.cfg.StateDir
 	if dir == "" || m.PlanID().Topic == [16]byte{} {
@@ -75,8 +76,8 @@ func (m *Manager) findReset(ctx context.Context, ran bool) (ResetTopics, error) 
 	return now.Reset, nil
 }
 
-// deletedByHand reports whether the plan topic was missing at the start although the group still has offsets that tasks have
-// committed. A reset replaces those. Without one, the app continues behind the input from which its lost state was computed.
+// deletedByHand reports whether the plan topic was deleted without a reset. A reset would also have replaced the
+// tasks' committed offsets. If those offsets remain, the app won't reread the input that its lost state came from.
 func (m *Manager) deletedByHand(ctx context.Context, ran bool) (bool, error) {
 	if ran {
 		return false, nil

@@ -40,15 +40,15 @@ func (m *Manager) permanent(topic string) (spec state.Spec, found bool) {
 	return spec, false
 }
 
-// refuseDeletion returns an error if some of the settings that a topic of events requires are about deleting records. The app does
-// not correct these by itself, because somebody has to check whether events are already lost.
+// refuseDeletion returns an error if an event topic's settings would delete records. The app doesn't correct such
+// settings itself, because someone must first check whether events have already been lost.
 func refuseDeletion(topic string, found map[string]client.ConfigEntry, required map[string]string) error {
 	deleting := maps.Clone(required)
 	maps.DeleteFunc(deleting, func(name, _ string) bool { return name != "cleanup.policy" && !strings.HasPrefix(name, "retention.") })
 	if len(deleting) == 0 {
 		return nil
 	}
-	return fmt.Errorf("topic %q must keep its events for ever, but its settings %v would delete them: check that none are missing, and run\n\t%s",
+	return fmt.Errorf("topic %q must keep its events forever, but its settings %v would delete them: check that none are missing, and run\n\t%s",
 		topic, valuesOf(found, deleting), alterCommand(topic, deleting))
 }
 
@@ -90,10 +90,10 @@ func (m *Manager) settleConfigs(ctx context.Context, wanted []client.NewTopic) e
 		}
 		if len(useful) > 0 {
 			if err := m.client.AlterConfigs(ctx, client.TopicResource(t.Name), useful); err != nil {
-				m.log.Info().Err(err).Str("topic", t.Name).Any("settings", useful).Msg("the cluster does not allow better settings of an internal topic; continuing without them")
+				m.log.Info().Err(err).Str("topic", t.Name).Any("settings", useful).Msg("the cluster rejected optional settings for an internal topic; continuing without them")
 			}
 		}
-		// The former value counts even if it was raised now, because compaction may already have removed deletions.
+		// Use the previous value even if it was just raised, because compaction may already have removed tombstones.
 		if ms, err := strconv.ParseInt(found[t.Name]["delete.retention.ms"].Value, 10, 64); err == nil {
 			m.tombstonesMu.Lock()
 			m.tombstones[t.Name] = ms

@@ -15,23 +15,25 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// A process starts in two steps, because one that never gets a task must change nothing. Suppose that a canary of a new version had
-// recorded its plan, and was removed while it waited for the old processes to leave. None of these could start again.
+// A process starts in two steps, because it must change nothing until it is sure to run. Suppose that a new version's
+// canary recorded its plan and was then removed while waiting for the old processes to leave. None of the old
+// processes could restart.
 //
-// So Prepare only compares, and refuses early. Settle compares again and writes, once the group has admitted the process. The
-// group has one structure at a time, so the former program can commit nothing by then, and its offsets are where new operators begin.
+// So Prepare only compares the plans, in order to refuse early. Once the group has admitted the process, Settle
+// compares them again and records the new plan. The group admits only one structure at a time, so by then the
+// previous program can no longer commit. New operators begin at its final offsets.
 
 // settled is what [Manager.Settle] has found. It is immutable.
 type settled struct {
 	beginnings plantopic.Beginnings
-	// endsAtRecreation is that of the manifest.
+	// endsAtRecreation holds the changelogs' end offsets from when an input was recreated. See noteRecreation.
 	endsAtRecreation map[string][]int64
 	resets           ResetTopics
-	renewed          checkpoint.NameSet // that of the manifest
+	renewed          checkpoint.NameSet // sink topics that were deliberately replaced
 }
 
 const (
-	// rebalanceWait limits how long a refusal waits for the end of a rebalance, and rebalancePoll is how often it looks.
+	// rebalanceWait limits how long Prepare postpones a refusal during a rebalance. rebalancePoll is how often it retries.
 	rebalanceWait = 15 * time.Second
 	rebalancePoll = 100 * time.Millisecond
 )
@@ -41,7 +43,8 @@ const (
 func (m *Manager) Prepare(ctx context.Context) error {
 	for began := time.Now(); ; {
 		v, err := m.compareAtStart(ctx)
-		// Another process of this program may be recording its plan just now, and is then the one for which the app counts as running.
+		// A deploy can be refused because the app is running. But the running process may be another copy of this program
+		// that is about to record its plan, so retry while things are changing.
 		if _, refused := errors.AsType[*report.PlanError](err); refused && time.Since(began) < rebalanceWait && m.isChanging(ctx, v.recorded) &&
 			pause.For(ctx, rebalancePoll) {
 			continue
@@ -113,7 +116,7 @@ func (m *Manager) compareAtStart(ctx context.Context) (v verdict, err error) {
 	return v, nil
 }
 
-// isChanging reports whether the group of the app rebalances, or the recorded manifest is another one by now.
+// isChanging reports whether the app's group is rebalancing, or its manifest no longer equals recorded.
 func (m *Manager) isChanging(ctx context.Context, recorded []byte) bool {
 	if group, err := m.client.DescribeGroup(ctx, m.app); err == nil && len(group.Members) > 0 && group.State != "Stable" {
 		return true
@@ -128,11 +131,12 @@ func (m *Manager) isChanging(ctx context.Context, recorded []byte) bool {
 	return err == nil && len(found) > 0 && !bytes.Equal(found[len(found)-1], recorded)
 }
 
-// Settle records the plan and creates missing internal topics. It writes the plan first, so that no internal topic exists without
-// one. Call it on one goroutine, while the process is a member of the group: before it assigns tasks, and before it opens any.
+// Settle records the plan and creates any missing internal topics. It writes the plan first, so that no internal
+// topic exists without a plan. Call it from a single goroutine while the process is a group member, before assigning
+// or opening tasks.
 //
-// hasTasks reports whether some process of the program is going to run tasks. wasAway reports whether the group has removed or refused
-// the process since the last call, so that another program may have run.
+// Set hasTasks if any of the program's processes is about to run tasks. Set wasAway if the group has removed or
+// refused this process since the last call, because another program may have run in the meantime.
 func (m *Manager) Settle(ctx context.Context, hasTasks, wasAway bool) (err error) {
 	before := m.lastSettled()
 	stillSettled := before != nil && !wasAway
@@ -147,7 +151,7 @@ func (m *Manager) Settle(ctx context.Context, hasTasks, wasAway bool) (err error
 		if ran, err = m.layOut(ctx); err != nil {
 			return m.explainLayout(ctx, err)
 		}
-	} else if !ran { // or the brokers have no ids
+	} else if !ran { // a zero ID may only mean that the brokers don't support topic IDs
 		found, err := m.client.Topics(ctx, plan.ManifestTopicName(m.app))
 		ran = len(found) > 0
 		if err != nil {
@@ -174,13 +178,14 @@ func (m *Manager) Settle(ctx context.Context, hasTasks, wasAway bool) (err error
 	m.hasRun = m.hasRun || hasTasks
 	m.settled.Store(&now)
 	if before == nil {
-		m.client.Outlast() // The addresses are right, so any broker that does not answer from now on will return.
+		m.client.Outlast() // the addresses have proved valid, so wait out any later outage
 		close(m.ready)
 	}
 	return nil
 }
 
-// settleTopics is the part of Settle that runs once. ran reports whether the plan topic was there before.
+// settleTopics creates and checks the app's topics during the first call to Settle. ran says whether the plan topic
+// already existed.
 func (m *Manager) settleTopics(ctx context.Context, ran bool, now *settled) (err error) {
 	now.beginnings, err = m.settleBeginnings(ctx)
 	if err != nil {
@@ -211,22 +216,24 @@ func (m *Manager) AwaitSettled(ctx context.Context) bool {
 	}
 }
 
-// IsSettled reports whether they do.
+// IsSettled reports whether Settle has succeeded, which means that the app's topics exist.
 func (m *Manager) IsSettled() bool { return m.lastSettled() != nil }
 
-// Deployment returns what tasks have to know about deploys. Before Settle, it is what that would find if nothing changed.
+// Deployment returns the information about past deploys that tasks need. Until Settle has run, it returns Prepare's
+// preliminary result.
 func (m *Manager) Deployment() *plan.Deployment {
 	d, _ := m.deployment.Load().(*plan.Deployment)
 	return d
 }
 
-// lastSettled returns nil before the first Settle.
+// lastSettled returns the result of the last Settle, or nil before the first one.
 func (m *Manager) lastSettled() *settled {
 	s, _ := m.settled.Load().(*settled)
 	return s
 }
 
-// FromReset reports whether a topic has replaced that of a store in the state directory, in a reset or a rebuild.
+// FromReset reports whether a changelog was created by a reset or a rebuild, which explains why a local store doesn't
+// match it.
 func (m *Manager) FromReset(topic state.LogID) bool {
 	return m.lastSettled().resets.Has(topic) || m.isRebuilt(topic)
 }

@@ -1,6 +1,7 @@
-// Package topics keeps the topics of an app in order. At the start it compares the plan with that of the last run, and
-// creates and checks the internal topics. Later it notices topics that are deleted, created again or enlarged, measures
-// lag and progress, and deletes records that are no longer needed. It tells workers where their tasks continue.
+// Package topics manages an app's topics. At startup, it compares the plan with the previous run's, and creates and
+// checks the internal topics. While the app runs, it detects deleted topics, recreated topics and added partitions,
+// measures lag and progress, and deletes records that are no longer needed. It also tells workers at which offsets
+// their tasks resume.
 package topics
 
 import (
@@ -39,7 +40,7 @@ type Config struct {
 	Poller *poller.Poller
 	// Follower is nil unless the app is a rebuild.
 	Follower *rebuild.Follower
-	// These are those of stream.Config.
+	// These fields are copied from stream.Config.
 	Now               func() time.Time
 	ReplicationFactor int16
 	Drain             bool
@@ -47,15 +48,17 @@ type Config struct {
 	AcceptLostRecords bool
 }
 
-// Manager knows the topics of an app. After Prepare it is safe for concurrent use. Its methods for tasks need Settle too.
+// Manager creates, checks and monitors an app's topics. It is safe for concurrent use once Prepare has returned.
+// Tasks may use it only after Settle.
 type Manager struct {
-	// Checked gets the topics after each check, and those that were deleted and created again since the last one. Set it
-	// before Watch and Refresh. It must not block.
+	// Checked is called after each topic check, with all topics found and those recreated since the previous check. It
+	// must not block. Set it before calling Watch or Refresh.
 	Checked func(found map[string]*client.Topic, recreated []*client.Topic)
 	// AwaitRebuild waits until the [Manager.PendingRebuild] is complete, and returns its outcome. If there is
 	// such a rebuild, set this before Settle.
 	AwaitRebuild func(context.Context) (deploy.Outcome, error)
-	// Fed returns a new map for progress.Snapshot.Fed. Set it before MeasureProgress.
+	// Fed returns a new map with the time up to which each source has committed its input. Set it before calling
+	// MeasureProgress.
 	Fed func() map[string]int64
 
 	cfg     Config
@@ -65,36 +68,36 @@ type Manager struct {
 	monitor *monitor.Monitor
 	log     zerolog.Logger
 
-	// repartition contains the internal topics whose processed records are deleted. tombstones is the time in milliseconds for
-	// which each changelog keeps the deletion of a key. Settle sets that while standbys run.
+	// repartition marks the internal topics whose records are deleted after processing. tombstones holds each changelog's
+	// tombstone retention in milliseconds. It needs a lock because Settle updates it while standbys are running.
 	repartition  map[string]bool
 	tombstones   map[string]int64
 	tombstonesMu sync.Mutex
-	// ready is closed when settled is set. That has a *settled, and deployment a *plan.Deployment. With atomic.Pointer, each program would
-	// compile its methods again.
+	// ready is closed once settled is set. settled holds a *settled, and deployment holds a *plan.Deployment. They don't
+	// use atomic.Pointer, because every user's program would have to recompile its generic methods.
 	ready               chan struct{}
 	settled, deployment atomic.Value
-	// Only Prepare and Settle use these. hasRun is set once the process has got tasks.
+	// Only Prepare and Settle use these fields. hasRun is set once the process has been assigned tasks.
 	hasRun bool
 	guards []*catalog.Guard
 	// atStart is what Prepare has found.
 	atStart verdict
-	// restore is that of the plantopic.Mark. It does not change after the first Settle.
+	// restore is the ID of the last savepoint restore, from the plantopic.Mark. It doesn't change after the first Settle.
 	restore [16]byte
 
 	layout    atomic.Pointer[assign.Layout]
 	progress  []atomic.Value // a *plan.Progress for each sub-topology
 	signs     signs
 	announced *announcements
-	// offsetChecks runs checkOffsets once for all tasks that wait for it. lookups has a value for each task that admit has let in.
-	offsetChecks interface { // with the generic type, each program would compile its methods again
+	// offsetChecks shares one run of checkOffsets among all waiting tasks. lookups is the semaphore for admit.
+	offsetChecks interface { // not the generic type, whose methods every user's program would recompile
 		Fresh(context.Context) (struct{}, error)
 		Close()
 	}
 	lookups    chan struct{}
 	ending     atomic.Int32 // counts the calls of EndInput that have not resumed
 	drainBegun atomic.Bool  // set by BeginDrain
-	// Each of these has a lock. That of watched is taken first, and the others are never held together.
+	// Each of these fields has its own lock. Acquire watched's lock first, and never hold two of the others at once.
 	watched  watched
 	ids      topicIDs
 	purge    purge
@@ -128,14 +131,14 @@ func New(cfg Config) *Manager {
 	return m
 }
 
-// Close interrupts the requests that tasks have shared. It is needed only after [Manager.Positions].
+// Close cancels the tasks' shared requests. It is needed only if [Manager.Positions] has been called.
 func (m *Manager) Close() { m.offsetChecks.Close() }
 
-// Layout combines the plan with the topics of the cluster. The layout is replaced when topics get more partitions, so call
-// Layout once if all parts of a decision must see the same one.
+// Layout returns the app's current tasks and partition counts. The layout is replaced when partitions are added, so
+// call Layout only once if you need a consistent view.
 func (m *Manager) Layout() *assign.Layout { return m.layout.Load() }
 
-// Internal reports whether a source is a topic of the app itself, which must not lose records.
+// Internal reports whether a source is one of the app's internal topics, which must never lose records.
 func (m *Manager) Internal(source string) bool { return m.repartition[source] }
 
 // planTopic describes the topic that contains the plan of the app.
@@ -143,8 +146,8 @@ func (m *Manager) planTopic() client.NewTopic {
 	return plantopic.Describe(m.app, m.cfg.ReplicationFactor)
 }
 
-// layOut combines the plan with the topics of the cluster. ran reports whether the cluster has a plan of the app. The outputs
-// in assumed count as existing.
+// layOut computes the layout from the plan and the cluster's topics. It treats the outputs in assumed as if they
+// existed. ran reports whether the app's plan topic exists.
 func (m *Manager) layOut(ctx context.Context, assumed ...string) (ran bool, err error) {
 	manifest := plan.ManifestTopicName(m.app)
 	names := m.usedTopics()
@@ -213,7 +216,7 @@ func (m *Manager) missingTopics(found map[string]*client.Topic, assumed []string
 	return missing
 }
 
-// usedTopics returns the topics that the plan reads and writes, with all internal topics, in order.
+// usedTopics returns the sorted names of all topics that the plan reads or writes, including internal ones.
 func (m *Manager) usedTopics() []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.plan.Topics(m.app)))))
 }
@@ -310,8 +313,9 @@ func (m *Manager) createInternal(ctx context.Context, wanted []client.NewTopic) 
 		if try > 100 {
 			return fmt.Errorf("internal topic %q was created, but the brokers do not list it: check that Config.Bootstrap names brokers of one cluster", missing[0].Name)
 		}
-		// If a crash left only some changelogs, the next start would take the other stores for ones that a deploy adds. So one request
-		// creates all. If that fails, the single requests find out why, and adapt to an older cluster.
+		// Create all topics in one request. If a crash left only some of the changelogs, the next start would mistake the
+		// other stores for newly added ones. If the request fails, creating the topics one by one reveals the cause and
+		// adapts the settings to older clusters.
 		var created []string
 		if len(missing) > 1 && m.client.CreateTopics(ctx, missing...) == nil {
 			for ; len(missing) > 0; missing = missing[1:] {

@@ -44,7 +44,7 @@ func (m *Manager) leaveOutTruncated(ctx context.Context, old, mine *deploy.Manif
 	for _, o := range mine.LeaveOutTruncated(old, lost) {
 		until := o.Windows.PartialUntil(mine.Deployment().Began[o.Store])
 		m.log.Warn().Str("operator", o.Name).Str("until", plan.TimeText(until)).
-			Msg("an input has lost its oldest records, so the windows that begin until this time are left out and keep their previous results")
+			Msg("an input has lost its oldest records, so the windows that begin at or before this time are left out and keep their previous results")
 	}
 	return nil
 }
@@ -96,11 +96,11 @@ func (m *Manager) truncations(ctx context.Context, source *plan.Source, commits 
 	return found, nil
 }
 
-// oldestTime returns [deploy.Truncation.Retained] for a partition.
+// oldestTime estimates the event time from which a truncated partition is complete. See [deploy.Truncation.Retained].
 //
-// Whether a record was late depends on the records before it, which are gone. The very first record may be a straggler
-// from hours earlier, so this takes the greatest time in a sample of the oldest records. The windows that the sample
-// covers won't be recomputed, which is why it is only a small share of the partition.
+// Whether a record was late depends on the records before it, which are gone. The very first record may be a
+// straggler from hours earlier, so oldestTime uses the latest time in a sample of the oldest records. The windows
+// that the sample covers won't be recomputed, so the sample is only a small share of the partition.
 func (m *Manager) oldestTime(ctx context.Context, source *plan.Source, p client.Partition, start, end int64) (int64, error) {
 	const (
 		share  = 20

@@ -17,22 +17,22 @@ import (
 )
 
 var (
-	// ErrTopicDeleted means that a topic of the app was deleted. The app continues with it after it is created again.
+	// ErrTopicDeleted means that one of the app's topics was deleted. The app will continue once the topic is recreated.
 	ErrTopicDeleted = errors.New("topic was deleted")
-	// ErrPartitionsAdded means that a topic by which the state of the app is partitioned has more partitions than before. The app
-	// fails, because keys are now in other partitions than their state.
-	ErrPartitionsAdded = errors.New("the number of partitions of a topic has changed, but the state of the app depends on it")
+	// ErrPartitionsAdded means that partitions were added to a topic by which the app's state is partitioned. The app
+	// fails, because keys would now reach tasks that don't have their state.
+	ErrPartitionsAdded = errors.New("a topic's partition count has changed, but the app's state depends on it")
 )
 
 // watched is the result of the last check of the topics.
 type watched struct {
 	mu      sync.Mutex
-	missing map[string]int // how often in a row a topic was not there
-	// ids are those of the last check. Manager.ids can be newer, because a task looks up its topics when it opens. The other
-	// tasks do not learn of a change from that.
+	missing map[string]int // consecutive checks in which each topic was missing
+	// ids holds the topic IDs as of the last check. Manager.ids can't be used to detect changes, because an opening task
+	// updates it without notifying the other tasks.
 	ids map[string]state.LogID
-	// sums has a checksum of the id and the size of each topic at its last check, and sum combines them. reported is the sum of the process
-	// whose reports this one follows, or 0. differs gets a value when that has changed.
+	// sums holds a checksum of each topic's ID and partition count, and sum combines them. reported is the combined
+	// checksum from the process that sends progress reports, or 0. A signal on differs triggers an immediate check.
 	sums          map[string]uint64
 	sum, reported atomic.Uint64
 	differs       chan struct{}
@@ -54,14 +54,15 @@ func (w *watched) note(names []string, found map[string]*client.Topic) bool {
 	return w.sum.Swap(sum) != sum
 }
 
-// follow takes the sum of the process that sends reports, or 0 if this one follows none.
+// follow records the reporting process's topic checksum, and triggers a check if it differs from ours. Pass 0 if no
+// reports are arriving.
 func (w *watched) follow(sum uint64) {
 	if w.reported.Swap(sum) != sum && sum != 0 && sum != w.sum.Load() {
 		w.checkNow()
 	}
 }
 
-// checkNow brings the next check forward.
+// checkNow triggers an immediate check of the topics.
 func (w *watched) checkNow() {
 	select {
 	case w.differs <- struct{}{}:
@@ -76,8 +77,8 @@ const deletedAfter = 2
 // Watch checks the topics at an interval until ctx ends. It calls reassign if the group has to assign new tasks. static
 // reports whether this process is a static member.
 func (m *Manager) Watch(ctx context.Context, interval time.Duration, static bool, reassign func()) {
-	// A static member that comes back gets its former assignment, without a new one for the group. No process may have noticed
-	// changes of the topics in the meantime.
+	// A static member that returns gets its previous assignment without a rebalance. If the topics changed while it was
+	// away, it is possible that no process has noticed.
 	mayLack := static
 	for checks := 0; ; checks++ {
 		select {
@@ -104,9 +105,11 @@ func (m *Manager) Watch(ctx context.Context, interval time.Duration, static bool
 	}
 }
 
-// watchedTopics returns the topics for the nth check, or nil. The answer lists each partition, so two rules save most of them. A process
-// asks nothing while the one whose reports it follows sees the same topics. And with many partitions, only each sixth check
-// includes the topics of the app itself, which nobody is expected to change.
+// watchedTopics returns the topics to include in the nth check, or nil to skip the check.
+//
+// Metadata responses list every partition, so two rules reduce the traffic. A process skips the check while its topic
+// checksum matches the reporting process's. And a large app includes its internal topics only in every sixth check,
+// because nobody is expected to change them.
 func (m *Manager) watchedTopics(n int) []string {
 	const few, seldom = 256, 6
 	switch reported := m.watched.reported.Load(); {
@@ -128,7 +131,8 @@ func (m *Manager) misses() bool {
 	return len(m.watched.missing) > 0
 }
 
-// lacksReader reports whether a partition has no task. The first commit of a task covers all partitions that it reads.
+// lacksReader reports whether some partition has never been assigned to a task. Such a partition has no committed
+// offset, because a task's first commit covers every partition that it reads.
 func (m *Manager) lacksReader(ctx context.Context) bool {
 	layout := m.Layout()
 	partitions := m.Reads(layout, layout.Tasks...)
@@ -139,11 +143,11 @@ func (m *Manager) lacksReader(ctx context.Context) bool {
 	})
 }
 
-// Refresh applies the plan to the present topics. changed reports whether the app has to read other partitions. After an error
-// the app cannot continue.
+// Refresh updates the layout from the cluster's current topics. changed reports whether the set of partitions to read
+// has changed. Any error is fatal for the app.
 //
-// Processes may notice a change at different times. The first one asks for a new assignment. The leader of the group calls
-// it before it assigns tasks, and so does a process that gets an unknown task.
+// Processes may notice a change at different times, and the first to notice requests a rebalance. The group leader
+// calls Refresh before it assigns tasks. So does any process that is assigned an unknown task.
 func (m *Manager) Refresh(ctx context.Context) (changed bool, err error) {
 	return m.refresh(ctx, m.usedTopics())
 }
@@ -166,7 +170,7 @@ func (m *Manager) refresh(ctx context.Context, used []string) (changed bool, err
 	}
 	before := m.Layout()
 	for _, name := range used {
-		if n, known := before.Partitions[name]; n > 0 || !known { // it was there
+		if n, known := before.Partitions[name]; n > 0 || !known { // the topic existed before
 			if m.notePresence(name, topics[name] != nil) {
 				deleted = append(deleted, name)
 			}
@@ -176,7 +180,7 @@ func (m *Manager) refresh(ctx context.Context, used []string) (changed bool, err
 	for name := range now {
 		t, there := topics[name]
 		if !there {
-			continue // its partitions count until it is back
+			continue // keep its partition count until it is recreated
 		}
 		if int32(len(t.Partitions)) > now[name] && m.ignoresAddedPartitions(name) {
 			continue
@@ -204,7 +208,8 @@ func (m *Manager) refresh(ctx context.Context, used []string) (changed bool, err
 	return changed, nil
 }
 
-// resize replaces the layout after the numbers of partitions have changed. It reports whether tasks read other partitions now.
+// resize replaces the layout after partition counts have changed. It reports whether the set of partitions to read
+// has changed.
 func (m *Manager) resize(before *assign.Layout, now map[string]int32) (bool, error) {
 	if store, topic, moved := before.Moved(m.plan, m.app, now); moved {
 		from, to := before.Partitions[topic], now[topic]
@@ -219,7 +224,7 @@ func (m *Manager) resize(before *assign.Layout, now map[string]int32) (bool, err
 	}
 	layout, err := assign.NewLayout(m.plan, m.app, now)
 	if err != nil {
-		return false, fmt.Errorf("the numbers of partitions of topics have changed: %w", err)
+		return false, fmt.Errorf("the topics' partition counts have changed: %w", err)
 	}
 	m.layout.Store(layout)
 	for name, n := range now {
