@@ -230,7 +230,7 @@ func (s *Stalls) queuesOf(now time.Time, p *Process) []queue {
 	own := queue{Stall: Stall{Place: InProcess, Task: NoTask}, waits: p.Joining || (len(p.Tasks) > 0 && !current), moves: loaded, patience: patience + s.limits.Session}
 	own.Why = withError("it cannot read the app's offsets from the cluster", p.Offsets.Err)
 	if p.Joining {
-		own.Why = withError("the group has not assigned its tasks yet", p.Offsets.Err)
+		own.Why = withError("it has not received its tasks from the group", p.Offsets.Err)
 	}
 	if p.Joining && len(queues) > 0 { // it loads its global tables first
 		own.patience += s.forTransactions
