@@ -86,7 +86,7 @@ func hungDiskHandsOver(t *testing.T, controller bool) {
 	frozen.Store(int32(sick + 1))
 	await.True(t, "others to take over", func() bool { return withoutNode(shown("orders"), running.NodeID()) })
 	client.produce()
-	await.True(t, "the node to log why it handed over", func() bool { return nodes[sick].logged("the disk does not answer") })
+	await.True(t, "the node to log why it handed over", func() bool { return nodes[sick].logged("the disk is not responding") })
 	if status, text := get(t, url+"/healthz"); status != http.StatusServiceUnavailable || !strings.Contains(text, "the disk hangs") {
 		t.Errorf("/healthz: %d %s", status, text)
 	}

@@ -8,25 +8,24 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// Every node keeps all ACLs and quotas in memory.
+// These limits are needed because every node keeps all ACLs and quotas in memory.
 const (
 	maxACLs          = 100_000
 	maxQuotaEntities = 25_000
-	maxListTextBytes = 8 << 20 // of the names in each of the two lists
-	maxRequestItems  = 10_000  // that one request changes, as in Kafka
-	// maxComparisons bounds the time for the filters of a request. Heartbeats of brokers wait
-	// meanwhile.
+	maxListTextBytes = 8 << 20 // total size of the names, counted separately for ACLs and quotas
+	maxRequestItems  = 10_000  // ACLs or quotas changed per request, as in Kafka
+	// maxComparisons limits the work spent matching a request's filters, which delays broker heartbeats.
 	maxComparisons = 20 * maxACLs
 )
 
-var errManyItems = wire.Errorf(kerr.PolicyViolation, "A request can change at most %d items with %d MiB. Split it.", maxRequestItems, maxRequestBytes>>20)
+var errManyItems = wire.Errorf(kerr.PolicyViolation, "A request can change at most %d items totaling %d MiB. Split it.", maxRequestItems, maxRequestBytes>>20)
 
 // listSize is the size of the ACLs or of the quotas.
 type listSize struct{ items, textBytes int }
 
 func newListSize(items, textBytes int) *listSize { return &listSize{items, textBytes} }
 
-// add adds an item and reports whether there is room for it.
+// add counts one more item. It returns false if the item would exceed a limit.
 func (s *listSize) add(textBytes, maxItems int) bool {
 	if s.items >= maxItems || s.textBytes+textBytes > maxListTextBytes {
 		return false
@@ -36,7 +35,7 @@ func (s *listSize) add(textBytes, maxItems int) bool {
 	return true
 }
 
-// checkItems returns an error if changes of ACLs or quotas cannot be written as one entry.
+// checkItems returns an error if the ACL or quota changes don't fit in one metadata log entry.
 func (c *Controller) checkItems(changes []metadata.Change) *kerr.Error {
 	if len(changes) > maxRequestItems || len(metadata.Encode(changes)) > maxRequestBytes {
 		return errManyItems
@@ -63,7 +62,7 @@ func (c *Controller) createACLs(request *kmsg.CreateACLsRequest, response *kmsg.
 			setError(&result.ErrorCode, &result.ErrorMessage, wire.Errorf(kerr.InvalidRequest, "%v", err))
 		case added[acl] || c.image.ACLs().Contains(&acl):
 		case !size.add(acl.TextBytes(), maxACLs):
-			// A part of the request could allow what the rest denies.
+			// Reject the whole request. Applying only some of its ACLs could grant access that the others deny.
 			return errManyACLs
 		default:
 			added[acl] = true
@@ -78,7 +77,7 @@ func (c *Controller) createACLs(request *kmsg.CreateACLsRequest, response *kmsg.
 }
 
 func (c *Controller) deleteACLs(request *kmsg.DeleteACLsRequest, response *kmsg.DeleteACLsResponse) *kerr.Error {
-	var changes []metadata.Change // with an ACL twice if two filters match it, which does no harm
+	var changes []metadata.Change // may list an ACL twice if two filters match it, which is harmless
 	comparisons := 0
 	response.Results = make([]kmsg.DeleteACLsResponseResult, len(request.Filters))
 	for i := range request.Filters {

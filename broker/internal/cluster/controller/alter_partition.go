@@ -9,11 +9,13 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// AlterPartition (KIP-497, KIP-841, KIP-903): a leader asks for other in-sync replicas. A leader
-// that leaves itself out resigns, because its log is damaged or its disk is full or failing.
-// Another replica then becomes the leader, if possible. The resigned one stays eligible until the next
-// leader commits without it. A follower leaves itself out if its log is damaged, and is no longer
-// eligible. A leader also confirms in-sync replicas that the controller has chosen (partition_edit.go).
+// This file handles AlterPartition (KIP-497, KIP-841, KIP-903), the request that changes a partition's ISR. Besides
+// ordinary ISR changes, Leat uses it in three ways:
+//
+//   - A leader whose log is damaged, or whose disk is full or failing, resigns by omitting itself from the ISR.
+//     Another replica takes over if possible. The previous leader stays eligible until the new one commits without it.
+//   - A follower whose log is damaged omits itself, and is no longer eligible to lead.
+//   - A leader confirms an ISR that the controller has chosen (see partition_edit.go).
 
 func (c *Controller) alterPartition(request *kmsg.AlterPartitionRequest, response *kmsg.AlterPartitionResponse) *kerr.Error {
 	b, err := c.registered(request.BrokerID, request.BrokerEpoch)
@@ -62,8 +64,8 @@ type partitionID struct {
 	partition int32
 }
 
-// alterISR decides on one partition and fills in the answer. If it returns a change and an error,
-// the change is made and another broker leads the partition.
+// alterISR handles the ISR change for one partition and fills in answer. It returns both a change and an error if the
+// change is accepted but the sender is not the leader afterward.
 func (c *Controller) alterISR(leader int32, topic *metadata.Topic, rules partitionRules,
 	asked *kmsg.AlterPartitionRequestTopicPartition, answer *kmsg.AlterPartitionResponseTopicPartition) (metadata.Change, *kerr.Error) {
 	if asked.Partition < 0 || int(asked.Partition) >= len(topic.Partitions) {
@@ -121,8 +123,8 @@ func (c *Controller) alterISR(leader int32, topic *metadata.Topic, rules partiti
 	return change, nil
 }
 
-// withdraws reports whether a follower leaves the in-sync replicas because its log is lost: it
-// proposes them unchanged except for itself.
+// withdraws reports whether a follower is asking to leave the ISR because it has lost its log. It does so by
+// proposing the current ISR minus itself.
 func withdraws(replica int32, p *metadata.Partition, isr []int32) bool {
 	return p.Leader >= 0 && (slices.Contains(p.ISR, replica) || remembers(p, replica)) && slices.Equal(isr, without(p.ISR, replica))
 }

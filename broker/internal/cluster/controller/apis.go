@@ -9,10 +9,10 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// apis has a row for each API that the controller decides: the function that proposes the
-// changes and fills in the response. An error refuses the whole request.
+// apis maps each controller API to the function that proposes its changes and fills in its response. If the function
+// returns an error, the whole request is rejected.
 //
-// The requests have the meaning of their highest version, whatever version they are set to.
+// Requests are always interpreted as the API's highest version, regardless of their Version field.
 var apis = map[kmsg.Key]decideFunc{
 	kmsg.CreateTopics:              row((*Controller).createTopics),
 	kmsg.DeleteTopics:              row((*Controller).deleteTopics),
@@ -41,9 +41,8 @@ func row[Q kmsg.Request, R kmsg.Response](decide func(*Controller, Q, R) *kerr.E
 	}
 }
 
-// request decides a request and answers it when everything that was proposed so far is
-// committed. That includes refusals, and requests that proposed nothing: the image that they
-// were decided on may contain uncommitted changes.
+// request handles r, and answers it once all proposals so far are committed. Even a request that is rejected or
+// changes nothing has to wait, because its answer may be based on uncommitted changes.
 func (c *Controller) request(r Request) {
 	decide, known := apis[kmsg.Key(r.Body.Key())]
 	switch {
@@ -58,8 +57,8 @@ func (c *Controller) request(r Request) {
 	if err := decide(c, r.Body, response); err != nil {
 		response = wire.Refuse(r.Body, err)
 	}
-	// No commit shows that this node still leads if the request proposed nothing. This matters for
-	// heartbeats too: a broker takes the answer as proof that nobody has replaced it.
+	// If the request proposed nothing, there is no commit to prove that this node is still the leader, so the quorum must
+	// confirm it. This includes heartbeats: a broker takes the answer as proof that it hasn't been replaced.
 	c.whenCommitted(waiting{request: r, answer: Answer{ID: r.ID, Response: response, Confirm: len(c.out.Proposals) == 0}})
 }
 
@@ -67,7 +66,7 @@ func (c *Controller) refuse(r Request, err *kerr.Error) {
 	c.out.Answers = append(c.out.Answers, Answer{ID: r.ID, Response: wire.Refuse(r.Body, err)})
 }
 
-// setError fills in the error of an item of a response, if there is one.
+// setError copies err, unless it is nil, into a response item's error fields.
 func setError(code *int16, message **string, err *kerr.Error) {
 	if err != nil {
 		*code = err.Code
@@ -75,7 +74,7 @@ func setError(code *int16, message **string, err *kerr.Error) {
 	}
 }
 
-// distinct yields the first item with each key, and whether others have the same key.
+// distinct yields the first item for each key, along with whether the key occurs more than once.
 func distinct[T any, K comparable](items []T, key func(*T) K) iter.Seq2[*T, bool] {
 	counts := countBy(items, key)
 	return func(yield func(*T, bool) bool) {

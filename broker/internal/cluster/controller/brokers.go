@@ -13,8 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// wake gives all brokers a new session if the controller was suspended for so long that it may have
-// missed heartbeats.
+// wake renews all broker sessions if the controller was suspended long enough to have missed heartbeats.
 func (c *Controller) wake(now time.Time) {
 	if asleep := now.Sub(c.now); !c.now.IsZero() && asleep > c.cfg.Session/2 {
 		for _, s := range c.sessions {
@@ -24,9 +23,9 @@ func (c *Controller) wake(now time.Time) {
 	c.now = now
 }
 
-// NextDeadline returns when the controller needs the next Tick, zero for never. While there are
-// sessions, it ticks often enough to notice a suspension of its own, so that it does not fence
-// brokers for it.
+// NextDeadline returns when the next Tick is due, or the zero time if none is needed. While there are sessions, ticks
+// are frequent enough for the controller to notice that it was suspended. Otherwise it would blame the brokers for
+// the missed heartbeats and fence them.
 func (c *Controller) NextDeadline() time.Time {
 	var next time.Time
 	consider := func(deadline time.Time) {
@@ -79,7 +78,7 @@ func (c *Controller) expire() {
 
 // brokerGone fences a broker that has died.
 func (c *Controller) brokerGone(e BrokerGone) {
-	if !c.active { // it resigned while the broker was probed
+	if !c.active { // the controller resigned while the broker was being probed
 		return
 	}
 	b, known := c.image.Broker(e.Broker)
@@ -120,8 +119,8 @@ func (c *Controller) registerBroker(request *kmsg.BrokerRegistrationRequest, res
 	case shutdownOf(request) == Crash && !mutant.Is(mutant.CrashedReplicaTrusted):
 		left = logsUnverified
 	}
-	// The registration comes last. This controller may fail between two proposals, and a broker that finds its
-	// registration in the metadata must not find itself as the leader of a log that it may have lost.
+	// Propose the registration last, because this controller may fail between two proposals. By the time the broker sees
+	// its registration in the metadata, it must no longer be the leader of a log that it may have lost.
 	if known && !b.Fenced {
 		c.propose([]metadata.Change{&metadata.BrokerFenceChange{ID: b.ID, Epoch: b.Epoch, Fenced: true}})
 	}
@@ -129,7 +128,7 @@ func (c *Controller) registerBroker(request *kmsg.BrokerRegistrationRequest, res
 	next.Epoch = c.image.NextBrokerEpoch()
 	next.Fenced = true
 	c.propose([]metadata.Change{next.Change()})
-	if !known { // the cluster has grown, which may have raised the default
+	if !known { // a larger cluster may have a higher default replication factor
 		c.noteTooFewReplicas(c.image.Topics())
 	}
 	s = &session{epoch: next.Epoch, deadline: c.now.Add(c.cfg.Session), heard: true, last: c.now, registered: -1, shutdown: -1}
@@ -139,15 +138,14 @@ func (c *Controller) registerBroker(request *kmsg.BrokerRegistrationRequest, res
 	return nil
 }
 
-// succeeds reports whether the process that held the registration b has ended. This is certain
-// if the new process has the same data directory, which only one process can open, and has read
-// there the epoch that the old process was given.
+// succeeds reports whether next is a restart of the process that registered as b. That is the case if next uses the
+// same data directory and found b's epoch stored in it. Only one process can open the directory, so the old process
+// must have exited.
 func succeeds(b *metadata.Broker, next *metadata.Broker, previousEpoch int64) bool {
 	return !next.Directory.IsZero() && next.Directory == b.Directory && previousEpoch == b.Epoch
 }
 
-// registered returns the broker that a request comes from, and an error if it is not the one
-// that holds the registration.
+// registered returns the broker with the given ID, or an error if it is not currently registered with this epoch.
 func (c *Controller) registered(id int32, epoch int64) (*metadata.Broker, *kerr.Error) {
 	b, known := c.image.Broker(id)
 	if !known || b.Epoch != epoch {
@@ -180,7 +178,7 @@ func (c *Controller) heartbeat(request *kmsg.BrokerHeartbeatRequest, response *k
 	if measured != nil {
 		s.disk = measured
 	}
-	c.takeReports(b.ID, s, reports) // before the broker is unfenced, and can be elected
+	c.takeReports(b.ID, s, reports) // must happen before unfencing, which lets the broker be elected
 	if request.WantShutdown {
 		response.IsCaughtUp = true
 		response.ShouldShutdown = c.shutDown(b, s, request.CurrentMetadataOffset)
@@ -204,8 +202,9 @@ func (c *Controller) heartbeat(request *kmsg.BrokerHeartbeatRequest, response *k
 	return nil
 }
 
-// shutDown reports whether a broker that is stopping may stop. Its first heartbeat that asks for
-// this moves its leaders to other brokers. It may stop when it has applied that, or is fenced.
+// shutDown advances a controlled shutdown and reports whether the broker may now exit. The first call hands
+// leadership of its partitions to other brokers. The broker may exit once it has applied that change, or once it is
+// fenced.
 func (c *Controller) shutDown(b *metadata.Broker, s *session, offset int64) bool {
 	if !b.Fenced && !b.ControlledShutdown {
 		c.propose([]metadata.Change{&metadata.BrokerFenceChange{ID: b.ID, Epoch: b.Epoch, ControlledShutdown: true}})
@@ -214,7 +213,7 @@ func (c *Controller) shutDown(b *metadata.Broker, s *session, offset int64) bool
 		return false
 	}
 	if b.ControlledShutdown && s.shutdown < 0 && c.settled == c.proposed {
-		s.shutdown = c.image.Offset() // an earlier controller moved its leaders
+		s.shutdown = c.image.Offset() // a previous controller already moved leadership off the broker
 	}
 	handoverUnseen := b.ControlledShutdown && (s.shutdown < 0 || offset < s.shutdown)
 	if !b.Fenced && handoverUnseen {
@@ -227,8 +226,8 @@ func (c *Controller) shutDown(b *metadata.Broker, s *session, offset int64) bool
 	return true
 }
 
-// unregisterBroker removes a broker from the cluster, and from the in-sync replicas: a broker
-// that registers later with the same id may have other logs.
+// unregisterBroker removes a broker from the cluster. It also removes the broker from every ISR, because a broker
+// that later registers with the same ID may have different logs.
 func (c *Controller) unregisterBroker(request *kmsg.UnregisterBrokerRequest, _ *kmsg.UnregisterBrokerResponse) *kerr.Error {
 	id := request.BrokerID
 	if _, known := c.image.Broker(id); !known {
@@ -237,7 +236,7 @@ func (c *Controller) unregisterBroker(request *kmsg.UnregisterBrokerRequest, _ *
 	delete(c.sessions, id)
 	changes := []metadata.Change{&metadata.BrokerRemovedChange{ID: id}}
 	if _, cordoned := c.image.BrokerConfig(id)[metadata.CordonedLogDirs]; cordoned {
-		// An operator cordoned the broker to remove it. A new broker with its id is to get replicas.
+		// The broker was cordoned for its removal. Lift the cordon, so that a new broker with this ID can receive replicas.
 		changes = append(changes, &metadata.ConfigChange{Resource: metadata.BrokerResource, Name: strconv.Itoa(int(id)), Key: metadata.CordonedLogDirs})
 	}
 	c.propose(changes)

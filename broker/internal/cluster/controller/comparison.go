@@ -12,47 +12,47 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// Elections among replicas that have crashed. KIP-966 calls this unclean recovery.
+// This file elects a leader when all candidates have crashed. KIP-966 calls this unclean recovery.
 //
 // # The problem
 //
-// The power of three nodes fails, and a repair of the file system empties the last segment of one of them. That
-// node sees a valid, empty log. If it led, the other two would truncate their logs to match. A node cannot always
-// know what it has lost, so after a crash it never leads on its own word. But all replicas may have crashed, and
-// one of them has to lead.
+// Three nodes lose power, and on one of them a file system repair empties the last segment. That node sees a valid,
+// empty log. If it became leader, the other two would truncate their logs to match. A node can't always tell what it
+// has lost, so after a crash it may not lead until its log has been compared with the other replicas.
 //
 // # Outline
 //
-//  1. A broker that registers after a crash leaves the in-sync and the eligible replicas of all its partitions. If
-//     it was one of them, the controller keeps it in LastKnownELR. It is also listed as Doubtful if it did not sync
-//     before it acknowledged, or if its first heartbeat reports that it has found damage in the log.
-//  2. If an in-sync or eligible replica is active, that one leads. The crashed replicas follow it, and copy what
-//     they lack. This is the usual case after the crash of one node.
-//  3. Otherwise the partition has no leader. Brokers report the ends of their logs of such partitions in each
-//     heartbeat. When all replicas that were in sync have reported, the controller elects the most complete log:
-//     the one with the newest leader epoch, and among those the longest.
-//  4. If some of them stay away for Config.RecoveryTimeout, the most complete of the others leads, provided that
-//     one of those was in sync and is not doubtful. This loses records only if they have all lost them without a
-//     trace. It counts as an unclean election, so that operators get an alert, and followers keep the records that
-//     they have to truncate.
-//  5. If all that are back are doubtful, the partition waits. An operator can ask for an unclean election, and
-//     unclean.leader.election.enable does so after the timeout.
+//  1. A broker that registers after a crash is removed from the ISR and the eligible leader replicas (ELR) of all its
+//     partitions, and is recorded in LastKnownELR instead. It is also marked Doubtful if it acknowledged records
+//     before syncing them, or if its first heartbeat reports damage in the log.
+//  2. If an in-sync or eligible replica is active, it becomes leader, and the crashed replicas catch up from it. This
+//     is the usual case when a single node crashes.
+//  3. Otherwise the partition has no leader, and each broker reports its log end offset in every heartbeat. Once all
+//     previously in-sync replicas have reported, the controller elects the most complete log: the one with the newest
+//     leader epoch, with ties broken by length.
+//  4. If some replicas are still absent after Config.RecoveryTimeout, the most complete of the reported logs wins,
+//     provided that at least one of them was in sync and is not doubtful. A record is lost only if it has vanished
+//     without a trace from all of these logs. The election still counts as unclean, so operators are alerted and
+//     followers save any records that they have to truncate.
+//  5. If every replica that has returned is doubtful, the partition stays offline until an operator requests an
+//     unclean election. With unclean.leader.election.enable, that happens automatically after the timeout.
 //
-// A partition with one replica has no other log to compare, so that replica leads at once.
+// If a partition has only one replica, there is nothing to compare, and that replica becomes leader immediately.
 //
 // # Invariants
 //
-//   - A report counts only in the leader epoch in which it was made. That epoch has no leader, so the log does not
+//   - A report is valid only for the leader epoch in which it was made. That epoch has no leader, so the log can't
 //     change.
-//   - Reports belong to the session of their broker. A restart, which can shorten logs, drops them. A new controller
-//     gets them again with the next heartbeats, and begins the timeout again.
+//   - Reports are stored in the broker's session, so a restart, which can shorten logs, discards them. A new
+//     controller collects them from the next heartbeats and restarts the timeout.
 //
 // # Rejected design
 //
-// A broker that syncs and finds no trace of damage once counted as complete, so that it could lead without
-// waiting for the others. Twice a kind of damage that left no trace then shortened the intact replicas.
+// It is tempting to let a broker lead right away if it syncs its writes and finds no damage. We tried that, and twice
+// ran into damage that left no trace and caused the intact replicas to be truncated.
 
-// LogReport describes a log that is doubtful, or whose partition has no leader.
+// LogReport describes a broker's log to the controller. A broker sends one if the log may have lost records, or if
+// the partition has no leader.
 type LogReport struct {
 	Topic     metadata.UUID
 	Partition int32
@@ -61,11 +61,11 @@ type LogReport struct {
 	LastEpoch   int32 // newest leader epoch in the log, or -1
 	End         int64 // the log is durable up to this offset
 	Committed   int64 // the broker knows that the records below this offset were committed
-	Doubtful    bool  // the broker has found that it may lack records, and has not reported that before
-	Damaged     bool  // it has had records up to End, but cannot be read or lead without a repair
+	Doubtful    bool  // the log may be missing records, and the controller hasn't been told yet
+	Damaged     bool  // the log once reached End, but must be repaired before it can be read or lead
 }
 
-// logReportsTag is the tagged field of a heartbeat with the reports. Kafka's numbers start at 0.
+// logReportsTag identifies the tagged heartbeat field that holds the reports. It is far above Kafka's own tags.
 const logReportsTag = 10_000
 
 // SetLogReports adds reports to a heartbeat.
@@ -80,7 +80,7 @@ func SetLogReports(request *kmsg.BrokerHeartbeatRequest, reports []LogReport) {
 	request.UnknownTags.Set(logReportsTag, data)
 }
 
-// logReports is the inverse of SetLogReports.
+// logReports decodes the reports in a heartbeat.
 func logReports(request *kmsg.BrokerHeartbeatRequest) (reports []LogReport, refusal *kerr.Error) {
 	request.UnknownTags.Each(func(tag uint32, data []byte) {
 		if tag != logReportsTag {
@@ -94,14 +94,14 @@ func logReports(request *kmsg.BrokerHeartbeatRequest) (reports []LogReport, refu
 	return reports, refusal
 }
 
-// reported is a report in the session of its broker.
+// reported is a LogReport as stored in the broker's session.
 type reported struct {
 	LogReport
-	since time.Time // when the broker first made it in this leader epoch
-	stuck bool      // operators were told that the election waits
+	since time.Time // when the report first arrived in this leader epoch
+	stuck bool      // an ElectionsStuck notice has been issued
 }
 
-// partitionOf returns the partition of a report, or nil if the broker has no replica of it.
+// partitionOf returns the partition that r describes, or nil if the broker is not one of its replicas.
 func (c *Controller) partitionOf(broker int32, r *LogReport) (*metadata.Topic, *metadata.Partition) {
 	t, known := c.image.TopicByID(r.Topic)
 	if !known || r.Partition < 0 || int(r.Partition) >= len(t.Partitions) || !slices.Contains(t.Partitions[r.Partition].Replicas, broker) {
@@ -110,7 +110,7 @@ func (c *Controller) partitionOf(broker int32, r *LogReport) (*metadata.Topic, *
 	return t, &t.Partitions[r.Partition]
 }
 
-// takeReports stores the reports of a heartbeat, and makes the doubtful replicas ineligible.
+// takeReports stores a heartbeat's reports. Replicas that may have lost records become ineligible to lead.
 func (c *Controller) takeReports(broker int32, s *session, reports []LogReport) {
 	before := s.logs
 	s.logs = make(map[partitionID]reported, len(reports))
@@ -136,7 +136,7 @@ func (c *Controller) takeReports(broker int32, s *session, reports []LogReport) 
 	c.propose(changes)
 }
 
-// compareLogs elects leaders for the partitions in the reports of a broker that have none.
+// compareLogs tries to elect a leader for each leaderless partition in a broker's reports.
 func (c *Controller) compareLogs(broker int32, s *session, reports []LogReport) {
 	var changes []metadata.Change
 	var stuck ElectionsStuck
@@ -160,7 +160,7 @@ func (c *Controller) compareLogs(broker int32, s *session, reports []LogReport) 
 		case len(logs) == 0:
 			continue
 		case w.heard > 0 && len(w.absent) == 0 && enoughEvidence:
-			// After a recovery of the quorum, the lost replicas no longer count as absent witnesses.
+			// A quorum recovery drops the lost replicas, so w.absent is empty even though they never reported.
 			justRecovered := p.LeaderEpoch == c.image.Generation().FirstEpoch
 			onlyDoubtfulSurvivors := justRecovered && w.sound == 0
 			e.mayLose = logs[e.mostComplete].End < w.committed || onlyDoubtfulSurvivors
@@ -190,8 +190,8 @@ func (c *Controller) compareLogs(broker int32, s *session, reports []LogReport) 
 	c.propose(changes)
 }
 
-// noteUncleanElections tells operators of the changes that elect a leader that may lack committed records. Call it
-// before the changes are applied.
+// noteUncleanElections issues a notice if any of the changes elects a leader that may be missing committed records.
+// Call it before applying the changes.
 func (c *Controller) noteUncleanElections(changes []metadata.Change) {
 	var elections UncleanElections
 	for _, change := range changes {
@@ -208,7 +208,7 @@ func (c *Controller) noteUncleanElections(changes []metadata.Change) {
 	}
 }
 
-// reportedLogs returns the valid reports of the active replicas of a partition without a leader.
+// reportedLogs returns the up-to-date reports from a leaderless partition's active replicas, keyed by broker ID.
 func (c *Controller) reportedLogs(topic metadata.UUID, p *metadata.Partition) map[int32]LogReport {
 	logs := map[int32]LogReport{}
 	for _, id := range p.Replicas {
@@ -221,16 +221,16 @@ func (c *Controller) reportedLogs(topic metadata.UUID, p *metadata.Partition) ma
 	return logs
 }
 
-// witnesses describes the replicas of a partition without a leader that were in sync. Each of them had all
-// committed records.
+// witnesses summarizes the replicas that were in sync when a partition lost its leader. At that time, each of them
+// held all committed records.
 type witnesses struct {
-	heard  int     // they have reported their logs
-	sound  int     // they have reported logs of which no loss is known
-	absent []int32 // they have not reported, and their brokers are still members of the cluster
-	// othersAbsent is the number of absent replicas that were not in sync. They matter only if a single
-	// witness has lost more records than they lacked.
+	heard  int     // how many have reported their logs
+	sound  int     // how many have reported a log with no known loss
+	absent []int32 // brokers that are still registered but haven't reported
+	// othersAbsent counts the out-of-sync replicas that haven't reported. They matter only if the sole witness has lost
+	// so many records that it is now behind them.
 	othersAbsent int
-	committed    int64 // one of them knows that the records below this offset were committed
+	committed    int64 // highest offset that any witness knows to be committed
 }
 
 func (c *Controller) witnessesOf(p *metadata.Partition, logs map[int32]LogReport) (w witnesses) {
@@ -256,14 +256,14 @@ func (c *Controller) witnessesOf(p *metadata.Partition, logs map[int32]LogReport
 	return w
 }
 
-// mostComplete returns the replica with the most complete of the logs, or -1 if there are none.
+// mostComplete returns the replica with the most complete log, or -1 if there is no candidate.
 //
-// The replicas that were in sync are compared first. A newer epoch does not prove that another replica is better:
-// it may have led briefly, and a later leader may have committed older records that it never got. So such a
-// replica wins only if the best log is a part of its own, or lacks records that it knows to be committed.
+// Replicas that were in sync take precedence. An out-of-sync replica isn't better just because it has a newer epoch:
+// it may have led briefly, after which another leader committed older records that it never received. It wins only if
+// the best in-sync log is a prefix of its own, or is missing records that it knows were committed.
 //
-// A damaged log wins only if it may be the last copy of committed records. Its partition then stays offline until
-// an operator repairs it. If another replica led, the damaged log would be emptied.
+// A damaged log wins only if it may hold the last copy of committed records, because electing another replica would
+// empty it. The partition then stays offline until an operator repairs the log.
 func mostComplete(p *metadata.Partition, logs map[int32]LogReport) int32 {
 	best := int32(-1)
 	for _, id := range p.LastKnownELR {
@@ -290,7 +290,7 @@ func mostComplete(p *metadata.Partition, logs map[int32]LogReport) int32 {
 		if !heard || !r.Damaged {
 			continue
 		}
-		// Damage can hide the newest epoch of a log, so it is ahead if either number is larger.
+		// Damage can hide a log's newest epoch, so a damaged log counts as ahead if either its epoch or its end is higher.
 		b := logs[best]
 		hasMissingCommits := b.End < min(r.Committed, r.End)
 		ahead := r.LastEpoch > b.LastEpoch || r.End > b.End
@@ -302,8 +302,8 @@ func mostComplete(p *metadata.Partition, logs map[int32]LogReport) int32 {
 	return best
 }
 
-// ahead reports whether a log has a newer leader epoch than another one, or the same epoch and more records. A log
-// without records has no epoch, but may have reached any offset before retention emptied it.
+// ahead reports whether r has a newer leader epoch than other, or the same epoch and a higher end offset. If either
+// log is empty, end offsets are compared first: a log that retention has emptied has no epoch, but may be up to date.
 func (r LogReport) ahead(other LogReport) bool {
 	byEpoch, byEnd := cmp.Compare(r.LastEpoch, other.LastEpoch), cmp.Compare(r.End, other.End)
 	if r.LastEpoch < 0 || other.LastEpoch < 0 {

@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// A group need not exist to get a configuration, and every node keeps all of them in memory. These limits
-// keep that below about 100 MiB.
+// Clients can configure groups that don't exist, and every node keeps all group configurations in memory. These
+// limits cap that memory at about 100 MiB.
 const (
 	maxConfiguredGroups  = 25_000
 	maxConfiguredGroupID = 1024
@@ -24,8 +24,7 @@ type configTarget struct {
 	was      map[string]string
 }
 
-// target returns a resource with its current configuration. A broker without a name stands for all
-// brokers.
+// target looks up a resource and its current configuration. An empty broker name means all brokers.
 func (c *Controller) target(kind kmsg.ConfigResourceType, name string, count int) (configTarget, *kerr.Error) {
 	if count > 1 {
 		return configTarget{}, wire.Errorf(kerr.InvalidRequest, "Each resource must appear at most once.")
@@ -42,7 +41,7 @@ func (c *Controller) target(kind kmsg.ConfigResourceType, name string, count int
 		case name == "":
 			return configTarget{}, wire.Errorf(kerr.InvalidRequest, "Default group resources are not allowed.")
 		case len(name) > maxConfiguredGroupID:
-			return configTarget{}, wire.Errorf(kerr.InvalidRequest, "The id of a group with a configuration can have at most %d bytes.", maxConfiguredGroupID)
+			return configTarget{}, wire.Errorf(kerr.InvalidRequest, "Only groups whose ID is at most %d bytes long can be configured.", maxConfiguredGroupID)
 		}
 		return configTarget{metadata.GroupResource, name, c.image.GroupConfig(name)}, nil
 	case kmsg.ConfigResourceTypeBroker:
@@ -63,8 +62,8 @@ func (c *Controller) target(kind kmsg.ConfigResourceType, name string, count int
 	return configTarget{}, wire.Errorf(kerr.InvalidRequest, "Configurations of resource type %d are not supported by this version.", kind)
 }
 
-// key returns whether a configuration is a list, and its default. It fails if the target does not
-// have the configuration or it cannot be changed.
+// key returns whether the named setting is a list, and its default value. It fails if the setting is unknown or can't
+// be changed for this target.
 func (t *configTarget) key(name string) (list bool, otherwise string, err *kerr.Error) {
 	if t.resource != metadata.BrokerResource {
 		key, ok := t.resource.LookupKey(name)
@@ -83,7 +82,7 @@ func (t *configTarget) key(name string) (list bool, otherwise string, err *kerr.
 	return key.Type == metadata.ListConfig, key.Default, nil
 }
 
-// normalizeTargetConfig checks the whole new configuration of the target, and returns it as it is to be stored.
+// normalizeTargetConfig validates the target's complete new configuration and returns it in canonical form.
 func (c *Controller) normalizeTargetConfig(t *configTarget, next map[string]string) (map[string]string, *kerr.Error) {
 	switch t.resource {
 	case metadata.TopicResource:
@@ -117,10 +116,8 @@ func (c *Controller) normalizeTargetConfig(t *configTarget, next map[string]stri
 	return normal, nil
 }
 
-// proposeConfigs proposes changes of configurations, and in the same entry the changes of
-// partitions that follow from them. With another min.insync.replicas, no replica stays eligible,
-// because the high watermark may advance without it. Enabling unclean elections can give partitions
-// a leader.
+// proposeConfigs proposes configuration changes, along with the partition changes that they cause, in one entry. For
+// example, enabling unclean elections can give an offline partition a leader.
 func (c *Controller) proposeConfigs(changes []metadata.Change) {
 	var topics []*metadata.Topic
 	seen := map[string]bool{}

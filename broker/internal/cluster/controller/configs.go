@@ -12,10 +12,10 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// maxConfigBytes bounds the value of a configuration.
+// maxConfigBytes is the maximum size of a setting's value.
 const maxConfigBytes = 64 << 10
 
-// normalizeConfig checks the whole configuration of a topic, and returns it as it is to be stored.
+// normalizeConfig validates a topic's complete configuration and returns it in canonical form.
 func (c *Controller) normalizeConfig(config map[string]string) (map[string]string, *kerr.Error) {
 	if err := checkSizes(config); err != nil {
 		return nil, err
@@ -30,7 +30,7 @@ func (c *Controller) normalizeConfig(config map[string]string) (map[string]strin
 func checkSizes(config map[string]string) *kerr.Error {
 	for _, name := range metadata.ConfigNames(config) {
 		if size := len(config[name]); size > maxConfigBytes {
-			return wire.Errorf(kerr.InvalidConfig, "The value of %.100s has %d bytes, at most %d are allowed.", name, size, maxConfigBytes)
+			return wire.Errorf(kerr.InvalidConfig, "The value of %.100s is %d bytes long, but at most %d are allowed.", name, size, maxConfigBytes)
 		}
 	}
 	return nil
@@ -44,7 +44,7 @@ func invalidConfig(err error) *kerr.Error {
 	return wire.Errorf(kerr.InvalidConfig, "%s", strings.Replace(err.Error(), metadata.ErrConfig.Error()+": ", "", 1))
 }
 
-// noteConfigsWithoutEffect reports the changes that ask for something that the brokers will not do.
+// noteConfigsWithoutEffect issues a notice for each change that gives an ignored setting a non-default value.
 func (c *Controller) noteConfigsWithoutEffect(changes []metadata.Change) {
 	for _, change := range changes {
 		if set, ok := change.(*metadata.ConfigChange); ok && set.Value != nil {
@@ -61,7 +61,7 @@ type configEdit struct {
 	counts    map[configResource]int
 	left      *budget
 	changes   []metadata.Change
-	newGroups int // that get their first configuration
+	newGroups int // groups that are being configured for the first time
 }
 
 type configResource struct {
@@ -69,7 +69,7 @@ type configResource struct {
 	name string
 }
 
-// change replaces the configuration of a resource by the one that next returns.
+// change replaces a resource's configuration with the result of next.
 func (e *configEdit) change(r configResource, next func(*configTarget) (map[string]string, *kerr.Error)) *kerr.Error {
 	t, err := e.c.target(r.kind, r.name, e.counts[r])
 	if err != nil {
@@ -96,7 +96,7 @@ func (e *configEdit) change(r configResource, next func(*configTarget) (map[stri
 	}
 	newGroup := t.resource == metadata.GroupResource && len(t.was) == 0 && len(config) > 0
 	if newGroup && e.c.image.ConfiguredGroupCount()+e.newGroups >= maxConfiguredGroups {
-		return wire.Errorf(kerr.PolicyViolation, "At most %d groups can have a configuration. Remove those of groups that are no longer used.", maxConfiguredGroups)
+		return wire.Errorf(kerr.PolicyViolation, "At most %d groups can have a configuration. Remove the configurations of unused groups.", maxConfiguredGroups)
 	}
 	if err := e.left.take(changes); err != nil {
 		return err
@@ -150,7 +150,7 @@ func (c *Controller) alterConfigs(request *kmsg.AlterConfigsRequest, response *k
 	return nil
 }
 
-// alter returns the configuration of the target after the operations.
+// alter returns a copy of the target's configuration with ops applied.
 func (t *configTarget) alter(ops []kmsg.IncrementalAlterConfigsRequestResourceConfig) (map[string]string, *kerr.Error) {
 	next := maps.Clone(t.was)
 	if next == nil {

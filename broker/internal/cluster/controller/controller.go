@@ -17,11 +17,11 @@ type Config struct {
 	NodeID      int32
 	Partitions  int32         // for topics created with -1 partitions (num.partitions)
 	Replication int16         // default.replication.factor, or 0 if it is unset
-	Session     time.Duration // a broker that sends no heartbeat for so long is fenced
+	Session     time.Duration // a broker is fenced after this long without a heartbeat
 	// RecoveryTimeout is how long an election after a crash waits for absent replicas, see comparison.go.
 	RecoveryTimeout time.Duration
 	NewTopicID      func() (metadata.UUID, error)
-	TopicDefaults   map[string]string // defaults by the names of topic configurations
+	TopicDefaults   map[string]string // keyed by topic setting name
 	Groups          metadata.GroupRules
 	Imbalance       Imbalance
 	Spread          Spread
@@ -44,12 +44,11 @@ type Imbalance struct {
 	Percent int32         // allowed share of partitions whose preferred replica does not lead (leader.imbalance.per.broker.percentage)
 }
 
-// producerIDBlock is the number of producer ids that a broker gets at once, as in Kafka.
+// producerIDBlock is the number of producer IDs allocated to a broker at a time, as in Kafka.
 const producerIDBlock = 1000
 
-// maxChanges bounds a proposal, so that it fits into an entry of the metadata log. The changes of
-// one request are always fewer, so they are atomic. Changes to the partitions of a broker may need
-// several proposals.
+// maxChanges limits the size of a proposal so that it fits in one metadata log entry. A single request stays below
+// the limit, so it is applied atomically. Updating all of a broker's partitions may take several proposals.
 const maxChanges = 20_000
 
 // Controller is the active or standby controller of this node. It is not safe for
@@ -64,17 +63,17 @@ type Controller struct {
 	settled   uint64          // id of the last proposal that was committed or has failed
 	waiting   []waiting       // sorted by proposal
 	sessions  map[int32]*session
-	balanced  time.Time // time of the last check of the leaders
+	balanced  time.Time // when leader balance was last checked
 	spread    spreading
 	healing   healing
-	now       time.Time // of the current or last step
-	// topic defaults for the image defaultsOf, see topicDefaults
+	now       time.Time // time of the most recent step
+	// defaults caches the result of topicDefaults. defaultsOf is the image it was computed from.
 	defaults   map[string]string
 	defaultsOf *metadata.Image
 	out        *Effects
 }
 
-// waiting is what happens when a proposal is committed: a request is answered, or commit is called.
+// waiting is an action deferred until a proposal commits: either answering a request or calling commit.
 type waiting struct {
 	proposal uint64
 	request  Request
@@ -82,15 +81,15 @@ type waiting struct {
 	commit   func(*metadata.Image)
 }
 
-// session is the liveness of a broker, as the active controller knows it.
+// session tracks a broker's liveness on the active controller.
 type session struct {
 	epoch      int64
 	deadline   time.Time
-	heard      bool                     // it has sent a heartbeat to this controller
+	heard      bool                     // this controller has heard from the broker
 	last       time.Time                // time of the last heartbeat
 	registered int64                    // metadata offset of the registration, -1 until it is committed
 	shutdown   int64                    // metadata offset of the controlled shutdown, -1 until it is committed
-	logs       map[partitionID]reported // of the last heartbeat
+	logs       map[partitionID]reported // reports from the last heartbeat
 	disk       *disk                    // nil until the broker has sent a measurement
 }
 
@@ -146,8 +145,8 @@ func (c *Controller) becameLeader(e BecameLeader) {
 	c.noteTooFewReplicas(c.image.Topics())
 }
 
-// begin proposes the first changes of a leadership, unless they are in the image already. Each
-// broker that is not fenced gets a new session, so that a new controller fences no live broker.
+// begin proposes a newly active controller's initial changes, skipping any that are already in the image. It also
+// starts a session for each unfenced broker, so that a failover doesn't fence live brokers.
 func (c *Controller) begin() {
 	for _, b := range c.image.Brokers() {
 		if !b.Fenced && c.sessions[b.ID] == nil {
@@ -167,7 +166,7 @@ func (c *Controller) begin() {
 	c.propose(c.settle())
 }
 
-// resigned refuses the requests that wait and drops the speculative image.
+// resigned rejects all pending requests and discards the speculative image.
 func (c *Controller) resigned() {
 	c.failWaiting()
 	c.active = false
@@ -192,13 +191,13 @@ func (c *Controller) fail(e Failed) {
 	}
 	c.image = e.Image
 	c.settled = c.proposed
-	// The registration of a broker may have failed. The broker tries again.
+	// Drop the sessions whose registration wasn't committed. Those brokers will register again.
 	for _, id := range slices.Sorted(maps.Keys(c.sessions)) {
 		if b, ok := c.image.Broker(id); !ok || b.Epoch != c.sessions[id].epoch {
 			delete(c.sessions, id)
 		}
 	}
-	c.begin() // its changes, or the fence of a broker, may have failed
+	c.begin() // the failed proposals may have included the initial changes or a broker's fencing
 }
 
 func (c *Controller) committed(e Committed) {
@@ -207,7 +206,7 @@ func (c *Controller) committed(e Committed) {
 	}
 	c.settled = max(c.settled, e.Proposal)
 	if c.settled == c.proposed {
-		c.image = e.Image // with the same content, so that the speculative copy can be freed
+		c.image = e.Image // the contents are equal, and switching frees the speculative copy
 	}
 	n := 0
 	for ; n < len(c.waiting) && c.waiting[n].proposal <= e.Proposal; n++ {
@@ -240,8 +239,8 @@ func (c *Controller) speculate(changes []metadata.Change) {
 	c.image = image
 }
 
-// afterCommit calls f with the image that contains everything that was proposed so far. It is
-// not called if that cannot be committed.
+// afterCommit calls f with the resulting image once all proposals so far are committed. If one of them fails, f is
+// never called.
 func (c *Controller) afterCommit(f func(*metadata.Image)) { c.whenCommitted(waiting{commit: f}) }
 
 func (c *Controller) whenCommitted(w waiting) {

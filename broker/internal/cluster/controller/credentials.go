@@ -12,12 +12,12 @@ import (
 // These limits keep the image and the entries of the metadata log small.
 const (
 	maxCredentials       = 50_000
-	maxCredentialChanges = 2_000 // of one request
+	maxCredentialChanges = 2_000 // per request
 	maxSaltBytes         = 128
 )
 
-// alterCredentials decides AlterUserScramCredentials (KIP-554). As in Kafka, a request can change only
-// one credential of each user.
+// alterCredentials handles AlterUserScramCredentials (KIP-554). As in Kafka, a request can change only one credential
+// per user.
 func (c *Controller) alterCredentials(request *kmsg.AlterUserSCRAMCredentialsRequest, response *kmsg.AlterUserSCRAMCredentialsResponse) *kerr.Error {
 	if len(request.Deletions)+len(request.Upsertions) > maxCredentialChanges {
 		return wire.Errorf(kerr.PolicyViolation, "Change at most %d credentials at once.", maxCredentialChanges)

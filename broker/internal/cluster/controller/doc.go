@@ -1,37 +1,35 @@
-// Package controller decides about topics, partitions, replicas, configurations and brokers. It
-// is pure: [Controller.Step] takes the time and an event, and returns the changes to commit and
-// the responses to send.
+// Package controller makes the cluster's decisions about topics, partitions, replicas, configurations and brokers. It
+// is a pure state machine: [Controller.Step] takes the time and an event, and returns the changes to commit and the
+// responses to send. The caller, known as the shell, does the I/O.
 //
 // # Adding an API
 //
-// Requests and responses are those of the Kafka protocol. The table apis has a row for each API.
-// To add one, write its decide function and its row. If clients or other nodes may use it, add a
-// row to the table of served APIs in package handler, too. That package also translates between
-// the versions of an API, so that decide functions see the highest one only.
+// Requests and responses are Kafka protocol messages. To add an API, write a function that handles it and add the
+// function to the apis table. If clients or other nodes may call the API, also add it to the table in package
+// handler. That package translates between API versions, so the controller only sees the highest one.
 //
 // # How a request is answered
 //
-// The active controller keeps a speculative image: the committed changes and those that it has
-// proposed. It decides each event against this image, so that a request sees the topics of the
-// request before, although they are not committed yet. The shell commits the proposals in order
-// and reports them with [Committed]. A response is sent when everything that was proposed before
-// it is committed. If a commit fails or the leadership ends, the controller refuses all requests
-// that wait with NOT_CONTROLLER and drops the speculative image.
+// The active controller keeps a speculative image of the metadata, which includes both committed and proposed
+// changes. It evaluates each event against this image, so a request sees a topic created by the previous request even
+// if that change isn't committed yet. The shell commits proposals in order and reports them with [Committed]. A
+// response is held back until all earlier proposals are committed. If a commit fails or the controller loses
+// leadership, it rejects all pending requests with NOT_CONTROLLER and discards the speculative image.
 //
-// # Liveness of brokers
+// # Broker liveness
 //
-// A broker registers with an incarnation id, which is new at each start, and gets an epoch. It is
-// fenced until it sends a heartbeat with a metadata offset that covers its registration, and again
-// when it sends no heartbeat for the length of a session. A fenced broker leads no partitions and
-// is removed from the in-sync replicas unless it is the last one. The sessions are kept in memory
-// by the active controller only, the fences are in the metadata log. A controller that was
-// suspended gives every broker a new session, because it may have missed heartbeats.
+// Each time a broker starts, it registers with a fresh incarnation ID and is assigned an epoch. It stays fenced until
+// a heartbeat shows that it has applied its own registration, and is fenced again if its session times out. A fenced
+// broker leads no partitions, and is removed from each ISR unless it is the last member.
+//
+// Fencing is recorded in the metadata log, but sessions exist only in the active controller's memory. A controller
+// that was suspended renews all sessions, because it may have missed heartbeats.
 //
 // # Who may lead
 //
-// partition_edit.go computes every change of a partition, and elects only replicas that have all
-// acknowledged records. comparison.go handles the case that all of these have crashed.
+// partition_edit.go computes every partition change, and elects only replicas that hold all acknowledged records.
+// comparison.go handles the case where all such replicas have crashed.
 //
-// Messages and error codes follow Apache Kafka's ReplicationControlManager and
-// ConfigurationControlManager (KIP-500, KIP-631).
+// Messages and error codes follow Apache Kafka's ReplicationControlManager and ConfigurationControlManager (KIP-500,
+// KIP-631).
 package controller

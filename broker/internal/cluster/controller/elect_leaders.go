@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// ElectLeaders (KIP-460): an operator makes the preferred replicas the leaders. An unclean election
-// makes a replica that is not in sync the leader if no other can, and may lose records.
+// This file handles ElectLeaders (KIP-460). A preferred election moves leadership back to a partition's first
+// replica. An unclean election lets an out-of-sync replica lead when no other replica can, and may lose records.
 
 // Types of elections.
 const (
@@ -94,8 +94,8 @@ func (c *Controller) electPartition(name string, id int32, kind int8) (metadata.
 	return change, nil
 }
 
-// balance makes preferred replicas the leaders again, for the brokers where they lead too few of
-// their partitions (leader.imbalance.per.broker.percentage).
+// balance moves leadership back to each broker that leads too few of the partitions for which it is the preferred
+// replica (leader.imbalance.per.broker.percentage).
 func (c *Controller) balance() []metadata.Change {
 	type share struct{ all, away int }
 	shares := map[int32]share{} // by preferred replica

@@ -8,21 +8,21 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// Event is an input of [Controller.Step]: one of the types of this file.
+// Event is an input to [Controller.Step]. All event types are defined in this file.
 type Event interface{ event() }
 
-// Request is a request of a client or a broker.
+// Request is a request from a client or a broker.
 type Request struct {
-	ID uint64 // of its Answer; unique among the requests that wait
-	// Body has the meaning of its highest version. The controller keeps it until it answers.
+	ID uint64 // echoed in the Answer; must be unique among pending requests
+	// Body is interpreted as the API's highest version. The controller retains it until the request is answered.
 	Body kmsg.Request
 }
 
 // BecameLeader reports that this node leads the metadata log and has applied everything that
 // earlier leaders committed.
 type BecameLeader struct {
-	Epoch     int32           // of this leadership
-	Image     *metadata.Image // as applied
+	Epoch     int32           // the epoch in which this node leads
+	Image     *metadata.Image // the metadata applied so far
 	ClusterID metadata.UUID   // used if the cluster has no id yet
 }
 
@@ -32,25 +32,25 @@ type Resigned struct{}
 // Committed reports that all proposals up to Proposal are committed and applied.
 type Committed struct {
 	Proposal uint64
-	// Image contains these proposals, and possibly later ones of this controller.
+	// Image includes these proposals, and possibly later ones from this controller.
 	Image *metadata.Image
 }
 
-// Failed reports that a proposal could not be committed and that no later one was tried. The
-// controller refuses all requests that wait.
+// Failed reports that a proposal couldn't be committed, and that no later proposal was attempted. The controller then
+// rejects all pending requests.
 type Failed struct {
-	Image *metadata.Image // as applied
+	Image *metadata.Image // the metadata applied so far
 }
 
 // Tick reports that time has passed. The shell sends one at [Controller.NextDeadline].
 type Tick struct{}
 
-// BrokerGone reports that nothing listens at the address of a broker, or that the broker could
-// not be reached for a long time, and that no message came from it after Since. The controller
-// fences the broker at once unless it has registered again or sent a heartbeat.
+// BrokerGone reports that a broker appears to be dead: it refuses connections or has long been unreachable, and it
+// has sent nothing after the time in Since. The controller fences it immediately, unless it has registered again or
+// sent a heartbeat in the meantime.
 type BrokerGone struct {
 	Broker      int32
-	BrokerEpoch int64 // of the registration that could not be reached
+	BrokerEpoch int64 // the broker's epoch when it was probed
 	Since       time.Time
 }
 
@@ -79,9 +79,9 @@ type Proposal struct {
 type Answer struct {
 	ID       uint64
 	Response kmsg.Response
-	// Confirm reports that no commit proves that this node still leads. After a suspension the
-	// controller may not know that another node has taken over, and the response may be outdated.
-	// The shell sends it after the quorum has confirmed the leadership.
+	// Confirm tells the shell to hold the response until the quorum confirms that this node is still the leader. It is
+	// set if the request committed nothing. A controller that was suspended may not know that it has been replaced, so
+	// its response could be stale.
 	Confirm bool
 }
 
@@ -93,7 +93,7 @@ type (
 	BrokerHoldsNothing struct{ Broker int32 }
 	// RebalanceBegun reports that the controller has started to move replicas, see [Spread].
 	RebalanceBegun struct {
-		Partitions int // whose replicas or their order change
+		Partitions int // partitions whose replica list will change
 		Copies     int // replicas that are copied
 	}
 	// RebalanceEnded reports that the controller has moved all replicas.
@@ -115,17 +115,16 @@ type (
 		Broker     int32
 		Partitions []metadata.TopicPartition
 	}
-	// LogsCompared reports that partitions without an eligible replica got the most complete one as their leader.
+	// LogsCompared reports that partitions had no eligible replica, so the replica with the most complete log was elected.
 	LogsCompared struct{ Partitions int }
-	// UncleanElections reports that partitions got leaders that may lack committed records.
+	// UncleanElections reports partitions whose new leader may be missing committed records.
 	UncleanElections struct{ Partitions []metadata.TopicPartition }
 	// ElectionsStuck reports that partitions have no leader until absent brokers return or an operator decides.
 	ElectionsStuck struct {
 		Partitions []metadata.TopicPartition
 		Absent     []int32
 	}
-	// ConfigWithoutEffect reports that a client has given a configuration of Kafka that Leat ignores
-	// a value other than its default.
+	// ConfigWithoutEffect reports that a client has set a non-default value for a Kafka setting that Leat ignores.
 	ConfigWithoutEffect struct {
 		Resource          metadata.Resource
 		Name, Key, Reason string

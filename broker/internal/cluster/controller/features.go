@@ -21,7 +21,7 @@ func newClusterFeatures() []metadata.Change {
 	return changes
 }
 
-// supportsAll reports whether a program that supports these ranges can join the cluster.
+// supportsAll reports whether ranges cover all of the cluster's feature levels, as they must for a broker to join.
 func supportsAll(ranges []metadata.FeatureRange, image *metadata.Image) bool {
 	for _, name := range image.FeatureNames() {
 		if !supports(ranges, name, image.FeatureLevel(name)) {
@@ -95,8 +95,8 @@ func (c *Controller) checkFeature(u *kmsg.UpdateFeaturesRequestFeatureUpdate) *k
 	return nil
 }
 
-// leaveLevel returns the changes that the new level of a feature requires: they remove what a lower
-// level cannot express. They are committed together with the new level.
+// leaveLevel returns the changes needed to move a feature to the given level. They remove any state that the level
+// can't represent, and are committed together with it.
 func (c *Controller) leaveLevel(name string, level int16) []metadata.Change {
 	var changes []metadata.Change
 	if name == metadata.ELRFeature && level == 0 {

@@ -10,12 +10,12 @@ type TooFewReplicas struct {
 
 func (TooFewReplicas) notice() {}
 
-// defaultReplicationFactor returns the number of replicas for topics that are created without one.
+// defaultReplicationFactor returns the replication factor for new topics that don't specify one.
 func (c *Controller) defaultReplicationFactor() int {
 	return int(c.image.DefaultReplicationFactor(c.cfg.Replication))
 }
 
-// noteTooFewReplicas reports those of the topics that have fewer replicas than the default.
+// noteTooFewReplicas issues a notice if any of the topics has fewer replicas than the default.
 func (c *Controller) noteTooFewReplicas(topics []*metadata.Topic) {
 	notice := TooFewReplicas{Default: c.defaultReplicationFactor()}
 	for _, t := range topics {

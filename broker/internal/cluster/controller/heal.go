@@ -36,7 +36,7 @@ type healing struct {
 type absence struct {
 	since    time.Time
 	spedUp   bool     // see speedUpMoves
-	obstacle Obstacle // the last one that was reported, if any
+	obstacle Obstacle // the most recently reported obstacle, if any
 }
 
 // Obstacle says why the controller can't heal a broker's partitions, and what an operator can do about it.
@@ -124,9 +124,9 @@ func moveWaitsFor(p *metadata.Partition, broker int32) bool {
 	return slices.Contains(p.Adding, broker) || slices.Equal(behind, []int32{broker})
 }
 
-// speedUpMoves raises the throttles of a dead broker's moving partitions to the healing rate. They may come from a slow
-// drain that began while the broker was alive, and healing has to wait for them. It does so once per absence, so that
-// an operator can still slow the moves down afterward.
+// speedUpMoves raises the throttle on a dead broker's ongoing moves to the healing rate. Otherwise a slow drain that
+// began while the broker was alive would hold up healing. The throttle is raised only once per absence, so an
+// operator can lower it again.
 func (c *Controller) speedUpMoves(dead int32) {
 	a := c.healing.away[dead]
 	if a.spedUp {

@@ -6,19 +6,19 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// Changes of partitions when brokers are fenced, unfenced or removed. The change of the broker
-// comes first.
+// This file updates partitions when a broker is fenced, unfenced or removed. The change to the broker is always
+// proposed before the changes to its partitions.
 
 func (c *Controller) fence(b *metadata.Broker) {
 	c.propose([]metadata.Change{&metadata.BrokerFenceChange{ID: b.ID, Epoch: b.Epoch, Fenced: true, ControlledShutdown: b.ControlledShutdown}})
 	c.propose(c.deactivate(b.ID, logsKept))
 }
 
-// editPartitions changes the partitions that want selects. change sets what is different in the
-// next state of a partition; nil leaves that to [partitionEdit.finish].
+// editPartitions calls change on each partition selected by want, and returns the resulting metadata changes. If
+// change is nil, only the rules in [partitionEdit.finish] are applied.
 func (c *Controller) editPartitions(want func(*metadata.Partition) bool, change func(*partitionEdit)) []metadata.Change {
 	var changes []metadata.Change
-	var rules partitionRules // of topic
+	var rules partitionRules // cached for the current topic
 	var topic *metadata.Topic
 	for t, p := range c.image.Partitions() {
 		if !want(p) {
@@ -39,8 +39,8 @@ func (c *Controller) editPartitions(want func(*metadata.Partition) bool, change 
 	return changes
 }
 
-// deactivate removes a broker that is no longer active from leadership and from the in-sync
-// replicas. If its logs may have lost records, it is no longer eligible to lead, either.
+// deactivate removes an inactive broker from every ISR and moves leadership away from it. If its logs may have lost
+// records, it also becomes ineligible to lead.
 func (c *Controller) deactivate(broker int32, left logs) []metadata.Change {
 	return c.editPartitions(func(p *metadata.Partition) bool {
 		if !slices.Contains(p.Replicas, broker) {
@@ -50,19 +50,18 @@ func (c *Controller) deactivate(broker int32, left logs) []metadata.Change {
 	}, func(e *partitionEdit) { e.remove(broker, left) })
 }
 
-// remembers reports whether a replica that is not in sync may be elected.
+// remembers reports whether an out-of-sync replica is still a candidate for election.
 func remembers(p *metadata.Partition, broker int32) bool {
 	return slices.Contains(p.ELR, broker) || slices.Contains(p.LastKnownELR, broker)
 }
 
-// activate elects leaders for the partitions that have none and a replica on the broker, which is
-// now active.
+// activate tries to elect leaders for the leaderless partitions of a broker that has just become active.
 func (c *Controller) activate(broker int32) []metadata.Change {
 	return c.editPartitions(func(p *metadata.Partition) bool { return p.Leader < 0 && slices.Contains(p.Replicas, broker) }, nil)
 }
 
-// settle adapts partitions to the state of their brokers when a controller becomes active. An
-// earlier controller may have stopped between the change of a broker and that of its partitions.
+// settle reconciles partitions with the state of their brokers when a controller becomes active. The previous
+// controller may have stopped after updating a broker but before updating its partitions.
 func (c *Controller) settle() []metadata.Change {
 	inactive := func(id int32) bool { return !c.image.Active(id) }
 	return c.editPartitions(func(p *metadata.Partition) bool {

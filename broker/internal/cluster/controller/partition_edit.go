@@ -8,22 +8,22 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// Every change of a partition is computed here, so that these rules always hold: the leader is
-// active and in sync, the in-sync replicas are replicas, and eligible leader replicas (KIP-966)
-// have all records below the high watermark although they are not in sync. LastKnownELR has the
-// replicas that would be eligible if they had not restarted after a crash (comparison.go).
+// Every partition change is computed in this file, which maintains these invariants:
 //
-// # Who was in sync at a crash
+//   - The leader is active and in the ISR.
+//   - The ISR is a subset of the replicas.
+//   - Eligible leader replicas (ELR, KIP-966) are not in the ISR, but hold every record below the high watermark.
+//   - LastKnownELR lists the replicas that would be eligible if they hadn't crashed (see comparison.go).
 //
-// Three brokers lose their power together, and the controller later removes them from the in-sync
-// replicas one after the other. With min.insync.replicas=1, the last one could have committed records
-// on its own in the meantime, as far as the controller knows. If that is the broker that never
-// returns, the partition is stuck, although the other two have everything.
+// # Why the leader confirms its ISR
 //
-// So a replica that the controller removes stays in ELR or LastKnownELR, and a leader commits nothing
-// while these lists have members. The leader confirms its in-sync replicas with AlterPartition, which
-// empties the lists if enough replicas are in sync. A dead leader confirms nothing. Kafka has no such
-// step. It adds one commit of the metadata log to a failover.
+// Suppose that three brokers lose power together, and the controller then removes them from the ISR one by one. With
+// min.insync.replicas=1, the controller would have to assume that the last broker committed records on its own in the
+// meantime. If that broker never returned, the partition would be stuck, even though the other two have every record.
+//
+// To avoid this, a replica that the controller removes stays in ELR or LastKnownELR, and the leader commits nothing
+// until both lists are empty. The leader clears them by confirming a large enough ISR with AlterPartition, which a
+// dead leader can't do. Kafka has no such step. It costs one extra metadata commit per failover.
 
 // election is a rule for choosing the leader.
 type election int
@@ -34,14 +34,14 @@ const (
 	unclean                   // like online, but any active replica can lead if no other can
 )
 
-// logs describes what is left of the logs of a broker.
+// logs describes how much of a broker's data has survived.
 type logs int
 
 const (
-	logsKept       logs = iota // all records that it had on disk
-	logsUnverified             // all records as far as it knows, but it has crashed
-	logsDoubtful               // it has found damage, or had acknowledged records without a sync
-	logsLost                   // nothing, the data directory is new
+	logsKept       logs = iota // everything that was on disk
+	logsUnverified             // no loss is known, but the broker crashed
+	logsDoubtful               // the broker found damage, or acknowledged records without syncing them
+	logsLost                   // nothing: the data directory is new
 )
 
 // partitionRules are the settings and the brokers that an edit depends on. They are the same for
@@ -90,16 +90,16 @@ type partitionEdit struct {
 	was   *metadata.Partition
 	next  *metadata.PartitionChange
 	elect election
-	// suspect is a broker that may have lost records, and logs what is left.
+	// suspect is a broker that may have lost records. The logs field says how much of its data has survived.
 	suspect int32
 	logs    logs
 	// resigned is a broker that must not become the leader, -1 for none.
 	resigned int32
 	// mostComplete is the replica that leads if none is eligible, -1 for none.
 	mostComplete int32
-	// mayLose reports whether a leader that was not eligible may lack records that an absent replica has.
+	// mayLose marks the election as unclean: the new leader may be missing records that an absent replica holds.
 	mayLose bool
-	// confirmed reports whether the leader has asked for the in-sync replicas of next.
+	// confirmed is true if the leader itself requested next.ISR.
 	confirmed bool
 }
 
@@ -141,8 +141,8 @@ func (e *partitionEdit) finish() *metadata.PartitionChange {
 	return n
 }
 
-// completeReassignment removes the replicas that leave, once all new ones are in sync and enough in-sync
-// replicas will remain.
+// completeReassignment drops the outgoing replicas, once all new replicas are in sync and the remaining ISR is large
+// enough.
 func (e *partitionEdit) completeReassignment() {
 	n := e.next
 	if !n.Moving() {
@@ -175,7 +175,7 @@ func (e *partitionEdit) inSyncToComplete() int {
 	return 1
 }
 
-// redundantCopies is the number of copies that survives the loss of a disk.
+// redundantCopies is the number of copies needed to survive the loss of a disk.
 const redundantCopies = 2
 
 // safeInSync returns how many in-sync replicas a partition needs in order to accept writes and, if its replication
@@ -184,9 +184,9 @@ func (r partitionRules) safeInSync(factor int) int {
 	return max(r.minInSync.Required(factor), min(redundantCopies, factor))
 }
 
-// followISR updates the eligible leader replicas after the in-sync replicas have changed. Replicas that
-// leave the in-sync replicas stay eligible, until the leader has confirmed at least min.insync.replicas
-// others. Only then does the high watermark advance without them.
+// followISR updates the eligible leader replicas after an ISR change. A replica that leaves the ISR stays eligible
+// until the leader confirms an ISR of at least min.insync.replicas, because the high watermark can't advance before
+// then.
 func (e *partitionEdit) followISR() {
 	n := e.next
 	commitsWithoutOthers := e.confirmed && len(n.ISR) >= e.rules.minInSync.Required(n.OriginalFactor())
@@ -210,7 +210,7 @@ func (e *partitionEdit) followISR() {
 	n.ELR = elr
 	n.LastKnownELR = lastKnown
 	if !e.rules.elr {
-		// the last replicas in sync stay so, because only they can lead again
+		// Without the ELR feature, only ISR members can be elected, so the last members must stay in the ISR.
 		n.ISR = elr
 		n.ELR = nil
 	}
@@ -259,7 +259,7 @@ func (e *partitionEdit) mayLead(id int32) bool {
 	return (eligible || mutant.Is(mutant.OutOfSyncElected)) && e.rules.active(id) && id != e.resigned
 }
 
-// lead makes the replica the leader. If it was not in sync, no other replica is in sync afterwards.
+// lead makes the replica the leader. If it wasn't in the ISR, it becomes the ISR's only member.
 func (e *partitionEdit) lead(id int32) {
 	n := e.next
 	n.Leader = id
@@ -274,7 +274,7 @@ func (e *partitionEdit) lead(id int32) {
 	}
 }
 
-// within returns those of all that are in some, in the order of all, or nil.
+// within returns the intersection of two lists, in the order of the first. It returns nil if they are disjoint.
 func within(all, some []int32) []int32 {
 	var ids []int32
 	for _, id := range all {

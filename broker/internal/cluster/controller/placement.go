@@ -39,7 +39,7 @@ func (c *Controller) place(start, count, replication int) ([][]int32, *kerr.Erro
 	return balance.Place(all, start, count, replication), nil
 }
 
-// ifCordoned returns text if count does not include all brokers.
+// ifCordoned returns text if any broker is cordoned, and "" otherwise. count is the number of uncordoned brokers.
 func (c *Controller) ifCordoned(count int, text string) string {
 	if count == len(c.image.Brokers()) {
 		return ""
@@ -47,9 +47,8 @@ func (c *Controller) ifCordoned(count int, text string) string {
 	return text
 }
 
-// checkAssignment checks the replicas that a client chose for a partition. has are its current
-// replicas. width is the replication factor of the other partitions of the topic, 0 for the first
-// one.
+// checkAssignment validates the replicas that a client chose for a partition. The has argument lists the partition's
+// current replicas. width is the required replication factor, or 0 to accept any.
 func (c *Controller) checkAssignment(partition int, replicas, has []int32, width int) *kerr.Error {
 	if len(replicas) == 0 {
 		return wire.Errorf(kerr.InvalidReplicaAssignment, "The manual partition assignment includes an empty replica list.")
@@ -83,9 +82,9 @@ func (c *Controller) checkAssignment(partition int, replicas, has []int32, width
 	return nil
 }
 
-// newPartition returns the change that creates a partition. Its active replicas are in sync, and
-// the first of them leads. If they are fewer than min.insync.replicas, nothing can be committed
-// without the others. So these are eligible, as if they had just left the in-sync replicas.
+// newPartition returns the change that creates a partition. The active replicas form the ISR, and the first of them
+// leads. If the ISR is smaller than min.insync.replicas, nothing can be committed yet. The inactive replicas then
+// can't miss any committed records, so they start out eligible to lead.
 func (c *Controller) newPartition(topic metadata.UUID, partition int, replicas []int32, rules partitionRules) *metadata.PartitionChange {
 	p := metadata.Partition{ID: int32(partition), Replicas: replicas}
 	// The same partition may have existed in metadata that was lost with a previous generation. If an old disk returns

@@ -50,7 +50,7 @@ func (c *Controller) alterQuotas(request *kmsg.AlterClientQuotasRequest, respons
 	return nil
 }
 
-// quotaChanges returns what an entry of a request changes.
+// quotaChanges returns the metadata changes for one entry in a request.
 func quotaChanges(quotas *metadata.Quotas, entry *kmsg.AlterClientQuotasRequestEntry) (entity metadata.QuotaEntity, changes []metadata.Change, err error) {
 	for _, part := range entry.Entity {
 		if err := entity.Add(part.Type, part.Name); err != nil {

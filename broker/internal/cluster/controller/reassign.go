@@ -55,7 +55,8 @@ func (c *Controller) alterReassignments(request *kmsg.AlterPartitionAssignmentsR
 	return nil
 }
 
-// reassign decides on one partition. The change is nil if the partition already has the replicas.
+// reassign handles the reassignment of one partition. It returns nil if the partition already has the requested
+// replicas.
 func (c *Controller) reassign(name string, asked *kmsg.AlterPartitionAssignmentsRequestTopicPartition, anyWidth bool, rate int64) (*metadata.PartitionChange, *kerr.Error) {
 	t, ok := c.image.Topic(name)
 	if !ok {
@@ -75,10 +76,12 @@ func (c *Controller) reassign(name string, asked *kmsg.AlterPartitionAssignments
 	if err := c.checkTarget(p, asked.Replicas, anyWidth); err != nil {
 		return nil, err
 	}
-	// Replicas that an earlier reassignment is adding still have to be added if they stay.
+	// Replicas that an unfinished reassignment is adding don't count as original. If the new target includes them, they
+	// stay in Adding.
 	original := withoutAll(p.Replicas, p.Adding)
 	removing := withoutAll(p.Replicas, asked.Replicas)
-	// If they don't stay and haven't caught up, they leave at once. Otherwise they would pass for original replicas.
+	// Drop half-copied replicas immediately if the new target omits them. In Removing, they would be mistaken for
+	// original replicas.
 	unfinished := withoutAll(p.Adding, slices.Concat(p.ISR, p.ELR, p.LastKnownELR))
 	removing = withoutAll(removing, unfinished)
 	slices.Sort(removing)
@@ -91,8 +94,8 @@ func (c *Controller) reassign(name string, asked *kmsg.AlterPartitionAssignments
 	return edit.finish(), nil
 }
 
-// cancel returns to the replicas from before the reassignment. If too few of them are in sync, new replicas that have
-// caught up take the places of those that are behind. A refusal would leave no way to end a move whose brokers are lost.
+// cancel restores the replicas from before the reassignment. If too few of them are in sync, new replicas that have
+// caught up replace the lagging ones. Refusing to cancel would leave no way to end a move whose brokers are lost.
 func cancel(p *metadata.Partition, edit *partitionEdit) (*metadata.PartitionChange, *kerr.Error) {
 	if !p.Moving() {
 		return nil, kerr.NoReassignmentInProgress
@@ -118,7 +121,7 @@ func cancel(p *metadata.Partition, edit *partitionEdit) (*metadata.PartitionChan
 	return edit.finish(), nil
 }
 
-// leastUseful chooses which of some replicas that aren't in sync to give up. It prefers a replica that lacks committed
+// leastUseful picks which of the given out-of-sync replicas to drop. It prefers a replica that is missing committed
 // records, and then one whose broker is down.
 func (e *partitionEdit) leastUseful(ids []int32) int32 {
 	if outdated := withoutAll(ids, slices.Concat(e.was.ELR, e.was.LastKnownELR)); len(outdated) > 0 {
@@ -144,8 +147,8 @@ func needsNewReplicas(p *metadata.Partition) bool {
 	return len(within(p.Adding, p.LastKnownELR)) > 0
 }
 
-// startMoves starts up to limit moves of the controller's own plan, and returns the rest of the plan. It skips
-// moves that the cluster's changes since the planning have made invalid.
+// startMoves starts up to limit moves from plan, and returns the rest. It skips moves that have become invalid since
+// the plan was made.
 func (c *Controller) startMoves(plan []balance.Move, limit int) (started []metadata.TopicPartition, rest []balance.Move) {
 	var changes []metadata.Change
 	for ; len(plan) > 0 && len(changes) < limit; plan = plan[1:] {

@@ -8,8 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// controllerRole is a feature in the registration of a broker that is also a controller.
-// Kafka's request has no field for the roles of a node.
+// controllerRole is a pseudo-feature that a broker registers if it is also a controller. Kafka's registration request
+// has no field for a node's roles.
 const controllerRole = "leat.controller"
 
 // RegistrationRequest returns the request that registers b. The controller decides its Epoch
@@ -37,7 +37,7 @@ func RegistrationRequest(b *metadata.Broker) *kmsg.BrokerRegistrationRequest {
 	return r
 }
 
-// registeredBroker is the inverse of RegistrationRequest.
+// registeredBroker returns the broker that a registration request describes.
 func registeredBroker(r *kmsg.BrokerRegistrationRequest) *metadata.Broker {
 	b := &metadata.Broker{ID: r.BrokerID, Incarnation: r.IncarnationID, Roles: []string{"broker"}}
 	if r.Rack != nil {
@@ -59,25 +59,26 @@ func registeredBroker(r *kmsg.BrokerRegistrationRequest) *metadata.Broker {
 	return b
 }
 
-// Shutdown is the way in which the last process of a broker has ended.
+// Shutdown describes how a broker's previous process ended.
 type Shutdown byte
 
 const (
-	CleanShutdown    Shutdown = iota // it has closed its logs
-	Crash                            // it has not, but it synced records before it acknowledged them
-	CrashWithoutSync                 // it has not, and it ran with flush=interval or flush=os
+	CleanShutdown    Shutdown = iota // closed its logs properly
+	Crash                            // crashed, but had synced every record that it acknowledged
+	CrashWithoutSync                 // crashed while running with flush=interval or flush=os
 )
 
-// shutdownTag is the tagged field of a registration with a Shutdown. Kafka's numbers start at 0.
+// shutdownTag identifies the tagged registration field that holds a Shutdown. It is far above Kafka's own tags.
 const shutdownTag = 10_000
 
-// SetShutdown tells the controller how the process with the previous broker epoch has ended. Kafka sends no
-// previous epoch after a crash. Leat needs it to replace the old registration without waiting for its session.
+// SetShutdown records in a registration how the broker's previous process ended. Kafka signals a crash by omitting
+// the previous epoch. Leat uses a separate field, because it needs that epoch to replace the old registration without
+// waiting for the session to expire.
 func SetShutdown(request *kmsg.BrokerRegistrationRequest, s Shutdown) {
 	request.UnknownTags.Set(shutdownTag, []byte{byte(s)})
 }
 
-// shutdownOf is the inverse of SetShutdown.
+// shutdownOf returns the Shutdown recorded in a registration.
 func shutdownOf(request *kmsg.BrokerRegistrationRequest) (s Shutdown) {
 	request.UnknownTags.Each(func(tag uint32, data []byte) {
 		if tag == shutdownTag && len(data) == 1 {

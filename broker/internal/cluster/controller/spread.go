@@ -13,20 +13,20 @@ import (
 
 // Spread configures when the controller moves replicas to balance the brokers.
 type Spread struct {
-	// Check is the interval of the checks, 0 for never.
+	// Check is the interval between checks. Zero disables them.
 	Check time.Duration
 	// Percent is the allowed difference between the brokers with the most and the fewest replicas,
 	// as a share of the average.
 	Percent int32
 }
 
-// spreadPause is the interval of the checks while a plan is carried out.
+// spreadPause is the interval between checks while a plan is in progress.
 const spreadPause = time.Second
 
-// spreading is the state of a plan.
+// spreading tracks the progress of automatic replica balancing.
 type spreading struct {
 	checked time.Time      // time of the last check
-	moves   []balance.Move // that remain
+	moves   []balance.Move // not started yet
 	running bool           // a plan is being carried out
 }
 
@@ -84,7 +84,7 @@ func (c *Controller) healthy() bool {
 	return true
 }
 
-// spreadPlan returns the replicas to move. There are none if the brokers differ only a little.
+// spreadPlan returns the moves that would balance the brokers, or nil if they are balanced well enough.
 func (c *Controller) spreadPlan() []balance.Move {
 	brokers, partitions, ok := c.survey()
 	if !ok {
@@ -104,12 +104,12 @@ func (c *Controller) spreadPlan() []balance.Move {
 	}
 	moves := balance.Rebalance(brokers, partitions)
 	if copies(moves) == 0 {
-		return nil // racks, full disks or cordoned brokers do not allow better places
+		return nil // racks, full disks or cordons rule out a better placement
 	}
 	return moves
 }
 
-// uneven reports whether a broker has too many replicas compared with one that can take some.
+// uneven reports whether the gap between the most loaded broker and the least loaded uncordoned broker is too large.
 func (c *Controller) uneven(brokers []balance.Broker, load map[int32]int, total int) bool {
 	most, fewest := 0, -1
 	for _, b := range brokers {
@@ -130,7 +130,7 @@ func copies(moves []balance.Move) int {
 	return count
 }
 
-// holdsNothing reports whether an active broker has no replicas although it could get some.
+// holdsNothing reports whether a broker has no replicas, even though partitions exist and it isn't cordoned.
 func (c *Controller) holdsNothing(broker int32) bool {
 	for _, p := range c.image.Partitions() {
 		if slices.Contains(p.Replicas, broker) {

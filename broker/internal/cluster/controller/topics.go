@@ -65,7 +65,7 @@ func (c *Controller) createTopics(request *kmsg.CreateTopicsRequest, response *k
 			setError(&result.ErrorCode, &result.ErrorMessage, err)
 		} else {
 			all = append(all, changes...)
-			c.speculate(changes) // the names of later topics of the request may collide with this one
+			c.speculate(changes) // so that later topics in the request are checked for name collisions with this one
 			topic, _ := c.image.Topic(t.Topic)
 			created = append(created, topic)
 		}
@@ -80,7 +80,7 @@ func (c *Controller) createTopics(request *kmsg.CreateTopicsRequest, response *k
 	return nil
 }
 
-// createTopic decides on one topic and fills in the result.
+// createTopic returns the changes that create one topic, and fills in result.
 func (c *Controller) createTopic(t *kmsg.CreateTopicsRequestTopic, repeated bool, result *kmsg.CreateTopicsResponseTopic) ([]metadata.Change, *kerr.Error) {
 	if err := c.checkName(t.Topic, repeated); err != nil {
 		return nil, err
@@ -102,7 +102,7 @@ func (c *Controller) createTopic(t *kmsg.CreateTopicsRequestTopic, repeated bool
 	}
 	id, failed := c.cfg.NewTopicID()
 	if failed != nil {
-		return nil, wire.Errorf(kerr.UnknownServerError, "The topic has no id: %v", failed)
+		return nil, wire.Errorf(kerr.UnknownServerError, "Cannot generate a topic ID: %v", failed)
 	}
 	changes := make([]metadata.Change, 0, 1+len(partitions)+len(config))
 	changes = append(changes, &metadata.TopicChange{Name: t.Topic, ID: id})
@@ -117,7 +117,7 @@ func (c *Controller) createTopic(t *kmsg.CreateTopicsRequestTopic, repeated bool
 	result.TopicID = id
 	result.NumPartitions = int32(len(partitions))
 	result.ReplicationFactor = int16(len(partitions[0]))
-	// As in Kafka, this response repeats the values of the request as they were written.
+	// As in Kafka, the response echoes the request's values without normalizing them.
 	for _, c := range c.image.DescribeTopicConfigs(config, len(partitions[0]), -1, c.cfg.TopicDefaults) {
 		result.Configs = append(result.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: c.Name, Value: c.Value, Source: int8(c.Source)})
 	}
@@ -143,8 +143,7 @@ func (c *Controller) checkName(name string, repeated bool) *kerr.Error {
 	return nil
 }
 
-// assign returns the replicas of each partition of a new topic. The client or [Controller.place]
-// chooses them.
+// assign returns the replicas for each partition of a new topic, as chosen by the client or by [Controller.place].
 func (c *Controller) assign(t *kmsg.CreateTopicsRequestTopic) ([][]int32, *kerr.Error) {
 	if len(t.ReplicaAssignment) > 0 {
 		return c.manualAssignment(t)

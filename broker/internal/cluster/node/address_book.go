@@ -19,9 +19,9 @@ import (
 	"github.com/leatlog/leat/broker/internal/net/peer"
 )
 
-// AddressBook stores what a node must know after a restart: its own addresses, those of the other
-// nodes, and the epoch of the broker. Without it a restart takes longer, and the broker leaves the
-// in-sync replicas. It is safe for concurrent use.
+// AddressBook persists what a node needs after a restart: its own addresses, the other nodes' addresses, and its
+// broker epoch. If the file is lost, the restart takes longer and the broker is removed from every ISR. An
+// AddressBook is safe for concurrent use.
 type AddressBook struct {
 	disk vfs.FS
 	dir  string
@@ -35,17 +35,16 @@ type AddressPage struct {
 	Internal string         `json:"internal,omitempty"` // inter-node address of this node
 	Gossip   string         `json:"gossip,omitempty"`   // gossip address of this node
 	Members  []knownAddress `json:"members,omitempty"`  // the other nodes, sorted by name
-	// BrokerEpoch is the epoch of the last registration of the broker. The logs on disk are at
-	// least as new.
+	// BrokerEpoch is the epoch of the broker's last registration. The logs on disk are no older than that registration.
 	BrokerEpoch *int64 `json:"broker_epoch,omitempty"`
-	// Unsynced reports whether the process with that epoch acknowledged records before it had synced them.
+	// Unsynced is true if the process that registered with BrokerEpoch acknowledged records before syncing them.
 	Unsynced bool `json:"unsynced,omitempty"`
-	// LogsOwner is who this broker was when it last started its replicas.
+	// LogsOwner is the identity under which this broker last started its replicas.
 	LogsOwner logsOwner `json:"logs_owner,omitzero"`
-	// Voted is the data directory with which this node was a voter of the metadata quorum. If an
-	// operator removes its vote, the node does not ask for another one.
+	// Voted is set to the data directory's ID once this node has been a voter in the metadata quorum. It keeps the node
+	// from asking to be a voter again after an operator has demoted it.
 	Voted quorum.Directory `json:"voted,omitempty"`
-	// History is that of this data directory. Seen has the ends of those of other nodes, by their ids.
+	// History is this data directory's history. Seen maps each other node's ID to the latest point seen in its history.
 	History peer.History       `json:"history,omitempty"`
 	Seen    map[int32]sighting `json:"seen,omitempty"`
 }
@@ -99,7 +98,7 @@ func OpenAddressBook(disk vfs.FS, dir string, logger zerolog.Logger) (*AddressBo
 	}
 	if err != nil {
 		logger.Warn().Err(err).Str("file", path.Join(dir, membersFile)).
-			Msg("ignoring a damaged file. This node searches for the others again, and its logs are compared with other replicas before they lead")
+			Msg("ignoring a damaged file. This node will rediscover the other nodes, and won't lead a partition until its log has been compared with the other replicas")
 		return b, nil
 	}
 	b.page = stored.AddressPage
@@ -113,7 +112,7 @@ func (b *AddressBook) Page() AddressPage {
 	return b.page
 }
 
-// Keep changes the content. It writes the file first.
+// Keep applies change to the page and saves it. The change becomes visible only after the file has been written.
 func (b *AddressBook) Keep(change func(*AddressPage)) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -133,9 +132,9 @@ func (b *AddressBook) Keep(change func(*AddressPage)) error {
 	return nil
 }
 
-// remember stores the nodes that gossip has found, except this one, whose address is own. It keeps
-// nodes that have disappeared, because the whole cluster may restart, until another node has the
-// same name, address or id.
+// remember stores the nodes that gossip has found, skipping this node's own address. Nodes that have disappeared are
+// kept, because the whole cluster may be restarting. An entry is replaced only by a node with the same name, address
+// or ID.
 func (b *AddressBook) remember(members []gossip.Member, own string) error {
 	return b.Keep(func(p *AddressPage) {
 		known := slices.Clone(p.Members)
@@ -173,8 +172,8 @@ func (b *AddressBook) Gossip() []string {
 	return list
 }
 
-// Backup returns the path and the content of the file for a backup. With onlyAddresses, it omits what
-// describes the state of the data directories, which is wrong if other nodes have continued.
+// Backup returns the file's path and contents for a backup. If onlyAddresses is true, it omits the broker epoch and
+// the directory histories, which become stale if other nodes keep running after the backup.
 func (b *AddressBook) Backup(onlyAddresses bool) (name string, content []byte, err error) {
 	p := b.Page()
 	if onlyAddresses {

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// controllerTimeout limits a request to the active controller, with all attempts.
+	// controllerTimeout limits a request to the active controller, including retries.
 	controllerTimeout = 30 * time.Second
 	// attemptTimeout limits one attempt to reach another node.
 	attemptTimeout = 10 * time.Second
@@ -19,9 +19,9 @@ const (
 	controllerPause = 20 * time.Millisecond
 )
 
-// Decide implements [handler.Controller] for clients. It sends a request to the active controller,
-// on this or another node. Like a broker of Kafka, it tries again if the controller has moved or
-// cannot be reached. So a request can be executed twice, and the second time changes nothing.
+// Decide implements [handler.Controller] for clients. It sends a request to the active controller, which may be on
+// another node. Like a Kafka broker, it retries if the controller has moved or is unreachable. A request may
+// therefore run twice, but the second run changes nothing.
 func (n *Node) Decide(request kmsg.Request, done func(kmsg.Response)) {
 	search := func() {
 		n.cfg.Go(func() {
@@ -43,8 +43,8 @@ func (n *Node) Decide(request kmsg.Request, done func(kmsg.Response)) {
 	})
 }
 
-// localController is the controller of this node. It serves the other nodes, which look for the
-// active controller themselves.
+// localController submits requests to this node's controller and never forwards them. It serves other nodes, which
+// find the active controller themselves.
 type localController struct{ n *Node }
 
 // Decide implements [handler.Controller].
@@ -56,14 +56,13 @@ func (c localController) Decide(request kmsg.Request, done func(kmsg.Response)) 
 	c.n.Controller.Submit(request, done)
 }
 
-// moved reports whether a response says that its node is not the active controller.
+// moved reports whether a response came from a node that is not the active controller.
 func moved(response kmsg.Response) bool {
 	err := wire.ErrorOf(response)
 	return err == kerr.NotController || err == kerr.NotLeaderForPartition
 }
 
-// search sends a request to the active controller. It repeats the request until there is a response
-// or the time is over.
+// search sends a request to the active controller, retrying until it receives a response or times out.
 func (n *Node) search(request kmsg.Request, attempt time.Duration) kmsg.Response {
 	if describe, ok := request.(*kmsg.DescribeQuorumRequest); ok {
 		return n.searchQuorum(describe)
@@ -107,9 +106,9 @@ func (n *Node) try(request kmsg.Request, timeout time.Duration) (response kmsg.R
 	}
 }
 
-// ask sends a request of this broker to the active controller. It returns the error in the response
-// as an error. An attempt takes at most a third of the session: a suspended controller may have
-// been replaced, and the broker would be fenced if it waited for the response.
+// ask sends one of this broker's own requests to the active controller, and converts an error code in the response to
+// an error. Each attempt is limited to a third of the session timeout. Otherwise the broker could be fenced while
+// waiting for a suspended controller that has already been replaced.
 func (n *Node) ask(request kmsg.Request) (kmsg.Response, error) {
 	response := n.search(request, min(attemptTimeout, n.cfg.Controller.Session/3))
 	if err := wire.ErrorOf(response); err != nil {

@@ -29,7 +29,7 @@ func newClusterTopic(node *Node) *clusterTopic {
 	return &clusterTopic{node: node, waiters: map[uint64]partition.Waiter{}}
 }
 
-// grown calls all waiters after new entries were committed.
+// grown wakes all waiters. It is called when new entries have been committed.
 func (c *clusterTopic) grown() {
 	c.mu.Lock()
 	waiters := c.waiters

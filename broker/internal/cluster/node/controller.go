@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// maxEntryBytes is the size up to which several proposals are written as one entry.
+// maxEntryBytes limits the size of an entry that combines several proposals.
 const maxEntryBytes = 4 << 20
 
 // ControllerConfig configures a [Controller].
@@ -35,16 +35,15 @@ type ControllerConfig struct {
 	Activated func()
 }
 
-// Proposer is the quorum as a [Controller] uses it.
+// Proposer is the part of the quorum's API that a [Controller] needs.
 type Proposer interface {
 	Propose(epoch int32, value []byte, done func(offset int64, err error))
 	Confirm(epoch int32, done func(error))
 }
 
-// Controller runs the pure controller. It passes events to it one at a time, and commits its
-// proposals. It writes one entry at a time. The next entry contains all proposals that were made in
-// the meantime, so that many requests need few fsyncs. If an entry fails, the proposals after it
-// are dropped.
+// Controller drives the controller state machine: it feeds it events one at a time and commits its proposals. Only
+// one log entry is in flight at a time. Proposals made in the meantime are batched into the next entry, so that many
+// requests share an fsync. If an entry fails, all later proposals are dropped.
 type Controller struct {
 	cfg    ControllerConfig
 	core   *controller.Controller
@@ -55,12 +54,12 @@ type Controller struct {
 	uncleanElections    atomic.Int64
 	lastUncleanElection atomic.Pointer[time.Time]
 
-	// Only the functions in events use the following fields.
+	// The following fields are accessed only from the events queue.
 	waiting    map[uint64]pendingRequest
 	lastID     uint64
 	proposals  []controller.Proposal
 	inFlight   bool
-	generation int // number of the leadership; results of earlier ones are ignored
+	generation int // incremented on each leader change, so that stale results can be ignored
 	epoch      int32
 	alarm      time.Time   // time of the next Tick, or zero
 	stopAlarm  func() bool // nil before the first alarm
@@ -91,8 +90,7 @@ func (c *Controller) settleEvents() {
 	}
 }
 
-// setAlarm schedules a Tick at the next deadline of the core. A Tick that is too early does no
-// harm.
+// setAlarm schedules a Tick for the state machine's next deadline. An early Tick is harmless.
 func (c *Controller) setAlarm() {
 	deadline := c.core.NextDeadline()
 	if deadline.IsZero() || (!c.alarm.IsZero() && !deadline.Before(c.alarm)) {
@@ -116,13 +114,13 @@ func (c *Controller) LeaderChanged(self bool, epoch int32, image *metadata.Image
 	if self {
 		id, err := c.newClusterID()
 		if err != nil {
-			c.cfg.Logger.Error().Err(err).Msg("cannot create a cluster id. This node does not become the active controller")
+			c.cfg.Logger.Error().Err(err).Msg("cannot create a cluster ID, so this node will not become the active controller")
 			return
 		}
 		event = controller.BecameLeader{Epoch: epoch, Image: image, ClusterID: id}
 	}
 	c.events.Put(func() {
-		// Proposals of an earlier leadership are invalid.
+		// Proposals made before the leader change are no longer valid.
 		c.proposals = nil
 		c.inFlight = false
 		c.epoch = epoch
@@ -150,10 +148,10 @@ func (c *Controller) Submit(request kmsg.Request, done func(kmsg.Response)) {
 	}
 }
 
-// BrokerGone reports that the process of a broker has ended.
+// BrokerGone tells the controller that a broker's process has died.
 func (c *Controller) BrokerGone(e controller.BrokerGone) { c.events.Put(func() { c.step(e) }) }
 
-// Close refuses all requests that wait for a response, and all later ones.
+// Close rejects all pending and future requests.
 func (c *Controller) Close() {
 	c.events.Close(func() { c.step(controller.Resigned{}) })
 }
@@ -198,7 +196,7 @@ func (c *Controller) LastUncleanElection() (at time.Time, ok bool) {
 	return time.Time{}, false
 }
 
-// firstNames returns the names of as many partitions as fit into a line of the log.
+// firstNames returns the names of the first ten partitions, for use in a log message.
 func firstNames(partitions []metadata.TopicPartition) (names []string) {
 	for _, p := range partitions[:min(len(partitions), 10)] {
 		names = append(names, fmt.Sprintf("%s-%d", p.Topic, p.Partition))
@@ -218,12 +216,12 @@ func (c *Controller) notice(n controller.Notice) {
 		c.cfg.Logger.Warn().Int("topics", len(n.Topics)).Strs("first", n.Topics[:min(len(n.Topics), 10)]).
 			Msgf("topics have fewer replicas than the default. Add replicas with `leat topic alter TOPIC --replication-factor %d`", n.Default)
 	case controller.LogsCompared:
-		c.cfg.Logger.Info().Int("partitions", n.Partitions).Msg("compared the logs of replicas that have crashed. The most complete one leads")
+		c.cfg.Logger.Info().Int("partitions", n.Partitions).Msg("compared the logs of crashed replicas and elected the most complete one as leader")
 	case controller.UncleanElections:
 		c.lastUncleanElection.Store(new(c.cfg.Now()))
 		c.uncleanElections.Add(int64(len(n.Partitions)))
 		c.cfg.Logger.Error().Int("partitions", len(n.Partitions)).Strs("first", firstNames(n.Partitions)).
-			Msg("unclean election: the new leaders may lack committed records. Start the absent brokers with their disks. If they have more records, they keep them and report that")
+			Msg("unclean election: the new leaders may lack committed records. Start the absent brokers with their disks. They will save and report any records that the new leaders are missing")
 	case controller.ElectionsStuck:
 		c.cfg.Logger.Error().Int("partitions", len(n.Partitions)).Strs("first", firstNames(n.Partitions)).Ints32("absent", n.Absent).
 			Msg("partitions have no leader, because the replicas that are back may have lost records. Start the absent brokers, " +
@@ -281,7 +279,7 @@ func (c *Controller) propose() {
 	})
 }
 
-// settle passes the result of an entry to the core.
+// settle tells the state machine whether an entry was committed.
 func (c *Controller) settle(generation int, last uint64, image *metadata.Image, err error) {
 	if generation != c.generation {
 		return
@@ -296,6 +294,6 @@ func (c *Controller) settle(generation int, last uint64, image *metadata.Image, 
 	if errors.Is(err, quorum.ErrClosed) {
 		event = c.cfg.Logger.Debug()
 	}
-	event.Err(err).Msg("a change of the metadata was not committed. Clients will retry")
+	event.Err(err).Msg("a metadata change was not committed. Clients will retry")
 	c.step(controller.Failed{Image: image})
 }

@@ -13,24 +13,23 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// A disk can stop answering without an error, for example if a network volume is detached. Heartbeats
-// need no disk, so the controller would keep such a broker as the leader of partitions that take no
-// writes.
+// A disk can hang without returning an error, for example when a network volume is detached. Heartbeats don't touch
+// the disk, so the broker would remain the leader of partitions that it can't write to.
 //
-// The disk counts as hung while any operation on it has been running for Config.DiskTimeout. The
-// heartbeats then ask the controller to fence the broker, and other replicas take over. If this node
-// is the active controller, it cannot store that change. The other controllers then elect a new one,
-// which fences the broker when its session ends.
+// The disk counts as hung while any operation has been running for at least Config.DiskTimeout. The broker's
+// heartbeats then ask the controller to fence it, and other replicas take over. If this node is the active
+// controller, it can't store that change. In that case the other controllers elect a new leader, which fences the
+// broker when its session expires.
 //
-// Nothing is lost by a late operation, so the node returns by itself when the operation does, like one
-// that was suspended. The alternative is to end the process, as CockroachDB does. But a process that
-// waits for its disk often cannot end, and one slow sync would cost a restart.
+// A slow operation loses no data, so the node returns to service as soon as the operation completes. The alternative
+// is to exit, as CockroachDB does. But a process that is blocked on its disk often can't exit, and a single slow sync
+// would force a restart.
 
 const (
 	// diskChecks is the number of checks within Config.DiskTimeout.
 	diskChecks = 15
-	// diskProbes is the number of test writes within Config.DiskTimeout. They find the hung disk of an
-	// idle node before a producer has to wait for it.
+	// diskProbes is the number of test writes per Config.DiskTimeout. They let an idle node detect a hung disk before a
+	// producer runs into it.
 	diskProbes = 3
 	probeName  = ".probe"
 )
@@ -42,7 +41,7 @@ type DiskWatch struct {
 	usage atomic.Pointer[controller.DiskUsage] // nil once a heartbeat has taken it
 }
 
-// Hung returns an error that names the operation for which the node waits, or nil if the disk answers.
+// Hung returns an error that names the stuck operation, or nil if the disk is responsive.
 func (w *DiskWatch) Hung() error {
 	if err := w.hung.Load(); err != nil {
 		return *err
@@ -50,7 +49,7 @@ func (w *DiskWatch) Hung() error {
 	return nil
 }
 
-// HandsOver reports whether the disk hangs and there are other brokers that can serve the clients.
+// HandsOver reports whether the disk is hung and there are other brokers to take over.
 func (w *DiskWatch) HandsOver() bool {
 	if w.Hung() == nil || mutant.Is(mutant.HungDiskKeepsLeading) {
 		return false
@@ -65,15 +64,15 @@ func (w *DiskWatch) start() {
 	}
 }
 
-// watch checks the running operations until the node stops. It changes the state before it logs,
-// because the log may be a file on the same disk.
+// watch monitors in-flight disk operations until the node stops. It updates w.hung before logging, because the logger
+// may write to the same disk and block.
 func (w *DiskWatch) watch() {
 	cfg := &w.node.cfg
 	for cfg.Sleep(cfg.DiskTimeout / diskChecks) {
 		oldest, checks := cfg.Disk.Tick()
 		if checks < diskChecks {
 			if w.hung.Swap(nil) != nil {
-				cfg.Logger.Warn().Msg("the disk answers again. This node returns to service")
+				cfg.Logger.Warn().Msg("the disk is responding again. This node is returning to service")
 			}
 			continue
 		}
@@ -81,16 +80,16 @@ func (w *DiskWatch) watch() {
 		err := fmt.Errorf("the disk hangs: %s of %s has not returned for %v", oldest.Kind, oldest.Path, waited)
 		if w.hung.Swap(&err) == nil {
 			cfg.Logger.Error().Err(err).
-				Msg("the disk does not answer. Other replicas take over the partitions of this node until it does. Check the disk, or raise disk.timeout.ms if it is only slow")
+				Msg("the disk is not responding. Other replicas will take over this node's partitions until it recovers. Check the disk, or raise disk.timeout.ms if it is only slow")
 		}
 	}
 }
 
-// probe writes a small file and measures the disk, again and again, until the node stops.
+// probe periodically writes a small file and measures disk usage, until the node stops.
 func (w *DiskWatch) probe() {
 	cfg := &w.node.cfg
 	for cfg.Sleep(cfg.DiskTimeout / diskProbes) {
-		// An error is an answer too. The logs report errors when they meet them.
+		// Even a failed write shows that the disk isn't hung. The partition logs report their own I/O errors.
 		_ = vfs.WriteFile(cfg.Disk, path.Join(cfg.Directory.Root(), probeName), []byte("\n"), true)
 		w.measure()
 	}

@@ -11,9 +11,10 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// This file keeps the generations of a cluster apart. Package recovery explains why.
+// Each quorum recovery starts a new generation of the cluster. This file keeps nodes from different generations from
+// talking to each other. Package recovery explains why.
 
-// ErrOldGeneration says that a node's metadata is from before a recovery of the quorum.
+// ErrOldGeneration means that a node's metadata predates a quorum recovery.
 var ErrOldGeneration = fmt.Errorf("%w: the quorum has been recovered without it "+
 	"(if you ran the recovery on a copy of its quorum directory, copy that back instead of following the next advice)", quorum.ErrOutdated)
 

@@ -15,7 +15,7 @@ import (
 func (n *Node) Health() health.Report {
 	report := health.Report{Failed: health.Partitions{}, UnderMinISR: health.Partitions{}, Stuck: health.Partitions{}}
 	if n.Disk.Hung() != nil {
-		return report // the write that hangs may have locked a log or the quorum
+		return report // the hung write may be holding a log's lock, or the quorum's
 	}
 	report.DiskUsed, report.DiskFull = n.cfg.Directory.Usage()
 	n.Replicas.Each(func(r *replica.Replica) {
@@ -41,7 +41,7 @@ func (n *Node) Health() health.Report {
 	return report
 }
 
-// followerProgress returns [health.Report.Progress].
+// followerProgress returns, for each broker that is catching up, when its most stalled replica last made progress.
 func (n *Node) followerProgress(image *metadata.Image) map[int32]time.Time {
 	oldest := map[int32]time.Time{}
 	n.Replicas.Each(func(r *replica.Replica) {
@@ -82,7 +82,7 @@ func assessCluster(image *metadata.Image, defaultReplicas int) *health.Cluster {
 		if !online {
 			c.Offline++
 		}
-		// Replicas that are still being added count, because nobody needs to act any more.
+		// Count replicas that are still being added, since the operator has nothing left to do.
 		if p.TargetFactor() < defaultReplicas {
 			c.FewReplicas[topic.Name]++
 		}

@@ -9,7 +9,8 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/replica"
 )
 
-// describeLastRun tells the controller, in the registration, how far it can trust the logs of this broker.
+// describeLastRun adds the previous broker epoch and the kind of shutdown to the registration request. The controller
+// uses them to decide whether to trust this broker's logs.
 func (n *Node) describeLastRun() {
 	last := n.cfg.Membership.cfg.Book.Page()
 	request := n.cfg.Registration
@@ -26,7 +27,8 @@ func (n *Node) describeLastRun() {
 	}
 }
 
-// keepEpoch stores the epoch of a registration for the next start. The controller now knows of any earlier crash.
+// keepEpoch saves a new broker epoch for the next start. It also clears the crash marker in the registration request,
+// since the controller has now seen it.
 func (n *Node) keepEpoch(epoch int64) error {
 	err := n.cfg.Membership.cfg.Book.Keep(func(p *AddressPage) {
 		p.BrokerEpoch = &epoch
@@ -39,8 +41,9 @@ func (n *Node) keepEpoch(epoch int64) error {
 	return err
 }
 
-// askWithReports is ask for the [Registration]. It adds to each heartbeat the logs that are doubtful, and those of
-// partitions without a leader, so that the controller can compare them with other replicas.
+// askWithReports sends a request to the controller on behalf of the [Registration]. To each heartbeat it adds reports
+// on the logs that may have lost records or have no leader, so that the controller can compare them with other
+// replicas.
 func (n *Node) askWithReports(request kmsg.Request) (kmsg.Response, error) {
 	heartbeat, ok := request.(*kmsg.BrokerHeartbeatRequest)
 	if !ok {
@@ -54,8 +57,8 @@ func (n *Node) askWithReports(request kmsg.Request) (kmsg.Response, error) {
 	controller.SetLogReports(heartbeat, reports)
 	n.Disk.reportUsage(heartbeat)
 	response, err := n.ask(request)
-	// A doubt ends only when this broker has applied what the controller made of it. Older metadata could still
-	// name it as the leader.
+	// A log stays doubtful until this broker has applied the controller's reaction to the report. Older metadata could
+	// still name this broker as the leader.
 	if err == nil && slices.ContainsFunc(logs, func(l replica.Report) bool { return l.Doubtful }) && n.awaitPublished(response) {
 		n.Replicas.Reported(logs)
 	}

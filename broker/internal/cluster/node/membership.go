@@ -36,7 +36,7 @@ type MembershipConfig struct {
 	Book   *AddressBook
 	// Voter makes this node a voter after it has joined a cluster, even if it has never been one.
 	Voter bool
-	// Known is called once, when the id of the cluster and that of this node are known.
+	// Known is called once, as soon as both the cluster ID and this node's ID are known.
 	Known func()
 	Fatal func(error)
 }
@@ -65,7 +65,7 @@ type Membership struct {
 	refused string // the last logged reason why the cluster refused this node
 }
 
-// envelope is a message between two memberships, as JSON. Exactly one field is set.
+// envelope is the JSON message that nodes exchange about membership. Exactly one field is set.
 type envelope struct {
 	Formation json.RawMessage `json:"formation,omitempty"`
 	Join      *joinRequest    `json:"join,omitempty"`
@@ -94,7 +94,7 @@ const (
 	joinTicks = 5
 )
 
-// MemberName returns the gossip name of the node with a data directory.
+// MemberName returns the gossip name of the node that owns data directory d.
 func MemberName(d quorum.Directory) string { return fmt.Sprintf("%08x", uint32(d)) }
 
 func directoryOf(name string) (quorum.Directory, bool) {
@@ -102,7 +102,7 @@ func directoryOf(name string) (quorum.Directory, bool) {
 	return quorum.Directory(n), err == nil
 }
 
-// OpenMembership reads the stored state. It forms a cluster of one node at once.
+// OpenMembership loads the stored membership state. A single-node cluster is formed immediately.
 func OpenMembership(cfg MembershipConfig) (*Membership, error) {
 	m := &Membership{cfg: cfg}
 	m.events.Go = cfg.Go
@@ -140,7 +140,7 @@ func (m *Membership) next() {
 	}
 }
 
-// put runs a step soon. It returns false if the membership is closed.
+// put queues step to run on the event queue. It returns false if the membership is closed.
 func (m *Membership) put(step func() error) bool {
 	return m.events.Put(func() {
 		if m.failed {
@@ -156,8 +156,8 @@ func (m *Membership) put(step func() error) bool {
 // Close stops the membership. It does not tell the other nodes.
 func (m *Membership) Close() { m.events.Close(func() {}) }
 
-// Outcome returns the cluster of this node, or nil if there is none yet. The id of the node in it
-// is -1 until the cluster has chosen one.
+// Outcome returns the cluster that this node has formed or found, or nil if there is none yet. Its Node field is -1
+// until the cluster has assigned an ID.
 func (m *Membership) Outcome() *quorum.Outcome { return m.outcome.Load() }
 
 // Name returns the gossip name of this node.
@@ -247,7 +247,7 @@ func (m *Membership) tick() error {
 	if err := m.cfg.Book.remember(members, m.cfg.Gossip.Address()); err != nil {
 		return err
 	}
-	// Gossip may still have the description that this address had before its disk was lost.
+	// If this node lost its disk, gossip may still be spreading its previous metadata.
 	m.cfg.Gossip.SetMeta(m.Meta())
 	if err := m.noteVote(); err != nil {
 		return err
@@ -323,7 +323,7 @@ func (m *Membership) restoreVotes(members []gossip.Member) {
 	})
 }
 
-// forgetStopped removes learners whose brokers were stopped and unregistered from the quorum.
+// forgetStopped removes learners from the quorum once their brokers have stopped and been unregistered.
 func (m *Membership) forgetStopped() {
 	if n := m.node.Load(); n != nil {
 		image := m.image()
@@ -334,7 +334,7 @@ func (m *Membership) forgetStopped() {
 	}
 }
 
-// noteVote stores that this node has been a voter.
+// noteVote records in the address book that this node has been a voter.
 func (m *Membership) noteVote() error {
 	o := m.Outcome()
 	n := m.node.Load()
@@ -355,7 +355,7 @@ func (m *Membership) send(to string, e envelope) {
 	}
 }
 
-// Receive handles a message of another membership.
+// Receive handles a membership message from another node.
 func (m *Membership) Receive(from string, message []byte) {
 	if m.started.Load() {
 		m.put(func() error { return m.receive(from, message) })

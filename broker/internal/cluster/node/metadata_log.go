@@ -14,15 +14,14 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// MetadataLog is the state machine of the quorum. It converts committed entries to images.
+// MetadataLog is the quorum's state machine. It turns committed entries into metadata images.
 //
-// The listener gets each image with its delta, in order. It runs on its own goroutine, because it
-// may open a thousand logs, which must not delay raft. An image is published after the listener has
-// returned. Clients only see published images, so they are never sent to a partition whose log is
-// not open yet. A request that changes the metadata is answered after its image was published.
+// Each image is passed to the Listen callback, in order, along with its delta. Listen runs on its own goroutine,
+// because it may open a thousand logs and must not delay raft. The image is published once Listen returns. Clients
+// only see published images, so they are never directed to a partition whose log isn't open yet. A request that
+// changes the metadata is answered only after the change has been published.
 //
-// The quorum calls Apply, Snapshot, Restore and LeaderChanged. All other methods are safe for
-// concurrent use.
+// Only the quorum calls Apply, Snapshot, Restore and LeaderChanged. All other methods are safe for concurrent use.
 type MetadataLog struct {
 	cfg    MetadataLogConfig
 	events workqueue.Queue
@@ -33,7 +32,7 @@ type MetadataLog struct {
 	leader     atomic.Int64 // leader and epoch, see packLeader
 	generation atomic.Pointer[metadata.Generation]
 
-	mu       sync.Mutex // guards watchers, and is held while published changes
+	mu       sync.Mutex // guards watchers and stores to published
 	watchers []*watcher
 }
 
@@ -93,7 +92,7 @@ func (m *MetadataLog) Apply(e quorum.Entry) {
 
 func (m *MetadataLog) fail(err error) {
 	m.failed = true
-	m.cfg.Logger.Error().Err(err).Msg("cannot apply an entry of the metadata log. This node stops")
+	m.cfg.Logger.Error().Err(err).Msg("cannot apply a metadata log entry. Stopping this node")
 	m.cfg.Fatal(err)
 }
 
@@ -157,14 +156,14 @@ func (m *MetadataLog) publish(image *metadata.Image, delta *metadata.Delta) {
 	})
 }
 
-// WhenPublished calls call after the entry at offset was published.
+// WhenPublished runs the callback once the entry at offset has been published.
 func (m *MetadataLog) WhenPublished(offset int64, call func()) {
 	m.When(func(image *metadata.Image) bool { return image.Offset() >= offset }, 0, func(*metadata.Image) { call() })
 }
 
-// When calls call once with the first published image for which wanted returns true, possibly
-// before When returns. After atMost, call gets the latest image instead. 0 means no limit. Neither
-// function may block.
+// When runs the callback once, with the first published image that satisfies wanted. This may happen before When
+// returns. If no such image appears within atMost, the callback receives the latest image instead. An atMost of 0
+// means no timeout. Neither function may block.
 func (m *MetadataLog) When(wanted func(*metadata.Image) bool, atMost time.Duration, call func(*metadata.Image)) {
 	m.mu.Lock()
 	if image := m.Published(); wanted(image) {
@@ -180,7 +179,7 @@ func (m *MetadataLog) When(wanted func(*metadata.Image) bool, atMost time.Durati
 	}
 }
 
-// expire calls a watcher whose time has passed, unless it was already called.
+// expire runs the callback of a watcher that has timed out, unless it has already run.
 func (m *MetadataLog) expire(w *watcher) {
 	m.mu.Lock()
 	n := slices.Index(m.watchers, w)

@@ -29,11 +29,11 @@ import (
 // Config configures a [Node]. All fields are required unless their comment says otherwise.
 type Config struct {
 	Runtime
-	// Membership provides the id of the cluster and that of this node.
+	// Membership provides the cluster ID and this node's ID.
 	Membership *Membership
 	Random     io.Reader // safe for concurrent use
 	Logger     zerolog.Logger
-	// Network reaches the other nodes. Alone means that there are none and will never be any.
+	// Network connects to the other nodes. Alone is true if the cluster will only ever have this node.
 	Network Network
 	Alone   bool
 	// Fatal is called if the node must stop.
@@ -49,7 +49,8 @@ type Config struct {
 	Tick time.Duration
 	// Heartbeat is the interval between two heartbeats of the broker.
 	Heartbeat time.Duration
-	// Registration registers the broker, see [RegistrationConfig].Request. The node adds what it knows of its last run.
+	// Registration is the broker's registration request (see [RegistrationConfig]). The node fills in how its previous
+	// run ended.
 	Registration *kmsg.BrokerRegistrationRequest
 	// Unfenced is called when the broker is unfenced for the first time.
 	Unfenced func()
@@ -58,7 +59,7 @@ type Config struct {
 	Audit  *audit.Log
 	Quotas *limit.Meter
 
-	// These are settings. The node sets the fields that connect its parts.
+	// These configure the node's components. The node itself fills in the fields that wire them together.
 	Controller   controller.Config
 	Replicas     replica.Config
 	Groups       group.Config
@@ -71,7 +72,8 @@ type Network interface {
 	// Ask sends a request to a node and waits for the response until the timeout. It may change the
 	// version of the request.
 	Ask(node int32, request kmsg.Request, timeout time.Duration) (kmsg.Response, error)
-	// Fetch is Ask on the connection of a lane. Only requests of the same lane delay it.
+	// Fetch sends a request over a dedicated connection, identified by lane, and waits for the response. Only other
+	// requests on the same lane can delay it.
 	Fetch(ctx context.Context, node int32, lane string, request kmsg.Request) (kmsg.Response, error)
 	// Probe tries to connect to a node for a short time. The error wraps syscall.ECONNREFUSED if no
 	// process listens at the address.
@@ -98,7 +100,7 @@ type Node struct {
 	ids     *handler.ProducerIDs
 	cluster *clusterTopic
 
-	leaderlessTicks atomic.Int64 // since this node last knew a controller
+	leaderlessTicks atomic.Int64 // ticks since this node was last in contact with a controller
 }
 
 // New returns a node that does nothing until Start.
@@ -238,8 +240,8 @@ func (n *Node) AwaitVote() bool {
 // resignTimeout limits how long Resign waits for the next leader.
 const resignTimeout = time.Second
 
-// Resign makes another node the leader of the metadata log, if there is one. Without it, the
-// cluster would need an election after this node has stopped.
+// Resign hands leadership of the metadata log to another node, if possible. This spares the cluster an election
+// timeout when this node stops.
 func (n *Node) Resign() {
 	if begun, ok := await(&n.cfg.Runtime, n.Quorum.TransferLeadership); !ok || !begun {
 		return
@@ -251,7 +253,7 @@ func (n *Node) Resign() {
 	}
 }
 
-// Handler returns the handler for requests of clients.
+// Handler returns the handler for client requests.
 func (n *Node) Handler() *handler.Handler {
 	d := n.dependencies()
 	d.Audit = n.cfg.Audit

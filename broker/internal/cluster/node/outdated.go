@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// sighting is the end of the history that a node last showed.
+// sighting records how far another node's directory history extended when that node last connected.
 type sighting struct {
 	Directory string `json:"directory"`
 	At        int64  `json:"at"`
@@ -17,8 +17,8 @@ type sighting struct {
 	Generation metadata.Generation `json:"generation,omitzero"`
 }
 
-// Witness stores the end of another node's history. It reports whether that node runs from an old copy
-// of its directory, even if it returns an error.
+// Witness records the end of another node's history, and reports whether that node is running from an old copy of its
+// data directory. The result is valid even if err is not nil.
 func (b *AddressBook) Witness(other peer.Identity, lineage peer.Lineage) (outdated bool, err error) {
 	now := sighting{Directory: other.Directory, At: lineage.History.End()}
 	if lineage.Generation != nil {
@@ -39,7 +39,7 @@ func (b *AddressBook) Witness(other peer.Identity, lineage peer.Lineage) (outdat
 	return outdated, err
 }
 
-// voterClaim is the claim that a replica is a voter according to the metadata up to End.
+// voterClaim states that Replica is a voter according to the metadata log up to offset End.
 type voterClaim struct {
 	Replica quorum.Replica `json:"replica"`
 	End     int64          `json:"end"`
@@ -52,7 +52,7 @@ func (m *Membership) CheckVote() {
 	q := m.node.Load().Quorum
 	q.Status(func(s quorum.Status) {
 		if q.Role() != quorum.Voter {
-			return // it asks to join by itself
+			return // a non-voter will ask to join again anyway
 		}
 		for _, x := range m.members() {
 			if x.Cluster == o.Cluster && x.Node != o.Node {
@@ -62,7 +62,8 @@ func (m *Membership) CheckVote() {
 	})
 }
 
-// checkClaim denies a claim if later metadata lacks the replica. That is committed, so any node can answer.
+// checkClaim denies a claim if this node has newer metadata in which the replica is no longer a member. It only looks
+// at committed metadata, so any node can answer.
 func (m *Membership) checkClaim(from string, c *voterClaim) {
 	if n := m.node.Load(); n != nil {
 		n.Quorum.Status(func(s quorum.Status) {

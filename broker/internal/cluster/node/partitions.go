@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// partitions adds the metadata log to the replicas of this broker.
+// partitions serves this broker's replicas, plus the metadata log as a read-only partition.
 type partitions struct {
 	*replica.Manager
 	cluster *clusterTopic

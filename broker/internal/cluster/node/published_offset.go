@@ -11,18 +11,20 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// A client may change metadata through one node and ask the same node about the change as soon as
-// it has the answer. The active controller is often another node. So its responses contain the
-// offset of its own metadata, in a tagged field that only nodes exchange. The node that forwarded
-// the request waits for this offset before it answers the client.
+// A client that changes metadata through a node expects to see the change when it queries the same node. But the
+// change is made by the active controller, which is often another node. The controller therefore adds its metadata
+// offset to each response, in a tagged field that clients never see. The forwarding node waits until it has reached
+// that offset before answering the client.
 
-// publishedOffsetTag is the number of that field. Kafka's numbers start at 0.
+// publishedOffsetTag identifies the tagged field that holds the controller's metadata offset. It is far above Kafka's
+// own tags.
 const publishedOffsetTag = 10_000
 
-// metadataPatience bounds the wait. The metadata arrives with the next message of the quorum.
+// metadataPatience is how long a node waits to reach the controller's metadata offset. Normally the next raft message
+// is enough.
 const metadataPatience = time.Second
 
-// withPublishedOffset returns a responder that adds the offset to responses.
+// withPublishedOffset returns a responder that adds this node's published metadata offset to each response.
 func (n *Node) withPublishedOffset(respond wire.Responder) wire.Responder {
 	return func(r wire.Response) {
 		if r.Body != nil {
@@ -34,8 +36,8 @@ func (n *Node) withPublishedOffset(respond wire.Responder) wire.Responder {
 	}
 }
 
-// awaitPublished waits until this node shows its clients the offset in a response, and removes it.
-// It reports whether the offset arrived in time.
+// awaitPublished strips the controller's metadata offset from a response, and waits until this node has published
+// that offset. It returns false if the wait times out or the node stops.
 func (n *Node) awaitPublished(response kmsg.Response) bool {
 	tags := tagsOf(response)
 	if tags == nil {
@@ -65,8 +67,8 @@ func (n *Node) awaitPublished(response kmsg.Response) bool {
 	return arrived
 }
 
-// CatchUp waits until this node has the metadata that the active controller has now. It reports false
-// if the node stops first.
+// CatchUp waits until this node has caught up with the active controller's current metadata. It returns false if the
+// node stops first.
 func (n *Node) CatchUp() bool {
 	// The request changes nothing, but needs a timeout, because the quorum must confirm the response.
 	nothing := &kmsg.ElectLeadersRequest{TimeoutMillis: int32(attemptTimeout.Milliseconds()), Topics: []kmsg.ElectLeadersRequestTopic{}}
@@ -80,8 +82,7 @@ func (n *Node) CatchUp() bool {
 	}
 }
 
-// tagsOf returns the tagged fields of a response that its schema does not know, nil if it cannot have
-// any.
+// tagsOf returns a response's UnknownTags field, or nil if it has none.
 func tagsOf(response kmsg.Response) *kmsg.Tags {
 	if field := reflect.ValueOf(response).Elem().FieldByName("UnknownTags"); field.IsValid() {
 		return field.Addr().Interface().(*kmsg.Tags)

@@ -36,7 +36,8 @@ func quorumTimeout(request kmsg.Request) time.Duration {
 	return controllerTimeout
 }
 
-// answerOnQuorum answers with NOT_LEADER_OR_FOLLOWER if this node does not lead the quorum.
+// answerOnQuorum handles a request about the quorum. It responds with NOT_LEADER_OR_FOLLOWER if this node isn't the
+// quorum leader.
 func (n *Node) answerOnQuorum(request kmsg.Request) kmsg.Response {
 	switch r := request.(type) {
 	case *kmsg.DescribeQuorumRequest:
@@ -68,7 +69,7 @@ func (n *Node) searchQuorum(request *kmsg.DescribeQuorumRequest) kmsg.Response {
 	}
 	status, ok := await(&n.cfg.Runtime, n.Quorum.Status)
 	if !ok {
-		return refuse(request, kerr.NotLeaderForPartition, "this node stops")
+		return refuse(request, kerr.NotLeaderForPartition, "this node is stopping")
 	}
 	status.Leader = -1
 	return n.quorumResponse(request, status)
@@ -136,8 +137,8 @@ func (n *Node) replicaStates(replicas []quorum.ReplicaStatus) []kmsg.DescribeQuo
 	return list
 }
 
-// changeVoters adds or removes a voter. It tries again until the request times out while another
-// change is in progress, and while a new voter has not caught up.
+// changeVoters adds or removes a voter. If another change is in progress or the new voter hasn't caught up, it
+// retries until the request times out.
 func (n *Node) changeVoters(request kmsg.Request, cluster *string, node int32, directory [16]byte,
 	change func(quorum.Replica, func(error))) kmsg.Response {
 	if cluster != nil && *cluster != n.cfg.Membership.ClusterID() {
@@ -153,7 +154,7 @@ func (n *Node) changeVoters(request kmsg.Request, cluster *string, node int32, d
 		again := errors.Is(err, quorum.ErrChangePending) || (!removes && (errors.Is(err, quorum.ErrLagging) || errors.Is(err, quorum.ErrNotMember)))
 		switch {
 		case !ok:
-			return refuse(request, kerr.NotLeaderForPartition, "this node stops")
+			return refuse(request, kerr.NotLeaderForPartition, "this node is stopping")
 		case err == nil:
 			return request.ResponseKind()
 		case again && n.cfg.Now().Before(end) && n.cfg.Sleep(controllerPause):

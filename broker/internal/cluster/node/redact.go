@@ -9,11 +9,12 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// redactBytes limits a read of the metadata log by a client, because redact holds it in memory.
+// redactBytes limits how much of the metadata log a client can read at once, because redact copies the data into
+// memory.
 const redactBytes = 1 << 20
 
-// redact returns a slice of the metadata log without the credentials of users, which no client may
-// see. After an error the slice is released.
+// redact strips user credentials, which clients must never see, from a slice of the metadata log. On error, it
+// releases the slice.
 func redact(slice storage.Slice) (storage.Slice, error) {
 	data, err := slice.AppendTo(nil)
 	if err != nil {
@@ -40,7 +41,7 @@ func redact(slice storage.Slice) (storage.Slice, error) {
 	return storage.Slice{File: redacted{data: bytes.NewReader(data)}, Size: len(data), End: slice.End}, nil
 }
 
-// redacted has the methods of a file that readers of a slice use.
+// redacted is an in-memory file that implements only the methods needed to read a storage.Slice.
 type redacted struct {
 	vfs.File
 	data *bytes.Reader

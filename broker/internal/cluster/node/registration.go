@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// settleDelay is the pause between two heartbeats of a broker that is fenced or stopping. It is
-	// about as long as a commit, so that a start does not wait for the heartbeat interval.
+	// settleDelay is the heartbeat interval while a broker is fenced or stopping. It is about as long as a commit takes,
+	// so that startup isn't delayed by the regular interval.
 	settleDelay = 2 * time.Millisecond
 	// leaveTimeout limits how long a stopping broker waits until other brokers lead its partitions.
 	leaveTimeout = 10 * time.Second
@@ -31,8 +31,8 @@ type RegistrationConfig struct {
 	// Heartbeat is the interval between two heartbeats. Session is the time without a heartbeat
 	// after which the controller fences the broker.
 	Heartbeat, Session time.Duration
-	// Ask sends a request to the active controller and waits for the response. It returns an error
-	// of the whole request as a *kerr.Error.
+	// Ask sends a request to the active controller and waits for the response. A top-level error code is returned as a
+	// *kerr.Error.
 	Ask func(kmsg.Request) (kmsg.Response, error)
 	// Keep stores the epoch of a registration for the next start.
 	Keep func(epoch int64) error
@@ -43,7 +43,8 @@ type RegistrationConfig struct {
 	Unfenced func()
 	// WantFence reports whether the broker cannot serve its partitions at the moment.
 	WantFence func() bool
-	// News reports, after a change of the metadata, whether an election may be waiting for the next heartbeat.
+	// News is called after each metadata change. It reports whether to send the next heartbeat early, because an election
+	// may be waiting for it.
 	News func() bool
 }
 
@@ -52,7 +53,7 @@ type RegistrationConfig struct {
 type Registration struct {
 	cfg     RegistrationConfig
 	epoch   atomic.Int64              // -1 while the broker is not registered
-	heard   atomic.Pointer[time.Time] // when the last heartbeat was sent after which the broker was not fenced, or nil
+	heard   atomic.Pointer[time.Time] // send time of the last heartbeat that was answered with "not fenced", or nil
 	leaving atomic.Bool
 	left    atomic.Bool // this broker leads no partition
 	started bool
@@ -68,10 +69,9 @@ func NewRegistration(cfg RegistrationConfig) *Registration {
 // Epoch returns the epoch of the broker, or -1 while it is not registered.
 func (r *Registration) Epoch() int64 { return r.epoch.Load() }
 
-// Current reports whether the metadata of this broker is new enough to act on: no other broker can
-// have replaced it as a leader without its knowledge. The controller does not fence a broker within
-// a third of a session after its last heartbeat, unless its process has ended; see [Suspicions].
-// This requires that all clocks run at the same speed.
+// Current reports whether this broker can be sure that it hasn't been replaced as leader without knowing it. This
+// works like a lease: the controller won't fence a running broker until a third of the session timeout after its last
+// heartbeat (see [Suspicions]). It assumes that all clocks run at the same rate.
 func (r *Registration) Current() bool {
 	heard := r.heard.Load()
 	return heard != nil && r.cfg.Now().Sub(*heard) < r.cfg.Session/3
@@ -128,7 +128,7 @@ func (r *Registration) report(err error, reported string) string {
 		return ""
 	}
 	if err.Error() != reported && !errors.Is(err, kerr.NotController) {
-		r.cfg.Logger.Warn().Err(err).Msg("the controller refuses the heartbeats of this broker. Trying again")
+		r.cfg.Logger.Warn().Err(err).Msg("the controller is rejecting this broker's heartbeats. Trying again")
 	}
 	return err.Error()
 }
@@ -160,9 +160,9 @@ func (r *Registration) register() error {
 	return nil
 }
 
-// registered waits for a published image that contains the registration. The first image of a node
-// is as old as its last checkpoint. With it, replicas could lead in an old epoch, and accept and
-// serve records that later leaders have replaced.
+// registered waits for a published image that contains the registration. A node's first image comes from its last
+// checkpoint and may be stale. Replicas started from that image could act as leaders in an old epoch, and serve
+// records that later leaders have replaced.
 func (r *Registration) registered(epoch int64) (image *metadata.Image, ok bool) {
 	ok = r.cfg.Wait(func(wake func()) {
 		r.cfg.Log.When(func(image *metadata.Image) bool {
@@ -217,7 +217,7 @@ func (r *Registration) Leave() bool {
 			last = *heard
 		}
 		if now.Sub(last) > electionPatience || now.Sub(begun) > leaveTimeout {
-			r.cfg.Logger.Warn().Msg("the controller did not choose other leaders in time. Partitions of this broker have no leader until the controller fences it")
+			r.cfg.Logger.Warn().Msg("the controller did not choose other leaders in time. This broker's partitions will have no leader until the controller fences it")
 			return false
 		}
 		if !r.cfg.Sleep(settleDelay) {

@@ -5,8 +5,7 @@ import "time"
 // Runtime provides time and goroutines. All fields are required and safe for concurrent use.
 type Runtime struct {
 	Now func() time.Time
-	// AfterFunc calls f after d, and never before it returns. stop reports whether it prevented the
-	// call.
+	// AfterFunc schedules f to run after d. It never calls f synchronously. stop reports whether it prevented the call.
 	AfterFunc func(d time.Duration, f func()) (stop func() bool)
 	// Go runs f on a new goroutine.
 	Go func(f func())

@@ -11,16 +11,15 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// Suspicions checks brokers that may have died, so that other brokers can lead their partitions
-// before the session ends. A check begins when a connection ends, when gossip misses a node, or
-// when this node becomes the active controller. Only the active controller checks. It reports a
-// broker as gone if no raft message and no heartbeat arrives, and
+// Suspicions probes brokers that may have died, so that their partitions can fail over before the session expires.
+// Only the active controller probes. It does so when a connection closes, when gossip loses a node, and when it first
+// becomes active. A broker is reported as gone if it sends no raft message or heartbeat, and either
 //
-//   - several connections in a row are refused, so no process listens at the address, or
-//   - no connection succeeds for a third of the session.
+//   - several connections in a row are refused, which means that no process is listening, or
+//   - no connection succeeds for a third of the session timeout.
 //
-// A process that is suspended or has too little CPU time refuses no connection, so it has a third
-// of the session to respond. A broker that was fenced by mistake returns with its next heartbeat.
+// A process that is suspended or starved of CPU doesn't refuse connections, so only the second rule applies to it. A
+// broker that was fenced by mistake is unfenced by its next heartbeat.
 type Suspicions struct {
 	node    *Node
 	running atomic.Int32
@@ -30,18 +29,18 @@ type Suspicions struct {
 
 // suspicion is a check that is in progress.
 type suspicion struct {
-	heard atomic.Bool // a message of the broker has arrived
+	heard atomic.Bool // a message from the broker has arrived
 }
 
 const (
 	probePause = 50 * time.Millisecond
-	// refusals is the number of refused connections in a row that prove the end of a process.
+	// refusals is the number of consecutive refused connections after which a process is considered dead.
 	refusals = 3
 )
 
 func newSuspicions(n *Node) *Suspicions { return &Suspicions{node: n, checks: map[int32]*suspicion{}} }
 
-// Hear must be called for each message of a node. It is fast while no check is in progress.
+// Hear must be called for each message received from a node. It is cheap when no check is in progress.
 func (s *Suspicions) Hear(node int32) {
 	if s.running.Load() == 0 {
 		return
@@ -80,8 +79,7 @@ func (s *Suspicions) Raise(node int32) {
 	})
 }
 
-// RaiseAll checks all brokers. A new active controller does not know which brokers died while there
-// was none.
+// RaiseAll checks all brokers. A newly active controller calls it to find brokers that died during the failover.
 func (s *Suspicions) RaiseAll() {
 	for _, b := range s.node.Log.Published().Brokers() {
 		s.Raise(b.ID)
@@ -113,6 +111,6 @@ func (s *Suspicions) check(b metadata.Broker, check *suspicion) {
 	if check.heard.Load() {
 		return
 	}
-	n.cfg.Logger.Warn().Int32("broker", b.ID).Stringer("after", n.cfg.Now().Sub(since).Round(time.Millisecond)).Msg("cannot reach a broker. Other brokers take over its partitions")
+	n.cfg.Logger.Warn().Int32("broker", b.ID).Stringer("after", n.cfg.Now().Sub(since).Round(time.Millisecond)).Msg("cannot reach a broker. Other brokers will take over its partitions")
 	n.Controller.BrokerGone(controller.BrokerGone{Broker: b.ID, BrokerEpoch: b.Epoch, Since: since})
 }

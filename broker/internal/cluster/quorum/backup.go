@@ -7,13 +7,13 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// Backup is the directory of a member at one instant.
+// Backup is a point-in-time copy of a member's directory.
 type Backup struct {
-	// Log has the entries. The receiver must close it.
+	// Log holds the entries. The caller must close it.
 	Log *storage.Backup
-	// Files has the other files by their paths.
+	// Files holds the contents of the other files, keyed by path.
 	Files map[string][]byte
-	// Alone reports whether the quorum has no other member, so that no node can know a later state.
+	// Alone is true if the quorum has no other member, in which case no other node can have newer state.
 	Alone bool
 }
 

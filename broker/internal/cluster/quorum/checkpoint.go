@@ -58,7 +58,7 @@ func (c *checkpoint) encode() ([]byte, error) {
 	return append(first, second...), nil
 }
 
-// decodeCheckpoint decodes what encode wrote. name contains the index and the term.
+// decodeCheckpoint decodes a checkpoint file. The index and term come from the file's name.
 func decodeCheckpoint(name string, data []byte) (*checkpoint, error) {
 	c := &checkpoint{voters: &raftpb.ConfState{}}
 	if _, err := fmt.Sscanf(name, "%020d-%010d"+checkpointSuffix, &c.index, &c.term); err != nil {
@@ -115,8 +115,8 @@ func checkpointNames(disk vfs.FS, dir string) ([]string, error) {
 	return found, nil
 }
 
-// newestCheckpoint returns the newest valid checkpoint, or nil if there are no checkpoints. damaged
-// has the errors of newer ones.
+// newestCheckpoint returns the newest valid checkpoint, or nil if there are no checkpoints. It also returns an error
+// for each newer checkpoint that it had to skip.
 func newestCheckpoint(disk vfs.FS, dir string) (c *checkpoint, damaged []error, err error) {
 	names, err := checkpointNames(disk, dir)
 	if err != nil {

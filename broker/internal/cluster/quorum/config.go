@@ -1,34 +1,35 @@
-// Package quorum replicates the metadata log `__cluster_metadata` among the controllers with raft
-// (go.etcd.io/raft/v3), and stores it with the log engine of the broker.
+// Package quorum replicates the metadata log, __cluster_metadata, among the controllers. It uses raft
+// (go.etcd.io/raft/v3) for consensus and the broker's own log engine for storage.
+//
+// [Member] is the state machine, and has no goroutine or clock. [Node] drives it. A raft member is a replica rather
+// than a node: see [Replica].
 //
 // # Files
 //
-// Raft index i is offset i-1 of the log, and the raft term is the leader epoch of the batch. So
-// each raft entry is one record batch, and any consumer can read the topic. The members of raft are
-// replicas, not nodes: see [Replica].
+// Each raft entry is stored as one record batch, so any consumer can read the topic. Raft index i is log offset i-1,
+// and the raft term is the batch's leader epoch.
 //
 //	<dir>/quorum-state                      term and vote, replaced atomically
-//	<dir>/metadata-log-end                  how long the log was, see [EndFile]
+//	<dir>/metadata-log-end                  the log's expected length, see [EndFile]
 //	<dir>/<offset>-<epoch>.checkpoint       a snapshot of the state machine
 //	<dir>/__cluster_metadata-0/*.log ...    the entries
 //
-// A normal entry is the batch that its proposer built: one record with the proposed value. Raft's
-// own entries are control batches, which consumers skip: leader changes (key type 2, as in Kafka)
-// and voter changes (key type 100 with raft's ConfChange as the value). A checkpoint consists of
-// two batches: a control batch with raft's ConfState, and one with the snapshot.
+// A normal entry holds a single record with the proposed value. Raft's own entries are control batches, which
+// consumers skip: leader changes (key type 2, as in Kafka) and voter changes (key type 100, with raft's ConfChange as
+// the value). A checkpoint consists of two batches: a control batch with raft's ConfState, and a batch with the
+// snapshot.
 //
 // # Order of writes
 //
-// As raft requires, a member writes quorum-state, then the entries, then their end, each with a
-// sync, and only then sends messages and applies entries. The first start writes a checkpoint with the empty state and the
-// first voters, which is the same on all voters. A replica that joins later starts empty and gets
-// everything from the leader.
+// A member writes and syncs quorum-state, then the entries, and then metadata-log-end. As raft requires, it sends
+// messages and applies entries only after that.
+//
+// When a cluster first starts, every voter writes an identical checkpoint with the empty state and the initial
+// voters. A replica that joins later starts empty and receives everything from the leader.
 //
 // # Messages
 //
-// A message between members is one byte for its type, which is always 1, and raft's message.
-//
-// [Member] is the core. It has no goroutine and no clock. [Node] runs it.
+// A message between members consists of a type byte, which is always 1, followed by the raft message.
 package quorum
 
 import (
@@ -48,14 +49,14 @@ const AnyEpoch int32 = -1
 
 // Check for these errors with errors.Is.
 var (
-	// ErrNotLeader says that this node is not the active controller. Nothing was proposed.
+	// ErrNotLeader means that this node is not the active controller. Nothing was proposed.
 	ErrNotLeader = errors.New("quorum: this node is not the leader")
-	// ErrLeadershipLost says that the leadership ended before the proposal was committed. It may
-	// still be committed.
+	// ErrLeadershipLost means that this node lost leadership while the proposal was in flight. The next leader may still
+	// commit it.
 	ErrLeadershipLost = errors.New("quorum: leadership lost before the entry was committed; its outcome is unknown")
-	// ErrClosed says that the node is closed.
+	// ErrClosed is returned after the node has been closed.
 	ErrClosed = errors.New("quorum: node is closed")
-	// ErrTooLarge says that a value is too large for one entry.
+	// ErrTooLarge means that a value doesn't fit in one entry.
 	ErrTooLarge = errors.New("quorum: value is too large for one entry")
 )
 
@@ -79,17 +80,16 @@ type StateMachine interface {
 	Apply(Entry)
 	// Snapshot encodes the state after the last applied entry.
 	Snapshot() []byte
-	// Restore replaces the state by a snapshot with all entries below offset. An empty snapshot is
-	// the initial state.
+	// Restore replaces the state with a snapshot that covers all entries below offset. An empty snapshot is the initial
+	// state.
 	Restore(offset int64, epoch int32, snapshot []byte) error
-	// LeaderChanged reports the leader of an epoch, or -1 if it is unknown. The leader itself is
-	// told after it has applied the entries of all earlier epochs.
+	// LeaderChanged reports an epoch's leader, or -1 if it is unknown. A new leader isn't notified until it has applied
+	// all entries from earlier epochs.
 	LeaderChanged(leader int32, epoch int32)
 }
 
-// Transport sends messages to the members of other nodes, which pass them to Receive. Send must not
-// block and must not change messages. It may lose, repeat and reorder them. A quorum of one node
-// needs no transport.
+// Transport carries messages to other nodes, which pass them to Receive. Send must not block or modify the message.
+// Messages may be lost, duplicated or reordered. A single-node quorum needs no transport.
 type Transport interface {
 	Send(node int32, message []byte)
 }
@@ -100,16 +100,16 @@ type Config struct {
 	NodeID int32
 	// Directory identifies the data directory.
 	Directory Directory
-	// Voters is the first quorum. It is used only on the first start. Default: this replica alone.
+	// Voters lists the initial voters. It is used only on the first start, and defaults to just this replica.
 	Voters []Replica
-	// Joining says that the first start does not create a quorum, and that the replica waits until
-	// it is added, see Member.Join. Voters is ignored.
+	// Joining makes a new replica wait to be added to an existing quorum (see Member.Join) instead of creating one.
+	// Voters is then ignored.
 	Joining bool
 	// Dir is the directory of the metadata log. It is created if it is missing.
 	Dir string
 	// FS is the file system. Required.
 	FS vfs.FS
-	// Now returns the timestamps of entries. Required.
+	// Now is used to timestamp entries. Required.
 	Now func() time.Time
 	// StateMachine gets the committed entries. Required.
 	StateMachine StateMachine
@@ -117,9 +117,9 @@ type Config struct {
 	Transport Transport
 	// Logger is the logger. Default: no logging.
 	Logger zerolog.Logger
-	// Go runs a function on a new goroutine, for a Node. Default: the go statement.
+	// Go is how a Node starts goroutines. It defaults to the go statement.
 	Go func(f func())
-	// Failed is called when a Node cannot go on because its disk failed, or with ErrOutdated. Default: nothing.
+	// Failed, if set, is called when a Node stops because of a disk failure or ErrOutdated.
 	Failed func(error)
 	// ElectionTicks is the number of ticks without a leader before an election.
 	// Default 10.
@@ -129,9 +129,8 @@ type Config struct {
 	// SnapshotBytes is the size of the entries between two checkpoints. Default 20 MiB, like
 	// Kafka's metadata.log.max.record.bytes.between.snapshots.
 	SnapshotBytes int64
-	// KeepEntries is the number of entries before a checkpoint that stay in memory, for members
-	// that are slightly behind. Members that are further behind get the checkpoint. Default 2,000,
-	// with at most 16 MiB.
+	// KeepEntries is the number of already checkpointed entries to keep in memory for members that lag slightly. Members
+	// that are further behind are sent the checkpoint instead. The default is 2,000. At most 16 MiB are kept.
 	KeepEntries int
 	// MaxEntryBytes is the largest size of an entry in bytes. Default 8 MiB.
 	MaxEntryBytes int

@@ -9,16 +9,17 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// confirmation is an open call of [Member.Confirm].
+// confirmation is a pending call to [Member.Confirm].
 type confirmation struct {
 	number uint64
 	done   func(error)
 }
 
-// Confirm calls done once, from Process or Close. It calls it with nil when a majority has
-// confirmed after the call that this member leads in epoch, so that no other leader has committed
-// anything. Otherwise it calls it with ErrNotLeader or ErrLeadershipLost. A leader that was
-// suspended may have been replaced without knowing it. Confirm writes nothing (Ongaro, "Consensus:
+// Confirm asks a majority whether this member is still the leader in the given epoch. A leader that was suspended may
+// have been replaced without knowing it.
+//
+// It calls done exactly once. A nil error means that no newer leader had committed anything when Confirm was called.
+// Otherwise the error is ErrNotLeader or ErrLeadershipLost. Confirm doesn't write to the log (Ongaro, "Consensus:
 // Bridging Theory and Practice", 6.4).
 func (m *Member) Confirm(epoch int32, done func(error)) {
 	if !m.isLeader || epoch != m.epoch {
@@ -34,7 +35,7 @@ func (m *Member) Confirm(epoch int32, done func(error)) {
 	m.raft.ReadIndex(binary.BigEndian.AppendUint64(nil, m.asked))
 }
 
-// confirm completes the confirmations that raft has answered, and the ones before them.
+// confirm completes all pending confirmations up to the newest one that raft has answered.
 func (m *Member) confirm(answers []raft.ReadState) {
 	for _, a := range answers {
 		number := binary.BigEndian.Uint64(a.RequestCtx)

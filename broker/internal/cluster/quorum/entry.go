@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// These are the types of control records in the metadata log: the second int16 of their keys.
-// Kafka's types are used where they exist.
+// Control record types in the metadata log. The type is the second int16 in the record's key. We use Kafka's values
+// where they exist.
 const (
 	controlLeaderChange = 2
 	controlVoterChange  = 100
@@ -50,7 +50,7 @@ func batchOf(e *raftpb.Entry) record.Batch {
 	case len(e.GetData()) == 0:
 		batch = newControlBatch(controlLeaderChange, nil)
 	default:
-		// Messages in flight share the entries of raft. Modify a copy.
+		// Raft shares the entry's data with in-flight messages, so modify a copy.
 		batch = append(record.Batch(nil), e.GetData()...)
 	}
 	batch.SetBaseOffset(int64(e.GetIndex()) - 1)
@@ -58,7 +58,7 @@ func batchOf(e *raftpb.Entry) record.Batch {
 	return batch
 }
 
-// entryOf is the inverse of batchOf. The entry does not share memory with the batch.
+// entryOf converts a stored batch back to a raft entry. The entry doesn't share memory with the batch.
 func entryOf(batch record.Batch) (*raftpb.Entry, error) {
 	index, term := uint64(batch.BaseOffset())+1, uint64(batch.LeaderEpoch())
 	if batch.Count() != 1 || batch.LeaderEpoch() < 0 {
@@ -104,7 +104,7 @@ func valueOf(data []byte) (value []byte, timestamp int64, err error) {
 	return r.Value, r.Timestamp, nil
 }
 
-// onlyRecord returns a copy of the record in a batch with one record.
+// onlyRecord returns a copy of the batch's single record.
 func onlyRecord(batch record.Batch) (record.Record, error) {
 	it := record.NewIterator(batch, len(batch))
 	defer it.Close()

@@ -51,8 +51,8 @@ func readFormation(disk vfs.FS, dir string) (r formationRecord, found bool, err 
 	return r, true, nil
 }
 
-// checkUnused returns an error if a directory without a formation record has a metadata log. The node
-// would otherwise take a new identity, and use the log and the votes of the old one.
+// checkUnused returns an error if dir contains a metadata log. It is called when the formation file is missing, so
+// that a node can't take on a new identity while keeping its old log and votes.
 func checkUnused(disk vfs.FS, dir string) error {
 	names, err := disk.List(dir)
 	if err != nil {

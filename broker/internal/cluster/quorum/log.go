@@ -99,7 +99,8 @@ func openLog(env storage.Env, dir string, maxEntryBytes int) (*storage.Log, erro
 
 func (d *disk) close() error { return errors.Join(d.log.Close(), d.end.file.Close()) }
 
-// beginVotes creates quorum-state and the EndFile before the first checkpoint, so that a later start can tell that one is lost.
+// beginVotes creates quorum-state and the EndFile. They are written before the first checkpoint, so if a checkpoint
+// exists and either file doesn't, that file has been lost.
 func beginVotes(cfg *Config) error {
 	if _, found, err := readVotes(cfg.FS, cfg.Dir); found || err != nil {
 		return err
@@ -110,8 +111,8 @@ func beginVotes(cfg *Config) error {
 	return writeVotes(cfg.FS, cfg.Dir, 1, 0) // the term of the first checkpoint
 }
 
-// bootstrap writes the checkpoint of the empty state, which is the same on every first voter. Its
-// index is 1, because raft uses index 0 for an empty log.
+// bootstrap writes the initial, empty checkpoint, which is identical on all initial voters. Its index is 1, because
+// raft uses index 0 for an empty log.
 func bootstrap(cfg *Config) (*checkpoint, error) {
 	voters := &raftpb.ConfState{}
 	for _, r := range cfg.Voters {
@@ -162,10 +163,10 @@ func (d *disk) load(start *checkpoint, self Replica) error {
 	alone := slices.Equal(start.voters.Voters, []uint64{self.raftID()}) && len(start.voters.VotersOutgoing) == 0 &&
 		!slices.ContainsFunc(entries, func(e *raftpb.Entry) bool { return e.GetType() != raftpb.EntryNormal })
 	if !knowsEnd && !alone {
-		return fmt.Errorf("%w: the file %s is missing or damaged, so the end of its metadata log may be too", ErrOutdated, EndFile)
+		return fmt.Errorf("%w: the file %s is missing or damaged, so the metadata log may have lost its last entries", ErrOutdated, EndFile)
 	}
 	if !found {
-		if !alone { // it could vote twice in a term
+		if !alone { // without its last vote, this replica could vote twice in one term
 			return fmt.Errorf("%w: the file %s with its last vote is missing", ErrOutdated, stateFile)
 		}
 		zero := uint64(0)
@@ -175,13 +176,13 @@ func (d *disk) load(start *checkpoint, self Replica) error {
 	}
 	d.term = state.GetTerm()
 	d.vote = state.GetVote()
-	// A checkpoint has only committed entries. Raft finds out which of the others are committed.
+	// Only the checkpoint is known to be committed. Raft will work out which of the later entries are.
 	state.Commit = &start.index
 	return d.SetHardState(state)
 }
 
-// replaced reports whether the log does not belong to the checkpoint: it is new, or the leader sent
-// the checkpoint and a crash came before the log was reset.
+// replaced reports whether the log must be reset because it doesn't continue from the checkpoint. This happens if the
+// log is new, or if the node crashed while installing a checkpoint from the leader.
 func (d *disk) replaced(start *checkpoint) (bool, error) {
 	first := int64(start.index)
 	if d.log.EndOffset() < first {
@@ -201,8 +202,8 @@ func (d *disk) replaced(start *checkpoint) (bool, error) {
 	return uint64(last.LeaderEpoch()) != start.term, nil
 }
 
-// read returns the entries from offset on. term is the previous entry's term. With an error, read
-// returns the entries before the damage.
+// read returns the entries starting at offset. term is the previous entry's term. On error, read also returns the
+// entries that precede the damage.
 func (d *disk) read(offset int64, term uint64) ([]*raftpb.Entry, error) {
 	var entries []*raftpb.Entry
 	var buffer []byte
@@ -230,7 +231,7 @@ func (d *disk) read(offset int64, term uint64) ([]*raftpb.Entry, error) {
 			if err != nil {
 				return entries, err
 			}
-			// The checksum of a batch does not cover its epoch, but epochs never decrease.
+			// A batch's checksum doesn't cover its epoch, so at least check that epochs never decrease.
 			if entry.GetTerm() < term {
 				return entries, fmt.Errorf("%w: offset %d has epoch %d after %d: the log is damaged", errBadEntry, offset, entry.GetTerm(), term)
 			}
@@ -242,8 +243,8 @@ func (d *disk) read(offset int64, term uint64) ([]*raftpb.Entry, error) {
 	return entries, nil
 }
 
-// saveState makes the term and the vote durable. Call it before install and save: a start refuses entries
-// of a later term.
+// saveState makes the term and vote durable. Call it before install and save, because a node refuses to start if its
+// log has a newer term than the saved one.
 func (d *disk) saveState(state *raftpb.HardState) error {
 	if state == nil {
 		return nil
@@ -290,11 +291,11 @@ func (d *disk) save(entries []*raftpb.Entry) error {
 	return d.MemoryStorage.Append(entries)
 }
 
-// truncate removes the entries from an offset on.
+// truncate removes the entries at and after offset.
 //
-// Truncating reads the whole segment, so it can find damage before the checkpoint, which no start has looked at. Those
-// entries aren't needed, and the later ones are in memory, so the log is then written again. If a crash interrupts that,
-// the EndFile reveals the missing entries.
+// Truncating reads the whole segment, so it may find damage in entries older than the checkpoint, which are never
+// read at startup. Those entries aren't needed and the newer ones are in memory, so truncate then rewrites the log.
+// If a crash interrupts the rewrite, the EndFile reveals that entries are missing.
 func (d *disk) truncate(offset int64) error {
 	if err := d.log.TruncateTo(offset); !errors.Is(err, storage.ErrDamaged) {
 		return err
@@ -319,7 +320,7 @@ func (d *disk) truncate(offset int64) error {
 	return nil
 }
 
-// install replaces everything by a checkpoint from the leader.
+// install replaces the whole log with a checkpoint from the leader.
 func (d *disk) install(s *raftpb.Snapshot) error {
 	c := checkpointOf(s)
 	if err := d.end.lower(c.index); err != nil {
@@ -337,8 +338,8 @@ func (d *disk) install(s *raftpb.Snapshot) error {
 	return d.MemoryStorage.ApplySnapshot(s)
 }
 
-// compact writes a checkpoint at an applied index. It removes the entries before the previous
-// checkpoint from disk, and all but the last keep entries before this one from memory.
+// compact writes a checkpoint at an applied index, and discards old entries. On disk, it keeps the entries since the
+// previous checkpoint. In memory, it retains up to keep entries that precede the new checkpoint.
 func (d *disk) compact(index uint64, voters *raftpb.ConfState, state []byte, keep int) error {
 	snapshot, err := d.CreateSnapshot(index, voters, state)
 	if err != nil {
@@ -360,7 +361,7 @@ func (d *disk) compact(index uint64, voters *raftpb.ConfState, state []byte, kee
 // maxKeptBytes limits the size of the entries that stay in memory after a checkpoint.
 const maxKeptBytes = 16 << 20
 
-// forget removes the entries up to index from memory, except for the last keep ones.
+// forget drops the entries up to index from memory. The keep argument says how many of the newest to retain.
 func (d *disk) forget(index uint64, keep int) error {
 	first, err := d.FirstIndex()
 	if err != nil {

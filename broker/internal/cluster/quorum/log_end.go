@@ -11,23 +11,26 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// EndFile has the number of entries that this replica may have acknowledged: 8 bytes, big-endian, and their CRC-32C.
+// EndFile names the file that records how many entries this replica may have acknowledged. It holds a big-endian
+// uint64 followed by its CRC-32C.
 //
-// Raft relies on a voter to remember these. Suppose that A and B have committed an entry, and A loses the end of its
-// log in a crash. A would then vote for C, which never had the entry, and C would remove it from B. The log cannot
-// show that its own end is missing, so a second file does. It is synced after the entries and before the messages
-// that acknowledge them, and lowered before entries are removed. If it is lost itself, the end of the log may be too, so a
-// node starts without it only if there is no other voter.
+// Raft relies on voters never forgetting an acknowledged entry. Suppose that A and B have committed an entry, and A
+// then loses the tail of its log in a crash. A could vote for C, which never had the entry, and C would remove it
+// from B. A log can't reveal that its own tail is missing, so we record its length separately.
+//
+// The file is synced after entries are written and before they are acknowledged. The count is lowered before entries
+// are removed. If the file itself is lost, the log can't be checked, so the node will start only if it is the sole
+// voter.
 const EndFile = "metadata-log-end"
 
-// logEnd is the open EndFile. It is overwritten in place, because a new file for each entry would need two syncs
-// and free space.
+// logEnd is the open EndFile. It is overwritten in place, because replacing it for each entry would take two syncs
+// and require free disk space.
 type logEnd struct {
 	file    vfs.File
 	entries uint64 // as in the file
 }
 
-// readLogEnd returns the number in the file. found is false if that is missing or damaged.
+// readLogEnd returns the entry count in the EndFile. found is false if the file is missing or damaged.
 func readLogEnd(disk vfs.FS, dir string) (entries uint64, found bool, err error) {
 	data, err := vfs.ReadFile(disk, path.Join(dir, EndFile))
 	if len(data) == 12 && string(data) == string(encodeLogEnd(binary.BigEndian.Uint64(data))) {
@@ -39,7 +42,7 @@ func readLogEnd(disk vfs.FS, dir string) (entries uint64, found bool, err error)
 	return 0, false, err
 }
 
-// openLogEnd opens the file. It replaces one that is missing or damaged.
+// openLogEnd opens the EndFile, recreating it if it is missing or damaged.
 func openLogEnd(disk vfs.FS, dir string) (*logEnd, error) {
 	e := &logEnd{}
 	name := path.Join(dir, EndFile)
@@ -62,7 +65,7 @@ func encodeLogEnd(entries uint64) []byte {
 	return binary.BigEndian.AppendUint32(data, crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// set stores a number durably.
+// set durably stores the entry count.
 func (e *logEnd) set(entries uint64) error {
 	if entries == e.entries {
 		return nil
@@ -78,5 +81,5 @@ func (e *logEnd) set(entries uint64) error {
 	return nil
 }
 
-// lower stores a number if it is lower than the stored one.
+// lower reduces the stored count to at most entries.
 func (e *logEnd) lower(entries uint64) error { return e.set(min(entries, e.entries)) }

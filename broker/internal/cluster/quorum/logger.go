@@ -6,8 +6,8 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// raftLogger logs the messages of raft. Its info messages are logged at debug level, because the
-// member itself reports elections.
+// raftLogger adapts zerolog for the raft library. It demotes info and warning messages to debug level, because the
+// member reports elections itself.
 type raftLogger struct{ zerolog.Logger }
 
 func (l raftLogger) Debug(v ...any)                   { l.Logger.Trace().Msg(fmt.Sprint(v...)) }
@@ -19,7 +19,7 @@ func (l raftLogger) Warningf(format string, v ...any) { l.Logger.Debug().Msgf(fo
 func (l raftLogger) Error(v ...any)                   { l.Logger.Error().Msg(fmt.Sprint(v...)) }
 func (l raftLogger) Errorf(format string, v ...any)   { l.Logger.Error().Msgf(format, v...) }
 
-// Fatal and Panic are called for failed assertions of raft. They must not return.
+// Fatal and Panic are called when an assertion in raft fails. They must not return.
 func (l raftLogger) Fatal(v ...any)                 { panic(fmt.Sprint(v...)) }
 func (l raftLogger) Fatalf(format string, v ...any) { panic(fmt.Sprintf(format, v...)) }
 func (l raftLogger) Panic(v ...any)                 { panic(fmt.Sprint(v...)) }

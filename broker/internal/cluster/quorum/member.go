@@ -11,9 +11,9 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Member is a controller of the quorum without a goroutine or a clock. Call Tick at a steady rate,
-// Receive for each message, and Process after any call. Not safe for concurrent use. If Process
-// returns an error, the disk has failed or is outdated, and the member must be closed.
+// Member is one participant in the quorum. It has no goroutine or clock: call Tick at a steady rate, Receive for each
+// message, and Process after any other call. It is not safe for concurrent use. If Process returns an error, the disk
+// has failed or holds outdated data, and the member must be closed.
 type Member struct {
 	cfg  Config
 	raft *raft.RawNode
@@ -21,8 +21,8 @@ type Member struct {
 
 	voters   *raftpb.ConfState
 	role     atomic.Int32 // a Role; safe for concurrent use
-	voted    atomic.Bool  // it was a voter at some time since the start; safe for concurrent use
-	unheard  atomic.Bool  // it is a learner that gets no messages from voters; safe for concurrent use
+	voted    atomic.Bool  // has been a voter at some point since startup; safe for concurrent use
+	unheard  atomic.Bool  // is a learner that no longer hears from any voter; safe for concurrent use
 	applied  uint64
 	readable atomic.Int64 // offset after the last applied entry; safe for concurrent use
 	// sinceEntries and sinceBytes count the applied entries since the last checkpoint.
@@ -35,15 +35,15 @@ type Member struct {
 
 	ticks         int            // since the start
 	ledSince      int            // tick at which this member last became the leader
-	heard         map[uint64]int // tick of the last message of each member
-	snapshots     map[uint64]int // tick at which a checkpoint was sent to each member that has not confirmed it
+	heard         map[uint64]int // tick at which each member's last message arrived
+	snapshots     map[uint64]int // tick at which each unacknowledged checkpoint was sent, by member
 	caughtUp      map[uint64]int // tick at which each member last had all entries; nil unless this member leads
 	lastAtTick    uint64         // last index of the log at the last tick
-	changing      *voterChange   // the open voter change of this leader, or nil
+	changing      *voterChange   // the voter change in progress, or nil
 	checkpointDue bool
 	outdated      error // see ErrOutdated
 
-	// queued has proposals without an index, and waiting those with one. Both are in order.
+	// Proposals start in queued, and move to waiting once raft assigns them an index. Both lists are in order.
 	queued  []proposal
 	waiting []proposal
 
@@ -83,8 +83,8 @@ func OpenMember(cfg Config) (*Member, error) {
 		MaxInflightMsgs:           256,
 		CheckQuorum:               true,
 		PreVote:                   true,
-		// The active controller computes its proposals from its own state. A forwarded proposal
-		// would come from an older state.
+		// The active controller derives proposals from its own state. A proposal forwarded by another member would be based
+		// on stale state.
 		DisableProposalForwarding: true,
 		StepDownOnRemoval:         true,
 		Logger:                    raftLogger{cfg.Logger},
@@ -101,7 +101,7 @@ func OpenMember(cfg Config) (*Member, error) {
 	return m, nil
 }
 
-// Tick advances the clock of raft by one.
+// Tick advances raft's clock by one tick.
 func (m *Member) Tick() {
 	m.ticks++
 	m.raft.Tick()
@@ -115,14 +115,14 @@ func (m *Member) Tick() {
 	}
 }
 
-// snapshotTicks is the time after which a checkpoint without a confirmation counts as lost.
+// snapshotTicks is how long to wait for a member to acknowledge a checkpoint before assuming that it was lost.
 const snapshotTicks = 100
 
-// raftMessage is the type of raft's messages.
+// raftMessage is the type byte that prefixes each raft message.
 const raftMessage = 1
 
-// Receive handles a message of another member. It refuses messages for other replicas, which come
-// from members that do not know yet that this node lost its disk.
+// Receive handles a message from another member. It rejects messages addressed to a different replica, which arrive
+// when the sender doesn't know yet that this node has lost its disk.
 func (m *Member) Receive(message []byte) error {
 	if len(message) == 0 || message[0] != raftMessage {
 		return fmt.Errorf("quorum: message of %d bytes has an unknown type", len(message))
@@ -142,10 +142,12 @@ func (m *Member) Receive(message []byte) error {
 	return m.raft.Step(r)
 }
 
-// Propose proposes a value. It calls done once, from Process or Close: with the offset when the
-// value is committed and applied here, or with ErrNotLeader (nothing happened), ErrLeadershipLost
-// (unknown) or ErrTooLarge. If epoch is 0 or more, the value is proposed only in that epoch, so
-// that a decision of one leadership is never committed under the next.
+// Propose proposes a value, and calls done exactly once. On success, done receives the value's offset after it has
+// been committed and applied locally. After ErrNotLeader or ErrTooLarge, nothing was proposed. After
+// ErrLeadershipLost, the outcome is unknown.
+//
+// Unless epoch is AnyEpoch, it must be the current epoch. This keeps a decision made in one term from being proposed
+// in a later one.
 func (m *Member) Propose(epoch int32, value []byte, done func(offset int64, err error)) {
 	if now := int32(m.raft.BasicStatus().GetTerm()); epoch >= 0 && epoch != now {
 		done(-1, fmt.Errorf("%w in epoch %d: it is %d now", ErrNotLeader, epoch, now))
@@ -205,8 +207,8 @@ func (m *Member) Process() error {
 	return nil
 }
 
-// send sends messages of raft. A follower confirms a checkpoint with its answer. Without one, Tick
-// has it sent again.
+// send transmits raft messages. It notes when each checkpoint was sent, so that Tick can trigger a resend if the
+// follower doesn't respond.
 func (m *Member) send(messages []*raftpb.Message) {
 	if m.cfg.Transport == nil {
 		return
@@ -220,7 +222,7 @@ func (m *Member) send(messages []*raftpb.Message) {
 		}
 		data, err := proto.MarshalOptions{}.MarshalAppend([]byte{raftMessage}, message)
 		if err != nil {
-			m.cfg.Logger.Error().Err(err).Msg("cannot encode a message of raft. Please report this")
+			m.cfg.Logger.Error().Err(err).Msg("cannot encode a raft message. This is a bug: please report it")
 			continue
 		}
 		m.cfg.Transport.Send(replicaOf(message.GetTo()).Node, data)
@@ -243,7 +245,7 @@ func (m *Member) number(entries []*raftpb.Entry) {
 	}
 }
 
-// abandon fails all open proposals and confirmations.
+// abandon fails all pending proposals and confirmations.
 func (m *Member) abandon(err error) {
 	open := append(m.waiting, m.queued...)
 	confirming := m.confirming
@@ -303,8 +305,8 @@ func (m *Member) apply(e *raftpb.Entry) error {
 	return nil
 }
 
-// tellLeader reports a change of the leader. The leader itself is told after it has applied the
-// first entry of its epoch, so that its state is complete.
+// tellLeader notifies the state machine when the leader changes. If this member is the new leader, it waits until it
+// has applied the first entry of its epoch, so that its state is complete.
 func (m *Member) tellLeader() {
 	status := m.raft.BasicStatus()
 	leader, epoch := int32(-1), int32(status.GetTerm())
@@ -371,7 +373,7 @@ func (m *Member) Offsets() (start, end int64) {
 	return m.disk.log.StartOffset(), m.readable.Load()
 }
 
-// Close fails open requests and closes the log.
+// Close fails pending requests and closes the log.
 func (m *Member) Close() error {
 	m.abandon(ErrClosed)
 	return m.disk.close()

@@ -9,20 +9,20 @@ import (
 	"github.com/leatlog/leat/broker/internal/workqueue"
 )
 
-// Node runs a [Member] for several goroutines. All methods are safe for concurrent use.
+// Node wraps a [Member] to make it safe for concurrent use.
 //
-// Methods with an argument done return at once. They call done exactly once: on the goroutine of
-// the member or, with ErrClosed, on that of the caller. done must not block.
+// Methods that take a done callback return immediately and call it exactly once. The callback normally runs on the
+// member's goroutine. If the node is closed, it runs on the caller's goroutine with ErrClosed. It must not block.
 type Node struct {
 	member   *Member
 	events   workqueue.Queue
 	ticking  atomic.Bool  // a tick is in the queue
 	received atomic.Int32 // number of messages in the queue
-	err      error        // why the member has failed; used only by functions in events
+	err      error        // why the member failed; accessed only from the events queue
 }
 
-// maxReceived limits the messages that wait for a slow disk. Raft repeats messages that were
-// dropped.
+// maxReceived limits how many messages can queue up behind a slow disk. Further messages are dropped, and raft
+// resends them.
 const maxReceived = 1024
 
 // Open opens a member. The caller must Start and Close the node.
@@ -47,8 +47,8 @@ func (n *Node) process() {
 	}
 	n.err = n.member.Process()
 	if n.err != nil {
-		if !errors.Is(n.err, ErrOutdated) { // the owner explains that
-			n.member.cfg.Logger.Error().Err(n.err).Msg("the metadata log failed. This controller stops. Check the disk and restart the node")
+		if !errors.Is(n.err, ErrOutdated) { // the Failed callback reports that error
+			n.member.cfg.Logger.Error().Err(n.err).Msg("the metadata log failed, so this controller is stopping. Check the disk and restart the node")
 		}
 		n.member.abandon(n.err)
 		if n.member.cfg.Failed != nil {
@@ -57,7 +57,7 @@ func (n *Node) process() {
 	}
 }
 
-// do calls f soon, or refused if the member has failed or is closed.
+// do queues f to run on the member's goroutine. If the member has failed or is closed, it calls refused instead.
 func (n *Node) do(f func(m *Member), refused func(error)) {
 	if !n.events.Put(func() {
 		if n.err != nil {
@@ -70,9 +70,9 @@ func (n *Node) do(f func(m *Member), refused func(error)) {
 	}
 }
 
-// Tick advances the clock of raft. An election timeout has [Config.ElectionTicks] ticks. In
-// production a tick takes 50 ms. Several ticks that wait for a slow disk count as one, so that they
-// do not cause an election. Tick returns false if the node is closed.
+// Tick advances raft's clock. In production it is called every 50 ms, and the election timeout is
+// [Config.ElectionTicks] ticks. Ticks that pile up behind a slow disk are coalesced, so that they don't trigger an
+// election. Tick returns false if the node is closed.
 func (n *Node) Tick() bool {
 	if n.ticking.Swap(true) {
 		return true
@@ -85,7 +85,7 @@ func (n *Node) Tick() bool {
 	})
 }
 
-// Receive handles a message of another member. The caller must not change the slice afterwards.
+// Receive handles a message from another member. The caller must not modify the slice afterward.
 func (n *Node) Receive(message []byte) {
 	if n.received.Add(1) > maxReceived {
 		n.received.Add(-1)
@@ -94,7 +94,7 @@ func (n *Node) Receive(message []byte) {
 	n.do(func(m *Member) {
 		n.received.Add(-1)
 		if err := m.Receive(message); err != nil {
-			m.cfg.Logger.Debug().Err(err).Msg("refused a message of the metadata quorum")
+			m.cfg.Logger.Debug().Err(err).Msg("rejected a message from the metadata quorum")
 		}
 	}, func(error) {})
 }
@@ -134,13 +134,12 @@ func (n *Node) RestoreVotes(isController func(Replica) bool) {
 	n.do(func(m *Member) { m.RestoreVotes(isController) }, func(error) {})
 }
 
-// AwaitsVote calls done with the result of [Member.AwaitsVote]. A closed node awaits nothing.
+// AwaitsVote calls done with the result of [Member.AwaitsVote], or with false if the node is closed.
 func (n *Node) AwaitsVote(done func(bool)) {
 	n.do(func(m *Member) { done(m.AwaitsVote()) }, func(error) { done(false) })
 }
 
-// Status calls done with the status of the quorum from the view of this node. The status of a
-// closed node has no leader.
+// Status calls done with this node's view of the quorum. A closed node reports that there is no leader.
 func (n *Node) Status(done func(Status)) {
 	n.do(func(m *Member) { done(m.Status()) }, func(error) { done(Status{Leader: -1}) })
 }
@@ -150,23 +149,22 @@ func (n *Node) TransferLeadership(done func(begun bool)) {
 	n.do(func(m *Member) { done(m.TransferLeadership()) }, func(error) { done(false) })
 }
 
-// Role returns the applied role of this replica.
+// Role returns this replica's role as of the last applied entry.
 func (n *Node) Role() Role { return n.member.Role() }
 
-// Voted reports whether this replica has been a voter since its start.
+// Voted reports whether this replica has been a voter at any time since it started.
 func (n *Node) Voted() bool { return n.member.voted.Load() }
 
-// Unheard reports whether this node is a learner that gets no messages from voters: there is no
-// leader, or the quorum has removed this node.
+// Unheard reports whether this node is a learner that no longer hears from any voter. Either there is no leader, or
+// the quorum has removed this node.
 func (n *Node) Unheard() bool { return n.member.unheard.Load() }
 
 // Offsets returns the first offset of the metadata topic on this node, and the offset after the
 // last applied entry.
 func (n *Node) Offsets() (start, end int64) { return n.member.Offsets() }
 
-// Slice returns batches of committed entries from offset on, with at most maxBytes. With atLeastOne
-// it returns the first batch even if that is larger. The slice is empty if there are no entries.
-// The caller must release it.
+// Slice returns up to maxBytes of committed batches, starting at offset. If atLeastOne is true, the first batch is
+// returned even if it exceeds the limit. The slice is empty if there are no entries. The caller must release it.
 func (n *Node) Slice(offset int64, maxBytes int, atLeastOne bool) (storage.Slice, error) {
 	_, end := n.Offsets()
 	if offset > end {
@@ -175,8 +173,8 @@ func (n *Node) Slice(offset int64, maxBytes int, atLeastOne bool) (storage.Slice
 	return n.member.disk.log.Slice(offset, end, maxBytes, atLeastOne)
 }
 
-// OffsetForTimestamp returns the first committed entry with a timestamp, in ms, at or after the
-// given one. All results are -1 if there is none.
+// OffsetForTimestamp finds the first committed entry at or after timestamp, which is in milliseconds. All results are
+// -1 if there is none.
 func (n *Node) OffsetForTimestamp(timestamp int64) (offset, at int64, epoch int32, err error) {
 	offset, at, epoch, err = n.member.disk.log.OffsetForTimestamp(timestamp)
 	if _, end := n.Offsets(); err == nil && offset >= end {
@@ -191,10 +189,10 @@ func (n *Node) EndOffsetForEpoch(epoch int32) (found int32, end int64) {
 	return n.member.disk.log.EndOffsetForEpoch(epoch)
 }
 
-// Member returns the member. Only the simulator uses it, because there nothing runs concurrently.
+// Member returns the underlying member. Only the simulator, where nothing runs concurrently, may use it.
 func (n *Node) Member() *Member { return n.member }
 
-// Close stops the node and closes its log. Open requests fail with ErrClosed.
+// Close stops the node and closes its log. Pending requests fail with ErrClosed.
 func (n *Node) Close() error {
 	var err error
 	n.events.Close(func() {

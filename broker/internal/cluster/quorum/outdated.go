@@ -13,12 +13,12 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// ErrOutdated says that this replica once had a later state than its directory has. The
-// replica may have forgotten votes and acknowledgements, so it must never take part again.
+// ErrOutdated means that a replica's directory has gone back in time, for example because it was restored from an old
+// copy. The replica may have forgotten votes and acknowledgements, so it must never participate again.
 var ErrOutdated = errors.New("the data directory is outdated")
 
-// OutdatedFile, in a member's directory, has the text of the ErrOutdated that has stopped the member. The nodes that
-// know the reason may be down at the next start.
+// OutdatedFile names the file that stores the ErrOutdated message after it has stopped a member. The error is
+// persisted because the nodes that detected the problem may be down at the next start.
 const OutdatedFile = "outdated"
 
 // OutdatedMark returns the [ErrOutdated] that is stored in dir, nil if there is none, or the error from reading it.
@@ -34,8 +34,9 @@ func OutdatedMark(disk vfs.FS, dir string) error {
 	return fmt.Errorf("%w: %s", ErrOutdated, strings.TrimSpace(reason))
 }
 
-// checkHeartbeat returns ErrOutdated if the log lacks entries that this replica has acknowledged. The
-// commit index of a heartbeat never exceeds those, and raft would panic.
+// checkHeartbeat returns ErrOutdated if a heartbeat's commit index is past the end of the log. A leader never sends a
+// commit index beyond what the follower has acknowledged, so the log must have lost entries. Raft itself would panic
+// on such a heartbeat.
 func (m *Member) checkHeartbeat(r *raftpb.Message) error {
 	if r.GetType() != raftpb.MsgHeartbeat || r.GetTerm() < m.disk.term {
 		return nil

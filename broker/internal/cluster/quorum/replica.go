@@ -7,9 +7,9 @@ import (
 	"io"
 )
 
-// Replica identifies a copy of the metadata log: a node and its data directory. A node that lost
-// its disk returns with another directory and is another replica, so the votes and acknowledgements
-// of the old one do not count for it.
+// Replica identifies a copy of the metadata log by its node and data directory. A node that loses its disk comes back
+// with a new directory, and thus as a different replica. It doesn't inherit the old replica's votes and
+// acknowledgements.
 type Replica struct {
 	Node      int32
 	Directory Directory
@@ -17,8 +17,8 @@ type Replica struct {
 
 func (r Replica) String() string { return fmt.Sprintf("%d-%08x", r.Node, uint32(r.Directory)) }
 
-// Raft identifies members by 64 bits. The upper half is the directory, and the lower half is the
-// node id plus one, because raft has no member 0.
+// raftID returns the replica's 64-bit raft ID. The upper half is the directory. The lower half is the node ID plus
+// one, because raft reserves 0.
 func (r Replica) raftID() uint64 { return uint64(r.Directory)<<32 | uint64(r.Node) + 1 }
 
 func replicaOf(raftID uint64) Replica {
@@ -49,8 +49,7 @@ func NewDirectory(random io.Reader) (Directory, error) {
 	}
 }
 
-// ID returns the id in the format of Kafka's directory ids. The last four bytes are the number, and
-// the others are computed from it.
+// ID returns d as a 16-byte Kafka directory ID. The last four bytes hold d, and the rest are a hash of it.
 func (d Directory) ID() (id [16]byte) {
 	if d == 0 {
 		return id
@@ -61,7 +60,7 @@ func (d Directory) ID() (id [16]byte) {
 	return id
 }
 
-// DirectoryOf is the inverse of ID. It returns false for ids that ID did not create.
+// DirectoryOf extracts the Directory from a Kafka directory ID. It returns false unless id came from [Directory.ID].
 func DirectoryOf(id [16]byte) (Directory, bool) {
 	d := Directory(binary.BigEndian.Uint32(id[12:]))
 	return d, d.ID() == id

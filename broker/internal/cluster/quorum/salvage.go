@@ -46,7 +46,7 @@ func (l *Log) Compare(other *Log) int {
 }
 
 // Salvage reads as much as it can from dir. It needs the member's identity and an intact checkpoint, and reports any
-// other damage in [Salvaged.Defect]. Like a start, it drops a write that a crash has left unfinished.
+// other damage in [Salvaged.Defect]. As at a normal startup, a write that a crash left unfinished is discarded.
 func Salvage(env storage.Env, dir string) (*Salvaged, error) {
 	formation, found, err := readFormation(env.FS, dir)
 	if err != nil {
@@ -114,7 +114,7 @@ func checkPromises(disk vfs.FS, dir string, end int64) error {
 	return nil
 }
 
-// add extends the salvaged log by one entry of raft.
+// add appends one raft entry to the salvaged log.
 func (l *Log) add(e *raftpb.Entry, seats seatSet) error {
 	l.End = int64(e.GetIndex())
 	l.LastEpoch = int32(e.GetTerm())
@@ -132,7 +132,7 @@ func (l *Log) add(e *raftpb.Entry, seats seatSet) error {
 	return nil
 }
 
-// seatSet follows the seats through voter changes.
+// seatSet tracks which replicas hold a seat as voter changes are replayed.
 type seatSet map[Replica]bool
 
 func (s seatSet) apply(e *raftpb.Entry) error {

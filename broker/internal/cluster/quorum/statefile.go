@@ -15,8 +15,8 @@ import (
 
 const stateFile = "quorum-state"
 
-// votes is the content of quorum-state. The checksum covers term and vote, because after a flipped
-// bit a node could vote twice in a term.
+// votes is the content of quorum-state. It is checksummed because a flipped bit could make a node vote twice in one
+// term.
 type votes struct {
 	Version  int    `json:"version"`
 	Term     uint64 `json:"term"`

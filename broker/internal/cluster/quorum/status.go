@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// Status describes the quorum from the view of a member.
+// Status is one member's view of the quorum.
 type Status struct {
 	// Leader is the node id of the leader, or -1, and Epoch is its epoch.
 	Leader, Epoch int32
@@ -55,7 +55,7 @@ func (m *Member) Status() Status {
 	return s
 }
 
-// since returns Heard and CaughtUp of a member.
+// since returns how many ticks ago r was last heard from, and last caught up. Each is -1 if unknown.
 func (m *Member) since(r Replica) (heard, caughtUp int) {
 	switch {
 	case !m.isLeader:
@@ -73,7 +73,7 @@ func (m *Member) since(r Replica) (heard, caughtUp int) {
 	return heard, caughtUp
 }
 
-// noteCaughtUp is called at each tick. It notes the members with all entries of the last tick.
+// noteCaughtUp runs on each tick. It records which members have every entry that existed at the previous tick.
 func (m *Member) noteCaughtUp() {
 	if !m.isLeader {
 		m.caughtUp = nil

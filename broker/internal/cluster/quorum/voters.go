@@ -11,32 +11,32 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// These are errors of voter changes.
+// Errors returned by voter changes.
 var (
-	// ErrChangePending says that another change is not finished yet.
+	// ErrChangePending means that another voter change is still in progress.
 	ErrChangePending = errors.New("quorum: another voter change is not finished")
-	// ErrNodeInUse says that an active member has the same node id.
+	// ErrNodeInUse means that an active member has the same node ID.
 	ErrNodeInUse = errors.New("quorum: the node id is in use")
-	// ErrNotMember says that the replica is not a member, or not of the required kind.
+	// ErrNotMember means that the replica isn't a member, or doesn't have the required role.
 	ErrNotMember = errors.New("quorum: not a member")
-	// ErrAlreadyVoter says that the replica is already a voter.
+	// ErrAlreadyVoter means that the replica is already a voter.
 	ErrAlreadyVoter = errors.New("quorum: already a voter")
-	// ErrLagging says that the replica is inactive or too far behind.
+	// ErrLagging means that the replica is inactive or too far behind.
 	ErrLagging = errors.New("quorum: the replica has not caught up with the log")
-	// ErrLastVoter says that the change would remove the last voter.
+	// ErrLastVoter means that the change would remove the last voter.
 	ErrLastVoter = errors.New("quorum: the last voter cannot be removed")
 )
 
 // promotionLag is the number of entries that a learner may be behind when it becomes a voter.
 const promotionLag = 1000
 
-// voterChange is an open change of the quorum.
+// voterChange is a membership change in progress.
 type voterChange struct {
 	done    func(error)
 	applied bool
 }
 
-// Members returns the applied voters and learners. Learners have the log but no vote.
+// Members returns the voters and learners as of the last applied entry. Learners replicate the log but don't vote.
 func (m *Member) Members() (voters, learners []Replica) {
 	learners = replicasOf(slices.Concat(m.voters.GetLearners(), m.voters.GetLearnersNext()))
 	return replicasOf(m.voters.GetVoters()), slices.DeleteFunc(learners, Replica.Vacant)
@@ -54,7 +54,7 @@ const (
 	Voter
 )
 
-// Role returns the applied role of this replica. Safe for concurrent use.
+// Role returns this replica's role as of the last applied entry. It is safe for concurrent use.
 func (m *Member) Role() Role { return Role(m.role.Load()) }
 
 // JoinRequest asks the leader to add a replica.
@@ -62,17 +62,18 @@ type JoinRequest struct {
 	Directory Directory
 	// Node is the id of the node, or negative if the leader must choose one.
 	Node int32
-	// Voter also asks for a vote after the replica has caught up.
+	// Voter asks for the replica to be promoted to voter once it has caught up.
 	Voter bool
 	// Used reports whether a node id is in use outside of the quorum. May be nil.
 	Used func(node int32) bool
 }
 
-// Join adds a replica as a learner. With Voter, it makes the replica a voter after it has caught
-// up. The replica replaces an earlier one of the same node, which lost its disk. Join calls done
-// once, from Join, Process or Close, with the replica and its node id. Repeat the call until the
-// replica is a voter: while a learner catches up, Join returns no error. Errors: ErrNotLeader,
-// ErrNodeInUse, ErrChangePending and ErrLeadershipLost.
+// Join adds a replica as a learner, replacing any previous replica on the same node. If r.Voter is set and the
+// learner has caught up, Join promotes it to voter. A learner that is still catching up is not an error, so keep
+// calling Join until the replica is a voter.
+//
+// Join calls done exactly once, possibly before it returns, with the replica and its assigned node ID. It can fail
+// with ErrNotLeader, ErrNodeInUse, ErrChangePending or ErrLeadershipLost.
 func (m *Member) Join(r JoinRequest, done func(Replica, error)) {
 	if !m.isLeader {
 		done(Replica{}, ErrNotLeader)
@@ -140,9 +141,8 @@ func (m *Member) nodeFor(r JoinRequest, members []Replica) (int32, error) {
 	}
 }
 
-// AddVoter makes a learner a voter after it has caught up. The learner replaces an earlier replica
-// of the same node, which lost its disk. It returns the errors of Join, and ErrNotMember,
-// ErrAlreadyVoter and ErrLagging.
+// AddVoter promotes a learner that has caught up, replacing any previous replica on the same node. It can fail with
+// ErrNotMember, ErrAlreadyVoter, ErrLagging, or any error from Join.
 func (m *Member) AddVoter(r Replica, done func(error)) {
 	voters, learners := m.Members()
 	switch {
@@ -159,8 +159,8 @@ func (m *Member) AddVoter(r Replica, done func(error)) {
 	}
 }
 
-// RemoveVoter takes away a seat, which may be vacant. An active voter becomes a learner, and an inactive one
-// is removed. It returns the errors of Join, and ErrNotMember and ErrLastVoter.
+// RemoveVoter revokes a node's seat, even if it is vacant. An active voter is demoted to learner, and an inactive one
+// is removed. It can fail with ErrNotMember, ErrLastVoter, or any error from Join.
 func (m *Member) RemoveVoter(r Replica, done func(error)) {
 	voters, _ := m.Members()
 	switch {
@@ -190,8 +190,8 @@ func (m *Member) Forget(r Replica, done func(error)) {
 	}
 }
 
-// ForgetStopped lets the leader remove an inactive learner whose node is unknown, because the
-// broker was stopped and unregistered. If it returns, it must Join again.
+// ForgetStopped removes one inactive learner whose broker is no longer known, because it was stopped and
+// unregistered. If that node comes back, it must Join again. Only the leader acts.
 func (m *Member) ForgetStopped(known func(node int32) bool) {
 	if !m.isLeader {
 		return
@@ -202,7 +202,7 @@ func (m *Member) ForgetStopped(known func(node int32) bool) {
 	}
 }
 
-// change proposes a change of the quorum.
+// change proposes a membership change.
 func (m *Member) change(changes []*raftpb.ConfChangeSingle, done func(error)) {
 	if m.changing != nil || len(m.voters.GetVotersOutgoing()) > 0 {
 		done(ErrChangePending)
@@ -237,7 +237,7 @@ func (m *Member) applyVoterChange(e *raftpb.Entry) error {
 	m.setVoters(m.raft.ApplyConfChange(change))
 	voters, learners := m.Members()
 	m.cfg.Logger.Info().Stringers("voters", stringers(voters)).Stringers("learners", stringers(learners)).Msg("members of the metadata quorum changed")
-	// A joining replica gets this checkpoint, which must contain the replica as a member.
+	// Write a new checkpoint. A joining replica is sent the latest one, and must find itself listed in it.
 	m.checkpointDue = true
 	if m.changing != nil {
 		m.changing.applied = true
@@ -245,7 +245,7 @@ func (m *Member) applyVoterChange(e *raftpb.Entry) error {
 	return nil
 }
 
-// settleVoterChange completes the open change, after both sets of voters have agreed to it.
+// settleVoterChange completes the pending membership change once both the old and the new voters have agreed to it.
 func (m *Member) settleVoterChange() {
 	if m.changing == nil || !m.changing.applied || len(m.voters.GetVotersOutgoing()) > 0 {
 		return
@@ -263,7 +263,7 @@ func (m *Member) setVoters(state *raftpb.ConfState) {
 		m.role.Store(int32(Voter))
 		m.voted.Store(true)
 	case slices.Contains(voters, m.self()), slices.Contains(learners, m.self()):
-		// Until the change is complete, the old voters also decide.
+		// A new voter counts as a learner until raft has left the joint configuration.
 		m.role.Store(int32(Learner))
 	default:
 		m.role.Store(int32(Outsider))
@@ -285,14 +285,14 @@ func (m *Member) hear(id uint64) {
 	}
 }
 
-// active reports whether a member sent a message within an election timeout. It also returns true
-// until this member has led for that long.
+// active reports whether a member has sent a message within the last two election timeouts. A new leader considers
+// all members active until it has led for that long.
 func (m *Member) active(r Replica) bool {
 	last, ok := m.heard[r.raftID()]
 	return ok && m.ticks-max(last, m.ledSince) <= 2*m.cfg.ElectionTicks
 }
 
-// noteSilence notes whether this member is a learner that gets no messages from voters.
+// noteSilence records whether this member is a learner that no longer hears from any voter.
 func (m *Member) noteSilence() {
 	if m.Role() != Learner {
 		m.unheard.Store(false)

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// minEpochJump is how far a new generation starts above the highest known leader epoch, at least.
+	// minEpochJump is the minimum gap between the highest known leader epoch and a new generation's first epoch.
 	minEpochJump = 10_000
 	// maxFirstEpoch leaves room for the elections of the new generation.
 	maxFirstEpoch = math.MaxInt32 - 100_000_000
@@ -98,7 +98,7 @@ func (p *Plan) asAfterCrash(topic metadata.UUID, partition *metadata.Partition, 
 
 // copies are the surviving replicas of a partition.
 type copies struct {
-	inSync []int32 // had all committed records when the salvaged metadata ends
+	inSync []int32 // had all committed records, according to the salvaged metadata
 	behind []int32
 }
 

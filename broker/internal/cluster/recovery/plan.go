@@ -29,7 +29,7 @@ func Read(env storage.Env, dir string) (Survivor, error) {
 type Plan struct {
 	survivors []Survivor      // sorted by node
 	best      Survivor        // has the most complete log
-	image     *metadata.Image // at the end of that log
+	image     *metadata.Image // the metadata at the end of best's log
 	seed      quorum.Seed
 }
 
