@@ -1,5 +1,5 @@
-// Package partition defines the interface of the partitions that this broker serves. Package replica
-// implements it for replicas, the broker for the metadata log. Package handler uses it.
+// Package partition defines the interface through which request handlers read and write partitions. Package replica
+// implements it for ordinary partitions, and package node for the metadata log.
 package partition
 
 import (
@@ -17,21 +17,20 @@ type Partition interface {
 	// Leader returns the broker that leads the partition, or -1 without a leader, and the leader epoch.
 	Leader() (id, epoch int32)
 
-	// Validate checks the records in a batch of a client, like Kafka's LogValidator. The caller has
-	// checked its header. Validate corrects the largest timestamp in place. While it waits for a buffer
-	// to decompress the batch, it holds line, unless that is nil.
+	// Validate checks the records in a client's batch, like Kafka's LogValidator, and corrects the batch's maximum
+	// timestamp in place. The caller must have checked the header. line is an optional per-client lock, which Validate
+	// holds while waiting for a decompression buffer so that clients take turns.
 	Validate(batch record.Batch, line *sync.Mutex) *kerr.Error
-	// Append appends one record batch. The caller has checked its header. Append verifies the
-	// CRC, sets the offset and the leader epoch in place, and does not keep the batch. It blocks
-	// on the write, not on the sync.
+	// Append appends one record batch, whose header the caller must have checked. It verifies the CRC and sets the offset
+	// and leader epoch in place, but doesn't retain the batch. It blocks for the write, but not for the sync.
 	//
-	// Append calls sink exactly once, possibly before it returns: with acks 0 and 1 when the
-	// leader has the batch on disk, with acks -1 when all in-sync replicas have it on disk, or at
-	// the deadline with REQUEST_TIMED_OUT. A zero deadline means none.
+	// Append calls sink exactly once, possibly before it returns. With acks 0 or 1, that happens when the batch is on the
+	// leader's disk. With acks -1, it happens when all in-sync replicas have it on disk, or with REQUEST_TIMED_OUT when
+	// the deadline passes. A zero deadline never expires.
 	Append(batch []byte, acks int16, deadline time.Time, tag int, sink AppendSink)
-	// AppendVerified appends a batch whose transaction the caller has verified with its coordinator.
-	// It returns false and does nothing if another transaction has ended since and none is open:
-	// then the caller must verify the transaction again. Otherwise it behaves like Append.
+	// AppendVerified is like Append, for a batch whose transaction the caller has verified with the coordinator. If the
+	// producer has since ended a transaction and has none open, the verification is stale. AppendVerified then returns
+	// false without appending, and the caller must verify again.
 	AppendVerified(batch []byte, v Verification, acks int16, deadline time.Time, tag int, sink AppendSink) bool
 	// TransactionState returns the state of a producer's transaction in this partition.
 	TransactionState(producerID int64, epoch int16) storage.TransactionState
@@ -40,27 +39,27 @@ type Partition interface {
 	// Producers returns the known producers, ordered by id.
 	Producers() ([]storage.Producer, *kerr.Error)
 
-	// Read finds whole batches as a range of a log file. The caller must release the slice.
+	// Read returns a range of a log file that holds whole batches. The caller must release the slice.
 	Read(r ReadRequest) ReadResult
-	// Wait registers w until more than position becomes readable in this leader epoch. Position
-	// is that of a [ReadResult]. Wait may call w before it returns.
+	// Wait registers w to be notified when data beyond position becomes readable in this leader epoch. Pass the Position
+	// from a previous [ReadResult]. Wait may call w before it returns.
 	Wait(w Waiter, position int64, leaderEpoch int32) (token uint64)
-	// ReadFollower is Read for a follower that is registered with brokerEpoch. It reads up to the
-	// end of the log. The request confirms that the follower has all records below its offset on
-	// disk. An offset of -1 means that the follower has lost its log: the answer is
-	// OFFSET_OUT_OF_RANGE with the LogStart to copy from.
+	// ReadFollower serves a fetch from a follower that is registered with brokerEpoch. Unlike Read, it reads up to the
+	// end of the log. The fetch also acknowledges that the follower has synced all records below the requested offset. An
+	// offset of -1 means that the follower has lost its log, and is answered with OFFSET_OUT_OF_RANGE and the LogStart to
+	// copy from.
 	ReadFollower(r ReadRequest, replica int32, brokerEpoch int64) ReadResult
-	// WaitEnd is Wait for followers: it registers w until the log grows beyond end.
+	// WaitEnd registers a follower's waiter to be notified when the log grows beyond end.
 	WaitEnd(w Waiter, end int64, leaderEpoch int32) (token uint64)
-	// Unwait ends a registration. It ignores tokens that are 0 or no longer registered.
+	// Unwait unregisters a waiter. It ignores tokens that are 0 or no longer registered.
 	Unwait(token uint64)
 
 	// ListOffset finds an offset by time or by one of the special timestamps of ListOffsets:
 	// -1 latest, -2 earliest, -3 largest timestamp, -4 earliest local, -5 latest tiered. It
 	// returns the offset -1 if there is none.
 	ListOffset(timestamp int64, committed bool, currentLeaderEpoch int32) (Listed, *kerr.Error)
-	// EpochEnd returns the largest epoch that is not larger than epoch, and its end offset. Both
-	// are -1 if the epoch is unknown (KIP-101, KIP-279).
+	// EpochEnd returns the log's latest leader epoch at or before epoch, and the offset at which it ends. Both are -1 if
+	// the epoch is unknown (KIP-101, KIP-279).
 	EpochEnd(currentLeaderEpoch, epoch int32) (found int32, end int64, err *kerr.Error)
 	// DeleteBefore removes all records below offset and returns the new log start. An offset of
 	// -1 stands for the high watermark. DeleteBefore does I/O.
@@ -88,22 +87,22 @@ type Waiter interface {
 	// Readable reports how many bytes became readable since the last call, or since the position
 	// with which the waiter was registered.
 	Readable(bytes int64)
-	// Interrupted reports that the leadership changed or ended. The registration has ended. The
-	// next read returns the reason.
+	// Interrupted reports that leadership has changed and the waiter is no longer registered. The next read will return
+	// the reason.
 	Interrupted()
 }
 
-// Watched is a [Partition] that reports its next change, so that a reader need not look at it until then.
+// Watched is implemented by a [Partition] that can announce its next change, so that readers don't have to poll it.
 type Watched interface {
-	// Watch calls w once, as soon as the high watermark or the leader epoch is not the given one, or the partition cannot be
-	// read. That can be before Watch returns.
+	// Watch calls w once, as soon as the high watermark or leader epoch differs from the given value, or the partition
+	// becomes unreadable. The call may happen before Watch returns.
 	Watch(w Watcher, highWatermark int64, leaderEpoch int32)
-	// Unwatch ends that, if w is still registered.
+	// Unwatch unregisters w, if it is still registered.
 	Unwatch(w Watcher)
 }
 
-// Watcher is told about a change before anybody else can see it. So the lock of the partition is held, and Changed must
-// neither block nor use a partition.
+// Watcher is notified of a change before anyone else can observe it. Changed runs with the partition's lock held, so
+// it must not block or call into any partition.
 type Watcher interface {
 	Changed()
 }
@@ -116,15 +115,15 @@ type ReadRequest struct {
 	AtLeastOne bool
 	// CurrentLeaderEpoch is the leader epoch that the reader knows (KIP-320), or -1.
 	CurrentLeaderEpoch int32
-	// LastFetchedEpoch is the epoch of the record before Offset, or -1. If the log has another
-	// epoch there, the result diverges.
+	// LastFetchedEpoch is the epoch of the record before Offset, or -1. If this log disagrees, the result reports where
+	// the two logs diverge.
 	LastFetchedEpoch int32
 	// Committed reads up to the last stable offset instead of the high watermark.
 	Committed bool
 	// Nearby allows a follower to answer, up to its own high watermark (KIP-392).
 	Nearby bool
-	// Near lists the brokers that are close to the reader (KIP-392). A leader that is not one of
-	// them returns the one to read from in [ReadResult.Preferred], if any can serve the read.
+	// Near lists the brokers that are close to the reader (KIP-392). If the leader isn't among them and one of them can
+	// serve the read, the leader names it in [ReadResult.Preferred].
 	Near []int32
 }
 
@@ -136,31 +135,30 @@ type ReadResult struct {
 	HighWatermark    int64
 	LastStableOffset int64
 	LogStart         int64
-	// Aborted lists the aborted transactions in Slice if the request set Committed. Readers skip
-	// the batches of their producers from FirstOffset on.
+	// Aborted lists the aborted transactions in Slice, if the request set Committed. For each one, the reader skips that
+	// producer's batches starting at FirstOffset.
 	Aborted     []storage.AbortedTxn
 	LeaderEpoch int32
 	// Position is an argument for [Partition.Wait].
 	Position int64
-	// DivergingEpoch is -1 if the log of the reader agrees with this one.
+	// DivergingEpoch is -1 if the reader's log matches this log.
 	DivergingEpoch int32
 	DivergingEnd   int64
 	// Preferred is the broker to read from instead, or 0. If it is set, nothing was read.
 	Preferred int32
 	// End is the end of the log, an argument for [Partition.WaitEnd].
 	End int64
-	// Incomplete reports that compaction has removed tombstones or transaction markers that the
-	// follower may need. It must then copy the log from its start. Removals changes with each
-	// further removal.
+	// Incomplete is true if compaction has removed tombstones or transaction markers that the follower may have missed.
+	// The follower must then recopy the whole log. Removals changes whenever compaction removes more of them.
 	Incomplete bool
 	Removals   int64
 }
 
-// RemovalsTag is the tagged field of a partition in a Fetch response to a follower that carries
-// [ReadResult.Removals], as an int64. It is present if the result is incomplete. Kafka has no such field.
+// RemovalsTag identifies the per-partition tagged field that carries [ReadResult.Removals], as an int64, in a Fetch
+// response to a follower. The field is present only if the result is incomplete. Kafka has no such field.
 const RemovalsTag = 100
 
-// Listed is the answer of [Partition.ListOffset]. Unknown values are -1.
+// Listed is the result of [Partition.ListOffset]. Unknown values are -1.
 type Listed struct {
 	Offset      int64
 	Timestamp   int64 // ms

@@ -20,8 +20,8 @@ const (
 	alterPause = 50 * time.Millisecond
 )
 
-// alterer sends the proposals of all partitions to the controller. Proposals that are made during a
-// request go into the next one. The goroutine runs while there are proposals.
+// alterer sends ISR proposals for all partitions to the controller. Proposals made while a request is in flight are
+// batched into the next request. Its goroutine runs only while there are proposals to send.
 type alterer struct {
 	manager *Manager
 	ctx     context.Context
@@ -40,7 +40,7 @@ func newAlterer(m *Manager) *alterer {
 	return a
 }
 
-// bring queues a proposal. It replaces an earlier one of the same replica.
+// bring queues a proposal, replacing any that is already queued for the same replica.
 func (a *alterer) bring(r *Replica, p *Proposal) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -17,9 +17,8 @@ func (m *Manager) every(d *Deadline, interval time.Duration, step func()) {
 	})
 }
 
-// after runs step after delay, and then again after the time that step returned. Each run has its
-// own goroutine, because it does I/O, which would block other deadlines. It does nothing if delay
-// is negative.
+// after runs step after delay, and keeps rescheduling it with the delay that it returns. A negative delay stops the
+// cycle. Each run gets its own goroutine, so that its I/O doesn't hold up other deadlines.
 func (m *Manager) after(d *Deadline, delay time.Duration, step func() time.Duration) {
 	if delay < 0 {
 		return
@@ -35,7 +34,7 @@ func (m *Manager) after(d *Deadline, delay time.Duration, step func() time.Durat
 	})
 }
 
-// begin counts a background step. It returns false if the manager is closed.
+// begin registers a background job, so that Close will wait for it. It returns false if the manager is closed.
 func (m *Manager) begin() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -46,12 +45,12 @@ func (m *Manager) begin() bool {
 	return true
 }
 
-// Retain applies the retention of all topics. It runs every Config.RetentionInterval, and also soon
-// after a topic was configured or an append found the disk full.
+// Retain enforces retention on all topics. It runs every Config.RetentionInterval, and also shortly after a topic's
+// configuration changes or an append finds the disk full.
 func (m *Manager) Retain() {
 	now := m.clock.Now()
 	m.eachIntact("retention failed", func(r *Replica) error {
-		r.ObserveStableOffset() // also removes ended transactions that no reader asked for
+		r.ObserveStableOffset() // also prunes finished transactions, in case no read has done so
 		removed, err := r.log.ApplyRetention(now, r.HighWatermark())
 		if err == nil && removed > 0 {
 			m.logger.Debug().Str("topic", r.name).Int32("partition", r.partition).Int("segments", removed).
@@ -72,7 +71,7 @@ func (m *Manager) Retain() {
 	})
 }
 
-// eachIntact runs a job for each replica with a usable log. An error concerns only that replica.
+// eachIntact runs job on each replica that has a usable log. An error on one replica doesn't affect the others.
 func (m *Manager) eachIntact(failed string, job func(*Replica) error) {
 	m.Each(func(r *Replica) {
 		if r.log == nil || r.Failure() != nil {
@@ -90,10 +89,10 @@ func (m *Manager) eachIntact(failed string, job func(*Replica) error) {
 	})
 }
 
-// urgentDelay is the time after which retainSoon runs the retention. One run serves all calls until then.
+// urgentDelay is how long retainSoon waits before enforcing retention. Calls during that time share one run.
 const urgentDelay = time.Second
 
-// retainSoon applies the retention without waiting for its interval.
+// retainSoon schedules an early retention run.
 func (m *Manager) retainSoon() {
 	if m.cfg.RetentionInterval < 0 || m.urgentSet.Swap(true) {
 		return
@@ -121,7 +120,7 @@ func (m *Manager) Compact() {
 		candidates = append(candidates, storage.CleanCandidate{Log: r.log, LastStable: stable, KeepDeletions: r.beingCopied(now)})
 	})
 	m.cleaner.CleanAll(now, candidates)
-	m.eachIntact("", func(r *Replica) error { return r.log.Damaged() }) // compaction may have found some
+	m.eachIntact("", func(r *Replica) error { return r.log.Damaged() }) // compaction may have found damage
 }
 
 // Compaction returns the statistics of log compaction.

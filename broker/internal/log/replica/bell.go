@@ -2,9 +2,9 @@ package replica
 
 // Bell wakes a goroutine.
 type Bell interface {
-	// Ring ends the current Wait or, without one, the next. It does not block.
+	// Ring wakes the current call to Wait, or the next one if nobody is waiting. It doesn't block.
 	Ring()
-	// Wait returns after a Ring since the last Wait returned.
+	// Wait blocks until Ring has been called since the previous Wait returned.
 	Wait()
 }
 

@@ -6,11 +6,11 @@ import (
 )
 
 const (
-	// minGain is the share of its lag that a follower must copy to make progress. A follower that needs 15 minutes for
-	// that would need ten days to catch up.
+	// minGain is the fraction by which a follower must reduce its lag to count as making progress. If that takes it 15
+	// minutes, it would need ten days to catch up.
 	minGain = 0.001
-	// minRegain is the share by which a lag that has grown must fall from its peak. Producers write in bursts, so even a
-	// follower that keeps falling behind gains a little now and then.
+	// minRegain is the fraction by which lag must fall from a new peak to count as progress. Producers write in bursts,
+	// so even a follower that keeps falling behind gains a little now and then.
 	minRegain = 0.1
 )
 

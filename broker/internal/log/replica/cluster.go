@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Cluster reaches the other nodes for a [Manager]. Safe for concurrent use.
+// Cluster connects a [Manager] to the other nodes. Implementations must be safe for concurrent use.
 type Cluster interface {
 	// BrokerEpoch returns the epoch of this broker's registration, or -1.
 	BrokerEpoch() int64

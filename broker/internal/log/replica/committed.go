@@ -11,18 +11,18 @@ import (
 
 // A follower never destroys records that it knows to be committed.
 //
-// Elections make sure that the leader has all of them, with two exceptions: an unclean election, and a loss that
-// no comparison has revealed. Suppose that A and B have lost the offsets 8 and 9, C stays away, and A is elected
-// and writes other records there. When C returns, it has to truncate its log, because the offsets are taken. But it
-// has the last copy of two acknowledged records. So it moves them to a directory of their own and raises an alert,
-// and `leat log repair` can append them to the partition again.
+// Elections normally guarantee that the leader has every committed record. The exceptions are unclean elections and
+// losses that went undetected. Suppose that A and B have lost offsets 8 and 9 while C is down. A is elected and
+// writes new records at those offsets. When C returns, it must truncate its log to match, yet it holds the last copy
+// of two acknowledged records. So it moves them to a separate directory and raises an alert. `leat log repair` can
+// then append them to the partition again.
 //
-// C has restarted in the meantime, so it must find on its disk what was committed. Each broker stores its high
-// watermarks every few seconds. Newer records may have been committed too. If the metadata shows an unclean
-// election after them, they are kept as well.
+// C has restarted in the meantime, so it has to learn from its disk which records were committed. For that purpose,
+// each broker saves its high watermarks every few seconds. Records above the saved high watermark may have been
+// committed too, so they are also preserved if an unclean election has taken place since they were written.
 //
-// A stored high watermark also shows a loss that leaves no trace in the log itself. A log that ends before it is
-// doubtful, even after a clean shutdown.
+// The saved high watermark also reveals losses that leave no trace in the log itself. A log that ends below it is
+// marked doubtful, even after a clean shutdown.
 
 // DefaultCheckpointInterval is Kafka's default of replica.high.watermark.checkpoint.interval.ms.
 const DefaultCheckpointInterval = 5 * time.Second
@@ -30,7 +30,7 @@ const DefaultCheckpointInterval = 5 * time.Second
 // knownCommitted returns the offset below which this replica knows the records to be committed. The caller holds mu.
 func (r *Replica) knownCommitted() int64 { return max(r.committed, r.core.HighWatermark()) }
 
-// loadCommitted reads the high watermarks of the last run.
+// loadCommitted reads the high watermarks saved by the previous run.
 func (m *Manager) loadCommitted() {
 	m.checkpointed = m.cfg.Directory.ReadCommitted()
 	for _, c := range m.checkpointed {
@@ -60,13 +60,14 @@ func (m *Manager) checkpoint() {
 	}
 }
 
-// checkComplete looks for losses in a log that was just opened. Another replica replaces what is lost.
+// checkComplete checks a newly opened log for lost records. If there are other replicas, the records will be copied
+// from them. Otherwise the loss is accepted.
 func (m *Manager) checkComplete(log *storage.Log, k key, replicas int) error {
 	logger := m.logger.With().Str("topic", log.Topic()).Int32("partition", k.partition).Logger()
 	switch lost, committed := log.LostSegment(), m.committedBefore[k]; {
 	case log.Damaged() != nil:
 	case lost != nil && replicas == 1:
-		logger.Error().Err(lost).Msg("records of the only replica are lost, and consumers will not get them. Restore a backup if you need them")
+		logger.Error().Err(lost).Msg("the partition's only replica has lost records, so consumers will not receive them. Restore a backup if you need them")
 		return log.AcceptLoss()
 	case log.Unlisted() && replicas == 1:
 		return log.AcceptLoss()
@@ -75,23 +76,26 @@ func (m *Manager) checkComplete(log *storage.Log, k key, replicas int) error {
 		return log.Doubt()
 	case log.EndOffset() < committed && !log.Doubtful():
 		logger.Error().Int64("log_end", log.EndOffset()).Int64("committed", committed).
-			Msg("the log has lost committed records. They are copied from another replica. Check the disk")
-		m.committedBefore[k] = log.EndOffset() // reopen checks a log again when its doubt has ended
+			Msg("the log has lost committed records. They will be copied from another replica. Check the disk")
+		m.committedBefore[k] = log.EndOffset() // so that reopen doesn't report the same loss again
 		return log.Doubt()
 	}
 	return nil
 }
 
-// replaceUnlisted fences a log that may lack a segment, as soon as another replica is in sync to copy it from.
+// replaceUnlisted fences a log whose segment inventory is missing, so that it will be recopied. It does nothing until
+// there is another in-sync replica to copy from.
 func (r *Replica) replaceUnlisted() {
 	if r.log != nil && r.log.Unlisted() && r.Failure() == nil && r.replaceable() {
 		r.damaged(r.log.Fence(&storage.DamageError{File: r.log.Dir(), Offset: r.log.StartOffset(),
-			Err: errors.New("the list of its segments is missing, as after a crash during compaction, so it cannot show that it is complete")}))
+			Err: errors.New("its list of segments is missing, perhaps after a crash during compaction, so it may be incomplete")}))
 	}
 }
 
-// cut removes the records from an offset on. With reset it removes all, and the log continues at that offset. It
-// keeps the bytes if the leader lacks records, from the offset missing on, that were committed or may have been.
+// cut truncates the log at offset. If reset is true, it empties the log instead, and restarts it at offset.
+//
+// missing is the first offset that the leader may not have. If any record from there on may have been committed, the
+// removed data is set aside rather than deleted.
 func (r *Replica) cut(offset int64, reset bool, missing int64) error {
 	end := r.log.Reached()
 	r.mu.Lock()
@@ -123,7 +127,7 @@ func (r *Replica) cut(offset int64, reset bool, missing int64) error {
 			what = "after an unclean election, the leader may lack committed records"
 		}
 		r.manager.logger.Error().Str("topic", r.name).Int32("partition", r.partition).Int64("from", missing).Int64("to", end-1).Str("kept_in", dir).
-			Msg(what + ". This replica has removed them from its log and kept them. Run `leat log repair` with that directory to append them again")
+			Msg(what + ". This replica has moved them from its log to a separate directory. Run `leat log repair` with that directory to append them again")
 	}
 	return nil
 }

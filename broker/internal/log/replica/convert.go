@@ -5,13 +5,13 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// If the compression.type of a topic is not "producer", all its batches have the same codec. The
-// leader converts other batches.
+// Unless a topic's compression.type is "producer", all of its batches must use the configured codec. The leader
+// recompresses batches that arrive with a different one.
 
 // keepCodec is the value of Replica.codec if producers choose the codec.
 const keepCodec = -1
 
-// setCompression applies the configurations of the topic that are about compressed batches.
+// setCompression applies the topic's compression settings.
 func (r *Replica) setCompression(c *metadata.TopicConfig) {
 	next := int32(keepCodec)
 	if codec, ok := record.ParseCodec(c.CompressionType); ok {
@@ -21,8 +21,8 @@ func (r *Replica) setCompression(c *metadata.TopicConfig) {
 	r.maxRecord.Store(c.MaxRecordBytes)
 }
 
-// convert returns a produced batch with the codec of the topic. It returns the batch itself if that
-// has the codec, or if the append will refuse it.
+// convert recompresses a produced batch with the topic's codec. It returns the batch unchanged if the codec already
+// matches, or if the append will reject it anyway.
 func (r *Replica) convert(batch []byte) ([]byte, error) {
 	to := r.codec.Load()
 	b := record.Batch(batch)

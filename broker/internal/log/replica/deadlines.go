@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/timerqueue"
 )
 
-// Clock provides the time. Nil functions use that of the machine.
+// Clock provides the time. Nil fields default to the system clock.
 type Clock struct {
 	Now func() time.Time
 	// AfterFunc calls f after d on any goroutine, unless stop was called before.
@@ -38,11 +38,10 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// Deadline is an entry of [Deadlines]. Embed one in what waits.
+// Deadline is an entry in [Deadlines]. Embed it in the struct that needs a timeout.
 type Deadline = timerqueue.Item[func()]
 
-// Deadlines calls functions at given times. All of them share one queue and one timer. Safe for
-// concurrent use.
+// Deadlines runs functions at scheduled times, using a single queue and timer. It is safe for concurrent use.
 type Deadlines struct {
 	clock Clock
 
@@ -58,8 +57,8 @@ func NewDeadlines(clock Clock) *Deadlines {
 	return &Deadlines{clock: clock}
 }
 
-// Set calls expire at the given time or soon after it, on the goroutine of the timer. expire must
-// not block. If the deadline is already set, it is moved.
+// Set schedules expire to run on the timer's goroutine at or shortly after the given time. expire must not block. If
+// e is already scheduled, it is rescheduled.
 func (d *Deadlines) Set(e *Deadline, at time.Time, expire func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -101,8 +100,8 @@ func (d *Deadlines) Close() {
 	}
 }
 
-// arm sets the timer for the first deadline. If the timer is set to an earlier time, because of a
-// removed deadline, it fires and is set again.
+// arm sets the timer for the earliest deadline. A timer left over from a canceled, earlier deadline isn't reset: it
+// just fires early and is then rearmed.
 func (d *Deadlines) arm() {
 	next := d.queue.First()
 	if next == nil || d.closed {

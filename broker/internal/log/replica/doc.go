@@ -1,31 +1,31 @@
-// Package replica keeps the copies of a partition on several brokers identical.
+// Package replica keeps a partition's copies on different brokers identical.
 //
-// One replica of a partition is the leader. It accepts the records of producers, and the followers
-// fetch them from it. Any broker can fail at any moment, and the controller then elects another
-// leader. The problem is to make sure that the new leader has every record that a producer or a
-// consumer was promised, and that the other replicas drop the records that it does not have.
+// One replica is the leader. It accepts records from producers, and the followers fetch them from it. Any broker can
+// fail at any moment, after which the controller elects a new leader. The new leader must have every record that was
+// acknowledged to a producer or shown to a consumer, and the other replicas must drop any records that it doesn't
+// have.
 //
-// [Partition] makes the decisions. It is pure: it has no clock, log, lock or goroutine. [Replica]
-// connects a Partition with its storage.Log. [Manager] creates and removes replicas as the metadata
-// changes, and runs retention, compaction and verification in the background.
+// [Partition] is a pure state machine that makes the decisions: it has no clock, log, lock or goroutine. [Replica]
+// connects a Partition to its storage.Log. [Manager] creates and removes replicas as the metadata changes, and runs
+// retention, compaction and verification in the background.
 //
 // # Invariants
 //
-// The in-sync replicas (ISR) are a set in the metadata log. The high watermark is the lowest offset
-// up to which all of them have synced their logs. Records below it are committed: only those are
-// acknowledged with acks=all, and only those are shown to consumers.
+// The set of in-sync replicas (ISR) is recorded in the metadata log. The high watermark is the offset up to which all
+// of them have synced their logs. Records below it are committed. Only committed records are acknowledged with
+// acks=all or shown to consumers.
 //
-//  1. Every replica that the controller may elect has all committed records on its disk. These are
-//     the ISR and the eligible leader replicas (KIP-966).
-//  2. A leader epoch has one leader, and that leader only appends. So two logs that have a record
-//     with the same offset and epoch have the same history up to that record.
-//  3. A follower removes records only where its epochs differ from the leader's. It empties its log
-//     only after the controller has removed it from the ISR.
-//  4. Each replica compacts its own log, so the logs can differ below the high watermark. But a
-//     consumer that reads any of them to the end gets the same last value for each key.
+//  1. Every replica that the controller may elect has all committed records on disk. The candidates are the ISR and
+//     the eligible leader replicas (KIP-966).
+//  2. Each leader epoch has one leader, and that leader only appends. So if two logs have a record with the same
+//     offset and epoch, they share the same history up to that record.
+//  3. A follower truncates its log only where its epochs diverge from the leader's. It empties its log only after the
+//     controller has removed it from the ISR.
+//  4. Each replica compacts its own log, so the logs can differ below the high watermark. But a consumer that reads
+//     any of them to the end sees the same final value for each key.
 //
-// With flush=interval and flush=os, a written record counts as synced, as in Apache Kafka. The first
-// invariant then does not survive a power failure.
+// With flush=interval and flush=os, a record counts as synced as soon as it is written, as in Apache Kafka. In those
+// modes, a power failure can break the first invariant.
 //
 // # The path of a record
 //
@@ -34,90 +34,87 @@
 //	parks the producer
 //	ReadFollower answers the waiting fetch ---> Replica.Follow appends the same bytes
 //	the group commit syncs the log              the group commit syncs the log
-//	Partition.FollowerFetched <---------------- the next fetch asks for the new end
+//	Partition.FollowerFetched <---------------- the next fetch starts at the new end
 //	the high watermark passes the batch,
-//	and the producer gets its answer
+//	and the producer is acknowledged
 //
-// There is no message for an acknowledgement. A follower syncs before it fetches again, so the
-// offset of a fetch says how far its log is durable. The leader sends records before it has synced
-// them itself, so both disks work at the same time.
+// Followers send no explicit acknowledgement. A follower syncs before it fetches again, so the fetch offset tells the
+// leader how much of its log is durable. The leader sends records before syncing them itself, so both disks work in
+// parallel.
 //
-// One fetcher copies all partitions that this broker follows from one leader, and one sync covers
-// all partitions of a response. A request names only the partitions whose offset has changed, so
-// idle partitions cost nothing. A partition that cannot be fetched pauses for up to a second without
-// delaying others. handler/fetch_replica.go describes the messages.
+// A broker runs one fetcher per leader, and one sync covers all partitions in a response. A request lists only the
+// partitions whose offset has changed, so idle partitions cost nothing. A partition that can't be fetched backs off
+// for up to a second without delaying the others. handler/fetch_replica.go describes the messages.
 //
 // # Changing the ISR
 //
-// A follower that has been behind for replica.lag.time.max.ms must leave the ISR, or it would stop
-// all producers. The leader cannot decide that alone, because the controller might elect the
-// follower at the same moment. So the leader proposes the new set, and the controller commits it
-// only if the partition has not changed in the meantime (isr.go: KIP-497, KIP-903).
+// A follower that has been lagging for replica.lag.time.max.ms must leave the ISR, or it would block all producers.
+// The leader can't remove it unilaterally, because the controller might be electing that follower at the same moment.
+// Instead the leader proposes a new ISR, and the controller commits it only if the partition hasn't changed in the
+// meantime (isr.go: KIP-497, KIP-903).
 //
-// Until the leader knows the outcome, either set may be the real one. The high watermark therefore
-// waits for the replicas of both. A follower may join when it has reached the high watermark and
-// also the offset at which this leader began. The second condition matters after an election: the
-// old leader may have committed more than the new one knows yet.
+// Until the leader learns the outcome, either ISR may be in effect, so the high watermark waits for the members of
+// both. A follower may join once it has reached both the high watermark and the start of the current leader epoch.
+// The second condition matters after an election, because the previous leader may have committed more than the new
+// leader knows about.
 //
-// While fewer than min.insync.replicas are in sync, the high watermark stands still. Replicas that
-// leave the ISR during that time still have all committed records, and so stay eligible to lead. So
-// do replicas that the controller removes, until the leader has confirmed the smaller ISR with a
-// proposal. The controller thus knows which replicas were in sync when all of them have crashed.
+// While fewer than min.insync.replicas are in sync, the high watermark doesn't advance. Replicas that leave the ISR
+// during that time still have all committed records, so they stay eligible to lead. Replicas that the controller
+// removes also stay eligible, until the leader confirms the smaller ISR with a proposal. If all replicas crash, the
+// controller therefore knows which of them were in sync.
 //
 // # After an election
 //
-// Suppose that A leads in epoch 1 and has offsets 0 to 9, of which B has copied 0 to 7. A fails. B
-// leads in epoch 2 and writes other records at 8 and 9. When A returns, both logs have the same
-// length, but not the same content.
+// Suppose that A leads in epoch 1 and has offsets 0 to 9, of which B has copied 0 to 7. A fails. B leads in epoch 2
+// and writes different records at 8 and 9. When A returns, the two logs have the same length but different contents.
 //
-// So each fetch also names the last epoch in the follower's log. A asks for offset 10 after epoch 1.
-// B answers that epoch 1 ends at 8, and A truncates its log there (follow.go: KIP-101, KIP-595). By
-// the first invariant, the removed records were never committed.
+// To detect this, each fetch includes the last epoch in the follower's log. A fetches offset 10, with last epoch 1. B
+// replies that epoch 1 ends at 8, and A truncates its log there (follow.go: KIP-101, KIP-595). By the first
+// invariant, the truncated records were never committed.
 //
 // # Replicas that cannot continue
 //
-// A replica whose log is damaged, or whose disk is full, fetches with offset -1. The leader then
-// proposes to remove it at once. A leader in that state proposes an ISR without itself, and the
-// controller elects another one (give_up.go). A damaged log is emptied and copied again only when
-// the controller can no longer elect it, because until then it may be the last copy of a record.
+// A follower whose log is damaged, or whose disk is full, fetches at offset -1. The leader then immediately proposes
+// to remove it from the ISR. A leader in the same situation proposes an ISR without itself, and the controller elects
+// another leader (give_up.go). A damaged log is emptied and recopied only once the controller can no longer elect it,
+// because until then it may hold the last copy of a record.
 //
-// A follower also copies the log again if it was away for so long that the leader no longer has what
-// it needs: the records after its end, or a tombstone or transaction marker (recopy.go).
+// A follower also recopies the log if it was down for so long that the leader has deleted something it needs: the
+// next records, a tombstone or a transaction marker (recopy.go).
 //
-// If the first invariant was broken, a follower may have to remove committed records. It keeps their
-// bytes and raises an alert (committed.go).
+// If the first invariant has been broken, a follower may have to truncate committed records. It sets them aside and
+// raises an alert (committed.go).
 //
 // # Rejected designs
 //
-// Raft for each partition would commit with a majority, so one slow follower would delay nothing.
-// But it needs three replicas to survive one failure where an ISR needs two, and an election for
-// each of thousands of partitions when a broker fails. Kafka's clients and tools also expect an ISR.
+// Running raft for each partition would commit on a majority, so one slow follower wouldn't delay anything. But raft
+// needs three replicas to survive one failure, where an ISR needs two, and a broker failure would trigger thousands
+// of elections. Kafka's clients and tools also expect an ISR.
 //
-// Kafka once truncated a follower to its high watermark after an election. That needs no epochs,
-// but a follower learns the high watermark one round trip late. It can remove a committed record,
-// be elected before it has fetched the record again, and lose it.
+// Kafka used to truncate a follower to its high watermark after an election. That needs no epochs, but a follower
+// learns the high watermark one round trip late. It can truncate a committed record and be elected before fetching it
+// again, which loses the record.
 //
-// A follower could fetch before its sync and report the synced offset separately. That would overlap
-// the transfer of one response with the sync of the last, but gain little. Records that arrive
-// during a sync go out in one larger response anyway, and a sync takes about as long as a round trip
+// A follower could fetch again before syncing, and report its synced offset separately. That would overlap each
+// transfer with the previous sync, but gain little. Records that arrive during a sync are sent in one larger response
+// anyway, and a sync takes about as long as a round trip
 // (docs/contributing/decisions/fsync-before-acknowledgement.md).
 //
 // # Locks
 //
-// Take them in this order:
+// Acquire locks in this order:
 //
-//  1. Manager.applyMu allows one change of the metadata, or one close, at a time.
-//  2. Replica.appendMu allows one writer of a log at a time, so that offsets and parked appends
-//     have the same order. It is held while the log writes.
-//  3. fetcher.mu guards the partitions of a fetcher, which calls FetchPoint of their replicas.
+//  1. Manager.applyMu serializes metadata changes and Close.
+//  2. Replica.appendMu serializes writes to a log, so that appends are parked in offset order. It is held during the
+//     write.
+//  3. fetcher.mu guards a fetcher's partitions. It is held while calling Replica.FetchPoint.
 //  4. Replica.mu guards the Partition. It is not held during I/O.
-//  5. Manager.mu, Deadlines.mu, alterer.mu and the lock of the Committer come last. No other lock
-//     is taken while one of them is held.
+//  5. Manager.mu, Deadlines.mu, alterer.mu and the Committer's lock come last. No other lock is acquired while one of
+//     them is held.
 //
-// No lock is held during calls of sinks and waiters. They must not block, because they run on the
-// goroutine of the group commit. Only a partition.Watcher is called with Replica.mu.
+// Sinks and waiters are called with no locks held. They must not block, because they run on the group commit
+// goroutine. Only a partition.Watcher is called with Replica.mu held.
 //
-// A parked append or fetch has no timer and no goroutine. [Deadlines] has one queue and one timer
-// for all of them. A replica is in the queue at most once, with the earliest deadline of its parked
-// appends.
+// A parked append or fetch has no timer or goroutine of its own. They all share the queue and timer in [Deadlines].
+// Each replica is queued at most once, under the earliest deadline of its parked appends.
 package replica

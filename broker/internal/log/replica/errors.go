@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// refusals are errors of appends that the producer caused. The log is unchanged after them.
+// refusals lists the append errors that are the producer's fault. They leave the log unchanged.
 var refusals = []struct {
 	is     error
 	answer *kerr.Error
@@ -52,8 +52,8 @@ func (r *Replica) appendError(err error) *kerr.Error {
 	return kerr.KafkaStorageError
 }
 
-// giveUpPause is the time between two attempts of a replica to give up its leadership because of a
-// full disk. It prevents that the leadership moves constantly if all disks are full.
+// giveUpPause is the minimum time between a replica's attempts to resign leadership because of a full disk. It keeps
+// leadership from bouncing between brokers when all disks are full.
 const giveUpPause = time.Minute
 
 // giveUp asks for another leader.

@@ -22,19 +22,18 @@ const (
 	followWait           = 500 * time.Millisecond
 	followPartitionBytes = 1 << 20
 	followResponseBytes  = 10 << 20
-	// followTimeout is the time for a response, in addition to the wait.
+	// followTimeout is how long to wait for a response, on top of followWait.
 	followTimeout = 10 * time.Second
-	// shortestPause and longestPause limit the pause after a failure, of a leader or of one
-	// partition.
+	// shortestPause and longestPause bound the backoff after a fetch fails, whether as a whole or for one partition.
 	shortestPause = 2 * time.Millisecond
 	longestPause  = time.Second
 )
 
-// fetchLane is the lane of fetch requests.
+// fetchLane names the connection that carries fetch requests.
 const fetchLane = "fetch"
 
-// fetcher copies all partitions that one leader has and this broker follows. It has one goroutine.
-// The package documentation describes the protocol.
+// fetcher replicates all partitions that this broker follows from one leader. It runs on its own goroutine. The
+// package documentation describes the protocol.
 type fetcher struct {
 	manager *Manager
 	leader  int32
@@ -47,33 +46,33 @@ type fetcher struct {
 	parts     map[key]*followed
 	changed   []*followed // partitions for the next request
 	forgotten []key
-	epoch     int64    // of this broker's registration, when the leader was last told all partitions
+	epoch     int64    // this broker's epoch when it last sent the leader all partitions
 	answers   []answer // responses that have not been handled
 	syncs     int      // number of requested syncs that have not finished
 
 	// Used only by the goroutine.
 	sessionID    int32
 	sessionEpoch int32
-	number       int64 // of the last request
+	number       int64 // sequence number of the last request
 	failures     int
 	grown        []*followed
 	unsynced     []*followed
 }
 
-// followed is a partition of a fetcher.
+// followed is a fetcher's state for one partition.
 type followed struct {
 	fetcher  *fetcher
 	replica  *Replica
 	epoch    int32
 	gone     bool
 	changed  bool // it is in fetcher.changed
-	session  bool // the fetch session of the leader contains it
+	session  bool // it is part of the leader's fetch session
 	failures int
 	retry    Deadline
 
 	// Used only by the goroutine.
 	asked FetchPoint
-	in    int64 // number of the last request with it
+	in    int64 // number of the last request that included this partition
 }
 
 // follow assigns the replica to the fetcher of its leader, if it has one. The caller holds applyMu.
@@ -92,7 +91,7 @@ func (m *Manager) follow(r *Replica) {
 	f.add(r, epoch)
 }
 
-// unfollow removes the replica from all fetchers except that of the leader but.
+// unfollow removes the replica from all fetchers. The but argument names a leader whose fetcher is skipped, or is -1.
 func (m *Manager) unfollow(r *Replica, but int32) {
 	for leader, f := range m.fetchers {
 		if leader != but {
@@ -121,7 +120,7 @@ func (f *fetcher) add(r *Replica, epoch int32) {
 	k := key{r.topic, r.partition}
 	p := f.parts[k]
 	if p != nil && p.replica == r && p.epoch == epoch {
-		f.mark(p) // a damaged replica may wait for this change
+		f.mark(p) // a damaged replica may have been waiting for this metadata change
 		return
 	}
 	if p != nil {
@@ -165,7 +164,7 @@ func (f *fetcher) mark(p *followed) {
 	f.bell.Ring()
 }
 
-// markLater adds a partition to a later request, after a pause that increases with its failures.
+// markLater retries a partition with exponential backoff.
 func (f *fetcher) markLater(p *followed) {
 	p.failures++
 	at := f.manager.clock.Now().Add(pauseAfter(p.failures))
@@ -183,8 +182,8 @@ type answer struct {
 	err      error
 }
 
-// run sends a request if partitions have changed or if none is outstanding. The leader answers a
-// waiting request when the next one arrives, so a change of a follower never waits for the leader.
+// run is the fetch loop. It sends a request whenever partitions have changed or none is in flight. The leader answers
+// a parked request as soon as the next one arrives, so a change is never stuck behind a long poll.
 func (f *fetcher) run() {
 	defer close(f.done)
 	outstanding := 0
@@ -204,7 +203,7 @@ func (f *fetcher) run() {
 		}
 		outstanding--
 		if err := f.take(&a); err != nil {
-			f.discard(outstanding) // they belong to the old session
+			f.discard(outstanding) // these responses belong to the old session
 			outstanding = 0
 			f.restart(err)
 		}
@@ -329,8 +328,7 @@ func (f *fetcher) throttled(p *followed) time.Duration {
 	return min(limit.wait(f.manager.clock.Now()), time.Second)
 }
 
-// holdBack adds a partition to a later request, and fetches nothing of it until then. The caller
-// holds mu.
+// holdBack stops fetching a partition until wait has elapsed. The caller holds mu.
 func (f *fetcher) holdBack(p *followed, wait time.Duration) {
 	if p.session {
 		p.session = false
@@ -343,9 +341,9 @@ func (f *fetcher) holdBack(p *followed, wait time.Duration) {
 	})
 }
 
-// renew adds all partitions to the next request after this broker registered again. A leader adds
-// only replicas to the ISR that have fetched under the current registration, and idle partitions
-// would never be fetched. It returns the epoch of the registration. The caller holds mu.
+// renew returns this broker's epoch. If the broker has registered again, it also adds all partitions to the next
+// request. A replica can join the ISR only after fetching with its current broker epoch, and an idle partition would
+// otherwise never do so. The caller holds mu.
 func (f *fetcher) renew() int64 {
 	epoch := f.manager.cfg.Cluster.BrokerEpoch()
 	if epoch < 0 || epoch == f.epoch {
@@ -435,7 +433,7 @@ func (f *fetcher) take(a *answer) error {
 			f.takePartition(a.number, key{t.TopicID, t.Partitions[j].Partition}, &t.Partitions[j])
 		}
 	}
-	// One group commit syncs all partitions of the response. The leader is told after that.
+	// Sync all partitions in the response with one group commit, before the next fetch acknowledges them.
 	f.mu.Lock()
 	f.syncs = len(f.grown)
 	f.mu.Unlock()

@@ -14,14 +14,14 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// FetchPoint is the position at which a follower continues.
+// FetchPoint is the position from which a follower fetches next.
 type FetchPoint struct {
 	LeaderEpoch int32 // epoch of the leader
-	// Offset is the end of the follower's log, which is synced up to there. It is negative if the
-	// follower cannot continue there, see [verifyFirst].
+	// Offset is the synced end of the follower's log. It is negative if the follower can't append to its log (see
+	// [verifyFirst]).
 	Offset int64
-	// LastEpoch is the newest epoch in the log, or -1. It may have no records, if this broker led
-	// the partition in it.
+	// LastEpoch is the newest epoch in the log, or -1. An epoch in which this broker was the leader may contain no
+	// records.
 	LastEpoch int32
 	LogStart  int64
 }
@@ -34,7 +34,8 @@ type Followed struct {
 	LogStart       int64
 	DivergingEpoch int32 // -1 if the logs match
 	DivergingEnd   int64
-	// Incomplete and Removals are those of [partition.ReadResult].
+	// Incomplete is true if the leader has compacted away tombstones or markers that this follower may have missed.
+	// Removals changes whenever the leader removes more of them.
 	Incomplete bool
 	Removals   int64
 }
@@ -50,8 +51,8 @@ const (
 	FollowStale                       // ignore: the answer belongs to an old fetch point
 )
 
-// following returns the leader to fetch from and its epoch. ok is false if this broker does not
-// follow. A damaged replica follows to be copied again.
+// following returns the leader to fetch from, and its epoch. ok is false if this broker isn't a follower. A damaged
+// replica still counts as a follower, so that it can recopy the log.
 func (r *Replica) following() (leader, epoch int32, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -64,8 +65,7 @@ func (r *Replica) following() (leader, epoch int32, ok bool) {
 	return r.meta.Leader, r.meta.LeaderEpoch, true
 }
 
-// FetchPoint returns the position at which the log continues. epoch is the one that following
-// returned.
+// FetchPoint returns the position to fetch from next, in the given leader epoch.
 func (r *Replica) FetchPoint(epoch int32) FetchPoint {
 	if offset := r.stuckAt(epoch); offset < 0 {
 		return FetchPoint{LeaderEpoch: epoch, Offset: offset, LastEpoch: -1, LogStart: -1}
@@ -73,16 +73,16 @@ func (r *Replica) FetchPoint(epoch int32) FetchPoint {
 	return FetchPoint{LeaderEpoch: epoch, Offset: r.log.EndOffset(), LastEpoch: r.log.LatestEpoch(), LogStart: r.log.StartOffset()}
 }
 
-// fullPause is the pause of a replica after its disk was full. Without the pause, it would join the
-// ISR as soon as it has nothing to append, and leave with the next batch.
+// fullPause is how long a follower stops replicating after its disk fills up. Without the pause, it would rejoin the
+// ISR as soon as it had nothing to append, only to drop out again with the next batch.
 const fullPause = time.Second
 
-// leaves reports whether the disk is full and the replica must leave the ISR, or was full just now.
-// The replica then reports its log as lost, so that no append waits for it.
+// leaves reports whether the replica is staying out of the ISR because its disk recently filled up. During that time
+// it reports its log as lost, so that producers don't wait for it.
 //
-// That ends when the replica has left and paused, and not with its next append. There may be none,
-// because the leader has deleted the records that did not fit. The replica would then join the ISR
-// and leave it again without end.
+// This state ends once the replica has left the ISR and fullPause has elapsed. It can't wait for a successful append,
+// because the leader may have deleted the records that didn't fit, leaving nothing to append. The replica would then
+// flap in and out of the ISR forever.
 func (r *Replica) leaves() bool {
 	now := r.manager.clock.Now()
 	r.mu.Lock()
@@ -96,9 +96,8 @@ func (r *Replica) durable() bool {
 	return r.manager.cfg.Flush != FlushSync || mutant.Is(mutant.FollowerAckBeforeSync) || r.log == nil || r.Failure() != nil || r.log.SyncedOffset() >= r.log.EndOffset()
 }
 
-// Follow handles the leader's answer to a fetch point. It appends the bytes of the leader
-// unchanged, and truncates the log where the leader epochs differ, never to the high watermark
-// (KIP-101, KIP-595). It does I/O.
+// Follow handles the leader's response to a fetch. It appends the leader's bytes unchanged, or truncates the log
+// where the leader epochs diverge (KIP-101, KIP-595). It never truncates to the high watermark. Follow does I/O.
 func (r *Replica) Follow(asked FetchPoint, a *Followed) FollowResult {
 	fx := effectsPool.Get().(*Effects)
 	result, err := r.follow(asked, a, fx)
@@ -145,7 +144,7 @@ func (r *Replica) follow(asked FetchPoint, a *Followed, fx *Effects) (FollowResu
 	return FollowGrew, r.keepUp(a, fx)
 }
 
-// followError handles an error of one replica without affecting others.
+// followError handles a replication error on this replica, without affecting the others.
 func (r *Replica) followError(err error) {
 	switch {
 	case errors.Is(err, vfs.ErrNoSpace):
@@ -161,7 +160,7 @@ func (r *Replica) followError(err error) {
 		r.damaged(err)
 	case errors.Is(err, storage.ErrClosed):
 	default:
-		r.manager.logger.Error().Err(err).Str("topic", r.name).Int32("partition", r.partition).Msg("cannot append the records of the leader. Fetching them again")
+		r.manager.logger.Error().Err(err).Str("topic", r.name).Int32("partition", r.partition).Msg("cannot append the leader's records. Fetching them again")
 	}
 }
 
@@ -192,8 +191,8 @@ func (r *Replica) keepUp(a *Followed, fx *Effects) error {
 	return nil
 }
 
-// truncate truncates the log to the part that it may share with the leader's. The leader answered
-// with its largest epoch up to the follower's last epoch, and with the end of that epoch.
+// truncate cuts the log back to the prefix that it may share with the leader. The response holds the leader's latest
+// epoch at or before this follower's last epoch, and the offset at which that epoch ends.
 func (r *Replica) truncate(a *Followed, fx *Effects) error {
 	target := min(a.DivergingEnd, r.log.EndOffset())
 	if _, end := r.log.EndOffsetForEpoch(a.DivergingEpoch); end >= 0 {
@@ -216,11 +215,11 @@ func (r *Replica) truncate(a *Followed, fx *Effects) error {
 	return nil
 }
 
-// errStillInSync says that the log must not be emptied, because the replica is in the ISR.
+// errStillInSync means that the log can't be emptied, because the replica is in the ISR.
 var errStillInSync = errors.New("replica: the log does not match the leader's, but the replica is in the ISR")
 
-// resetTo empties the log, unless acknowledged records may depend on it. The leader may lack the
-// records from the offset missing on.
+// resetTo empties the log, unless the replica is in the ISR and holds committed records. missing is the first offset
+// that the leader may not have.
 func (r *Replica) resetTo(offset, missing int64) error {
 	r.mu.Lock()
 	counts := slices.Contains(r.meta.ISR, r.manager.cfg.NodeID) && r.core.HighWatermark() > 0
@@ -231,8 +230,9 @@ func (r *Replica) resetTo(offset, missing int64) error {
 	return r.cut(offset, true, missing)
 }
 
-// restart empties the log and continues at the start of the leader's log. Usually the leader has
-// deleted the records in between. Otherwise its log is shorter, and has no epoch in common with this one.
+// restart handles OFFSET_OUT_OF_RANGE by emptying the log and continuing from the leader's log start offset. Usually
+// the leader has already deleted the records that this follower needs next. The other possibility is that the
+// leader's log is shorter and shares no epoch with the follower's.
 func (r *Replica) restart(a *Followed, fx *Effects) error {
 	r.manager.logger.Warn().Str("topic", r.name).Int32("partition", r.partition).Int64("log_end", r.log.EndOffset()).Int64("leader_start", a.LogStart).
 		Msg("the log ends outside of the leader's log. Copying the leader's log from its start")
@@ -254,9 +254,9 @@ func (r *Replica) startOver(leaderStart, missing int64, fx *Effects) error {
 	return nil
 }
 
-// copyAnew is called when the leader has verified its log. It empties a damaged log, so that it is copied again. That
-// must wait until the controller has removed the replica from the ISR and from the replicas that are eligible to lead.
-// Until then, the log may be the last copy of acknowledged records.
+// copyAnew empties a damaged log so that it can be recopied. It is called once the leader has verified its own log.
+// It does nothing while the replica is still in sync or eligible to lead, because until then the log may hold the
+// last copy of acknowledged records.
 func (r *Replica) copyAnew(a *Followed, leader int32, fx *Effects) FollowResult {
 	r.mu.Lock()
 	meta := r.meta
@@ -267,7 +267,8 @@ func (r *Replica) copyAnew(a *Followed, leader int32, fx *Effects) FollowResult 
 	if failure == nil || needed {
 		return FollowBackOff
 	}
-	// A damaged log cannot be compared with the leader's. That has all committed records, unless its election was unclean.
+	// A damaged log can't be compared with the leader's. Assume that the leader has all committed records, unless there
+	// has been an unclean election.
 	missing := r.log.Reached()
 	if meta.UncleanEpoch > max(r.log.LatestEpoch(), 0) {
 		missing = a.LogStart

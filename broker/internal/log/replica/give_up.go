@@ -8,11 +8,11 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// GiveUp is called by a leader that cannot append, because its log is damaged or its disk is full.
-// It proposes an ISR without itself, so that another replica leads. If there is no other, it stays
-// the leader. With a full disk, it also stays if fewer than min.insync.replicas others remain: its
-// log is complete, another replica may have lost its own, and producers with acks=all would gain
-// nothing.
+// GiveUp is called when a leader can't append because its log is damaged or its disk is full. It proposes an ISR
+// without this replica, so that another replica takes over. A partition's only replica remains the leader.
+//
+// A leader with a full disk also stays on if fewer than min.insync.replicas would remain. Producers with acks=all
+// would gain nothing from a new leader, and this log is known to be complete.
 func (p *Partition) GiveUp(fx *Effects) {
 	if slices.Contains(p.elr, p.self) && p.damaged && p.leader >= 0 && p.leader != p.self && p.proposal == nil && !p.hold {
 		p.withdraw(fx)
@@ -23,7 +23,7 @@ func (p *Partition) GiveUp(fx *Effects) {
 		return
 	}
 	if p.role != Leader && p.resigned == p.brokers+1 {
-		return // it became the leader again, because the others are no better
+		return // it resigned before and was reelected, because no other replica is better
 	}
 	isr := members(slices.DeleteFunc(slices.Clone(p.isr), func(id int32) bool { return id == p.self }))
 	if p.role == Leader && len(isr) < p.minISR.Required(p.factor) {
@@ -32,14 +32,13 @@ func (p *Partition) GiveUp(fx *Effects) {
 	p.proposeISR(isr, fx)
 }
 
-// withdraw tells the controller that this replica, which is eligible to lead (KIP-966), has a
-// damaged log. The log must not be emptied before that, because the controller might elect this
-// replica. A replica with a failed or full disk does not withdraw: it may have the last complete
-// log.
+// withdraw asks the controller to drop this damaged replica from the eligible leader replicas (KIP-966). Until then
+// the replica might be elected, so its log must not be emptied. A replica whose disk has merely failed or filled up
+// doesn't withdraw, because it may have the last complete log.
 func (p *Partition) withdraw(fx *Effects) { p.proposeISR(members(p.isr), fx) }
 
-// stepAside applies metadata while the replica is offline because of its log. If it leads or is
-// eligible to lead, it gives that up.
+// stepAside applies metadata to a replica that is offline because of a log failure. If the metadata makes it the
+// leader or eligible to lead, it asks to give up that role.
 func (p *Partition) stepAside(meta *metadata.Partition, fx *Effects) {
 	if meta.PartitionEpoch > p.partitionEpoch || meta.LeaderEpoch != p.leaderEpoch {
 		p.proposal = nil

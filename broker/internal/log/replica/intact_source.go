@@ -9,37 +9,39 @@ import (
 	"github.com/leatlog/leat/internal/kafka/logcheck"
 )
 
-// A damaged log is emptied only after the leader has verified its own.
+// A follower empties its damaged log only after the leader has verified its own log.
 //
-// Suppose that a bit has flipped at offset 60 on A, and another one at offset 110 on B. Together they have all records.
-// A notices first. If it emptied its log to copy B's, it would destroy the last good copy of offset 110, and its
-// copy would stop there.
+// Suppose that a bit has flipped at offset 60 on A, and another at offset 110 on B. Between them, they still have
+// every record. A notices first. If it emptied its log in order to copy B's, it would destroy the last good copy of
+// offset 110.
 //
-// So A fetches at the offset [verifyFirst]. The leader then verifies its whole log, and refuses A's fetches until it
-// has found that intact. If it is damaged too, it lets another in-sync replica lead, which A asks in turn. If there is
-// none, all replicas keep their files, and `leat log repair --from` can combine them.
+// Instead, A fetches at the special offset [verifyFirst]. The leader then verifies its whole log, and rejects A's
+// fetches until the log has passed. If the leader's log is damaged too, it hands leadership to another in-sync
+// replica, and A asks again. If there is no such replica, they all keep their files, and `leat log repair --from` can
+// merge them.
 //
-// A follower that gets an invalid batch asks in the same way. Otherwise it would fetch that batch again and again, until
-// the leader's background verification came to it.
+// A follower that receives an invalid batch requests a verification in the same way. Otherwise it would keep
+// refetching the batch until the leader's background verification happened to reach it.
 
-// These are the offsets at which a follower fetches if it cannot continue its log. Both take it out of the ISR.
+// A follower that can't append to its log fetches at one of these special offsets. Either one removes it from the ISR.
 const (
 	cannotContinue = -1
 	verifyFirst    = -2
 )
 
-// verifyAgain is how long the result of a verification counts. A leader that has found damage looks again after it,
-// because retention or compaction may have removed the batch.
+// verifyAgain is how long a verification result stays valid. Even a leader that found damage checks again, because
+// retention or compaction may have removed the damaged batch.
 const verifyAgain = time.Minute
 
 // sourceCheck is the last verification that a follower has asked this leader for.
 type sourceCheck struct {
 	requestedCheck
-	asked map[int32]time.Time // when each waiting follower asked first
-	told  bool                // the log has a line about the result
+	asked map[int32]time.Time // when each waiting follower first asked
+	told  bool                // the result has been logged
 }
 
-// vouch reports whether the log was intact in a verification that began after the follower had asked for it.
+// vouch reports whether the log has passed a verification that began after the follower asked for one. It starts a
+// verification if necessary.
 func (r *Replica) vouch(follower int32) bool {
 	now := r.manager.clock.Now()
 	replaceable := r.replaceable()
@@ -72,7 +74,7 @@ func (r *Replica) vouch(follower int32) bool {
 	return state == logcheck.Intact
 }
 
-// stuckAt returns the offset at which to fetch instead of the end of the log, or 0.
+// stuckAt returns the special fetch offset to use if the replica can't append to its log, and 0 otherwise.
 func (r *Replica) stuckAt(epoch int32) int64 {
 	if r.log == nil || r.leaves() {
 		return cannotContinue

@@ -15,7 +15,7 @@ const DefaultLag = 30 * time.Second
 // follower is what a leader knows of another replica in this leader epoch.
 type follower struct {
 	id          int32
-	brokerEpoch int64 // of the registration under which it fetched, or -1
+	brokerEpoch int64 // the broker epoch in its last fetch, or -1
 	synced      int64 // exclusive; -1 before its first fetch
 	lost        bool  // it reported its log as lost
 	refused     bool  // the controller refused it since the last Tick or BrokersJoined
@@ -24,7 +24,7 @@ type follower struct {
 	fetched  time.Time // time of its last fetch
 	endThen  int64     // end of the leader's log at that time
 
-	copied time.Time // when it last made progress in copying the whole log, or zero; see recopy.go
+	copied time.Time // when it last made progress recopying the log, or zero; see recopy.go
 
 	catchUp catchUp
 }
@@ -35,20 +35,19 @@ type Member struct {
 	BrokerEpoch int64 // -1 for the leader itself
 }
 
-// Proposal is an ISR that a leader asks the controller to commit (KIP-497). There is at most one at
-// a time. Until it is settled, the high watermark waits for the replicas of both the committed and
-// the proposed ISR.
+// Proposal is an ISR that a leader asks the controller to commit (KIP-497). A partition has at most one in flight.
+// Until the outcome is known, the high watermark waits for the members of both the current and the proposed ISR.
 type Proposal struct {
 	ISR            []Member
 	LeaderEpoch    int32
-	PartitionEpoch int32 // of the state that it replaces
+	PartitionEpoch int32 // the partition epoch that the proposal is based on
 
 	brokers uint64 // value of Partition.brokers when the proposal was made
 }
 
 // Alteration is the controller's answer to a [Proposal].
 type Alteration struct {
-	Err            *kerr.Error // nil: the following ISR is committed
+	Err            *kerr.Error // nil if ISR was committed
 	LeaderEpoch    int32
 	PartitionEpoch int32
 	ISR            []int32
@@ -90,13 +89,13 @@ func (p *Partition) lead(newEpoch bool, fx *Effects) {
 	p.Confirm(fx)
 }
 
-// unconfirmed reports whether enough replicas are in sync to commit records, but the controller still
-// counts on others to have all committed records.
+// unconfirmed reports whether the leader must confirm its ISR before committing more records. That is the case if the
+// ISR is large enough, but the controller still considers other replicas eligible to lead.
 func (p *Partition) unconfirmed() bool {
 	return len(p.elr) > 0 && !p.underMin() && !mutant.Is(mutant.UnconfirmedISRCommits)
 }
 
-// Confirm proposes the ISR as it is, if the leader needs that to commit records.
+// Confirm proposes the current ISR unchanged, if the leader has to confirm it before committing records.
 func (p *Partition) Confirm(fx *Effects) {
 	if p.role != Leader || p.proposal != nil || !p.unconfirmed() {
 		return
@@ -104,7 +103,7 @@ func (p *Partition) Confirm(fx *Effects) {
 	p.proposeISR(members(p.isr), fx)
 }
 
-// members returns replicas as members of a proposal, whatever their broker epochs are.
+// members converts broker IDs to proposal members that match any broker epoch.
 func members(ids []int32) []Member {
 	var isr []Member
 	for _, id := range ids {
@@ -118,8 +117,8 @@ func (p *Partition) proposeISR(isr []Member, fx *Effects) {
 	fx.Proposal = p.proposal
 }
 
-// settled is called after the ISR changed. The high watermark may advance, or too few replicas may
-// be in sync for parked appends.
+// settled reacts to an ISR change. It advances the high watermark if possible, and fails parked acks=all appends if
+// the ISR has become too small.
 func (p *Partition) settled(fx *Effects) {
 	p.advance(fx)
 	if !p.underMin() {
@@ -144,9 +143,9 @@ func (p *Partition) maybeInSync(id int32) bool {
 		(p.proposal != nil && slices.ContainsFunc(p.proposal.ISR, func(m Member) bool { return m.ID == id }))
 }
 
-// FollowerFetched handles a fetch of a follower. Its log matches this one up to offset and is
-// synced up to there. A negative offset says that its log is lost. Fetches of brokers without a
-// replica and of earlier registrations are ignored.
+// FollowerFetched records that a follower's log matches the leader's and is synced up to offset. A negative offset
+// means that the follower has lost its log. Fetches from brokers that aren't replicas, or with a stale broker epoch,
+// are ignored.
 func (p *Partition) FollowerFetched(id int32, brokerEpoch, offset int64, now time.Time, fx *Effects) {
 	i := slices.IndexFunc(p.followers, func(f follower) bool { return f.id == id })
 	if p.role != Leader || i < 0 || brokerEpoch < p.followers[i].brokerEpoch {
@@ -177,9 +176,8 @@ func (p *Partition) FollowerFetched(id int32, brokerEpoch, offset int64, now tim
 	}
 }
 
-// Near returns the broker among ids to which a consumer at offset is sent: the in-sync follower
-// with the highest synced offset. It returns 0 if there is none with all records below offset, or
-// if this broker does not lead.
+// Near picks the broker in ids that a consumer at offset should read from: the in-sync follower with the highest
+// synced offset. It returns 0 if none of them has reached offset, or if this broker isn't the leader.
 func (p *Partition) Near(ids []int32, offset int64) int32 {
 	best := -1
 	for i := range p.followers {
@@ -195,8 +193,8 @@ func (p *Partition) Near(ids []int32, offset int64) int32 {
 	return p.followers[best].id
 }
 
-// eligible reports whether a follower that is synced up to an offset has all committed records:
-// those below the high watermark, and those with which this leader began.
+// eligible reports whether a follower with the given synced offset has all committed records. It must have reached
+// both the high watermark and the start of the current leader epoch.
 func (p *Partition) eligible(synced int64) bool {
 	return synced >= p.high && (synced >= p.epochStart || mutant.Is(mutant.JoinsBelowEpochStart))
 }
@@ -221,8 +219,8 @@ func (p *Partition) Tick(now time.Time, fx *Effects) {
 	}
 	p.retry()
 	for i := range p.followers {
-		// A follower with all records is in sync even if it does not fetch. When the log grows, its
-		// lag begins at the stored time.
+		// A follower that has every record is in sync even if it isn't fetching. If the log grows, its lag is measured from
+		// caughtUp.
 		if f := &p.followers[i]; f.synced == p.end || f.caughtUp.IsZero() {
 			f.caughtUp = now
 		}
@@ -242,7 +240,7 @@ func (p *Partition) BrokersJoined(now time.Time, fx *Effects) {
 	p.propose(now, fx)
 }
 
-// propose proposes the ISR as it should be, if it differs and no proposal is open.
+// propose works out which replicas belong in the ISR, and proposes the change unless a proposal is already in flight.
 func (p *Partition) propose(now time.Time, fx *Effects) {
 	if p.proposal != nil || p.hold || p.role != Leader {
 		return
@@ -268,8 +266,8 @@ func (p *Partition) propose(now time.Time, fx *Effects) {
 	p.Confirm(fx)
 }
 
-// Altered handles the controller's answer to a proposal. It returns true if the proposal must be
-// sent again later, because it may or may not be committed.
+// Altered handles the controller's answer to a proposal. It returns true if the outcome is unknown and the proposal
+// must be resent.
 func (p *Partition) Altered(of *Proposal, a Alteration, now time.Time, fx *Effects) (again bool) {
 	if of != p.proposal {
 		return false // newer metadata has settled it
@@ -292,7 +290,7 @@ func (p *Partition) Altered(of *Proposal, a Alteration, now time.Time, fx *Effec
 	case kerr.IneligibleReplica, kerr.OperationNotAttempted:
 		if of.brokers != p.brokers {
 			of.brokers = p.brokers
-			return true // the refusal may be older than the change that allows it
+			return true // a broker has become active since the proposal, so a retry may succeed
 		}
 		p.proposal = nil
 		p.refused(of)
@@ -300,18 +298,17 @@ func (p *Partition) Altered(of *Proposal, a Alteration, now time.Time, fx *Effec
 		p.propose(now, fx)
 	case kerr.FencedLeaderEpoch, kerr.InvalidUpdateVersion, kerr.InvalidRequest, kerr.NewLeaderElected,
 		kerr.UnknownTopicOrPartition, kerr.UnknownTopicID, kerr.NotLeaderForPartition:
-		// The controller has newer metadata. An earlier attempt may have been committed, so the
-		// proposal counts until that metadata arrives.
+		// The controller has newer metadata. An earlier attempt may have been committed, so keep the proposal pending until
+		// that metadata arrives.
 	default:
 		return true
 	}
 	return false
 }
 
-// refused is called when the controller refused a proposal because of one of its replicas, without
-// saying which. From now on, replicas join one at a time, so that a fenced one does not keep out
-// others. A replica that was refused alone is not proposed again until the next Tick or
-// BrokersJoined.
+// refused handles a proposal that the controller rejected because of an ineligible replica. The error doesn't say
+// which one, so from now on replicas are added one at a time, and a fenced replica can't keep the others out. A
+// replica that is rejected on its own isn't proposed again until the next Tick or BrokersJoined.
 func (p *Partition) refused(of *Proposal) {
 	var joined []*follower
 	for i := range p.followers {
@@ -333,7 +330,7 @@ func (p *Partition) refused(of *Proposal) {
 	p.oneByOne = true
 }
 
-// retry allows refused proposals again.
+// retry allows rejected proposals to be made again.
 func (p *Partition) retry() {
 	p.hold = false
 	for i := range p.followers {
@@ -341,14 +338,13 @@ func (p *Partition) retry() {
 	}
 }
 
-// FollowerAppended is called when records of the leader were appended to the log, which now ends at
-// end.
+// FollowerAppended records that fetched records were appended. end is the new log end offset.
 func (p *Partition) FollowerAppended(end, bytes int64) {
 	p.end = end
 	p.push(pending{Parked: Parked{End: end}, bytes: bytes})
 }
 
-// Truncated is called when the log was truncated to end. All of it is synced.
+// Truncated records that the log was truncated to end. The remaining log is fully synced.
 func (p *Partition) Truncated(end int64, fx *Effects) {
 	p.end = end
 	p.synced = end
@@ -365,15 +361,15 @@ func (p *Partition) Truncated(end int64, fx *Effects) {
 	p.compact()
 }
 
-// LeaderHigh applies the leader's high watermark, up to the end of the own log.
+// LeaderHigh adopts the leader's high watermark, capped at the end of the local log.
 func (p *Partition) LeaderHigh(high int64, fx *Effects) {
 	if p.role == Follower {
 		p.raise(min(high, p.end), fx)
 	}
 }
 
-// Recovered brings back a replica that was offline because of a fault. Its log is now empty and
-// ends at end. The metadata then determines its role.
+// Recovered clears a replica's fault after its log has been emptied and reset to offset end. The next call to Become
+// determines its role.
 func (p *Partition) Recovered(end int64, fx *Effects) {
 	p.fault = nil
 	p.damaged = false

@@ -6,7 +6,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/partition"
 )
 
-// lazySyncDelay is how long a lazy append waits for another append that shares its sync.
+// lazySyncDelay is how long a lazy append waits in the hope of sharing a sync with another append.
 const lazySyncDelay = 50 * time.Millisecond
 
 // AppendLazily appends a batch with acks=all, but leaves the sync to the next append, to [Replica.Hurry] or to a timer.

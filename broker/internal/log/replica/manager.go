@@ -16,8 +16,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// FlushMode determines when a record counts as durable. Only then can the high watermark pass it,
-// and the producer get its acknowledgement.
+// FlushMode determines when a record counts as durable. Until it does, the high watermark can't pass it and the
+// producer isn't acknowledged.
 type FlushMode int8
 
 const (
@@ -39,7 +39,7 @@ type Config struct {
 	Clock     Clock
 	Logger    zerolog.Logger
 	Flush     FlushMode
-	// FlushInterval is the time between two syncs with that flush mode. Default 1 s.
+	// FlushInterval is the time between syncs when Flush is FlushInterval. Default 1 s.
 	FlushInterval time.Duration
 	// RetentionInterval is log.retention.check.interval.ms. Default 5 minutes. Negative: never.
 	RetentionInterval time.Duration
@@ -48,11 +48,11 @@ type Config struct {
 	CleanerInterval time.Duration
 	// Cleaner configures log compaction.
 	Cleaner storage.CleanerConfig
-	// Verify configures the search for damage.
+	// Verify configures the background scan for damaged batches.
 	Verify VerifyConfig
-	// TopicDefaults are the topic configurations of this broker, by name.
+	// TopicDefaults holds this broker's default topic settings, keyed by name.
 	TopicDefaults map[string]string
-	// Producers is max.producer.ids and producer.id.expiration.ms.
+	// Producers provides max.producer.ids and producer.id.expiration.ms.
 	Producers ProducerLimit
 	// Cluster reaches the other brokers. Without it, nothing is replicated.
 	Cluster Cluster
@@ -60,16 +60,15 @@ type Config struct {
 	Lag time.Duration
 	// CheckpointInterval is replica.high.watermark.checkpoint.interval.ms. Default 5 s.
 	CheckpointInterval time.Duration
-	// OnRole, if set, is called after the role or the leader epoch of a replica has changed, also
-	// to Offline, in the order of the changes. It must not block, and must not call Apply or Close.
+	// OnRole, if set, is called after a replica's role or leader epoch changes, including when it goes Offline. Calls are
+	// made in order. It must not block, or call Apply or Close.
 	OnRole func(r *Replica, role Role, epoch int32)
-	// Current, if set, reports whether the last contact with the controller is so recent that no
-	// other broker can have taken over the partitions that this broker leads. It may be called at
-	// any time.
+	// Current, if set, reports whether this broker has heard from the controller recently enough to be sure that no other
+	// broker has taken over its partitions. It may be called at any time.
 	Current func() bool
 	// Go starts a goroutine. Default: the go statement.
 	Go func(f func())
-	// NewBell returns a new bell. Default: one for goroutines.
+	// NewBell returns a new Bell. The default is based on a channel.
 	NewBell func() Bell
 	// Committer syncs the logs. The manager closes it. Default: a storage.Committer for Directory.
 	Committer Committer
@@ -88,19 +87,19 @@ type Manager struct {
 	logger    zerolog.Logger
 	committer Committer
 	alterer   *alterer
-	bring     func(*Replica, *Proposal) // sends it to the controller
+	bring     func(*Replica, *Proposal) // sends a proposal to the controller
 	deadlines *Deadlines
 	cleaner   *storage.Cleaner
 	reports   reports
 
-	applyMu   sync.Mutex // one change at a time
+	applyMu   sync.Mutex // serializes metadata changes
 	started   bool
-	deleted   map[metadata.UUID]bool // topics that were deleted before the start
-	early     *metadata.Image        // the last one that Apply got before the start
-	image     *metadata.Image        // the last one that was applied
-	offset    int64                  // of image, or -1
+	deleted   map[metadata.UUID]bool // topics that were deleted before Start
+	early     *metadata.Image        // the last image passed to Apply before Start
+	image     *metadata.Image        // the last applied image
+	offset    int64                  // the offset of image, or -1
 	unopened  []key                  // replicas whose logs could not be opened
-	defaults  map[string]string      // topic configurations: TopicDefaults and dynamic changes
+	defaults  map[string]string      // TopicDefaults, with dynamic overrides applied
 	closed    bool
 	retention Deadline
 	cleaning  Deadline
@@ -111,14 +110,14 @@ type Manager struct {
 	reopening Deadline
 	storing   Deadline
 	verifier  verifier
-	// committedBefore has the high watermarks of the last run until their logs are open, and checkpointed
-	// those on disk.
+	// committedBefore holds the previous run's high watermarks for logs that aren't open yet. checkpointed holds the high
+	// watermarks that are currently on disk.
 	committedBefore map[key]int64
 	checkpointed    []storage.Committed
 	fetchers        map[int32]*fetcher // by leader
-	// reopenDelay is the pause before the next attempt to open these logs, or 0 if there are none.
+	// reopenDelay is the backoff before retrying the unopened logs, or 0 if there are none.
 	reopenDelay time.Duration
-	// leading and following limit replication from and to this broker.
+	// leading throttles outgoing replication traffic, and following throttles incoming traffic.
 	leading, following throttle
 	moving             moveThrottles
 	running            sync.WaitGroup // background steps
@@ -131,7 +130,7 @@ type Manager struct {
 	stopping bool
 	fullSaid time.Time // when a full disk was last logged
 
-	urgent    Deadline // of retainSoon
+	urgent    Deadline // used by retainSoon
 	urgentSet atomic.Bool
 }
 
@@ -194,7 +193,7 @@ func (c *Config) fill() {
 	}
 }
 
-// Deadlines returns the deadlines of the manager, which other packages may use too.
+// Deadlines returns the manager's timer queue, which other packages may share.
 func (m *Manager) Deadlines() *Deadlines { return m.deadlines }
 
 // Replica returns the replica of a partition, or UNKNOWN_TOPIC_OR_PARTITION.
@@ -207,7 +206,7 @@ func (m *Manager) Replica(topic metadata.UUID, partition int32) (*Replica, *kerr
 	return nil, kerr.UnknownTopicOrPartition
 }
 
-// Partition is [Manager.Replica] for request handlers.
+// Partition looks up a replica and returns it as the interface that request handlers use.
 func (m *Manager) Partition(topic metadata.UUID, index int32) (partition.Partition, *kerr.Error) {
 	r, err := m.Replica(topic, index)
 	if err != nil {
@@ -245,10 +244,11 @@ func (m *Manager) Each(f func(*Replica)) {
 	}
 }
 
-// Start opens the replicas of an image. The image must be as new as the quorum: with an older one,
-// logs of newer topics would look unused. Start deletes the logs of topics that were deleted, and
-// of replicas that were moved, while the broker was down. It logs the names of other logs without a
-// topic, and keeps them.
+// Start opens the replicas that image assigns to this broker. The image must be up to date, or the logs of newer
+// topics would look orphaned.
+//
+// If a topic was deleted or a replica was moved while the broker was down, Start deletes its log. Other logs that
+// belong to no known topic are kept and reported in a warning.
 func (m *Manager) Start(image *metadata.Image) error {
 	m.applyMu.Lock()
 	defer m.applyMu.Unlock()
@@ -394,7 +394,7 @@ func (m *Manager) config(t *metadata.Topic) (storage.Config, metadata.TopicConfi
 	c, err := metadata.ParseTopicConfig(m.defaults, t.Config)
 	if err != nil {
 		// The controller validates configurations, so this one comes from a newer version.
-		m.logger.Error().Err(err).Str("topic", t.Name).Msg("invalid topic configuration: using the defaults of the broker")
+		m.logger.Error().Err(err).Str("topic", t.Name).Msg("invalid topic configuration: using the broker's defaults")
 		if c, err = metadata.ParseTopicConfig(m.defaults); err != nil {
 			c, _ = metadata.ParseTopicConfig()
 		}
@@ -465,8 +465,8 @@ func (m *Manager) remove(t *metadata.Topic, partition int32) {
 	}
 }
 
-// Close removes all replicas from service, answers parked requests with NOT_LEADER_OR_FOLLOWER, and
-// stops the group commit after its open requests. The logs stay open until Directory.Close.
+// Close takes all replicas out of service, answers parked requests with NOT_LEADER_OR_FOLLOWER, and stops the group
+// commit once pending syncs have finished. The logs stay open until Directory.Close.
 func (m *Manager) Close() error {
 	m.applyMu.Lock()
 	defer m.applyMu.Unlock()

@@ -30,11 +30,11 @@ func (r Role) String() string {
 	return [...]string{"offline", "follower", "leader"}[r]
 }
 
-// Parked is an append whose producer waits until the high watermark reaches End or, with
-// LeaderOnly, until the own log is synced up to End.
+// Parked is an append that is waiting to be acknowledged. It waits for the high watermark to reach End or, if
+// LeaderOnly is set, for the local log to be synced up to End.
 type Parked struct {
 	End           int64 // exclusive
-	LeaderOnly    bool  // acks=1, or acks=0: then only the connection waits
+	LeaderOnly    bool  // acks=1 or acks=0; with acks=0, the connection waits but the producer doesn't
 	Sink          partition.AppendSink
 	Tag           int
 	Deadline      time.Time // zero: no deadline
@@ -42,14 +42,14 @@ type Parked struct {
 	LogAppendTime int64 // ms, or -1 if the batch keeps its timestamps
 }
 
-// Answered is the result of an append. If Err is nil, the records are durable on all in-sync
-// replicas, or on this one with LeaderOnly.
+// Answered is the result of an append. If Err is nil, the records are durable on all in-sync replicas, or just on the
+// leader if LeaderOnly is set.
 type Answered struct {
 	Parked
 	Err *kerr.Error
 }
 
-// Woken is a waiter that must be called. Negative Bytes call Interrupted.
+// Woken is a waiter to notify: with Interrupted if Bytes is negative, and with Readable otherwise.
 type Woken struct {
 	Waiter partition.Waiter
 	Bytes  int64
@@ -73,52 +73,52 @@ func (e *Effects) Reset() {
 	e.Proposal = nil
 }
 
-// pending is one append between the high watermark and the end of the log. Its producer may wait.
-// The appends are in the order of End.
+// pending is an append above the high watermark, whose producer may still be waiting. Pending appends are sorted by
+// End.
 type pending struct {
 	Parked
 	bytes int64
 }
 
-// waiting is a registered waiter. Tokens increase. A removed entry has no waiter until the list is
-// compacted.
+// waiting is a registered waiter. Lists of them are sorted by token. A removed entry stays in its list, with a nil
+// waiter, until the list is compacted.
 type waiting struct {
 	token  uint64
 	seen   int64
 	waiter partition.Waiter
 }
 
-// unknownBytes is the size of records that were appended before this broker led the partition. It
-// is large, so that waiters wake too early rather than too late.
+// unknownBytes stands in for the size of records that were appended before this broker became leader. It is large, so
+// that waiters wake too early rather than too late.
 const unknownBytes = math.MaxInt32
 
-// Partition is the state machine of a replica. Its methods change the state and append to fx what
-// the caller must do. Not safe for concurrent use. Create it with NewPartition.
+// Partition is a replica's state machine. Its methods update the state and append any resulting actions to fx, for
+// the caller to carry out. It is not safe for concurrent use. Create it with NewPartition.
 type Partition struct {
 	self           int32
 	role           Role
-	fault          *kerr.Error // why the replica is offline; nil if the partition has no leader
+	fault          *kerr.Error // why the replica is offline; nil if it is online or merely leaderless
 	leader         int32
 	leaderEpoch    int32
 	partitionEpoch int32
 	replicas       []int32
 	isr            []int32
-	elr            []int32 // not in sync, but the controller counts on their having all committed records (KIP-966)
-	damaged        bool    // the log has lost or changed records; otherwise the disk may only have failed
+	elr            []int32 // replicas outside the ISR that the controller may still elect (KIP-966)
+	damaged        bool    // the fault is lost or corrupt records, and not just a disk error
 	minISR         metadata.MinInSync
 	factor         int // the replication factor, which excludes replicas that are being added
 
-	// These belong to a leader, see isr.go.
-	epochStart int64     // end of the own log when this leader epoch began
-	proposal   *Proposal // sent to the controller and not settled
+	// Leader state; see isr.go.
+	epochStart int64     // log end offset when this leader epoch began
+	proposal   *Proposal // sent to the controller, outcome unknown
 	hold       bool      // the controller refused: no proposal until the next Tick or BrokersJoined
 	oneByOne   bool      // the controller refused in this epoch: replicas join one at a time
-	brokers    uint64    // number of calls of BrokersJoined
-	resigned   uint64    // value of brokers plus one when it gave up its leadership offline, or 0
+	brokers    uint64    // number of calls to BrokersJoined
+	resigned   uint64    // brokers+1 at the time a fault made this replica resign, or 0
 	lag        time.Duration
 
-	end       int64 // end of the own log, exclusive
-	synced    int64 // synced end of the own log, exclusive, at most end
+	end       int64 // end of the local log, exclusive
+	synced    int64 // synced end of the local log, exclusive, at most end
 	high      int64 // high watermark; decreases only when the log is truncated
 	followers []follower
 
@@ -132,8 +132,8 @@ type Partition struct {
 	lastToken uint64
 }
 
-// NewPartition returns the state of an offline replica on broker self. Its log ends at end and
-// counts as synced, because recovery has checked it.
+// NewPartition returns an offline replica for broker self, with the given log end offset. The whole log counts as
+// synced, because recovery has checked it.
 func NewPartition(self int32, end int64) *Partition {
 	return &Partition{self: self, leader: -1, leaderEpoch: -1, partitionEpoch: -1, lag: DefaultLag, end: end, synced: end}
 }
@@ -148,12 +148,12 @@ func (p *Partition) PartitionEpoch() int32 { return p.partitionEpoch }
 // HighWatermark returns the offset below which all records are durable on all in-sync replicas.
 func (p *Partition) HighWatermark() int64 { return p.high }
 
-// Position returns the number of bytes that have become readable. A reader gets it before it reads,
-// and then waits until it increases.
+// Position returns the total number of bytes that have become readable. A reader notes the position before reading,
+// and can then wait for it to increase.
 func (p *Partition) Position() int64 { return p.readable }
 
-// CheckLeader returns the error for client requests, or nil: NOT_LEADER_OR_FOLLOWER,
-// KAFKA_STORAGE_ERROR or, if currentEpoch is not -1, FENCED_LEADER_EPOCH and UNKNOWN_LEADER_EPOCH
+// CheckLeader returns nil if this replica can serve a client as leader. Otherwise it returns NOT_LEADER_OR_FOLLOWER
+// or the replica's fault. Unless currentEpoch is -1, it can also return FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH
 // (KIP-320).
 func (p *Partition) CheckLeader(currentEpoch int32) *kerr.Error {
 	switch {
@@ -169,7 +169,7 @@ func (p *Partition) CheckLeader(currentEpoch int32) *kerr.Error {
 	return nil
 }
 
-// CheckReplica is CheckLeader for requests that a follower can also answer (KIP-392).
+// CheckReplica returns nil if this replica can serve a client as either leader or follower (KIP-392).
 func (p *Partition) CheckReplica(currentEpoch int32) *kerr.Error {
 	if err := p.CheckLeader(currentEpoch); err != nil && (err != kerr.NotLeaderForPartition || p.role != Follower) {
 		return err
@@ -248,14 +248,14 @@ func (p *Partition) Fault(err *kerr.Error, fx *Effects) {
 	p.GiveUp(fx)
 }
 
-// Damaged is Fault for a log that has lost or changed synced records.
+// Damaged takes the replica offline because synced records in its log are missing or corrupt.
 func (p *Partition) Damaged(fx *Effects) {
 	p.damaged = true
 	p.Fault(kerr.KafkaStorageError, fx)
 }
 
-// Appended is called after an append. The log now ends at end. If parked has a sink, it waits for
-// the high watermark.
+// Appended records an append on the leader. end is the new log end offset. If parked has a sink, it will be answered
+// once the records are durable.
 func (p *Partition) Appended(end, bytes int64, parked Parked, fx *Effects) {
 	p.end = end
 	parked.End = end
@@ -289,8 +289,7 @@ func (p *Partition) firstBeyond(offset int64) int {
 	return p.head + at
 }
 
-// Synced is called when the own log is synced up to end. This may be before Appended is called for
-// these records.
+// Synced records that the local log is synced up to end. It may be called before Appended for the same records.
 func (p *Partition) Synced(end int64, fx *Effects) {
 	if end > p.synced {
 		was := p.synced
@@ -300,9 +299,8 @@ func (p *Partition) Synced(end int64, fx *Effects) {
 	}
 }
 
-// answerSynced answers the producers that only wait for the own disk, if their records end beyond
-// an offset. The high watermark has moved before that, so with one replica the records are readable
-// when the producer gets its answer.
+// answerSynced acknowledges the LeaderOnly appends past the given offset that are now synced. Call it after advancing
+// the high watermark, so that on a single replica the records are readable by the time the producer hears back.
 func (p *Partition) answerSynced(beyond int64, fx *Effects) {
 	for i := p.firstBeyond(beyond); i < len(p.pending) && p.pending[i].End <= p.synced; i++ {
 		if e := &p.pending[i]; e.LeaderOnly {
@@ -311,9 +309,8 @@ func (p *Partition) answerSynced(beyond int64, fx *Effects) {
 	}
 }
 
-// advance moves the high watermark of a leader to the lowest synced offset of the in-sync replicas.
-// It does not move while fewer replicas than min.insync.replicas are in sync (KIP-966), so that
-// records below it are on that many disks. Nor does it move before the ISR is confirmed.
+// advance moves the leader's high watermark to the lowest synced offset in the ISR. It does nothing while the ISR is
+// unconfirmed or smaller than min.insync.replicas (KIP-966), so every committed record is on at least that many disks.
 func (p *Partition) advance(fx *Effects) {
 	if p.role != Leader {
 		return
@@ -367,7 +364,7 @@ func (p *Partition) push(e pending) {
 	p.pending = append(p.pending, e)
 }
 
-// compact removes the unused front of pending when that is the larger half.
+// compact reclaims the consumed prefix of p.pending once it takes up half of the slice.
 func (p *Partition) compact() {
 	if p.head > 0 && p.head*2 >= len(p.pending) {
 		n := copy(p.pending, p.pending[p.head:])
@@ -388,7 +385,7 @@ func (p *Partition) wake(fx *Effects) {
 	}
 }
 
-// wakeTails calls the followers that wait for the end of the log.
+// wakeTails wakes the followers that are waiting for the log to grow.
 func (p *Partition) wakeTails(fx *Effects) {
 	for i := range p.tails {
 		if w := &p.tails[i]; p.end > w.seen {
@@ -430,9 +427,9 @@ func (p *Partition) answer(e *pending, err *kerr.Error, fx *Effects) {
 	e.Deadline = time.Time{}
 }
 
-// Wait registers a waiter for bytes after the position seen, and returns a token for Unwait. If
-// there are some, it calls the waiter at once. If epoch is not the current leader epoch, or the
-// replica cannot be read, it interrupts the waiter at once and returns 0.
+// Wait registers w to be woken when the readable position passes seen, and returns a token for Unwait. If it has
+// passed already, w is woken immediately. If epoch isn't the current leader epoch or the replica is offline, Wait
+// interrupts w and returns 0.
 func (p *Partition) Wait(w partition.Waiter, seen int64, epoch int32, fx *Effects) uint64 {
 	if p.role == Offline || epoch != p.leaderEpoch {
 		fx.Woken = append(fx.Woken, Woken{Waiter: w, Bytes: -1})
@@ -446,8 +443,8 @@ func (p *Partition) Wait(w partition.Waiter, seen int64, epoch int32, fx *Effect
 	return p.lastToken
 }
 
-// WaitEnd is Wait for followers, which wait for the end of the leader's log. Readable gets a number
-// of offsets instead of bytes.
+// WaitEnd registers a follower's waiter to be woken when the log end offset passes seen. The waiter's Readable method
+// receives a number of offsets rather than bytes.
 func (p *Partition) WaitEnd(w partition.Waiter, seen int64, epoch int32, fx *Effects) uint64 {
 	if p.role != Leader || epoch != p.leaderEpoch {
 		fx.Woken = append(fx.Woken, Woken{Waiter: w, Bytes: -1})
@@ -471,15 +468,14 @@ func (p *Partition) Unwait(token uint64) {
 	}
 	p.waiters[i].waiter = nil
 	p.removed++
-	// Compact the list when half of it is removed. So removing a thousand waiters one by one does
-	// not move the list a thousand times.
+	// Compact only once half of the entries have been removed, so that removing many waiters doesn't take quadratic time.
 	if p.removed*2 >= len(p.waiters) {
 		p.waiters = slices.DeleteFunc(p.waiters, func(w waiting) bool { return w.waiter == nil })
 		p.removed = 0
 	}
 }
 
-// Watch implements [partition.Watched]. A watcher is the only effect that cannot wait until the step has ended.
+// Watch implements [partition.Watched]. Unlike all other effects, watchers are called directly, during the step.
 func (p *Partition) Watch(w partition.Watcher, high int64, epoch int32) {
 	if p.role == Offline || high != p.high || epoch != p.leaderEpoch {
 		w.Changed()

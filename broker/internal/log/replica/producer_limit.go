@@ -10,27 +10,29 @@ import (
 const (
 	// producerCheck is the time between two calls of limitProducers.
 	producerCheck = time.Second
-	// maxExpiryPause is the longest time between two searches for expired ids. Each looks at all ids.
+	// maxExpiryPause is the longest interval between scans for expired producer IDs. Each scan visits every ID.
 	maxExpiryPause = 5 * time.Minute
 )
 
 // ProducerLimit limits the producer ids that the logs of a broker remember. The zero value means no limit.
 type ProducerLimit struct {
-	// Settings returns the limit, and the time without a write after which an id expires. An id counts once for each
-	// partition that it has written to. No id expires until known is true: the broker has not read its settings yet.
+	// Settings returns the maximum number of IDs, and how long an ID may be idle before it expires. An ID counts once for
+	// each partition that it has written to. known is false until the broker has read its settings, and no ID expires
+	// before then.
 	Settings func() (ids int, expiration time.Duration, known bool)
-	// Expired is called after a partition has forgotten ids early. Each of them had not written for at least idle.
+	// Expired is called after a partition has evicted IDs early. idle is the shortest time that any of them had been
+	// inactive.
 	Expired func(topic string, partition int32, ids int, idle time.Duration)
 }
 
-// limitProducers removes expired producers. expired is when it last looked for them.
+// limitProducers removes expired producers. *expired is the time of the last scan for them.
 //
-// It also lets the longest idle producers expire early if there are too many. It takes them from the partitions
-// that have the most, so a flood of ids does not affect other partitions. Followers do the same, because they keep the
-// same state. Appends never wait for this, and a new producer is never refused.
+// If there are still too many, it evicts the producers that have been idle longest. It evicts from the partitions
+// with the most producers, so a flood of IDs on one partition doesn't affect the others. Followers do the same,
+// because they keep the same state. Appends never wait for an eviction, and a new producer is never rejected.
 //
-// A partition that has forgotten a producer accepts its next batch, as after producer.id.expiration.ms. It only fails to
-// recognize a retry of a batch from before that.
+// An evicted producer can keep writing, just as if producer.id.expiration.ms had elapsed. The partition merely can't
+// recognize retries of batches from before the eviction.
 func (m *Manager) limitProducers(expired *time.Time) {
 	left, expiration, known := m.cfg.Producers.Settings()
 	if !known {
@@ -46,7 +48,7 @@ func (m *Manager) limitProducers(expired *time.Time) {
 		ids     int
 	}
 	m.mu.RLock()
-	replicas := slices.Collect(maps.Values(m.replicas)) // Each would sort them every second
+	replicas := slices.Collect(maps.Values(m.replicas)) // not m.Each, which would sort the replicas every second
 	m.mu.RUnlock()
 	var all []usage
 	total := 0

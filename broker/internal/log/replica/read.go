@@ -12,13 +12,13 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// readState is the state of the core at one moment.
+// readState is a snapshot of the Partition state that a read needs.
 type readState struct {
 	err          *kerr.Error
 	high, stable int64
 	position     int64
 	epoch        int32
-	behind       bool // the high watermark of the leader has not reached its epoch (KIP-207)
+	behind       bool // the high watermark is below the start of the leader's epoch (KIP-207)
 }
 
 func (r *Replica) readState(currentLeaderEpoch int32, nearby bool) readState {
@@ -82,7 +82,7 @@ func (r *Replica) Read(q partition.ReadRequest) partition.ReadResult {
 	return result
 }
 
-// near returns the broker among ids to which a consumer at offset is sent, or 0.
+// near picks the broker in ids that a consumer at offset should read from, or returns 0.
 func (r *Replica) near(ids []int32, offset int64) int32 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -94,8 +94,8 @@ func (now *readState) result() partition.ReadResult {
 		Position: now.position, DivergingEpoch: -1}
 }
 
-// agrees reports whether the reader's log matches the beginning of this one. If not, the result has
-// the error, in Kafka's order.
+// agrees reports whether the reader's log is a prefix of this log. If not, it stores the error or the point of
+// divergence in result. The checks run in the same order as in Kafka.
 func (r *Replica) agrees(q *partition.ReadRequest, result *partition.ReadResult) bool {
 	result.LogStart = r.log.StartOffset()
 	result.End = r.log.EndOffset()
@@ -130,8 +130,8 @@ func (r *Replica) slice(q *partition.ReadRequest, limit int64, result *partition
 		result.Err = r.readError(err) // another request found the damage
 		return
 	}
-	// Another replica can serve this part of the log. If there is none, the other parts can still
-	// be read.
+	// Part of the log is unreadable. Go offline if another replica can take over. Otherwise keep serving the readable
+	// parts.
 	if err := r.log.Unreadable(); err != nil && r.replaceable() {
 		r.damaged(err)
 		result.Err = kerr.KafkaStorageError
@@ -154,7 +154,7 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 	now := r.readState(q.CurrentLeaderEpoch, false)
 	result := now.result()
 	if result.Err == nil && !known {
-		result.Err = kerr.NotLeaderForPartition // new metadata with this replica will arrive
+		result.Err = kerr.NotLeaderForPartition // this broker's metadata doesn't list the follower yet
 	}
 	if result.Err != nil {
 		return result
@@ -266,14 +266,14 @@ func (r *Replica) DeleteBefore(offset int64) (logStart int64, err *kerr.Error) {
 			return -1, r.readError(failure)
 		}
 		if r.manager.cfg.Directory.Full() {
-			r.manager.retainSoon() // it frees the deleted part of the first segment
+			r.manager.retainSoon() // to reclaim the deleted part of the first segment
 		}
 	}
 	return r.log.StartOffset(), nil
 }
 
-// readError returns the error code for a failed read. Only damage fences the replica. Invalid data
-// of a producer and single read errors do not.
+// readError returns the error code for a failed read. It fences the replica only if the log is damaged, and not for a
+// producer's invalid data or an isolated read error.
 func (r *Replica) readError(err error) *kerr.Error {
 	switch {
 	case errors.Is(err, storage.ErrOffsetOutOfRange):

@@ -5,29 +5,28 @@ import (
 	"time"
 )
 
-// A follower that has missed a tombstone must copy the log again.
+// A follower that has missed a tombstone must recopy the log.
 //
-// Suppose that all replicas have the record k=1 at offset 5, and follower C stops. A producer deletes
-// k with a tombstone at offset 9. The leader compacts its log, which removes k=1 at once and the
-// tombstone after delete.retention.ms. When C returns, it fetches from offset 6 and gets no record
-// about k. It is soon in sync, and if it is elected, k is back. A missed transaction marker is as bad:
-// the transaction stays open, or the producer's next marker commits its aborted records.
+// Suppose that all replicas have the record k=1 at offset 5, and follower C goes down. A producer deletes k with a
+// tombstone at offset 9. Compaction on the leader removes k=1 right away, and the tombstone after
+// delete.retention.ms. When C returns, it fetches from offset 6 and never hears about the deletion. It soon rejoins
+// the ISR, and if it is elected, k reappears. A missed transaction marker is just as bad: either the transaction
+// stays open, or the producer's next marker commits its aborted records.
 //
-// So each log stores the offset below which tombstones or markers may be missing
-// (storage.Removals). If a follower fetches below that offset, the leader flags its answer as
-// incomplete. The follower then empties its log and copies the leader's.
+// Each log therefore stores the offset below which tombstones or markers may be missing (storage.Removals). If a
+// follower fetches below that offset, the leader flags the response as incomplete. The follower then empties its log
+// and copies the leader's from the start.
 //
-// The fetches of that copy are below the offset too, and their answers are flagged too. But a copy
-// from the start is correct as long as nothing more is removed while it runs. So the flag comes with
-// the leader's count of removals. The follower remembers the count and the leader epoch with which it
-// began, and begins again if either changes. It forgets them in a restart, which errs on the safe
-// side.
+// That copy also fetches below the offset, so its responses are flagged too. But a full copy is correct as long as
+// nothing else is removed while it runs. So the flag comes with the leader's removal count. The follower notes the
+// count and the leader epoch when it begins, and starts over if either changes. To be safe, it also starts over after
+// a restart.
 //
-// A long copy of a busy log would then never end. So the leader removes no tombstones and markers
-// while a follower is making progress with such a copy. Correctness does not depend on this pause.
+// On a busy log, a long copy could be forced to start over forever. To prevent that, the leader stops removing
+// tombstones and markers while a follower's copy is making progress. Correctness doesn't depend on this pause.
 //
-// The alternative is to keep each tombstone until all replicas have it. That saves the copy, but a
-// single dead broker would then keep deleted keys on all other disks for an unlimited time.
+// The alternative is to keep each tombstone until all replicas have it. That avoids the copy, but a single dead
+// broker would then keep deleted keys on all other disks indefinitely.
 
 // copyStart identifies the leader's log at the start of a copy. The zero value means no copy.
 type copyStart struct {
@@ -36,10 +35,11 @@ type copyStart struct {
 	removals    int64
 }
 
-// BehindRemovals is called when a follower fetches at an offset after which tombstones or markers may
-// be missing. It reports whether the follower needs a copy from the start. One that has all committed
-// records does not, because compaction removes no others. It must also keep its log, because it may be
-// elected.
+// BehindRemovals reports whether a follower must recopy the log. Call it when the follower fetches from a range where
+// tombstones or markers may have been removed.
+//
+// A follower that has all committed records hasn't missed any, because compaction only removes committed records.
+// Such a follower must also keep its log, because it may be elected.
 func (p *Partition) BehindRemovals(id int32, offset int64, now time.Time) bool {
 	if p.maybeInSync(id) || slices.Contains(p.elr, id) || p.eligible(offset) {
 		return false
@@ -52,7 +52,7 @@ func (p *Partition) BehindRemovals(id int32, offset int64, now time.Time) bool {
 	return true
 }
 
-// noteCopied follows the progress of a copy. Call it before f.synced becomes offset.
+// noteCopied tracks a follower's progress in recopying the log. Call it before setting f.synced to offset.
 func (p *Partition) noteCopied(f *follower, offset int64, now time.Time) {
 	switch {
 	case f.copied.IsZero():
@@ -63,8 +63,8 @@ func (p *Partition) noteCopied(f *follower, offset int64, now time.Time) {
 	}
 }
 
-// BeingCopied reports whether a follower copies this leader's log from its start, and has made
-// progress within replica.lag.time.max.ms.
+// BeingCopied reports whether a follower is recopying this leader's log, and has made progress within
+// replica.lag.time.max.ms.
 func (p *Partition) BeingCopied(now time.Time) bool {
 	return p.role == Leader && slices.ContainsFunc(p.followers, func(f follower) bool {
 		return !f.copied.IsZero() && now.Sub(f.copied) <= p.lag
@@ -77,7 +77,8 @@ func (r *Replica) beingCopied(now time.Time) bool {
 	return r.core.BeingCopied(now)
 }
 
-// recopy begins a copy of the leader's log after an incomplete answer. The caller holds appendMu.
+// recopy empties the log and starts copying it again, after a response flagged as incomplete. The caller holds
+// appendMu.
 func (r *Replica) recopy(epoch int32, a *Followed, fx *Effects) error {
 	end, size := r.log.EndOffset(), r.log.Size()
 	if err := r.startOver(a.LogStart, end, fx); err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// These limit the pause between attempts to open a log, which doubles each time. The disk may have
-// been full or unreachable.
+// These bound the exponential backoff between attempts to open a log. Retrying helps if the disk was full or
+// unreachable.
 const (
 	reopenFirst = time.Second
 	reopenMost  = 30 * time.Second
@@ -43,8 +43,8 @@ func (m *Manager) openLater(k key) {
 	}
 }
 
-// reopen tries to open the logs that could not be opened. It returns the time until the next
-// attempt, or -1. A replica whose log opens starts as after a restart of the broker.
+// reopen retries the logs that failed to open. It returns the delay until the next attempt, or -1 if none is needed.
+// Once its log opens, a replica starts up just as it would after a broker restart.
 func (m *Manager) reopen() time.Duration {
 	m.applyMu.Lock()
 	defer m.applyMu.Unlock()
@@ -54,8 +54,8 @@ func (m *Manager) reopen() time.Duration {
 			continue
 		}
 		cfg, _ := m.config(t)
-		// The broker is not fenced any more, and may be the leader. So a doubtful log waits for the next attempt,
-		// until the controller knows of it.
+		// By now the broker is unfenced and may be the leader. So if the log may have lost records, keep it offline until the
+		// controller has been told.
 		if log, err := m.openLog(t, k.partition, cfg); err == nil && !m.reports.noteDoubt(k, log) {
 			m.replace(t, k)
 		}
@@ -68,7 +68,7 @@ func (m *Manager) reopen() time.Duration {
 	return m.reopenDelay
 }
 
-// replace replaces a replica without a log by one with a log, which is open.
+// replace swaps out the offline placeholder for a replica whose log has now been opened.
 func (m *Manager) replace(t *metadata.Topic, k key) {
 	m.mu.RLock()
 	old := m.replicas[k]

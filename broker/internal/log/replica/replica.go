@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// Replica is this broker's copy of a partition. It connects the core with a log. Safe for
+// Replica is this broker's copy of a partition. It connects the [Partition] state machine to a log, and is safe for
 // concurrent use.
 type Replica struct {
 	manager   *Manager
@@ -27,8 +27,8 @@ type Replica struct {
 	log       *storage.Log // nil if it could not be opened
 	onSynced  func(synced int64, err error)
 
-	// verifyMu prevents that a marker is appended between the check of a transaction and the append
-	// of its batch. Take it before appendMu.
+	// verifyMu keeps a marker from being appended between checking a transaction and appending its batch. Acquire it
+	// before appendMu.
 	verifyMu sync.Mutex
 	appendMu sync.Mutex
 	copying  copyStart // guarded by appendMu
@@ -36,43 +36,43 @@ type Replica struct {
 	mu        sync.Mutex
 	core      *Partition
 	failure   error
-	full      bool      // records of the leader did not fit on the disk, and the replica has yet to leave the ISR and pause
-	fullSince time.Time // time of the last such error
+	full      bool      // the disk filled up while following; cleared after leaving the ISR and pausing
+	fullSince time.Time // time of the last disk-full error while following
 	gaveUp    time.Time // when it last gave up its leadership because of a full disk
 	syncing   bool      // a sync is requested
 	deadline  Deadline
-	expires   time.Time           // value of deadline, or zero
+	expires   time.Time           // when deadline fires, or zero
 	meta      *metadata.Partition // the last metadata that was applied
 	check     requestedCheck
 	source    sourceCheck
 	blockage  *blockage // nil if no open transaction was observed
-	// gotInvalid is one more than the epoch of the leader that has sent an invalid batch, until that has verified its log.
+	// gotInvalid is set to the leader's epoch plus one when the leader sends an invalid batch. It is reset to 0 once the
+	// leader has verified its log.
 	gotInvalid int32
-	// askedToCompare is set if the damage of this log has been reported as a doubt, see askToCompare.
+	// askedToCompare is set once askToCompare has reported this log's damage to the controller.
 	askedToCompare bool
-	committed      int64 // the high watermark of the last run, see committed.go
+	committed      int64 // the high watermark saved by the previous run; see committed.go
 
 	fetched atomic.Pointer[followed] // set by the fetcher that copies it
 
 	traffic   traffic
 	codec     atomic.Int32 // record.Codec of the topic or keepCodec, see convert.go
 	maxRecord atomic.Int32 // max.decompressed.message.bytes of the topic
-	// throttledLeader reports whether other replicas are throttled while they copy this one, and
-	// throttledFollower whether this one is throttled. Both apply only to replicas that are not in
-	// sync.
+	// throttledLeader is true if fetches from this replica are throttled, and throttledFollower if its own fetches are.
+	// In-sync followers are never throttled.
 	throttledLeader, throttledFollower atomic.Bool
 	// moveRate is the rate limit of the reassignment for which this replica is catching up, or 0.
 	moveRate atomic.Int64
 }
 
-// throttle applies the lists of throttled replicas of the topic.
+// throttle applies the topic's lists of throttled replicas.
 func (r *Replica) throttle(leader, follower metadata.ThrottledReplicas) {
 	node := r.manager.cfg.NodeID
 	r.throttledLeader.Store(leader.Has(r.partition, node))
 	r.throttledFollower.Store(follower.Has(r.partition, node))
 }
 
-// catchesUp reports whether this broker is not in the ISR, by its metadata.
+// catchesUp reports whether this replica is outside the ISR, according to the last applied metadata.
 func (r *Replica) catchesUp() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -116,8 +116,8 @@ func (r *Replica) Role() Role {
 	return r.core.Role()
 }
 
-// UnderMinISR reports whether this broker leads the partition with fewer in-sync replicas than
-// min.insync.replicas. Then it refuses appends with acks=all.
+// UnderMinISR reports whether this broker is the leader and the ISR is smaller than min.insync.replicas. In that
+// state, appends with acks=all are rejected.
 func (r *Replica) UnderMinISR() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -131,7 +131,7 @@ func (r *Replica) HighWatermark() int64 {
 	return r.core.HighWatermark()
 }
 
-// step runs a step of the core and then its effects.
+// step runs f on the state machine with mu held, and then carries out the effects.
 func (r *Replica) step(f func(*Partition, *Effects)) {
 	fx := effectsPool.Get().(*Effects)
 	r.mu.Lock()
@@ -209,7 +209,7 @@ func (r *Replica) tell(o *offered) {
 	r.settle(o)
 }
 
-// settle is tell without the call of the sink.
+// settle requests a sync and carries out an append's effects. It doesn't report a rejection to the sink.
 func (r *Replica) settle(o *offered) {
 	r.requestSync()
 	r.carryOut(o.fx)
@@ -224,11 +224,11 @@ func (r *Replica) AppendVerified(batch []byte, v partition.Verification, acks in
 	return ok
 }
 
-// offerVerified is offer. It returns false if a transaction of the producer ended in the meantime
-// and none is open.
+// offerVerified appends a transactional batch. It returns false without appending if the verification is stale,
+// because the producer has since ended a transaction and has none open.
 func (r *Replica) offerVerified(batch []byte, v partition.Verification, acks int16, deadline time.Time, tag int, sink partition.AppendSink) (o offered, ok bool) {
 	if r.log == nil {
-		return r.offer(batch, v.StartsAtZero, acks, deadline, tag, sink), true // returns the error
+		return r.offer(batch, v.StartsAtZero, acks, deadline, tag, sink), true // offer reports that the replica is offline
 	}
 	header := record.Batch(batch)
 	r.verifyMu.Lock()
@@ -239,11 +239,11 @@ func (r *Replica) offerVerified(batch []byte, v partition.Verification, acks int
 	return r.offer(batch, v.StartsAtZero, acks, deadline, tag, sink), true
 }
 
-// ErrTransactionEnded is returned by AppendOffsets where AppendVerified returns false.
+// ErrTransactionEnded is returned by AppendOffsets if the transaction has to be verified again.
 var ErrTransactionEnded = errors.New("another transaction of the producer ended after this one was verified")
 
-// AppendOffsets is AppendVerified for the records of a coordinator in a client's transaction, with
-// acks=all. If it returns an error, it does not call the sink.
+// AppendOffsets appends a coordinator's records as part of a client's verified transaction, with acks=all. If it
+// returns an error, it doesn't call the sink.
 func (r *Replica) AppendOffsets(batch []byte, ended uint32, sink partition.AppendSink) error {
 	o, ok := r.offerVerified(batch, partition.Verification{Ended: ended}, -1, time.Time{}, 0, sink)
 	if !ok {
@@ -256,9 +256,9 @@ func (r *Replica) AppendOffsets(batch []byte, ended uint32, sink partition.Appen
 	return nil
 }
 
-// AppendMarker appends a transaction marker (storage.AppendMarker) with acks=all. With raised, the
-// marker belongs to the transaction before its epoch. If a transaction is open in that epoch, the
-// marker is late and refused with INVALID_PRODUCER_EPOCH.
+// AppendMarker appends a transaction marker (storage.AppendMarker) with acks=all. raised means that the marker bumps
+// the producer epoch, so it ends a transaction from the previous epoch. If a transaction is already open in the new
+// epoch, the marker has arrived late and is rejected with INVALID_PRODUCER_EPOCH.
 func (r *Replica) AppendMarker(batch []byte, raised bool, sink partition.AppendSink) {
 	r.verifyMu.Lock()
 	if b := record.Batch(batch); raised && r.TransactionState(b.ProducerID(), b.ProducerEpoch()).Open {
@@ -296,8 +296,8 @@ func (r *Replica) Producers() ([]storage.Producer, *kerr.Error) {
 	return r.log.Producers(), nil
 }
 
-// append writes the batch and updates the core, which answers parked. If it returns an error, the
-// caller must answer.
+// append writes the batch and parks the producer until the batch is durable. If it returns an error, the caller must
+// answer the producer itself.
 func (r *Replica) append(batch []byte, startsAtZero bool, acks int16, parked Parked, fx *Effects) (refused *kerr.Error, failure error) {
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
@@ -335,8 +335,7 @@ func (r *Replica) append(batch []byte, startsAtZero bool, acks int16, parked Par
 	return nil, nil
 }
 
-// requestSync requests a sync if there is unsynced data and no request is open. One request serves
-// all appends until then.
+// requestSync requests a sync if there is unsynced data and none is pending. One sync covers all appends so far.
 func (r *Replica) requestSync() {
 	r.mu.Lock()
 	request := !r.syncing && r.core.end > r.core.synced && r.core.fault == nil
@@ -366,7 +365,7 @@ func (r *Replica) noteSynced(p *Partition, synced int64, fx *Effects) {
 	p.Synced(min(synced, r.log.SyncedOffset()), fx)
 }
 
-// expireAt moves the deadline of the replica to an earlier time. The caller holds mu.
+// expireAt schedules expire for the given time, unless it is already due sooner. The caller holds mu.
 func (r *Replica) expireAt(at time.Time) {
 	if at.IsZero() || (!r.expires.IsZero() && !at.Before(r.expires)) {
 		return
@@ -375,8 +374,7 @@ func (r *Replica) expireAt(at time.Time) {
 	r.manager.deadlines.Set(&r.deadline, at, r.expire)
 }
 
-// expire answers the appends whose deadline has passed. Usually there are none, because they were
-// answered before.
+// expire times out the parked appends whose deadline has passed. Usually they have all been answered by then.
 func (r *Replica) expire() {
 	now := r.manager.clock.Now()
 	r.step(func(p *Partition, fx *Effects) {
@@ -403,21 +401,21 @@ func (r *Replica) damaged(err error) {
 	})
 	r.askToCompare()
 	if p := r.fetched.Load(); p != nil {
-		r.manager.cfg.Go(p.mark) // locks are held here; the leader counts on this replica until it is told
+		r.manager.cfg.Go(p.mark) // tell the leader to stop waiting for this replica; asynchronously, because locks are held
 	}
 }
 
-// Failure returns why the replica is offline because of its log or disk, or nil.
+// Failure returns the log or disk error that took the replica offline, or nil.
 func (r *Replica) Failure() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.failure
 }
 
-// checkEpochs fences a log with a leader epoch that its partition has not reached. The leader epoch
-// of a batch is not covered by its checksum, and after a crash the history of epochs comes from the
-// last segment. So a flipped bit could look like a later leader, and the log would accept nothing
-// from the real one. Without another replica, fencing would not help.
+// checkEpochs fences a log whose latest leader epoch is newer than the partition's. A batch's checksum doesn't cover
+// its leader epoch, and after a crash the epoch history is rebuilt from the last segment. A flipped bit could
+// therefore look like a newer leader, and the log would reject everything from the real one. A partition's only
+// replica isn't fenced, since there is nothing to recopy it from.
 func (r *Replica) checkEpochs(p *metadata.Partition) {
 	if r.log == nil || r.Failure() != nil || len(p.Replicas) < 2 || r.log.LatestEpoch() <= p.LeaderEpoch {
 		return
@@ -438,7 +436,7 @@ func (r *Replica) become(meta *metadata.Partition) {
 	r.meta = meta
 	r.moveRate.Store(moveRate(meta, r.manager.cfg.NodeID))
 	if meta.Leader >= 0 && slices.Contains(meta.ISR, r.manager.cfg.NodeID) {
-		r.committed = min(r.committed, r.core.end) // if it had lost records, no other replica has them either
+		r.committed = min(r.committed, r.core.end) // this replica is in sync, so any records that it lost are gone everywhere
 	}
 	was := r.core.LeaderEpoch()
 	r.core.Become(meta, fx)
@@ -454,7 +452,7 @@ func (r *Replica) become(meta *metadata.Partition) {
 	r.askToCompare()
 }
 
-// end takes the replica out of service. Clients get err from now on. The caller keeps the log.
+// end takes the replica out of service, so that clients receive err from now on. It doesn't close the log.
 func (r *Replica) end(err *kerr.Error) {
 	fx := effectsPool.Get().(*Effects)
 	r.appendMu.Lock()

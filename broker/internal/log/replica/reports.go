@@ -26,8 +26,8 @@ type Report struct {
 	Damaged     bool
 }
 
-// reports has the logs that must be reported to the controller. Usually there are none, and a heartbeat then costs
-// nothing for each partition.
+// reports tracks the logs that must be reported to the controller, so that a heartbeat doesn't have to scan all
+// partitions. It is usually empty.
 type reports struct {
 	mu         sync.Mutex // no other lock is taken while it is held
 	doubtful   map[key]*storage.Log
@@ -36,7 +36,7 @@ type reports struct {
 	doubts     int64 // number of doubtful logs since the start
 }
 
-// noteDoubt adds a log that was just opened, if it is doubtful, and reports whether it is.
+// noteDoubt reports whether a newly opened log may have lost records, and if so, queues it for reporting.
 func (s *reports) noteDoubt(k key, log *storage.Log) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -50,11 +50,12 @@ func (s *reports) noteDoubt(k key, log *storage.Log) bool {
 	return true
 }
 
-// askToCompare reports a damaged leader as doubtful, if the only replicas that could replace it have crashed.
+// askToCompare reports a damaged leader's log as doubtful, if the only replicas that could replace it have crashed.
 //
-// The controller does not elect such a replica on its own word, so it refuses the leader's resignation. The partition would
-// stay offline although an intact log may have all records. After the report it has no leader, and the logs are compared.
-// If this one is elected again, it is the last copy of some records, so it asks only once.
+// The controller won't elect a crashed replica without comparing logs, so it rejects the leader's resignation. The
+// partition would stay offline, even though another log may be complete. The report leaves the partition leaderless,
+// which triggers the comparison. If this replica is reelected, it holds the last copy of some records, so it doesn't
+// ask again.
 func (r *Replica) askToCompare() {
 	r.mu.Lock()
 	m := r.meta
@@ -92,7 +93,7 @@ func (s *reports) forget(k key) {
 	delete(s.leaderless, k)
 }
 
-// Reports returns the logs that are doubtful, and those of partitions without a leader, in a fixed order.
+// Reports describes the logs that are doubtful or whose partition has no leader, in a deterministic order.
 func (m *Manager) Reports() []Report {
 	m.reports.mu.Lock()
 	doubtful := maps.Clone(m.reports.doubtful)
@@ -142,8 +143,8 @@ func (r *Replica) report() Report {
 	return report
 }
 
-// Reported ends the doubts in a result of Reports. Call it when the controller has accepted them, and its
-// changes have been applied.
+// Reported clears the doubtful mark on the logs in list. Call it once the controller has accepted the reports and
+// this broker has applied the resulting metadata changes.
 func (m *Manager) Reported(list []Report) {
 	for _, report := range list {
 		k := key{report.Topic, report.Partition}
@@ -154,7 +155,7 @@ func (m *Manager) Reported(list []Report) {
 			continue
 		}
 		if err := log.Trust(); err != nil {
-			m.logger.Warn().Err(err).Msg("cannot store that a log was reported as doubtful. The next start reports it again")
+			m.logger.Warn().Err(err).Msg("cannot record that a log's possible data loss was reported. It will be reported again after the next restart")
 		}
 		m.reports.mu.Lock()
 		delete(m.reports.doubtful, k)

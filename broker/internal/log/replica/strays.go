@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// straysNamed is the number of logs without a topic whose names are logged.
+// straysNamed is the maximum number of orphaned logs to name in a warning.
 const straysNamed = 10
 
 // settleStrays deletes the logs of partitions that were deleted or moved while this broker was

@@ -18,7 +18,7 @@ type throttle struct {
 	at     time.Time
 }
 
-// set changes the rate. It also removes a negative credit.
+// set changes the rate. A new rate also resets the credit.
 func (t *throttle) set(rate int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -53,7 +53,7 @@ func (t *throttle) wait(now time.Time) time.Duration {
 	return time.Duration(-t.credit/float64(t.rate)*float64(time.Second)) + time.Millisecond
 }
 
-// earn adds the credit for the time that has passed, at most for one second. The caller holds mu.
+// earn adds credit for the elapsed time, capped at one second's worth. The caller holds mu.
 func (t *throttle) earn(now time.Time) {
 	if !t.at.IsZero() {
 		t.credit = min(t.credit+now.Sub(t.at).Seconds()*float64(t.rate), float64(t.rate))

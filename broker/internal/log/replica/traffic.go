@@ -6,7 +6,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// Traffic counts the data of a replica since the node started.
+// Traffic counts the data that a replica has received and sent since the node started.
 type Traffic struct {
 	// Batches, Records and Received count the batches, records and bytes that clients appended.
 	// Retries of existing batches do not count.
@@ -15,7 +15,7 @@ type Traffic struct {
 	Sent int64
 }
 
-// Add adds the numbers of another replica.
+// Add adds other's counters to t.
 func (t *Traffic) Add(other Traffic) {
 	t.Batches += other.Batches
 	t.Records += other.Records
@@ -36,7 +36,7 @@ func (t *traffic) appended(batch []byte) {
 
 func (t *traffic) sent(size int) { t.sentBytes.Add(int64(size)) }
 
-// Traffic returns the numbers of this replica. Safe for concurrent use.
+// Traffic returns this replica's counters. It is safe for concurrent use.
 func (r *Replica) Traffic() Traffic {
 	return Traffic{Batches: r.traffic.batches.Load(), Records: r.traffic.records.Load(),
 		Received: r.traffic.received.Load(), Sent: r.traffic.sentBytes.Load()}

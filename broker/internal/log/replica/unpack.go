@@ -10,22 +10,22 @@ import (
 )
 
 const (
-	// smallBatch is the decompressed size up to which all cores can work on batches. Fewer work on larger
-	// ones, so decompression bombs can neither fill the memory nor delay ordinary batches.
+	// smallBatch is the largest decompressed size that all cores may process at once. Larger batches share a few buffers,
+	// so decompression bombs can neither exhaust memory nor delay ordinary batches.
 	smallBatch = 2 << 20
-	// mediumBatch is the size of the first large buffer. Few brokers ever need the largest one.
+	// mediumBatch is the initial size of a large buffer. Few brokers ever need to grow it.
 	mediumBatch = 16 << 20
 	// largeBatch is the decompressed size that every topic accepts.
 	largeBatch = 64 << 20
 )
 
-// unpackLimit returns the largest decompressed size of a batch for a value of max.message.bytes. It never exceeds
-// what every reader decompresses.
+// unpackLimit returns the maximum decompressed batch size, given a topic's max.message.bytes. It never exceeds the
+// size that readers are willing to decompress.
 func unpackLimit(maxBatch int) int { return min(max(maxBatch, largeBatch), record.MaxRecordsBytes) }
 
 var smallBuffers = sync.Pool{New: func() any { return new(make([]byte, 0, smallBatch+record.UnpackSlack)) }}
 
-// unpacker bounds the memory for decompressed batches. Each channel has an element for each buffer that is free.
+// unpacker bounds the memory used to decompress batches. Each channel holds one element per free buffer.
 type unpacker struct {
 	small chan struct{}
 	large chan weak.Pointer[[]byte] // a sync.Pool would keep one buffer for each core
@@ -43,8 +43,8 @@ func newUnpacker() unpacker {
 	return u
 }
 
-// with calls use with a small buffer, and after record.ErrTooLarge again with larger ones, up to limit bytes. line is
-// that of the client, or nil.
+// with lends a buffer to the use callback. It starts with a small buffer, and retries with larger ones, up to limit
+// bytes, while use returns record.ErrTooLarge. line is the client's fairness lock (see takeFairly), or nil.
 func (u unpacker) with(limit int, line *sync.Mutex, use func(buffer []byte, limit int) error) error {
 	if err := u.withSmall(min(limit, smallBatch), line, use); limit <= smallBatch || !errors.Is(err, record.ErrTooLarge) {
 		return err

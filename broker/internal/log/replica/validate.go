@@ -48,14 +48,16 @@ func (r *Replica) Validate(batch record.Batch, line *sync.Mutex) (refusal *kerr.
 		refusal = wire.Errorf(kerr.InvalidTimestamp, "only the broker can set the timestamp type LogAppendTime")
 	case cfg.LogAppendTime:
 		return nil
-	// The log checks the first and the largest timestamp, after it has recognized retries.
+	// The log itself checks the first and the maximum timestamp, after ruling out retries. Only the minimum is checked
+	// here.
 	case cfg.TimestampBeforeMax >= 0 && contents.MinTimestamp != batch.BaseTimestamp() && contents.MinTimestamp != record.NoTimestamp &&
 		contents.MinTimestamp < r.manager.clock.Now().UnixMilli()-cfg.TimestampBeforeMax.Milliseconds() && !r.log.IsRetry(batch):
 		refusal = wire.Errorf(kerr.InvalidTimestamp, "timestamp %d is older than message.timestamp.before.max.ms allows", contents.MinTimestamp)
 	case contents.MaxTimestamp == batch.MaxTimestamp() && !batch.IsLogAppendTime():
 		return nil
 	}
-	// Producers retry a batch that was damaged on its way, and a new checksum must not hide damage.
+	// Verify the checksum before rejecting or modifying the batch. A batch that was corrupted in transit needs a
+	// retriable error, and recomputing its checksum would hide the damage.
 	if batch.ValidateChecksum() != nil {
 		return kerr.CorruptMessage
 	}

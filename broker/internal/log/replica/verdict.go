@@ -2,11 +2,12 @@ package replica
 
 import "github.com/twmb/franz-go/pkg/kerr"
 
-// verdict returns the error for an unexpected sequence number or offset. A leader that was replaced
-// without knowing it may have fewer records than its successor. Its error would make a client
-// believe that records are lost, and an idempotent producer or a consumer that resets its offset
-// acts on that permanently. So a broker that does not know whether it still leads returns
-// NOT_LEADER_OR_FOLLOWER, and the client looks up the leader again.
+// verdict replaces an out-of-order sequence or out-of-range offset error with NOT_LEADER_OR_FOLLOWER if this broker
+// can't be sure that it is still the leader.
+//
+// A leader that has been replaced without knowing it may have fewer records than its successor. The original error
+// would convince the client that records were lost, and a producer or consumer may react irreversibly, for example by
+// resetting its offset. NOT_LEADER_OR_FOLLOWER just makes it look up the leader again.
 func (r *Replica) verdict(err *kerr.Error) *kerr.Error {
 	if err != kerr.OutOfOrderSequenceNumber && err != kerr.OffsetOutOfRange {
 		return err
@@ -20,9 +21,10 @@ func (r *Replica) verdict(err *kerr.Error) *kerr.Error {
 	return err
 }
 
-// Current reports whether a leader can take for granted that it has not been replaced. That needs recent contact with the controller, see
-// [Config.Current]. It is not enough while a change of the in-sync replicas is not settled: the leader may have resigned with it, or
-// the controller may have refused it because another broker leads. If the disk of its metadata hangs, it learns neither.
+// Current reports whether this leader can be sure that it hasn't been replaced. It must have heard from the
+// controller recently (see [Config.Current]) and have no ISR proposal in flight. Such a proposal may have been a
+// resignation, or may have been rejected because another broker now leads. If this node's metadata disk is hung, it
+// won't learn of either outcome.
 func (r *Replica) Current() bool {
 	r.mu.Lock()
 	settled := r.core.proposal == nil

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/storage"
 )
 
-// VerifyConfig configures the search for damaged logs.
+// VerifyConfig configures the background scan for damaged logs.
 type VerifyConfig struct {
 	// Interval is the time between two passes over all logs. The first one begins a minute after
 	// the start, or after Interval if that is shorter. Default 7 days. Negative: never.
@@ -35,17 +35,17 @@ func (c *VerifyConfig) fill() {
 // firstVerification is the delay of the first pass. It keeps the disk free while a node starts.
 const firstVerification = time.Minute
 
-// These limit one step of a pass. Most logs may be empty, so it also has a limit of logs.
+// These limit one step of a verification pass. The number of logs is limited too, because empty logs use up no bytes.
 const (
 	verifyStepBytes = 1 << 20
 	verifyStepLogs  = 100
 	verifyPause     = 10 * time.Millisecond
 )
 
-// Verification counts the verified logs since the node started.
+// Verification holds the background verifier's counters since the node started.
 type Verification struct {
 	Passes, Bytes int64
-	// Damage counts damaged batches, again in each pass.
+	// Damage counts damaged batches. The same batch is counted again on each pass.
 	Damage int64
 }
 
@@ -94,8 +94,8 @@ func (m *Manager) verify() time.Duration {
 	return max(time.Duration(float64(read)/float64(m.cfg.Verify.BytesPerSecond)*float64(time.Second)), verifyPause)
 }
 
-// beginPass begins with a random log. So nodes that restart often still verify all logs, and the
-// replicas of a partition are usually not read at the same time.
+// beginPass starts a pass at a random log. That way, a node that restarts often still verifies all logs eventually,
+// and a partition's replicas are rarely scanned at the same time.
 func (m *Manager) beginPass() {
 	v := &m.verifier
 	v.pass = true
@@ -107,7 +107,7 @@ func (m *Manager) beginPass() {
 	}
 }
 
-// next begins with the next log that can be read.
+// next advances to the next readable log. It returns false if there is none.
 func (v *verifier) next() bool {
 	for ; len(v.pending) > 0; v.pending = v.pending[1:] {
 		if r := v.pending[0]; r.log != nil && r.Failure() == nil {
@@ -118,9 +118,9 @@ func (v *verifier) next() bool {
 	return false
 }
 
-// verifyFailed logs that a log could not be verified. It reports whether to skip the rest of it. If
-// another replica is in sync, a damaged one is fenced, and then copied again. If there is none, it
-// stays in service: its other records are intact, and only an operator can repair it.
+// verifyFailed handles a verification error, and reports whether to skip the rest of the log. A damaged replica is
+// fenced and recopied if another replica is in sync. Otherwise it stays in service, since its other records are
+// intact and only an operator can repair it.
 func (m *Manager) verifyFailed(r *Replica, err error) (leave bool) {
 	if now, _ := m.Replica(r.topic, r.partition); now != r || r.Failure() != nil {
 		return true // deleted or fenced in the meantime
@@ -136,7 +136,7 @@ func (m *Manager) verifyFailed(r *Replica, err error) (leave bool) {
 		line.Msg("found damaged records, and no other replica is in sync. The partition stays in service. Stop the broker and run `leat log repair`, or restore a backup")
 		return false
 	}
-	line.Msg("found damaged records. This replica is fenced and copied again from another one. Check the disk")
+	line.Msg("found damaged records. This replica is going offline and will be copied again from another one. Check the disk")
 	r.damaged(r.log.Fence(damage))
 	return true
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/leatlog/leat/internal/kafka/logcheck"
 )
 
-// A leader sends batches without checking them, so a consumer can meet damage days before the background
-// verification does. An operator can then have one partition verified at once. The repair is a second step, because
-// it empties the log: the operator's command first makes sure that another replica is intact.
+// A leader sends batches without checking them, so a consumer can run into damage days before the background
+// verification finds it. This file lets an operator verify one partition on demand. Repair is a separate step because
+// it empties the log, so the operator's command first makes sure that another replica is intact.
 
-// requestedCheck is the last verification of a replica that an operator or a follower has asked for.
+// requestedCheck is the state of the latest verification requested by an operator or a follower.
 type requestedCheck struct {
-	state   logcheck.State // empty before the first one
+	state   logcheck.State // empty if none has been requested
 	bytes   int64
 	problem error
 	step    Deadline
@@ -24,7 +24,8 @@ type requestedCheck struct {
 	began, ended time.Time
 }
 
-// Check applies an action of an operator, and returns the state afterwards. It does not wait for the disk.
+// Check starts an operator's action and returns the replica's resulting state. It doesn't wait for the action to
+// finish.
 func (r *Replica) Check(action logcheck.Action) logcheck.Replica {
 	switch action {
 	case logcheck.Verify:
@@ -45,7 +46,7 @@ func (r *Replica) Check(action logcheck.Action) logcheck.Replica {
 	if c.state == "" {
 		status.State = logcheck.Unverified
 	}
-	if damage, ok := errors.AsType[*storage.DamageError](c.problem); ok { // without its advice, which the command gives
+	if damage, ok := errors.AsType[*storage.DamageError](c.problem); ok { // omit the error's advice; the command prints its own
 		status.Problem = fmt.Sprintf("%s at offset %d: %v", path.Base(damage.File), damage.Offset, damage.Err)
 	} else if c.problem != nil {
 		status.Problem = c.problem.Error()
@@ -53,7 +54,7 @@ func (r *Replica) Check(action logcheck.Action) logcheck.Replica {
 	return status
 }
 
-// beginCheck starts a verification, unless it is running. The caller holds mu.
+// beginCheck starts a verification, unless one is already running. The caller holds mu.
 func (r *Replica) beginCheck(c *requestedCheck) {
 	if c.state == logcheck.Verifying {
 		return

@@ -11,14 +11,14 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// abortedTxn is an entry of a segment's .txnindex, which lists the aborted transactions whose
-// markers are in the segment. The format is Kafka's, big-endian:
+// abortedTxn is an entry in a segment's .txnindex file, which lists the aborted transactions whose markers are in
+// that segment. It uses Kafka's big-endian format:
 //
-//	version int16 = 0 | producer id int64 | first offset int64 |
-//	last offset int64, of the marker | last stable offset int64
+//	version int16 = 0 | producer ID int64 | first offset int64 |
+//	marker's offset int64 | last stable offset int64
 //
-// The CRC-32C of all entries follows. Its 4 bytes are no whole entry, so Kafka's tools ignore them.
-// Without the checksum, a flipped bit could show aborted records to consumers of committed records.
+// The file ends with a CRC-32C of all entries. Without it, a flipped bit could expose aborted records to
+// read-committed consumers. Kafka's tools ignore the checksum, because it is shorter than an entry.
 type abortedTxn struct {
 	producerID       int64
 	firstOffset      int64
@@ -82,8 +82,8 @@ func (s *segment) noteAborted(t completedTxn, lastStable int64) {
 	s.abortedDirty = true
 }
 
-// loadAborted reads the transaction index of a segment. It rebuilds a damaged or missing one from the
-// batches: unlike in Kafka, a segment without aborted transactions has the file too. The caller holds mu.
+// loadAborted reads a segment's transaction index, and rebuilds it from the batches if it is damaged or missing.
+// Unlike in Kafka, the file is expected to exist even if no transaction was aborted. The caller holds mu.
 func (l *Log) loadAborted(s *segment) error {
 	if s.abortedKnown {
 		return nil
@@ -144,7 +144,8 @@ func (l *Log) AbortedTransactions(dst []AbortedTxn, from, to int64) ([]AbortedTx
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i, s := range l.segments {
-		// A transaction is in the index of the segment with its marker, which may be a later one.
+		// Skip only the segments before the range. A transaction is indexed in the segment that holds its marker, which may
+		// come after the range.
 		if i+1 < len(l.segments) && l.segments[i+1].base <= from {
 			continue
 		}

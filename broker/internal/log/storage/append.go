@@ -20,15 +20,17 @@ type AppendInfo struct {
 	Duplicate bool
 }
 
-// Append appends batches as the leader in epoch. It checks each batch, its CRC, the producer's
-// sequence numbers and the configuration. It sets the base offset, the leader epoch and, if
-// configured, the append time in place. It appends all batches or none, and does not keep the
-// bytes.
+// Append appends batches as the leader in the given epoch. It validates each batch's CRC and sequence numbers, and
+// enforces the log's configuration. It sets the base offset, the leader epoch and, if configured, the append time in
+// place. It appends either all batches or none, and doesn't retain the bytes.
 //
-// Errors: record.ErrCRC, ErrCorrupt, ErrMagic, ErrCodec and ErrTruncated; ErrInvalidBatch,
-// ErrRecordTooLarge, ErrInvalidTimestamp, ErrOutOfOrderSequence, ErrInvalidProducerEpoch,
-// ErrInvalidTxnState and ErrCoordinatorFenced; ErrFenced and ErrClosed. After vfs.ErrNoSpace the
-// log is unchanged, and later appends may succeed.
+// It can fail with:
+//
+//   - record.ErrCRC, ErrCorrupt, ErrMagic, ErrCodec or ErrTruncated if a batch is malformed.
+//   - ErrInvalidBatch, ErrRecordTooLarge, ErrInvalidTimestamp, ErrOutOfOrderSequence, ErrInvalidProducerEpoch,
+//     ErrInvalidTxnState or ErrCoordinatorFenced if a batch isn't allowed.
+//   - ErrFenced or ErrClosed if the log isn't writable.
+//   - vfs.ErrNoSpace if the disk is full. The log is unchanged, and later appends may succeed.
 func (l *Log) Append(batches []byte, epoch int32) (AppendInfo, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -81,8 +83,8 @@ func (l *Log) Append(batches []byte, epoch int32) (AppendInfo, error) {
 	return info, nil
 }
 
-// AppendFollower appends batches that the leader sent, with their offsets and epochs. It checks the
-// batches, but does not repeat the decisions of the leader. It returns the errors of [Log.Append].
+// AppendFollower appends batches fetched from the leader, keeping their offsets and epochs. It checks that they are
+// intact and in order, but trusts the leader's validation of everything else. See [Log.Append] for the errors.
 func (l *Log) AppendFollower(batches []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -153,8 +155,8 @@ func (l *Log) checkEpoch(epoch int32) error {
 	return nil
 }
 
-// checkBatch checks a batch of a client. lone reports whether it is the only batch of the append:
-// only then can it be a duplicate.
+// checkBatch validates a client's batch. lone is true if the append consists of just this batch, which is the only
+// case in which duplicates are detected.
 func (l *Log) checkBatch(b record.Batch, lone bool) (old producerBatch, duplicate bool, err error) {
 	if len(b) > l.config().MaxBatchBytes {
 		return old, false, fmt.Errorf("%w: %d bytes, at most %d", ErrRecordTooLarge, len(b), l.config().MaxBatchBytes)
@@ -175,7 +177,7 @@ func (l *Log) checkBatch(b record.Batch, lone bool) (old producerBatch, duplicat
 	return old, false, l.checkTime(b)
 }
 
-// IsRetry reports whether Append would find that the log already has the batch.
+// IsRetry reports whether Append would treat b as a duplicate.
 func (l *Log) IsRetry(b record.Batch) (retry bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -185,7 +187,7 @@ func (l *Log) IsRetry(b record.Batch) (retry bool) {
 	return retry
 }
 
-// checkTime checks the timestamps in the header: the one of the first record and the largest.
+// checkTime checks that the batch's first and maximum timestamps are within the configured limits.
 func (l *Log) checkTime(b record.Batch) error {
 	if l.config().LogAppendTime || (l.config().TimestampBeforeMax < 0 && l.config().TimestampAfterMax < 0) {
 		return nil
@@ -205,8 +207,8 @@ func (l *Log) checkTime(b record.Batch) error {
 	return nil
 }
 
-// checkProducer checks a batch against the state of its producer. l.updates holds the state after
-// the earlier batches of the same append, until all of them are written.
+// checkProducer validates a batch against its producer's state. The effects of earlier batches in the same append
+// haven't been applied yet, so they are staged in l.updates.
 func (l *Log) checkProducer(b record.Batch) error {
 	id := b.ProducerID()
 	if id < 0 {
@@ -276,13 +278,13 @@ func (l *Log) write(batches []byte, first, next int64) error {
 	for rest := batches; len(rest) > 0; {
 		batch, after, err := record.Parse(rest)
 		if err != nil {
-			return l.fence(err) // it was parsed before
+			return l.fence(err) // can't happen: the batch was already parsed
 		}
 		s.note(batch, position, l.config().IndexInterval)
 		l.epochs.assign(batch.LeaderEpoch(), batch.BaseOffset())
 		done, ended, err := l.replayProducer(batch)
 		if err != nil {
-			return l.fence(err) // it was parsed before
+			return l.fence(err) // can't happen: the batch was already parsed
 		}
 		if batch.IsTransactional() {
 			l.unstable.Store(true)
@@ -319,7 +321,7 @@ func (l *Log) undoWrite(s *segment, f vfs.File, cause error) error {
 	return cause
 }
 
-// rollIfDue starts a new segment if the active one is full or too old, by the rules of Kafka.
+// rollIfDue starts a new segment if the active one is full or too old, following Kafka's rules.
 func (l *Log) rollIfDue(batches []byte, first, next int64) error {
 	s := l.active()
 	size := s.size.Load()
@@ -329,8 +331,7 @@ func (l *Log) rollIfDue(batches []byte, first, next int64) error {
 	newest := record.Batch(batches).MaxTimestamp()
 	now := l.env.Now().UnixMilli()
 	age := now - s.created
-	// The age is the difference between timestamps of records. Control batches of the quorum have
-	// none.
+	// Measure the age by record timestamps if possible. The quorum's control batches have none.
 	if s.firstTime > 0 && newest > 0 {
 		age = newest - s.firstTime
 	}
@@ -348,11 +349,11 @@ func (l *Log) rollIfDue(batches []byte, first, next int64) error {
 	return l.roll(first)
 }
 
-// roll starts a new active segment at base. The order guarantees that a segment with a successor is
-// durable, with everything that is derived from it:
+// roll starts a new active segment at base. The order of the steps guarantees that every segment except the last is
+// durable, along with its derived files:
 //
-//  1. Sync the indexes, the producer snapshot, the epochs and the data, and then their names.
-//  2. Create the file of the new segment and sync its name.
+//  1. Sync the indexes, the producer snapshot, the epochs and the data, and then the directory.
+//  2. Create the new segment's file and sync the directory again.
 //  3. Trim the old file.
 //
 // The caller holds mu.
@@ -397,7 +398,7 @@ func (l *Log) roll(base int64) error {
 	return nil
 }
 
-// failed fences the log, unless the disk is full: then the caller can try again later.
+// failed wraps a write error and fences the log. A full disk doesn't fence it, so that the caller can retry later.
 func (l *Log) failed(what string, err error) error {
 	err = fmt.Errorf("storage: %s %s: %w", what, l.dir, err)
 	if errors.Is(err, vfs.ErrNoSpace) {
@@ -406,8 +407,8 @@ func (l *Log) failed(what string, err error) error {
 	return l.fence(err)
 }
 
-// persistDerived writes the indexes of the active segment, the producer snapshot and the epochs.
-// With sync, their content is durable, but not yet their names.
+// persistDerived writes the active segment's indexes, the producer snapshot and the epoch history. If sync is true,
+// it syncs the files, but not the directory.
 func (l *Log) persistDerived(s *segment, sync bool) error {
 	s.noteTime()
 	for _, x := range []*index{&s.index, &s.times} {

@@ -12,9 +12,9 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// Backup is the content of logs at one instant. Their files look as after kill -9, and need no journal,
-// because appends write to the segments first. A backup keeps all segments open, so that retention,
-// compaction and deletion can continue. The caller must close it.
+// Backup is a point-in-time copy of a set of logs. The files look as they would after kill -9. The journal isn't
+// needed, because appends write to the segments first. A backup holds all segment files open, so retention,
+// compaction and deletion can continue while it runs. The caller must close it.
 type Backup struct{ logs []*logBackup }
 
 type logBackup struct {
@@ -49,18 +49,18 @@ func (d *Directory) Backup() (*Backup, error) {
 		logs = append(logs, d.logs[name])
 		segments += d.logs[name].Segments()
 	}
-	// A log that cannot open a file is fenced.
+	// Don't risk running out of file descriptors: a log that fails to open a file is fenced.
 	if limit := vfs.OpenFileLimit(); uint64(segments) > limit/2 {
 		return nil, fmt.Errorf("storage: %d segments are too many for a limit of %d open files: raise the limit of the broker to %d", segments, limit, 2*segments)
 	}
 	return beginBackup(logs)
 }
 
-// Backup begins a backup of a log without a directory.
+// Backup begins a backup of a standalone log, which doesn't belong to a [Directory].
 func (l *Log) Backup() (*Backup, error) { return beginBackup([]*Log{l}) }
 
-// beginBackup keeps each log locked until it has the last one. Otherwise the backup could contain the
-// commit of a transaction or of an offset, but not the records before it.
+// beginBackup captures all logs at the same instant, by holding each lock until the last log is done. Otherwise the
+// backup could contain a transaction or offset commit without the records that it refers to.
 func beginBackup(logs []*Log) (*Backup, error) {
 	b := &Backup{}
 	for _, l := range logs {
@@ -76,7 +76,7 @@ func beginBackup(logs []*Log) (*Backup, error) {
 	return b, nil
 }
 
-// begin keeps all that cannot be derived from the batches later. The caller holds mu.
+// begin captures the state that can't be derived from the batches later. The caller holds mu.
 func (c *logBackup) begin() error {
 	l := c.log
 	if err := l.canAppend(); err != nil {
@@ -109,7 +109,7 @@ func (c *logBackup) begin() error {
 	return errors.Join(c.read(partitionMetadata), c.read(segmentName(l.active().base, snapshotSuffix)))
 }
 
-// read adds a file of the log to c.files if it exists.
+// read adds one of the log's files to c.files, if it exists.
 func (c *logBackup) read(name string) error {
 	data, err := c.log.readIfExists(name)
 	if data != nil {

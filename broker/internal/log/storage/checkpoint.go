@@ -27,9 +27,10 @@ const (
 	epochCheckpointName = "leader-epoch-checkpoint"
 	recoveryPointName   = "recovery-point-offset-checkpoint"
 	logStartName        = "log-start-offset-checkpoint"
-	// The log is compacted below this offset. Kafka has one such file for all logs of a directory.
+	// This file holds the offset below which the log has been compacted. Kafka uses a single file for a whole data
+	// directory.
 	cleanerCheckpointName = "cleaner-offset-checkpoint"
-	// Tombstones and markers below this offset may be missing. Kafka has no such file.
+	// This file holds the offset below which tombstones and markers may be missing. Kafka has no such file.
 	removalCheckpointName = "removal-offset-checkpoint"
 	partitionMetadata     = "partition.metadata"
 	metadataFileVersion   = 0
@@ -43,8 +44,7 @@ func appendCheckpointHeader(dst []byte, entries int) []byte {
 	return append(dst, '\n')
 }
 
-// parseCheckpoint calls entry with the fields of each line. It fails if the number of lines is not
-// the one in the header.
+// parseCheckpoint calls entry with each line's fields. It fails if the number of lines doesn't match the header.
 func parseCheckpoint(data []byte, entry func(fields [][]byte) error) error {
 	next := func() ([]byte, bool) {
 		line, rest, found := bytes.Cut(data, []byte{'\n'})
@@ -83,9 +83,8 @@ func parseField(fields [][]byte, i int) (int64, error) {
 	return v, nil
 }
 
-// encodeOffset encodes the checkpoint of one partition's offset. Unlike in Kafka, the entry ends
-// with its CRC-32C: a flipped bit in the start offset could put it beyond the end of the log, which
-// would then be emptied.
+// encodeOffset encodes a checkpoint that holds one partition's offset. Unlike in Kafka, the entry ends with a
+// CRC-32C. Otherwise a flipped bit could move the start offset past the end of the log, which would empty the log.
 func encodeOffset(topic string, partition int32, offset int64) []byte {
 	entry := fmt.Sprintf("%s %d %d", topic, partition, offset)
 	return fmt.Appendf(appendCheckpointHeader(nil, 1), "%s %s\n", entry, sumOf(entry))
@@ -107,8 +106,8 @@ func checkedEntry(fields [][]byte, n int) (string, error) {
 	return entry, nil
 }
 
-// decodeOffset decodes what encodeOffset wrote. It ignores the name, since the file is in the
-// directory of its partition.
+// decodeOffset returns the offset in a single-entry checkpoint. It ignores the topic and partition, which are implied
+// by the file's directory.
 func decodeOffset(data []byte) (int64, error) {
 	offset := int64(0)
 	found := false
@@ -130,8 +129,8 @@ func decodeOffset(data []byte) (int64, error) {
 	return offset, err
 }
 
-// readOffset returns the offset in a checkpoint file of the log, or false if the file is missing or
-// damaged. An unreadable disk is an error, because the file may hold another offset.
+// readOffset reads one of the log's offset checkpoints. It returns false if the file is missing or damaged. An I/O
+// error is returned as an error, because the file may well hold a valid offset.
 func (l *Log) readOffset(name string) (int64, bool, error) {
 	data, err := vfs.ReadSmallFile(&l.fs, l.path(name), checkpointLimit)
 	switch {
@@ -151,7 +150,7 @@ func (l *Log) readOffset(name string) (int64, bool, error) {
 	return offset, true, nil
 }
 
-// writeOffset writes a checkpoint file of the log. With durably, content and name are synced.
+// writeOffset writes one of the log's offset checkpoints. If durably is true, it syncs the file and the directory.
 func (l *Log) writeOffset(name string, offset int64, durably bool) error {
 	data := encodeOffset(l.topic, l.partition, offset)
 	if durably {

@@ -9,54 +9,56 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// Compaction keeps the last record of each key, if cleanup.policy contains compact. A pass reads
-// the part of the log that has not been compacted into an offsetMap. Then it rewrites all full
-// segments up to the end of that part, without the records that a later one replaces. If the map is
-// too small for all keys, several passes follow each other. Offsets never change. As in Kafka,
-// compaction keeps
+// If cleanup.policy includes compact, compaction keeps only the latest record for each key. Each pass reads the dirty
+// (not yet compacted) part of the log into an offsetMap. It then rewrites all full segments up to the end of that
+// part, dropping superseded records. If the keys don't all fit in the map, several passes run in a row. Offsets never
+// change. As in Kafka, compaction keeps:
 //
-//   - everything from the bound on. The bound is the lowest of the high watermark, the start of
-//     the oldest open transaction, the first record younger than min.compaction.lag.ms, and the
-//     last segment with records, so that the end of the log can always be read;
-//   - a tombstone until delete.retention.ms after the first pass that read it. That pass writes
-//     the time, the delete horizon, into the batch (KIP-534);
-//   - a transaction marker, for the same time after its last record was removed;
-//   - batches with sequence numbers that a producer may send again, without their records.
+//   - Everything at or above the bound. The bound is the lowest of the high watermark, the start of the oldest open
+//     transaction, the first record younger than min.compaction.lag.ms, and the start of the last non-empty segment.
+//     The end of the log is therefore always readable.
+//   - A tombstone, until delete.retention.ms after the first pass that saw it. That pass stamps this deadline, the
+//     delete horizon, on the batch (KIP-534).
+//   - A transaction marker, until delete.retention.ms after the transaction's last record was removed.
+//   - The headers of batches that a producer might still retry.
 //
-// So a tombstone needs two passes, and the marker behind it four. In the changelog of a store whose rows expire, these are most of
-// the bytes. Kafka counts them as clean, and starts a pass when the new bytes outweigh the clean ones. Each pass then leaves more
-// than the last, and the log grows for ever. Here they count as dirty again once delete.retention.ms has passed.
+// Removing a tombstone thus takes two passes, and removing its transaction's marker takes four. In the changelog of a
+// store whose rows expire, tombstones and markers make up most of the bytes. Kafka counts them as clean, and starts a
+// pass only when dirty bytes outweigh clean ones. Each pass then leaves more behind than the last, and the log grows
+// forever. Leat avoids this by counting them as dirty again once delete.retention.ms has passed.
 //
-// Records of aborted transactions are removed at once. Records without a key stay, although Kafka
-// removes them. They are from before the topic was compacted, or were not validated.
+// Records from aborted transactions are removed immediately. Records without a key are kept, although Kafka removes
+// them. They were either written before compaction was enabled, or weren't validated.
 //
-// A batch that cannot be read stays too, and so do the tombstones and markers after it. The batch may
-// contain a value of a deleted key, and a reader that can decode it would see the key again. The checkpoint
-// stays before that batch. So if a later version can read it, its keys are compared with all later records.
+// A batch that can't be decoded is kept, and so are all later tombstones and markers. The batch may hold a value for
+// a deleted key, which would reappear for any reader that can decode it. The cleaner checkpoint doesn't advance past
+// the batch, so a future version that can decode it will still compact it.
 //
-// A pass holds no lock while it reads and writes, so the log can be truncated, emptied, shortened by
-// retention or deleted under it. The pass notices that when a read fails or when it wants to replace
-// segments. It then ends with errObsolete, and the next one begins at the same offset. It must not
-// skip the segments that have changed: it could remove a tombstone and leave the value.
+// A pass holds no lock during I/O, so the log may be truncated, emptied, trimmed by retention or deleted while it
+// runs. The pass finds out when a read fails or when it tries to swap segments. It then stops with errObsolete, and
+// the next pass starts from the same offset. It can't just skip the changed segments, because it might remove a
+// tombstone and leave the value behind.
 
-// errObsolete says that the log has changed under a pass. This is no failure.
+// errObsolete means that the log changed during a compaction pass. It isn't a failure.
 var errObsolete = errors.New("storage: the log has changed during its compaction")
 
 // cleanable describes the part of a log that can be compacted.
 type cleanable struct {
-	from, bound int64  // the part that has not been compacted and may be
-	dirty       int64  // bytes of this part in full segments
-	clean       int64  // bytes before this part
-	expired     int64  // those of the clean bytes that count as dirty again
+	from, bound int64  // the range that is ready to be compacted for the first time
+	dirty       int64  // size of the full segments in that range
+	clean       int64  // size of the segments before that range
+	expired     int64  // clean bytes that count as dirty again
 	overdue     bool   // max.compaction.lag.ms has passed
-	truncations uint32 // of the log
+	truncations uint32 // Log.truncations when the work was planned
 }
 
-// expiring has the bytes of the tombstones that a pass has kept, and of the markers of transactions without other records. at is
-// the time in milliseconds from which the next pass brings all of them closer to their removal.
+// expiring tracks data that the last pass kept only temporarily: tombstones, and the markers of transactions that
+// have nothing else left. Its at field is the time, in Unix milliseconds, after which another pass would make
+// progress toward removing them.
 //
-// It is zero until the first pass after a restart, when any of the clean bytes may be such. To compact all logs at each start would be
-// expensive. So that pass waits until there are dirty records older than delete.retention.ms, unless it is due for other reasons.
+// After a restart the value is zero, and any of the clean bytes might be such data. Compacting every log at startup
+// would be expensive. So unless the first pass is due for other reasons, it waits until there are dirty records older
+// than delete.retention.ms.
 type expiring struct{ bytes, at int64 }
 
 // ratio returns the share of bytes that have not been compacted.
@@ -73,7 +75,7 @@ func (l *Log) cleanable(now time.Time, lastStable int64) (cleanable, error) {
 	defer l.mu.Unlock()
 	cfg := l.config()
 	if first, ok := l.producers.firstOpen(-1); ok {
-		// The log may have been emptied and copied in part since the caller looked at it.
+		// The caller's offset may be stale, if the log has since been emptied and partly recopied.
 		lastStable = min(lastStable, first)
 	}
 	if mutant.Is(mutant.CompactionBeyondLastStable) {
@@ -128,8 +130,8 @@ func (c cleanable) due(cfg *Config) bool {
 // mayHaveGaps reports whether offsets may be missing, because the log is or was compacted.
 func (l *Log) mayHaveGaps() bool { return l.config().Compact || l.gaps.Load() }
 
-// allowGaps stores durably that offsets may be missing, whatever the configuration becomes. The
-// caller holds mu.
+// allowGaps durably records that the log may have offset gaps, even if compaction is later turned off. The caller
+// holds mu.
 func (l *Log) allowGaps() error {
 	if l.gaps.Load() {
 		return nil
@@ -137,8 +139,8 @@ func (l *Log) allowGaps() error {
 	return l.setCleaned(max(l.cleanedTo, 0))
 }
 
-// setCleaned stores durably below which offset the log is compacted. If the file exists, offsets
-// may be missing. The caller holds mu or has the only reference to the log.
+// setCleaned durably records the offset below which the log has been compacted. The file's existence also signals
+// that the log may have offset gaps. The caller holds mu or has the only reference to the log.
 func (l *Log) setCleaned(offset int64) error {
 	if err := l.writeOffset(cleanerCheckpointName, offset, true); err != nil {
 		return err
@@ -172,10 +174,10 @@ func (l *Log) loadCleaned() error {
 	return nil
 }
 
-// cleanedSegments is what a pass knows of the log: full segments, which the appender no longer
-// changes.
+// cleanedSegments is a compaction pass's view of the log. The pass reads only full segments, which are no longer
+// appended to.
 type cleanedSegments struct {
-	segments  []*segment // with the first segment that is not compacted, for its base offset
+	segments  []*segment // includes one extra segment at the end, for its base offset
 	aborted   map[int64][]abortedTxn
 	producers map[int64]producer
 }
@@ -208,8 +210,8 @@ func (l *Log) cleanView(work cleanable) (cleanedSegments, error) {
 			return v, fmt.Errorf("storage: %s: %w", l.path(segmentName(s.base, abortedSuffix)), err)
 		}
 		for _, t := range s.aborted {
-			// The records of transactions whose end is not replicated yet are above the last stable
-			// offset, and so above the bound.
+			// It's safe to include aborts that aren't replicated yet. Their records are above the last stable offset, and so
+			// above the bound.
 			v.aborted[t.producerID] = append(v.aborted[t.producerID], t)
 		}
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// readBatches calls visit with each batch of a segment that begins below end, after it has checked
-// the batch. It stops if visit returns false. The bytes are valid during the call. It returns a
-// DamageError without fencing the log, because the segment may only have been truncated.
+// readBatches validates each batch in a segment whose base offset is below end, and passes it to visit. It stops if
+// visit returns false. The batch is valid only during the call. A DamageError doesn't fence the log here, because the
+// cause may just be a concurrent truncation.
 func (c *Cleaner) readBatches(l *Log, s *segment, end int64, visit func(record.Batch) (bool, error)) error {
 	f, err := l.acquireCurrent(s)
 	if err != nil {
@@ -71,8 +71,8 @@ func (c *Cleaner) readBatches(l *Log, s *segment, end int64, visit func(record.B
 	return nil
 }
 
-// acquireCurrent opens the file of a segment, unless the log has lost the segment. Another one may
-// have its name by now.
+// acquireCurrent opens a segment's file. It returns errObsolete if the segment is no longer part of the log, since
+// another segment may have taken over its file name.
 func (l *Log) acquireCurrent(s *segment) (vfs.File, error) {
 	l.readMu.RLock()
 	defer l.readMu.RUnlock()
@@ -126,13 +126,13 @@ func (c *Cleaner) buildMap(l *Log, v *cleanedSegments, from, bound int64) (m *of
 		}
 	}
 	if !full {
-		end = bound // only missing offsets follow
+		end = bound // there are no more records before bound
 	}
 	return m, end, nil
 }
 
-// putBatch stores the keys of a batch from an offset on, and reports whether they fit. It ignores a
-// batch that cannot be read to its end. Consumers get none of its records, so it must replace no record.
+// putBatch adds the keys of a batch's records to the map, starting at offset from, and reports whether they fit. It
+// skips a batch that can't be fully decoded: consumers never see its records, so they must not supersede any others.
 func (m *offsetMap) putBatch(b record.Batch, from int64) bool {
 	it := record.NewIterator(b, record.MaxRecordsBytes)
 	defer it.Close()

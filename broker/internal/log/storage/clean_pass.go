@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// cleanWriter writes the segment that replaces a group, or a piece of a segment.
+// cleanWriter writes a new segment, when compacting a group of segments or splitting one.
 type cleanWriter struct {
 	log     *Log
 	segment *segment
@@ -37,7 +37,7 @@ func (w *cleanWriter) flush() error {
 	return nil
 }
 
-// finish writes the rest, and completes the segment, which ends at an offset.
+// finish flushes the buffer and seals the segment with the given end offset.
 func (w *cleanWriter) finish(end int64) error {
 	if err := w.flush(); err != nil {
 		return err
@@ -133,7 +133,7 @@ func (l *Log) createCleaned(base int64, buffer []byte) (cleanWriter, error) {
 	return cleanWriter{log: l, segment: s, file: f, buffer: buffer}, nil
 }
 
-// copy copies the records of a batch that stay. It reports whether those are all of them.
+// copy writes a batch's surviving records to the new segment. It reports whether the batch is unchanged.
 func (p *cleanPass) copy(b record.Batch) (same bool, err error) {
 	w := &p.writer
 	if b.NextOffset() > p.end {
@@ -166,7 +166,7 @@ func (p *cleanPass) copy(b record.Batch) (same bool, err error) {
 	return false, err
 }
 
-// unreadableBatch has the offsets of a batch that cannot be read, and the reason.
+// unreadableBatch identifies a batch that can't be decoded, and says why.
 type unreadableBatch struct {
 	first, last int64
 	err         error
@@ -176,7 +176,7 @@ type unreadableBatch struct {
 func (p *cleanPass) keepUnreadable(b record.Batch, err error) {
 	p.writer.buffer = append(p.writer.buffer, b...)
 	p.cleaner.unreadable.Add(1)
-	if p.unreadable == nil && b.NextOffset() > p.log.StartOffset() { // no reader gets a deleted batch
+	if p.unreadable == nil && b.NextOffset() > p.log.StartOffset() { // a batch below the log start can't be read anyway
 		p.unreadable = &unreadableBatch{b.BaseOffset(), b.LastOffset(), err}
 	}
 }
@@ -191,8 +191,8 @@ func (p *cleanPass) reportUnreadable() {
 	}
 }
 
-// decideRecords sets keep for the records of a data batch. It returns how many stay, and the new
-// delete horizon of the batch or -1.
+// decideRecords marks in p.keep which of a data batch's records survive. It returns their number, and the delete
+// horizon to stamp on the batch, or -1.
 func (p *cleanPass) decideRecords(b record.Batch) (retained int, horizon int64, err error) {
 	p.keep = p.keep[:0]
 	aborted := p.view.isAborted(b)
@@ -225,8 +225,8 @@ func (p *cleanPass) decideRecords(b record.Batch) (retained int, horizon int64, 
 	return retained, -1, err
 }
 
-// mayRemove reports whether a tombstone or the marker of a batch may be removed. It counts those that stay
-// only because an earlier batch is unreadable.
+// mayRemove reports whether a batch's tombstones or marker can be removed now. If only an earlier unreadable batch
+// prevents that, it counts the removal as postponed.
 func (p *cleanPass) mayRemove(b record.Batch) bool {
 	if horizon, ok := b.DeleteHorizon(); !ok || horizon > p.now || p.keepDeletions {
 		return false
@@ -237,8 +237,8 @@ func (p *cleanPass) mayRemove(b record.Batch) bool {
 	return p.unreadable == nil
 }
 
-// decideMarker is decideRecords for a control batch. A transaction marker is removed when no pass
-// has read a record of its transaction for delete.retention.ms.
+// decideMarker decides whether to keep a control batch's marker. A marker is removed delete.retention.ms after a pass
+// first finds that its transaction has no records left.
 func (p *cleanPass) decideMarker(b record.Batch) (retained int, horizon int64, err error) {
 	count := int(b.Count())
 	p.keep = slices.Grow(p.keep[:0], count)[:count]
@@ -262,8 +262,8 @@ func (p *cleanPass) decideMarker(b record.Batch) (retained int, horizon int64, e
 	if !lasts {
 		p.expiring += int64(len(b))
 	}
-	// The transaction stays in the index as long as its marker: a consumer may have read its
-	// records before they were removed.
+	// Keep an aborted transaction in the index for as long as its marker exists. A consumer may have read its records
+	// before they were removed.
 	p.keepAborted(b)
 	if !met && !hasHorizon && count > 0 {
 		return count, p.horizon, nil
@@ -271,7 +271,7 @@ func (p *cleanPass) decideMarker(b record.Batch) (retained int, horizon int64, e
 	return count, -1, nil
 }
 
-// keepAborted adds the transaction of a marker to the index of the new segment, if it was aborted.
+// keepAborted adds a marker's transaction to the new segment's index, if the transaction was aborted.
 func (p *cleanPass) keepAborted(marker record.Batch) {
 	for _, t := range p.view.aborted[marker.ProducerID()] {
 		if t.lastOffset == marker.LastOffset() {
@@ -280,8 +280,8 @@ func (p *cleanPass) keepAborted(marker record.Batch) {
 	}
 }
 
-// isNeeded reports whether a batch must stay even without records, because it holds the last
-// sequence numbers or the epoch of a producer.
+// isNeeded reports whether a batch must be kept even if it is empty, because its header holds a producer's latest
+// sequence numbers or epoch.
 func (p *cleanPass) isNeeded(b record.Batch) bool {
 	if b.ProducerID() < 0 {
 		return false

@@ -10,24 +10,22 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// A compacted segment replaces a group of segments in these steps. After a crash at any time, the
-// log has either the group or the new segment:
+// A compacted segment replaces a group of segments in four steps. Whenever a crash occurs, the log ends up with
+// either the group or the new segment:
 //
-// 1. Write and sync <base>.log.cleaned and <base>.txnindex.cleaned. After a crash, the next
-//     start removes these files.
-// 2. Rename <base>.log.cleaned to <base>.log.swap, durably. From now on the new segment counts,
-//     and the next start completes the remaining steps (finishSwaps).
-// 3. Give the new segment to readers. Remove the other segments of the group and the indexes of
-//     the first one. Rename the new .txnindex, durably.
-// 4. Rename <base>.log.swap to <base>.log, durably.
+//  1. Write and sync <base>.log.cleaned and <base>.txnindex.cleaned. If a crash follows, recovery removes these files.
+//  2. Durably rename <base>.log.cleaned to <base>.log.swap. This is the commit point: if a crash follows, recovery
+//     completes the remaining steps (finishSwaps).
+//  3. Switch readers to the new segment. Remove the first segment's indexes and the group's other segments. Durably
+//     rename the new .txnindex.
+//  4. Durably rename <base>.log.swap to <base>.log.
 //
-// If a crash comes before the last segments of the group are removed, and the new segment has no
-// batch from them, the next start keeps them. Then a smaller part of the log is compacted, which is
-// correct. The segments are removed in order, each one durably. Otherwise a crash could keep a value
-// without the tombstone that follows it.
+// If the new segment has no batches from the group's last segments, recovery can't tell that they belonged to the
+// group, and keeps them. That is harmless: it only means that less of the log is compacted. Segments are removed in
+// order, with a sync after each one. Otherwise a crash could keep a value but lose its tombstone.
 
-// syncCleaned runs step 1. The name of the transaction index gets the given suffix. The log does not
-// depend on these files yet, so their errors do not fence it.
+// syncCleaned makes a new segment durable (step 1), along with its transaction index, which it names with the given
+// suffix. The log doesn't depend on these files yet, so failing to write them doesn't fence it.
 func (l *Log) syncCleaned(w *cleanWriter, suffix string) error {
 	s := w.segment
 	if err := w.file.Sync(); err != nil {
@@ -46,7 +44,7 @@ func (l *Log) syncCleaned(w *cleanWriter, suffix string) error {
 // returns errObsolete if the log no longer has the group.
 func (p *cleanPass) replaceSegments(group []*segment, s *segment) error {
 	l := p.log
-	// A truncation or retention in between would be undone by the next start.
+	// Hold mu for the whole swap. If truncation or retention ran halfway through, crash recovery would undo it.
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	at := slices.Index(l.segments, group[0])
@@ -57,7 +55,8 @@ func (p *cleanPass) replaceSegments(group []*segment, s *segment) error {
 	if err := l.swap(at, group, s, p.removedBelow > 0); err != nil {
 		return l.fence(fmt.Errorf("storage: compact %s: %w", l.dir, err))
 	}
-	// No segment begins at these producer snapshots any more, so no truncation would use them. The newest one stays for the next start.
+	// Remove the producer snapshots that no longer fall on a segment boundary, since no truncation would use them. Keep
+	// the newest one for the next restart.
 	if err := l.removeSnapshots(s.base, min(l.segments[at+1].base, l.snapshotAt)); err != nil {
 		return l.failed("remove a snapshot of", err)
 	}
@@ -78,8 +77,8 @@ func (l *Log) settleIndexes(s *segment) error {
 	return nil
 }
 
-// prepareSwap checks that the group, which begins at an index, is unchanged. It then stores what will
-// be missing from the log. The caller holds mu.
+// prepareSwap checks that the group starting at l.segments[at] is unchanged, and durably records what the swap is
+// about to remove. The caller holds mu.
 func (p *cleanPass) prepareSwap(at int) error {
 	l := p.log
 	if err := l.stillCleanable(p.work); err != nil {
@@ -101,8 +100,8 @@ func (p *cleanPass) prepareSwap(at int) error {
 	return nil
 }
 
-// swap runs steps 2 to 4. removes says that s lacks a tombstone or marker of the group. The caller
-// holds mu.
+// swap replaces the group with s (steps 2 to 4). removes is true if compaction dropped a tombstone or marker. The
+// caller holds mu.
 func (l *Log) swap(at int, group []*segment, s *segment, removes bool) error {
 	if err := l.rename(s, logSuffix+swapSuffix); err != nil {
 		return err
@@ -138,15 +137,14 @@ func (l *Log) swap(at int, group []*segment, s *segment, removes bool) error {
 	return l.fs.SyncDir(l.dir)
 }
 
-// rename changes the suffix of the segment's file. Readers open the file by its name, so rename
-// keeps them out in the meantime.
+// rename changes the suffix of a segment's file. It locks out readers, because they open the file by name.
 func (l *Log) rename(s *segment, suffix string) error {
 	l.readMu.Lock()
 	defer l.readMu.Unlock()
 	return l.renameLocked(s, suffix)
 }
 
-// renameLocked is rename for a caller that holds readMu.
+// renameLocked changes the suffix of a segment's file. The caller holds readMu.
 func (l *Log) renameLocked(s *segment, suffix string) error {
 	if err := l.fs.Rename(s.file.name(), l.path(segmentName(s.base, suffix))); err != nil {
 		return err
@@ -155,8 +153,8 @@ func (l *Log) renameLocked(s *segment, suffix string) error {
 	return nil
 }
 
-// settleDerived removes the indexes of the first segment of a group. With rename, it also gives the
-// new transaction index its final name.
+// settleDerived removes the stale indexes of a group's first segment. If rename is true, it also moves the new
+// transaction index into place.
 func (l *Log) settleDerived(base int64, rename bool) error {
 	for _, suffix := range []string{indexSuffix, timesSuffix} {
 		if err := l.fs.Remove(l.path(segmentName(base, suffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -172,8 +170,8 @@ func (l *Log) settleDerived(base int64, rename bool) error {
 	return l.fs.SyncDir(l.dir)
 }
 
-// discardCleaned removes the files of a compacted segment that is not used. The next attempt or
-// start removes what cannot be removed now.
+// discardCleaned removes the files of an abandoned compacted segment. It ignores errors, because the next attempt or
+// restart will try again.
 func (l *Log) discardCleaned(s *segment) {
 	s.file.drop()
 	_ = l.fs.Remove(l.path(segmentName(s.base, logSuffix) + cleanedSuffix))

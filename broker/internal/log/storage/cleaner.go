@@ -37,7 +37,7 @@ type Cleaner struct {
 	cfg     CleanerConfig
 	stop    chan struct{}
 	stopped sync.Once
-	debt    time.Duration // time to wait for the limit of I/O
+	debt    time.Duration // sleep time owed to the I/O rate limit
 
 	read, out []byte
 
@@ -55,8 +55,7 @@ type CleanerStats struct {
 	RecordsRemoved int64
 	Unreadable     int64 // batches that were kept because they cannot be read
 	Postponed      int64 // tombstones and markers that were kept because an earlier batch cannot be read
-	// MaxDirtyRatio is the largest share of bytes that are not compacted, 0 to 1, among the logs of
-	// the last round.
+	// MaxDirtyRatio is the highest fraction of uncompacted bytes in any log, from 0 to 1, as of the last call to CleanAll.
 	MaxDirtyRatio float64
 	Working       bool // a compaction is running
 }
@@ -80,8 +79,8 @@ func (c *Cleaner) Stats() CleanerStats {
 		MaxDirtyRatio: float64(c.dirtiest.Load()) / 1e6, Working: c.working.Load()}
 }
 
-// pace counts bytes that were read, and waits if the limit of I/O requires it. It returns an error
-// if the compaction must stop.
+// pace accounts for bytes read, and sleeps if the I/O rate limit requires it. It returns an error if compaction must
+// stop.
 func (c *Cleaner) pace(l *Log, bytes int) error {
 	c.bytesRead.Add(int64(bytes))
 	c.wait(l, bytes)
@@ -96,7 +95,7 @@ func (c *Cleaner) pace(l *Log, bytes int) error {
 	return l.writable()
 }
 
-// wait sleeps for as long as the limit of I/O allows for some bytes.
+// wait charges bytes against the I/O rate limit, and sleeps if necessary.
 func (c *Cleaner) wait(l *Log, bytes int) {
 	if c.cfg.BytesPerSecond <= 0 {
 		return
@@ -116,8 +115,7 @@ type CleanCandidate struct {
 	KeepDeletions bool
 }
 
-// CleanAll compacts the logs that are due, beginning with the largest share of bytes that are not
-// compacted. It logs and counts failures, and continues with the next log.
+// CleanAll compacts the logs that are due, dirtiest first. If one fails, it logs and counts the failure and moves on.
 func (c *Cleaner) CleanAll(now time.Time, candidates []CleanCandidate) {
 	type found struct {
 		CleanCandidate
@@ -150,7 +148,7 @@ func (c *Cleaner) CleanAll(now time.Time, candidates []CleanCandidate) {
 
 func (c *Cleaner) failed(l *Log, err error) {
 	if errors.Is(err, ErrClosed) {
-		return // the log was deleted, or the broker stops
+		return // the log was deleted, or the broker is stopping
 	}
 	c.failures.Add(1)
 	l.logger().Error().Err(err).Msg("compaction failed and will be retried: the log keeps all its records until then. Check the disk if this continues")
@@ -242,8 +240,8 @@ func (p *cleanPass) run() (err error) {
 	return nil
 }
 
-// groupSegments groups the full segments that begin below end, so that each group fits into one
-// segment. The last of the given segments is not included.
+// groupSegments divides the segments that start below end into groups, each small enough to merge into one segment.
+// It leaves out the last element of segments.
 func (l *Log) groupSegments(segments []*segment, end int64) [][]*segment {
 	var groups [][]*segment
 	size := int64(0)
@@ -280,13 +278,13 @@ type cleanPass struct {
 	// removedBelow is the offset after the last tombstone or marker that was removed from the current
 	// group of segments, or 0.
 	removedBelow int64
-	// open holds the producers with records of a transaction whose marker the pass has not read. Their value is true if one of these
-	// records stays, and is not a tombstone.
+	// open has an entry for each producer whose transaction the pass is in the middle of. The value is true if any of the
+	// transaction's records survives, not counting tombstones.
 	open   map[int64]bool
 	keep   []bool // reused for the records of each batch
 	writer cleanWriter
 	// unreadable is the first batch that the pass could not read, or nil.
 	unreadable *unreadableBatch
 	expiring   int64 // see expiring.bytes
-	postponed  int64 // tombstones and markers that stay only because of that batch
+	postponed  int64 // tombstones and markers kept only because of the unreadable batch
 }

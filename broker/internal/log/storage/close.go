@@ -7,8 +7,8 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// Close syncs the log, trims its files and stores that everything is durable, so that the next
-// [Open] is fast. It only closes the files of a fenced log. Calls after the first do nothing.
+// Close syncs the log, trims its files and writes a recovery point, so that the next [Open] is fast. If the log is
+// fenced, Close just closes its files. Calling it again has no effect.
 func (l *Log) Close() error {
 	if l.Damaged() == nil {
 		// A failure fences the log, which is then closed like any other fenced log.
@@ -30,8 +30,8 @@ func (l *Log) Close() error {
 	return l.Damaged()
 }
 
-// closeDurably ends appends and stores that nothing needs recovery. If the log could not be synced,
-// its files stay as after a crash.
+// closeDurably stops appends and records that the log needs no recovery. If the log couldn't be synced, its files are
+// left as they would be after a crash.
 func (l *Log) closeDurably() error {
 	if l.closed {
 		return nil
@@ -54,7 +54,7 @@ func (l *Log) closeDurably() error {
 // These are the steps to close many logs at once. After each step, the caller syncs the whole file
 // system.
 
-// closeDerived ends appends and writes what is derived from the batches.
+// closeDerived stops appends and writes the indexes, the producer snapshot and the epoch history.
 func (l *Log) closeDerived() error {
 	l.syncMu.Lock()
 	defer l.syncMu.Unlock()
@@ -64,7 +64,7 @@ func (l *Log) closeDerived() error {
 	return l.persistDerived(l.active(), false)
 }
 
-// closePoint stores that everything is durable.
+// closePoint moves the recovery point to the end of the log.
 func (l *Log) closePoint() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

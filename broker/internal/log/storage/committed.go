@@ -9,19 +9,19 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// committedName is a checkpoint with the high watermarks of the replicated logs of a directory. Kafka's entries end
-// after the offset. These continue with the id of the topic and a checksum:
+// committedName is the checkpoint file that holds the high watermarks of a directory's replicated logs. Each entry
+// extends Kafka's format with the topic ID and a checksum:
 //
-//	<topic> <partition> <offset> <topic id> crc=<CRC-32C of the rest, in hex>
+//	<topic> <partition> <offset> <topic ID> crc=<CRC-32C of the rest, in hex>
 const committedName = "replication-offset-checkpoint"
 
-// Committed says that the records of a log below Offset were committed, and were durable in that log.
+// Committed is a saved high watermark: the log's records below Offset were committed, and durable on this disk.
 type Committed struct {
 	LogID
 	Offset int64
 }
 
-// WriteCommitted replaces the checkpoint of high watermarks, durably.
+// WriteCommitted durably replaces the high watermark checkpoint.
 func (d *Directory) WriteCommitted(list []Committed) error {
 	if err := d.Damaged(); err != nil {
 		return err
@@ -34,8 +34,8 @@ func (d *Directory) WriteCommitted(list []Committed) error {
 	return vfs.ReplaceFile(d.env.FS, d.root, committedName, data)
 }
 
-// ReadCommitted returns what WriteCommitted has stored. If the file is damaged, it logs that and returns the entries
-// before the damage.
+// ReadCommitted reads the high watermark checkpoint. If the file is damaged, it logs a warning and returns the
+// entries that precede the damage.
 func (d *Directory) ReadCommitted() (list []Committed) {
 	data, err := vfs.ReadSmallFile(d.env.FS, path.Join(d.root, committedName), checkpointLimit)
 	if err == nil {
@@ -55,7 +55,7 @@ func (d *Directory) ReadCommitted() (list []Committed) {
 		})
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		d.env.Logger.Warn().Err(err).Str("file", committedName).Msg("cannot read all high watermarks of the last run. They are learned from the leaders again")
+		d.env.Logger.Warn().Err(err).Str("file", committedName).Msg("cannot read all of the saved high watermarks. They will be fetched from the leaders again")
 	}
 	return list
 }

@@ -10,57 +10,62 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// syncAllFrom is the number of unsynced logs from which one sync of the whole file system is faster
-// than a sync of each log: 10 to 20 ms against 0.1 to 0.2 ms for each log.
+// syncAllFrom is the number of unsynced logs at which syncing the whole file system (10 to 20 ms) becomes faster than
+// syncing each log (0.1 to 0.2 ms per log).
 const syncAllFrom = 64
 
-// bulkSyncs limits the syncs of a round that run at the same time. Each one blocks a thread.
+// bulkSyncs limits the number of concurrent syncs in a group commit. Each one blocks a thread.
 const bulkSyncs = 16
 
 // CommitRequest asks for a sync of everything that was appended to a log.
 type CommitRequest struct {
 	Log *Log
-	// Tell is called once, with the new SyncedOffset or the error of the sync. It must not block.
+	// Tell is called once, with the new SyncedOffset or the sync error. It must not block.
 	Tell func(synced int64, err error)
 }
 
-// Committer syncs logs in groups. This is known as group commit.
+// Committer implements group commit: it makes many appends durable with one sync.
 //
 // # The problem
 //
-// A producer gets its acknowledgement when its batch is on disk. A sync takes about as long for a hundred
-// small batches as for one, so a sync for each batch would limit the broker to a few thousand batches per
-// second, however many producers wait.
+// A producer is acknowledged once its batch is on disk. A sync takes about as long for a hundred small batches as for
+// one. Syncing each batch separately would limit the broker to a few thousand batches per second, no matter how many
+// producers were waiting.
 //
 // # Outline
 //
-// An append only writes to the page cache. The replica then calls [Committer.Request], and its producer waits
-// without a goroutine. One goroutine repeats these steps:
+// An append only writes to the page cache. The replica then calls [Committer.Request] and parks the producer, without
+// tying up a goroutine. A single goroutine repeats these steps:
 //
-//  1. Take all requests that have arrived. They are the next round.
-//  2. Note how far each of their logs reaches now. Appends continue, and belong to a later round.
-//  3. Copy the new batches of these logs to the [journal], sync it, and answer their requests.
-//  4. Sync the files of the remaining logs, and answer theirs. A log remains if the journal would not help: it is
-//     the only one and has little to write, it has so much that a second write costs more than a sync, its
-//     names are not durable yet, it has max.compaction.lag.ms, or the journal has no room. The logs with much to
-//     write are synced at the same time. One after the other, they would be slower than the journal.
+//  1. Take all pending requests. They make up the next round.
+//  2. Note the current end of each requested log. Later appends belong to a later round.
+//  3. Copy the logs' new batches to the [journal], sync it, and answer their requests.
+//  4. Sync any logs that bypassed the journal, and answer their requests.
 //
-// The size of a round therefore follows the load. A lone request is synced at once. Under load, the requests
-// that arrive during one sync share the next one.
+// A log bypasses the journal if:
+//
+//   - it is the only log in the round and has little new data,
+//   - it has so much new data that writing it twice would cost more than a sync (such logs are synced in parallel),
+//   - it is new, and its directory entries aren't durable yet,
+//   - it is compacted with max.compaction.lag.ms set, or
+//   - the journal is full.
+//
+// The size of a round adapts to the load. A lone request is synced immediately. Under load, all requests that arrive
+// during one sync share the next.
 //
 // # Invariants
 //
-//   - SyncedOffset moves only after a sync has returned, and only to an end that the log had before the sync began.
+//   - SyncedOffset advances only after a sync has returned, and only to where the log ended before that sync began.
 //   - Each request is answered exactly once, by a round that began after it arrived.
-//   - No lock of a log that appends need is held during the sync of a round. If a log is truncated meanwhile, its
-//     generation changes, and the round does not move its SyncedOffset.
-//   - A failed sync is never repeated. The kernel may have dropped the pages, and would report success.
+//   - A round holds no lock that would block appends while it syncs. If a log is truncated in the meantime, its
+//     generation changes, and the round leaves its SyncedOffset alone.
+//   - A failed sync is never retried. The kernel may have dropped the pages, and would then report success.
 //
 // # Rejected designs
 //
-// A timer that collects requests for a millisecond makes larger rounds, but delays each write of a quiet
-// broker. Syncing all logs in parallel would write each record only once. But for small writes the disk then
-// spends its time flushing its cache for each log (docs/contributing/decisions/fsync-before-acknowledgement.md).
+// Collecting requests on a one-millisecond timer would make rounds larger, but would delay every write on a quiet
+// broker. Syncing all logs in parallel would write each record only once. But with small writes, the disk would spend
+// its time flushing its cache once per log (docs/contributing/decisions/fsync-before-acknowledgement.md).
 type Committer struct {
 	directory *Directory
 
@@ -81,9 +86,8 @@ func NewCommitter(d *Directory) *Committer {
 	return c
 }
 
-// Request asks for a sync of everything that was appended to the log. The committer calls tell
-// once, on its goroutine, with the new SyncedOffset or the error of the sync. tell must not block.
-// It may call Request.
+// Request asks for everything appended to the log so far to be synced. tell is called once, on the committer's
+// goroutine, with the new SyncedOffset or the sync error. It must not block, but may call Request.
 func (c *Committer) Request(l *Log, tell func(synced int64, err error)) {
 	c.mu.Lock()
 	if !c.closed {
@@ -96,7 +100,7 @@ func (c *Committer) Request(l *Log, tell func(synced int64, err error)) {
 	tell(l.SyncedOffset(), fmt.Errorf("%w: the committer of %s", ErrClosed, c.directory.root))
 }
 
-// Close serves the open requests and stops the committer.
+// Close finishes the pending requests and stops the committer.
 func (c *Committer) Close() {
 	c.mu.Lock()
 	c.closed = true
@@ -137,7 +141,7 @@ func (d *Directory) Commit(requests []CommitRequest) {
 		}
 		l.inRound = true
 		logs++
-		if l.end.Load() == l.synced.Load() { // the round before had the records
+		if l.end.Load() == l.synced.Load() { // the previous round already synced these records
 			l.roundErr = l.Damaged()
 		} else if e, ok := l.beginCommit(); ok {
 			entries = append(entries, e)
@@ -165,7 +169,7 @@ func (d *Directory) Commit(requests []CommitRequest) {
 		r.Log.inRound = false
 	}
 	setInRound(true, alone, bulk)
-	// A log that is synced alone may take longer, so the others do not wait for it.
+	// Answer the journaled logs first, so that they don't wait for the slower individual syncs.
 	tell(requests, false)
 	d.syncLogs(alone, func(l *Log, err error) { l.roundErr = err })
 	d.syncBulk(bulk)
@@ -182,7 +186,7 @@ func (d *Directory) Commit(requests []CommitRequest) {
 	d.bulk = bulk
 }
 
-// roundOf returns how many of the first entries fit into a round of the journal, but at least one.
+// roundOf returns how many leading entries fit in one journal round. The result is at least one.
 func (d *Directory) roundOf(entries []entry) int {
 	head := 0
 	size := int64(0)
@@ -205,8 +209,9 @@ func setInRound(inRound bool, lists ...[]*Log) {
 	}
 }
 
-// syncBulk syncs logs at the same time, and sets their roundErr. The caller takes part, and waits only for syncs that have
-// begun. So it also works in the simulator, where the other goroutines run only after it has returned.
+// syncBulk syncs logs in parallel and sets their roundErr. The calling goroutine shares the work, and never waits for
+// a sync that hasn't started. That lets it run in the simulator, where other goroutines aren't scheduled until it
+// returns.
 func (d *Directory) syncBulk(logs []*Log) {
 	if len(logs) == 0 {
 		return
@@ -228,7 +233,7 @@ func (d *Directory) syncBulk(logs []*Log) {
 	done.Wait()
 }
 
-// tell answers the requests whose logs are in the round, or the others.
+// tell answers the requests whose Log.inRound equals inRound.
 func tell(requests []CommitRequest, inRound bool) {
 	for _, r := range requests {
 		if r.Log.inRound == inRound {
@@ -248,7 +253,7 @@ func (d *Directory) syncLogs(logs []*Log, done func(*Log, error)) {
 		}
 		return
 	}
-	// Two goroutines that lock many logs in a different order would wait for each other.
+	// Two goroutines that lock many logs in different orders could deadlock.
 	d.syncAll.Lock()
 	defer d.syncAll.Unlock()
 	targets := make([]syncTarget, len(logs))

@@ -25,18 +25,20 @@ type Config struct {
 	// message.timestamp.after.max.ms. They apply to CreateTime only. Negative: no limit.
 	TimestampBeforeMax time.Duration
 	TimestampAfterMax  time.Duration
-	// Essential lets appends use a part of Env.KeepFree, because consumers cannot read without them.
+	// Essential lets appends use part of the Env.KeepFree reserve. It is set for internal topics, which consumers need to
+	// write to in order to keep reading.
 	Essential bool
 
-	// These apply with Compact only.
+	// These apply only if Compact is set.
 	MinCleanableRatio float64       // min.cleanable.dirty.ratio
 	MinCompactionLag  time.Duration // min.compaction.lag.ms
 	MaxCompactionLag  time.Duration // max.compaction.lag.ms
 	DeleteRetention   time.Duration // delete.retention.ms
 }
 
-// removesInTime reports whether the log promises that a replaced record leaves the disk within some time, as the erasure of personal data
-// needs. Its records must stay out of the [journal], where only later writes would overwrite them.
+// removesInTime reports whether the log promises to erase superseded records from disk within a deadline, for example
+// to delete personal data. Such a log must bypass the [journal], where records would linger until they happen to be
+// overwritten.
 func (c *Config) removesInTime() bool { return c.Compact && c.MaxCompactionLag < math.MaxInt64 }
 
 func DefaultConfig() Config {
@@ -57,15 +59,16 @@ func DefaultConfig() Config {
 	}
 }
 
-// MinIndexBytes is the least Config.SegmentIndexBytes: room for one entry. Kafka accepts less for a topic.
+// MinIndexBytes is the minimum Config.SegmentIndexBytes, which holds one entry. Kafka allows smaller topic settings.
 const MinIndexBytes = indexEntrySize
 
-// tooOld reports whether RetentionAge has passed since a timestamp in ms, which is negative if unknown.
+// tooOld reports whether a timestamp, in milliseconds, is older than RetentionAge. A negative timestamp means
+// unknown, and is never too old.
 func (c *Config) tooOld(timestamp int64, now time.Time) bool {
 	return c.RetentionAge >= 0 && timestamp >= 0 && now.UnixMilli()-timestamp > c.RetentionAge.Milliseconds()
 }
 
-// maxSegmentBytes makes positions fit into the int32 of an index entry.
+// maxSegmentBytes ensures that file positions fit in an index entry's int32.
 const maxSegmentBytes = math.MaxInt32 - preallocateStep
 
 func (c *Config) validate() error {

@@ -11,12 +11,11 @@ import (
 	"time"
 )
 
-// The directory of a deleted log is named <log>.<32 hexadecimal digits>-delete, as in Kafka. The
-// digits are 24 of the topic id and 8 of a number. The name of the log is shortened if the result
-// is too long for a file name.
+// A deleted log's directory is renamed to <log>.<32 hex digits>-delete, as in Kafka. The first 24 digits come from
+// the topic ID, and the last 8 are a counter. The log's name is shortened if the file name would be too long.
 const (
 	deletedSuffix   = "-delete"
-	deletedDigits   = 8 // digits of the number
+	deletedDigits   = 8 // digits in the counter
 	maxFileName     = 255
 	maxDeletedStart = maxFileName - len(".") - 32 - len(deletedSuffix)
 )
@@ -25,7 +24,7 @@ func deletedName(log string, id [16]byte, n uint32) string {
 	return fmt.Sprintf("%s.%x%0*x%s", log[:min(len(log), maxDeletedStart)], id[:12], deletedDigits, n, deletedSuffix)
 }
 
-// parseDeleted reports whether a name is that of a deleted log, and returns its number.
+// parseDeleted reports whether name belongs to a deleted log, and returns the counter in it.
 func parseDeleted(name string) (n uint32, ok bool) {
 	rest, ok := strings.CutSuffix(name, deletedSuffix)
 	if !ok {
@@ -38,13 +37,12 @@ func parseDeleted(name string) (n uint32, ok bool) {
 	return uint32(number), true
 }
 
-// Delete removes a log. It renames the directory at once, and removes it in the background. Readers
-// can finish with the files that they have open. A missing log is no error.
+// Delete removes a log. It renames the directory immediately and removes it in the background. Readers can finish
+// with the files that they have open. It is not an error if the log doesn't exist.
 //
-// After a crash, the directory may have its old name again, until something in the data directory
-// has been synced. A new log of the same name makes both names durable with its first sync, so the
-// old log never appears beside an acknowledged record. [Directory.Log] recognizes the old log by
-// its topic id.
+// Until the data directory is next synced, a crash can undo the rename. [Directory.Log] then recognizes the old log
+// by its topic ID. If a new log is created under the same name, its first sync also makes the rename durable, so the
+// old log can never displace acknowledged records.
 func (d *Directory) Delete(topic string, partition int32) error {
 	name := logDirName(topic, partition)
 	d.mu.Lock()
@@ -74,9 +72,8 @@ func (d *Directory) Delete(topic string, partition int32) error {
 	return nil
 }
 
-// removalPause is the time between two removals. The file system frees the blocks with its next
-// commit, and every fsync waits for that. Removing 5,000 logs at once would delay a start, and all
-// appends, for seconds.
+// removalPause is the delay between directory removals. The file system frees the blocks in its next commit, and
+// every fsync waits for that. Removing 5,000 logs at once would stall startup and all appends for seconds.
 const removalPause = 5 * time.Millisecond
 
 // fill sets the defaults of JournalBytes, JournalLogs, BulkBytes, Go and Sleep.
@@ -105,10 +102,11 @@ func (e *Env) fill() {
 	}
 }
 
-// remover removes the directories of deleted logs in the background. One sync makes the new names
-// of all waiting directories durable: a sync for each would take 1 to 2 ms, and without one a crash
-// could restore the old name of a directory without its files. The remover has a goroutine only
-// while there is work. It is safe for concurrent use.
+// remover removes the directories of deleted logs in the background. It is safe for concurrent use, and runs a
+// goroutine only while there is work.
+//
+// A directory's rename must be durable before its files are removed, or a crash could bring back a half-deleted log.
+// A sync takes 1 to 2 ms, so all queued directories share one.
 type remover struct {
 	directory *Directory
 	stop      chan struct{} // closed by close
@@ -158,7 +156,7 @@ func (r *remover) run() {
 	}
 }
 
-// remove removes directories with durable names, until close is called.
+// remove removes directories whose rename is durable. It stops early if close is called.
 func (r *remover) remove(dirs []string) {
 	env := &r.directory.env
 	for _, dir := range dirs {

@@ -33,7 +33,7 @@ func WasOpened(disk vfs.FS, root string) bool {
 // another process uses the directory.
 func Lock(disk vfs.FS, root string) (io.Closer, error) { return disk.Lock(path.Join(root, lockName)) }
 
-// cleanFormat is the content of the marker of a clean shutdown.
+// cleanFormat is the format of the clean shutdown marker file.
 const cleanFormat = `{"version":0,"brokerEpoch":%d}`
 
 // LogID identifies a log of a [Directory].
@@ -43,9 +43,9 @@ type LogID struct {
 	TopicID   [16]byte // zero if unknown
 }
 
-// Directory is a data directory with the logs of many partitions. A lock keeps other processes out.
-// A marker shows whether the last process closed the directory cleanly. A failed fsync fences all
-// logs of the directory. Safe for concurrent use.
+// Directory is a data directory, which holds the logs of many partitions. A lock file keeps other processes out, and
+// a marker file records whether it was last closed cleanly. A failed fsync fences all of its logs, so that they
+// accept no more writes. A Directory is safe for concurrent use.
 type Directory struct {
 	env    Env
 	root   string
@@ -55,9 +55,9 @@ type Directory struct {
 	fenced atomic.Pointer[fencedError]
 
 	mu      sync.Mutex
-	logs    map[string]*Log // the open ones, by the name of their directory
+	logs    map[string]*Log // open logs, keyed by directory name
 	closed  bool
-	deletes uint32 // number of the last deleted log
+	deletes uint32 // counter used to name deleted logs
 	remover remover
 
 	journal journal
@@ -66,12 +66,12 @@ type Directory struct {
 	entries     []entry
 	alone, bulk []*Log // synced without the journal
 
-	fenceMu sync.Mutex // apart from mu, because a log may fail while mu is held
+	fenceMu sync.Mutex // separate from mu, because a log may fail while mu is held
 	onFence []func(error)
 }
 
-// OpenDirectory locks a data directory, which it creates if it is missing. vfs.ErrLocked says that
-// another process uses it.
+// OpenDirectory opens and locks a data directory, creating it if necessary. It returns vfs.ErrLocked if another
+// process is using it.
 func OpenDirectory(env Env, root string) (*Directory, error) {
 	env.fill()
 	if env.Files == nil {
@@ -147,8 +147,9 @@ func (d *Directory) Root() string { return d.root }
 // Clean reports whether the last process closed the directory cleanly.
 func (d *Directory) Clean() bool { return d.clean }
 
-// BrokerEpoch returns the epoch of the last [Directory.SetBrokerEpoch], or -1 if a process has crashed since
-// then. Unlike Clean, it does not forget a crash when the next process stops before it has registered.
+// BrokerEpoch returns the epoch last passed to [Directory.SetBrokerEpoch], even by a previous process, or -1 if there
+// has been a crash since. Unlike Clean, it still reveals the crash if the next process shut down cleanly before it
+// could register.
 func (d *Directory) BrokerEpoch() int64 { return d.epoch.Load() }
 
 // SetBrokerEpoch notes that the broker has registered, and has told the controller of any earlier crash.
@@ -169,7 +170,7 @@ func (d *Directory) OnFence(f func(cause error)) {
 	d.fenceMu.Unlock()
 }
 
-// fence ends all writes to the directory until the process restarts.
+// fence blocks all writes to the directory until the process restarts.
 func (d *Directory) fence(cause error) error {
 	if !d.fenced.CompareAndSwap(nil, &fencedError{dir: d.root, cause: cause}) {
 		return d.fenced.Load()
@@ -185,7 +186,7 @@ func (d *Directory) fence(cause error) error {
 	return d.fenced.Load()
 }
 
-// Space returns the size of the disk and its free space, in bytes.
+// Space returns the disk's free space and total size, in bytes.
 func (d *Directory) Space() (free, total uint64, err error) { return d.env.FS.Space(d.root) }
 
 // List returns the logs on disk, sorted by topic and partition.
@@ -202,7 +203,7 @@ func (d *Directory) List() ([]LogID, error) {
 		}
 		id, err := d.readTopicID(name)
 		if err != nil {
-			d.env.Logger.Warn().Err(err).Msg("cannot read the topic id of a log. It is written again if the log is empty")
+			d.env.Logger.Warn().Err(err).Msg("cannot read a log's topic ID. It will be rewritten if the log is empty")
 		}
 		list = append(list, LogID{Topic: topic, Partition: partition, TopicID: id})
 	}
@@ -217,9 +218,9 @@ func (d *Directory) List() ([]LogID, error) {
 
 func logDirName(topic string, partition int32) string { return fmt.Sprintf("%s-%d", topic, partition) }
 
-// Log opens the log of a partition, or creates it with the id of the topic. It returns the same Log
-// while that is open. [ErrStaleLog] says that the log on disk belongs to a deleted topic of the
-// same name: remove it with [Directory.Delete].
+// Log opens a partition's log, creating it if necessary. While the log is open, further calls return the same Log. If
+// the log on disk belongs to a deleted topic with the same name, Log returns [ErrStaleLog], and the caller should
+// remove it with [Directory.Delete].
 func (d *Directory) Log(id LogID, cfg Config) (*Log, error) {
 	name := logDirName(id.Topic, id.Partition)
 	if id.Topic == "" || id.Topic == "." || id.Topic == ".." || strings.ContainsAny(id.Topic, "/\\\x00") || id.Partition < 0 {
@@ -249,7 +250,7 @@ func (d *Directory) Log(id LogID, cfg Config) (*Log, error) {
 	} else if err != nil && d.wasSynced(dir) {
 		illegible = err
 	} else if err != nil || found == [16]byte{} {
-		// The log was created without a directory, or a crash came before its first batch.
+		// The log was created as a standalone log, or the node crashed before its first batch was synced.
 		if err := d.writeTopicID(dir, id.TopicID); err != nil {
 			return nil, fmt.Errorf("storage: write %s of %s: %w", partitionMetadata, dir, err)
 		}
@@ -273,7 +274,7 @@ func (d *Directory) Log(id LogID, cfg Config) (*Log, error) {
 	return l, nil
 }
 
-// ErrStaleLog says that a log belongs to a deleted topic of the same name.
+// ErrStaleLog means that a log belongs to a deleted topic with the same name.
 var ErrStaleLog = errors.New("storage: log of a deleted topic of the same name")
 
 // wasSynced reports whether a log may have been synced. If not, none of its records was
@@ -339,8 +340,8 @@ func (l *Log) abandon() {
 	}
 }
 
-// Close closes all logs and unlocks the directory. If all logs could be synced, it leaves the
-// marker of a clean shutdown. The next OpenDirectory removes the rest of the deleted logs.
+// Close closes all logs and unlocks the directory. If every log could be synced, it writes the clean shutdown marker.
+// Deleted logs that haven't been removed yet are left for the next OpenDirectory.
 func (d *Directory) Close() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -384,7 +385,7 @@ func (d *Directory) closeTogether() error {
 	if !together(len(logs)) || d.Damaged() != nil {
 		return nil
 	}
-	// Each step requires that the one before is durable.
+	// Each step must be durable before the next one starts.
 	for _, step := range []func(*Log) error{(*Log).closeDerived, (*Log).closePoint, (*Log).closeTail} {
 		for _, l := range logs {
 			if err := step(l); err != nil {
@@ -398,15 +399,15 @@ func (d *Directory) closeTogether() error {
 	return nil
 }
 
-// partition.metadata holds the id of the topic:
+// writeTopicID writes the partition.metadata file:
 //
 //	version: 0
 //	topic_id: <base64url without padding>
-//	crc: <CRC-32C of the lines before, in hex>
+//	crc: <CRC-32C of the preceding lines, in hex>
 //
-// Kafka neither writes nor reads the last line. Without it, a log with a flipped bit in its topic
-// id would be deleted, as that of a deleted topic. The file becomes durable with the first batch.
-// Before that, a crash may leave a file that cannot be read.
+// Kafka neither writes nor reads the last line. Without it, a flipped bit in the ID would make the log appear to
+// belong to a deleted topic, and the log would be removed. The file is synced along with the log's first batch, so an
+// earlier crash may leave it unreadable.
 func (d *Directory) writeTopicID(dir string, id [16]byte) error {
 	if id == [16]byte{} {
 		return nil

@@ -1,92 +1,92 @@
-// Package storage stores partitions on disk. A [Log] is one partition: a sequence of record batches
-// in segments, which survives any crash. A [Directory] holds the logs of a disk, and a [Committer]
-// syncs them in groups.
+// Package storage stores partitions on disk. A [Log] is one partition: a crash-safe sequence of record batches,
+// divided into segments. A [Directory] holds all logs on a disk, and a [Committer] syncs them in groups.
+//
+// Batches are appended to the last segment, which is called active. All earlier segments are called full. A log is
+// fenced when it stops accepting writes because of damage or a disk failure.
 //
 // # Files
 //
-// The layout and the formats are Kafka's, so Kafka's tools can read the files.
+// The layout and formats match Kafka's, so Kafka's tools can read the files.
 //
 //	.lock                                     keeps other processes out
-//	.probe                                    written now and then, to notice a hung disk
-//	.kafka_cleanshutdown                      exists while the directory is closed cleanly
+//	.probe                                    written periodically to detect a hung disk
+//	.kafka_cleanshutdown                      present after a clean shutdown
 //	replication-offset-checkpoint             high watermarks, see committed.go
-//	journal.0, journal.1                      new records of all logs, while the directory is open
+//	journal.0, journal.1                      recent records from all logs, while the directory is open
 //	<topic>-<partition>/
-//	  partition.metadata                      id of the topic
+//	  partition.metadata                      topic ID
 //	  leader-epoch-checkpoint                 start offset of each leader epoch
-//	  recovery-point-offset-checkpoint        batches and indexes below are durable
-//	  log-start-offset-checkpoint             records below are deleted
-//	  cleaner-offset-checkpoint               the log is compacted below
-//	  removal-offset-checkpoint               tombstones and markers below may be missing
+//	  recovery-point-offset-checkpoint        offset below which batches and indexes are durable
+//	  log-start-offset-checkpoint             offset below which records are deleted
+//	  cleaner-offset-checkpoint               offset below which the log is compacted
+//	  removal-offset-checkpoint               offset below which tombstones and markers may be missing
 //	  segments-checkpoint                     sizes of the full segments, see inventory.go
-//	  doubtful, incomplete                    what a recovery has found, see doubt.go
-//	  00000000000000000042.log                batches from offset 42 on
+//	  doubtful, incomplete                    problems found during recovery, see doubt.go
+//	  00000000000000000042.log                batches, starting at offset 42
 //	  00000000000000000042.index              offset -> position, sparse
 //	  00000000000000000042.timeindex          time -> offset, sparse
 //	  00000000000000000042.txnindex           aborted transactions
-//	  00000000000000000042.snapshot           idempotent producers before offset 42
+//	  00000000000000000042.snapshot           producer state as of offset 42
 //	<topic>-<partition>.<unique>-delete/      a deleted log, about to be removed
 //	damaged/<time>/<topic>-<partition>/       the original of a repaired log
-//	damaged/journal-<checksum>/               a journal of which a part was invalid
+//	damaged/journal-<checksum>/               a copy of a partly invalid journal
 //	truncated/<time>/<topic>-<partition>/     committed records that the leader lacked, see truncated.go
 //
-// The active segment is preallocated, so that a sync writes no metadata of the file system. Zeros
-// follow its last batch, and the sync point (sync_point.go) is at the end of the file. This tail is cut
-// off when the segment is full or the log is closed.
+// The active segment is preallocated, so that a sync doesn't have to write file system metadata. Its last batch is
+// followed by zeros, and the file ends with the sync point (sync_point.go). This tail is trimmed when the segment
+// fills up or the log is closed.
 //
 // # What is durable
 //
-// Every record below SyncedOffset survives any crash. Only Sync, a [Committer], a new segment and a clean
-// close move SyncedOffset, each after an fsync. The order of writes guarantees this:
+// Every record below SyncedOffset survives any crash. SyncedOffset advances only after an fsync: in Sync, in a
+// [Committer], when a new segment is started, or on a clean close. The guarantee relies on the order of writes:
 //
-//   - A Committer writes the new records of all logs to the journal and syncs that once (journal.go). The
-//     logs are synced before the journal loses the records. After a crash, OpenDirectory copies them from the
-//     journal to the logs, and the rest of the recovery finds them as if they had been synced there.
-//   - The file of a new segment is created after the segment before it has been synced, with its
-//     indexes, producer snapshot and epochs. The name of the new file is synced before the first
-//     batch. So a segment with a successor is durable as a whole, and Sync only has to sync the
-//     active segment.
-//   - The names of a new log become durable with its first sync. So creating a log is cheap, and an
-//     acknowledged record always has a file name.
-//   - Retention and AdvanceStart store the new start durably before they remove segments, oldest
-//     first. TruncateTo and ResetTo remove the newest segment first, and each removal is durable
-//     before the next one. So a crash leaves no new gap.
-//   - The sync point and the recovery point say what is durable. They are lowered, durably, before
-//     data is cut, and raised after a sync.
+//   - A Committer writes every log's new records to the journal and syncs just that file (journal.go). The logs are
+//     synced before the journal overwrites those records. After a crash, OpenDirectory copies them back to the logs,
+//     and the rest of recovery proceeds as if they had been synced there.
+//   - A new segment is created only after the previous one has been synced, along with its indexes, producer snapshot
+//     and epochs. The directory is synced before the new segment's first batch. So every full segment is durable, and
+//     Sync only has to sync the active one.
+//   - A new log's directory entries are made durable by its first sync. Creating a log is therefore cheap, yet a
+//     crash can't lose a file that holds acknowledged records.
+//   - Retention and AdvanceStart durably store the new start offset, and then remove segments oldest first.
+//     TruncateTo and ResetTo remove segments newest first, with a sync after each one. So a crash never leaves a new
+//     gap.
+//   - The sync point and the recovery point record how much is durable. They are durably lowered before data is
+//     truncated, and raised after a sync.
 //
-// A failed fsync fences the log and its directory until the process restarts, because the kernel
-// may have dropped the data and marked the pages as clean. For the same reason, recovery writes the
-// unsynced tail again before it syncs it.
+// A failed fsync fences the log and its directory until the process restarts, because the kernel may have dropped the
+// data and marked the pages clean. For the same reason, recovery rewrites the unsynced tail before syncing it.
 //
 // # Torn tail or damage
 //
-// After a crash, the end of the active segment has any subset of the 4 KiB blocks that were written
-// since the last sync. Recovery reads and checks the batches of the last segment from the recovery
-// point on. It stops at the first batch that is invalid or does not follow the one before:
+// After a crash, the active segment may contain any subset of the 4 KiB blocks written since the last sync. Recovery
+// validates its batches, starting at the recovery point, and stops at the first one that is invalid or out of order:
 //
-//   - At or after the last synced position, this is a torn tail, or damage to the last sync. Recovery
-//     cuts it off and logs that. The log is doubtful (doubt.go).
-//   - Before that position, this is damage: durable data has changed. Recovery cuts nothing. The log
-//     opens fenced, Damaged returns a DamageError with file, position and offset, the records before
-//     the damage can be read, and only ResetTo makes the log writable again.
+//   - If that batch is at or after the last synced position, it is a torn write, or possibly damage to the most
+//     recently synced data. Recovery truncates the log there, warns about it, and marks the log as doubtful
+//     (doubt.go).
+//   - If it is before that position, durable data has been damaged. Recovery truncates nothing. The log opens fenced,
+//     and Damaged returns a DamageError with the file, position and offset. Records before the damage remain
+//     readable, but only ResetTo makes the log writable again.
 //
-// The sync point stores the last synced position in a few bytes at the end of the preallocated file.
-// It is written after each successful sync, and becomes durable with the next one. After the
-// process was killed the sync point is exact, because the page cache survives. After a power failure it
-// may be one sync behind, and damage to the last synced batches then looks like a torn tail. The
-// sync point is never ahead. In a trimmed segment, the recovery point replaces it. A segment with a
-// successor needs neither. Recovery also cuts off any bytes after the last valid batch that are not
-// zero, so that no later recovery reads them as batches.
+// The last synced position comes from the sync point, which is written after each successful sync and becomes durable
+// with the next one. If only the process was killed, the sync point is exact, because the page cache survives. After
+// a power failure it may be one sync behind, so damage to the last synced batches looks like a torn write. It is
+// never ahead. A trimmed active segment relies on the recovery point instead, and a full segment needs neither.
+// Recovery also removes any nonzero bytes after the last valid batch, so that a later recovery can't mistake them for
+// batches.
 //
-// Indexes are caches. The log checks them when it first uses them and at each lookup, and rebuilds
-// missing or wrong ones from the segment.
+// Indexes are just caches. The log validates them on first use and on each lookup, and rebuilds them from the segment
+// if they are missing or wrong.
 //
 // # Costs
 //
-// An append computes one CRC, makes one pwrite and allocates nothing. A sync is one fdatasync and a
-// write of 40 bytes. Through the journal, it is one fdatasync for all logs, but each record is written
-// twice. So a log with more than 64 KiB of new records does not use the journal.
-// A read is one pread, and usually a second one to find the end. A new segment costs about ten
-// file operations while appends wait; with flush=interval or flush=os it also waits for the unsynced
-// data of the last one. An idle log has no goroutine, no timer and no open file.
+// An append costs one CRC and one pwrite, and doesn't allocate. A sync costs one fdatasync and a 40-byte write. With
+// the journal, one fdatasync covers all logs, but each record is written twice, so a log with more than 64 KiB of new
+// records bypasses it.
+//
+// A read costs one pread, and usually a second to find where to stop. Starting a new segment blocks appends for about
+// ten file operations. With flush=interval or flush=os, it also waits for the previous segment to be synced. An idle
+// log has no goroutine, timer or open file.
 package storage

@@ -10,29 +10,29 @@ import (
 
 // After a crash, a log is in one of three conditions:
 //
-//   - Sound: the recovery has found no trace of a write that it could not read. That proves nothing, because a
-//     lost file or tail may leave no trace. So the controller compares even such a log with other replicas.
-//   - Doubtful: the last write before the crash, to the journal or to the segment, is invalid, and the recovery
-//     has dropped it. Usually the power failed before the sync, so nothing in it was acknowledged. But a bit that
-//     flips after the sync leaves the same picture. The log is usable, but the controller waits without a limit
-//     for other replicas to compare it with.
+//   - Sound: recovery found nothing wrong. That doesn't prove that the log is complete, because a lost file or tail
+//     may leave no trace. So the controller still compares it with the other replicas.
+//   - Doubtful: the last write before the crash, to either the journal or the segment, was invalid, and recovery
+//     dropped it. Usually the power failed before the sync, so none of it was acknowledged. But a bit that flips
+//     after the sync looks exactly the same. The log is usable, but the controller will wait indefinitely for other
+//     replicas to compare it with.
 //   - Damaged: something before the last write is invalid or missing. The log is fenced.
 //
-// The recovery removes the evidence, and the process may crash again before anything was done about it. So
-// the finding is first stored as a file in the directory of the log.
+// Recovery destroys the evidence, and the process may crash again before anyone has acted on it. So recovery first
+// records its finding as a marker file in the log's directory.
 const (
 	// doubtfulName is an empty file that exists until [Log.Trust] is called.
 	doubtfulName = "doubtful"
-	// incompleteName has the reason why the log is damaged although its segments may be valid. It exists until the
-	// log is emptied or repaired.
+	// incompleteName is a file that marks the log as damaged even if its segments look valid. It contains the reason, and
+	// exists until the log is emptied or repaired.
 	incompleteName = "incomplete"
 )
 
-// doubtAdvice ends the log lines about doubtful logs.
+// doubtAdvice is appended to warnings about doubtful logs.
 const doubtAdvice = "After a power failure this is expected, and such a write was never acknowledged. If the disk has damaged it instead, " +
 	"its records are copied from another replica, or are lost if there is none"
 
-// writeFinding creates one of these files.
+// writeFinding creates a marker file that flags a log as doubtful or incomplete.
 func writeFinding(disk vfs.FS, dir, name, text string, durably bool) error {
 	if durably {
 		return vfs.ReplaceFile(disk, dir, name, []byte(text))
@@ -49,7 +49,7 @@ func (l *Log) readIncomplete() (reason, err error) {
 	return errors.New(string(text)), nil
 }
 
-// removeFinding removes one of these files, if it exists.
+// removeFinding removes a marker file, if it exists.
 func (l *Log) removeFinding(name string) error {
 	if err := l.fs.Remove(l.path(name)); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -57,7 +57,8 @@ func (l *Log) removeFinding(name string) error {
 	return nil
 }
 
-// Doubt makes the log doubtful. The metadata log has no directory, and package quorum checks its end.
+// Doubt marks the log as possibly missing acknowledged records. It does nothing for a standalone log such as the
+// metadata log, whose length package quorum checks itself.
 func (l *Log) Doubt() error {
 	if l.env.directory == nil || l.doubtful.Swap(true) {
 		return nil
@@ -65,21 +66,21 @@ func (l *Log) Doubt() error {
 	if err := writeFinding(&l.fs, l.dir, doubtfulName, "", true); !errors.Is(err, vfs.ErrNoSpace) {
 		return err
 	}
-	return nil // a full disk must not prevent the start, and the file is needed only after another crash
+	return nil // a full disk must not prevent startup, and the file matters only after another crash
 }
 
-// Doubtful reports whether the log may lack records that were acknowledged before it was opened. This is true of
-// a log that opens damaged, too.
+// Doubtful reports whether the log may be missing records that were acknowledged before it was opened. That includes
+// any log that was found damaged when it was opened.
 func (l *Log) Doubtful() bool { return l.doubtful.Load() }
 
-// Trust ends the doubt. Call it when the controller knows of it.
+// Trust clears the log's doubtful mark. Call it once the controller has been told about the possible loss.
 func (l *Log) Trust() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.doubtful.Swap(false) || l.closed {
 		return nil
 	}
-	return l.removeFinding(doubtfulName) // if a crash brings the file back, the log is only compared again
+	return l.removeFinding(doubtfulName) // no sync needed: if a crash restores the file, the log is just compared again
 }
 
 // Reached returns the offset that the log is known to have reached. That is EndOffset, unless damage hides

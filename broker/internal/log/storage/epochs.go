@@ -37,16 +37,15 @@ func (e *epochs) assign(epoch int32, offset int64) {
 	if epoch < 0 || epoch <= e.latest() {
 		return
 	}
-	// Epochs that began here and have no record are replaced.
+	// Drop any epoch that started at this offset and has no records.
 	e.truncateEnd(offset)
 	e.entries = append(e.entries, epochEntry{epoch, offset})
 	e.dirty = true
 }
 
-// end returns the largest known epoch that is not larger than asked, and the offset where it ends:
-// the start of the next epoch, or logEnd. For an epoch before the first known one it returns that
-// epoch and the start of the first. For an unknown later epoch it returns -1, -1. Kafka does the
-// same.
+// end returns the latest known epoch at or before asked, and its end offset: the start of the next epoch, or logEnd.
+// If asked predates all known epochs, end returns asked and the first epoch's start offset. If asked is newer than
+// all of them, it returns -1, -1. This matches Kafka.
 func (e *epochs) end(asked int32, logEnd int64) (epoch int32, end int64) {
 	if asked < 0 || len(e.entries) == 0 {
 		return -1, -1

@@ -8,34 +8,33 @@ import (
 
 // Check for these errors with errors.Is.
 var (
-	// ErrOffsetOutOfRange says that an offset is below the start or above the end of the log.
+	// ErrOffsetOutOfRange means that an offset is below the start or above the end of the log.
 	ErrOffsetOutOfRange = errors.New("storage: offset out of range")
-	// ErrUnreadableBatch says that the records of a batch cannot be decoded, although its checksum is valid. A producer
-	// has written them while batch.validation.enable was false.
+	// ErrUnreadableBatch means that a batch has a valid checksum, but its records can't be decoded. A producer wrote it
+	// while batch.validation.enable was false.
 	ErrUnreadableBatch = errors.New("storage: the records of a batch cannot be read")
-	// ErrRecordTooLarge says that a batch exceeds max.message.bytes.
+	// ErrRecordTooLarge means that a batch exceeds max.message.bytes.
 	ErrRecordTooLarge = errors.New("storage: batch exceeds max.message.bytes")
-	// ErrInvalidTimestamp says that a timestamp is outside of message.timestamp.before.max.ms or
+	// ErrInvalidTimestamp means that a timestamp violates message.timestamp.before.max.ms or
 	// message.timestamp.after.max.ms.
 	ErrInvalidTimestamp = errors.New("storage: timestamp out of the allowed range")
-	// ErrInvalidBatch says that a batch cannot be appended: it has no records, missing offsets,
-	// offsets that do not follow those of the log, or an invalid control record.
+	// ErrInvalidBatch means that a batch is empty, skips offsets, doesn't continue from the end of the log, or contains
+	// an invalid control record.
 	ErrInvalidBatch = errors.New("storage: batch may not be appended")
-	// ErrOutOfOrderSequence says that a sequence number does not follow the last one of its
-	// producer.
+	// ErrOutOfOrderSequence means that a batch's sequence number doesn't follow the producer's previous one.
 	ErrOutOfOrderSequence = errors.New("storage: out of order sequence number")
-	// ErrInvalidProducerEpoch says that the producer has a newer epoch.
+	// ErrInvalidProducerEpoch means that the log has already seen a newer epoch from this producer.
 	ErrInvalidProducerEpoch = errors.New("storage: producer epoch is stale")
-	// ErrInvalidTxnState says that a producer with an open transaction sent a batch outside of it.
+	// ErrInvalidTxnState means that a producer with an open transaction sent a non-transactional batch.
 	ErrInvalidTxnState = errors.New("storage: transactional batch expected")
-	// ErrCoordinatorFenced says that a transaction marker comes from a replaced coordinator.
+	// ErrCoordinatorFenced means that a transaction marker came from a coordinator that has been replaced.
 	ErrCoordinatorFenced = errors.New("storage: transaction coordinator is fenced")
-	// ErrFenced says that the log or its directory accepts no writes, because data is damaged or
-	// the disk failed. It wraps the cause.
+	// ErrFenced means that the log or its directory no longer accepts writes, because data is damaged or the disk has
+	// failed. The returned error also wraps the cause.
 	ErrFenced = errors.New("storage: fenced")
-	// ErrDamaged says that durable data has changed or is missing.
+	// ErrDamaged means that data is corrupt or missing even though it had been synced.
 	ErrDamaged = errors.New("storage: damaged")
-	// ErrClosed says that the log or the directory is closed.
+	// ErrClosed means that the log or its directory is closed.
 	ErrClosed = errors.New("storage: closed")
 )
 
@@ -59,7 +58,7 @@ func (e *DamageError) Error() string {
 
 func (e *DamageError) Unwrap() []error { return []error{ErrDamaged, e.Err} }
 
-// fencedError is the error of writes to a fenced log.
+// fencedError is returned by writes to a fenced log.
 type fencedError struct {
 	dir   string
 	cause error

@@ -16,10 +16,9 @@ const DefaultOpenFiles = 2048
 // DefaultJournalLogs is the default of Env.JournalLogs.
 const DefaultJournalLogs = DefaultOpenFiles / 4
 
-// FileCache limits the number of open files of the logs that share it. Files in use stay open. Of
-// the others, it closes the least recently used. A file with unsynced data counts as in use,
-// because only the descriptor that was open during a failed write-back reports the failure. Safe
-// for concurrent use.
+// FileCache limits the number of files that a set of logs keeps open, by closing the least recently used idle files.
+// A file with unsynced data is never idle, because a write-back error is only reported to descriptors that were open
+// at the time. A FileCache is safe for concurrent use.
 type FileCache struct {
 	limit int
 
@@ -43,7 +42,7 @@ func (c *FileCache) Open() int {
 	return c.open
 }
 
-// handle is a file of a log. It is open only while it is in use or was used recently.
+// handle refers to one of a log's files. The file is opened on demand, and may be closed while idle.
 type handle struct {
 	cache    *FileCache
 	fs       vfs.FS
@@ -54,7 +53,7 @@ type handle struct {
 
 	opening sync.Mutex // held while the file is being opened
 
-	// Guarded by cache.mu. Invariant: next is set exactly while file is set and users is 0.
+	// Guarded by cache.mu. next is non-nil if and only if the file is open and has no users.
 	file           vfs.File
 	users          int
 	gone           bool // removed: close after the last use
@@ -117,8 +116,8 @@ func (h *handle) adopt(f vfs.File) {
 	closeFile(victim)
 }
 
-// release ends one use. Errors of closing a file do not matter, because everything durable has been
-// synced.
+// release undoes one call to acquire. Errors from closing the file are ignored, because anything that must be durable
+// has already been synced.
 func (h *handle) release() {
 	c := h.cache
 	c.mu.Lock()
@@ -139,7 +138,7 @@ func (h *handle) release() {
 	closeFile(victim)
 }
 
-// drop closes the file, at once or after its last use.
+// drop closes the file as soon as it has no users.
 func (h *handle) drop() {
 	h.cache.mu.Lock()
 	var victim vfs.File
@@ -181,8 +180,8 @@ func closeFile(f vfs.File) {
 	}
 }
 
-// makeDir creates a directory and its missing parents durably. It syncs all names on the path,
-// because another process may have created the parents without a sync.
+// makeDir durably creates a directory and any missing parents. It syncs all ancestors, because another process may
+// have created them without syncing.
 func makeDir(fsys vfs.FS, dir string) error {
 	if err := fsys.MkdirAll(dir); err != nil {
 		return err
@@ -190,14 +189,14 @@ func makeDir(fsys vfs.FS, dir string) error {
 	return syncParents(fsys, dir)
 }
 
-// syncParents makes the names of a directory and its parents durable.
+// syncParents syncs each ancestor of dir, so that the path to dir survives a crash.
 func syncParents(fsys vfs.FS, dir string) error {
 	if err := fsys.SyncDir(path.Dir(dir)); err != nil {
 		return err
 	}
 	for parent := path.Dir(dir); parent != path.Dir(parent); parent = path.Dir(parent) {
 		if err := fsys.SyncDir(path.Dir(parent)); errors.Is(err, fs.ErrPermission) {
-			return nil // not ours, and it existed before
+			return nil // we can't have created a directory that we may not open
 		} else if err != nil {
 			return err
 		}

@@ -11,33 +11,33 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// The entries of the two indexes are Kafka's, big-endian. Both numbers increase from entry to
-// entry. Offsets are relative to the base offset of the segment.
+// Both indexes use Kafka's big-endian entry formats. Both fields increase from one entry to the next. Offsets are
+// relative to the segment's base offset.
 //
 //	.index      last offset of a batch int32 | position of that batch int32
-//	.timeindex  largest timestamp so far int64 | last offset of the batch that has it int32
+//	.timeindex  largest timestamp so far int64 | last offset of the batch that contains it int32
 const (
 	indexEntrySize = 8
 	timeEntrySize  = 12
 )
 
-// indexFlushBytes is the size of the entries in memory at which they are written to the file.
+// indexFlushBytes is how many bytes of entries are buffered before they are written to the file.
 const indexFlushBytes = 4096
 
 var errIndex = errors.New("storage: index does not fit its segment")
 
-// index is an index file with entries of a fixed size. The appender of the log adds entries and
-// readers search them. The last entries may be in memory only. Callers check every result against
-// the segment, so a damaged index costs time but no data.
+// index is a file of fixed-size entries. Appends to the log add entries, and reads search them. The newest entries
+// may exist only in memory. Callers verify every result against the segment, so a damaged index can slow reads down
+// but can't lose data.
 type index struct {
 	file  handle
-	entry int // bytes of an entry
+	entry int // size of an entry in bytes
 
 	mu       sync.Mutex
-	inMemory bool // without a file: pending has all entries
+	inMemory bool // there is no file yet, so all entries are in pending
 	loaded   bool
 	flushed  int    // entries in the file
-	pending  []byte // the entries that follow
+	pending  []byte // entries not yet written to the file
 	synced   bool   // all flushed entries are durable
 	last     []byte // copy of the last entry, or empty
 }
@@ -88,7 +88,7 @@ func (x *index) count() int {
 	return x.flushed + len(x.pending)/x.entry
 }
 
-// entries is count for an index that may not be loaded. It returns 0 if loading fails.
+// entries returns the number of entries, loading the index if necessary. It returns 0 if loading fails.
 func (x *index) entries() int {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -117,15 +117,15 @@ func (x *index) lastEntry(dst []byte) []byte {
 	return append(dst, x.last...)
 }
 
-// append adds an entry. It sometimes writes the file. If that fails, the entries stay in memory and
-// are written with later ones.
+// append adds an entry, and flushes the buffer if it is full. If the flush fails, the entries stay buffered until the
+// next attempt.
 func (x *index) append(entry []byte) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.pending = append(x.pending, entry...)
 	x.last = append(x.last[:0], entry...)
 	if len(x.pending) >= indexFlushBytes && !x.inMemory {
-		// The flush at the end of the segment reports errors.
+		// A persistent error will be reported by the final flush, when the segment is rolled.
 		_ = x.flushLocked()
 	}
 }
@@ -187,9 +187,9 @@ func (x *index) ensureFile() error {
 	return f.Close()
 }
 
-// search returns the last entry for which after returns false. ok is false if there is none. after
-// must return false for the first entries and true for the rest. entry is valid until scratch is
-// used again.
+// search returns the last entry that doesn't satisfy the predicate, or false if there is none. As with sort.Search,
+// the predicate must be false for a prefix of the entries and true for the rest. The entry is valid until scratch is
+// reused.
 func (x *index) search(scratch []byte, after func(entry []byte) bool) (entry []byte, ok bool, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -211,11 +211,11 @@ func (x *index) search(scratch []byte, after func(entry []byte) bool) (entry []b
 	return x.searchFile(f, scratch, after)
 }
 
-// searchFile searches the file by halves until the rest fits into scratch, and then searches that.
+// searchFile binary-searches the file until the remaining range fits in scratch, and then finishes in memory.
 func (x *index) searchFile(f vfs.File, scratch []byte, after func(entry []byte) bool) ([]byte, bool, error) {
 	scratch = scratch[:cap(scratch)]
 	perBlock := len(scratch) / x.entry
-	low, high := 0, x.flushed // the first entry after lies within [low, high]
+	low, high := 0, x.flushed // the first entry that satisfies the predicate is in [low, high]
 	for high-low > perBlock {
 		middle := low + (high-low)/2
 		probe := scratch[:x.entry]
@@ -234,7 +234,7 @@ func (x *index) searchFile(f vfs.File, scratch []byte, after func(entry []byte) 
 	}
 	i := sort.Search(high-low, func(i int) bool { return after(block[i*x.entry : (i+1)*x.entry]) })
 	if i == 0 {
-		// Either the first entry of the file is after, or low was probed and is not.
+		// low only ever moves to an entry that fails the predicate, so it is still 0 here and no entry fails it.
 		return nil, false, nil
 	}
 	return block[(i-1)*x.entry : i*x.entry], true, nil
@@ -294,7 +294,7 @@ func (x *index) discard() error {
 	return nil
 }
 
-// replace replaces all entries, also on disk.
+// replace replaces all entries, both in memory and on disk.
 func (x *index) replace(entries []byte) error {
 	if err := x.discard(); err != nil {
 		return err
@@ -350,8 +350,7 @@ func timeEntry(b []byte) (timestamp int64, relativeOffset int32) {
 	return int64(binary.BigEndian.Uint64(b)), int32(binary.BigEndian.Uint32(b[8:]))
 }
 
-// validIndex checks that the entries of an offset index increase, and fit a segment of that many
-// bytes and offsets.
+// validIndex checks that an offset index's entries are increasing and lie within the segment's size and offset range.
 func validIndex(entries []byte, size, offsets int64) error {
 	previousOffset, previousPosition := int32(-1), int32(-1)
 	for i := 0; i+indexEntrySize <= len(entries); i += indexEntrySize {
@@ -364,7 +363,7 @@ func validIndex(entries []byte, size, offsets int64) error {
 	return nil
 }
 
-// validTimes is validIndex for a time index.
+// validTimes checks that a time index's entries are increasing and lie within the segment's offset range.
 func validTimes(entries []byte, offsets int64) error {
 	previousTime := int64(-1)
 	previousOffset := int32(-1)

@@ -9,19 +9,19 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// Replicas compare only the ends of their logs, so a log must notice by itself that a full segment is missing or has
-// lost its tail. Its offsets do not show that. A missing first segment looks like retention, and a leader would make
-// its followers delete those records too. In a compacted log, any other loss looks like compaction.
-//
-// So a checkpoint lists the full segments:
+// inventoryName is a checkpoint file that lists a log's full segments:
 //
 //	<base offset> <size in bytes> crc=<CRC-32C of the rest, in hex>
 //
-// It is removed before full segments are replaced, split or truncated, and written again afterwards. A log that is
-// opened without the file cannot prove that it is complete, see [Log.Unlisted].
+// Replicas only compare the ends of their logs, so each log must detect for itself that a full segment is missing or
+// cut short. Offsets alone don't reveal that. A missing first segment looks like retention, and a leader would make
+// its followers delete those records too. In a compacted log, any other loss looks like compaction.
+//
+// The file is removed before full segments are replaced, split or truncated, and rewritten afterward. If it is
+// missing when the log is opened, the log may be incomplete: see [Log.Unlisted].
 const inventoryName = "segments-checkpoint"
 
-// inventory returns the content of the file. The caller holds mu or has the only reference to the log.
+// inventory encodes the list of full segments. The caller holds mu or has the only reference to the log.
 func (l *Log) inventory() []byte {
 	full := l.segments[:len(l.segments)-1]
 	data := appendCheckpointHeader(nil, len(full))
@@ -32,19 +32,19 @@ func (l *Log) inventory() []byte {
 	return data
 }
 
-// takeInventory lists the full segments, durably. The caller holds mu or has the only reference to the log.
+// takeInventory durably writes the list of full segments. The caller holds mu or has the only reference to the log.
 func (l *Log) takeInventory() error {
 	if len(l.segments) == 1 {
 		return l.dropInventory()
 	}
-	// On a full disk, an older list stays. It lacks the newest segments, and is otherwise right.
+	// If the disk is full, keep the previous list. It omits the newest segments, but is otherwise correct.
 	if err := vfs.ReplaceFile(&l.fs, l.dir, inventoryName, l.inventory()); !errors.Is(err, vfs.ErrNoSpace) {
 		return err
 	}
 	return nil
 }
 
-// dropInventory removes the list, durably.
+// dropInventory durably removes the inventory file.
 func (l *Log) dropInventory() error {
 	if err := l.fs.Remove(l.path(inventoryName)); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -54,15 +54,15 @@ func (l *Log) dropInventory() error {
 	return l.fs.SyncDir(l.dir)
 }
 
-// checkInventory returns the segments that are missing or too short. first is the base of the first one that exists.
-// found is false if there is no valid list.
+// checkInventory returns the segments that are missing or too short. first is the base offset of the first segment on
+// disk. found is false if there is no valid inventory file.
 func (l *Log) checkInventory(first int64) (lost []*DamageError, found bool, err error) {
 	start, hasStart, err := l.readOffset(logStartName)
 	if err != nil {
 		return nil, false, err
 	}
 	lost, found, err = l.checkListed(start)
-	// The start is stored before any segment below it is removed.
+	// The start offset is always saved before segments are removed, so a gap between it and the first segment is a loss.
 	alreadyReported := len(lost) != 0 && lost[0].Offset <= start
 	if hasStart && first > start && !alreadyReported {
 		lost = slices.Insert(lost, 0, &DamageError{File: l.dir, Offset: start, Err: errors.New("the first segment is missing")})
@@ -70,7 +70,8 @@ func (l *Log) checkInventory(first int64) (lost []*DamageError, found bool, err 
 	return lost, found, err
 }
 
-// checkListed is checkInventory for the listed segments from start on.
+// checkListed returns the segments that are listed in the inventory but are missing or too short on disk. It ignores
+// segments below start.
 func (l *Log) checkListed(start int64) (lost []*DamageError, found bool, err error) {
 	data, err := l.readIfExists(inventoryName)
 	if data == nil || err != nil {
@@ -106,7 +107,7 @@ func (l *Log) checkListed(start int64) (lost []*DamageError, found bool, err err
 	return lost, true, nil
 }
 
-// loadInventory compares the list with the segments. Call it after the recovery, with the start from the checkpoint.
+// loadInventory checks the segments against the inventory. Call it after recovery, with the checkpointed start offset.
 func (l *Log) loadInventory(start int64) error {
 	first := l.segments[0].base
 	lost, found, err := l.checkInventory(first)
@@ -125,15 +126,16 @@ func (l *Log) loadInventory(start int64) error {
 	return l.takeInventory()
 }
 
-// Unlisted reports whether the log was opened without its list of segments, and its offsets cannot show that none is
-// missing. Usually none is. The log can be used, but should be replaced by a copy of another replica if there is one.
+// Unlisted reports whether the log was opened without an inventory file, and a missing segment can't be ruled out
+// from its offsets. Usually nothing is missing. The log is usable, but should be recopied from another replica if
+// there is one.
 func (l *Log) Unlisted() bool { return l.unlisted.Load() }
 
 // LostSegment describes a full segment that was missing or too short when the log was opened, or returns nil. The
 // other segments can be used. Call [Log.Fence] if another replica can replace the log, and otherwise [Log.AcceptLoss].
 func (l *Log) LostSegment() *DamageError { return l.lost.Load() }
 
-// AcceptLoss makes the present segments the complete log.
+// AcceptLoss gives up on any missing segments, and records the remaining ones as the complete log.
 func (l *Log) AcceptLoss() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

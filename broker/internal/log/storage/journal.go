@@ -17,94 +17,94 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// journal makes the new records of many logs durable with one sync.
+// journal makes new records in many logs durable with a single sync.
 //
 // # The problem
 //
-// The broker acknowledges a record only when it is on disk, and a disk completes a few thousand syncs
-// per second. If a Produce request has one small batch for each of 100 partitions, a sync of each log
-// takes 25 ms. So the [Committer] copies the new batches of all logs into one write to the journal,
-// called a round, and syncs only that. The batches are in their segments too, where consumers read them,
-// but there they are only in the page cache. The journal is read only after a crash.
+// The broker acknowledges a record only once it is on disk, and a disk manages a few thousand syncs per second. If a
+// Produce request has one small batch for each of 100 partitions, syncing every log takes 25 ms. So the [Committer]
+// copies all of the new batches into one journal write, called a round, and syncs only the journal. The batches are
+// also written to their segments, where consumers read them, but those writes stay in the page cache for now. The
+// journal is read only after a crash.
 //
 // # Outline
 //
-// The journal has two files, which it uses in turn:
+// The journal alternates between two files:
 //
-//  1. write appends a round to the current file and syncs it. The records now count as durable.
-//  2. When that file is full, room switches to the other one, and settle syncs the logs with records in
-//     the full file, in the background. If the other file is still being settled, the logs are synced
-//     one by one for a while. The journal never makes an append wait.
-//  3. Before a settled file is overwritten, a round without entries declares its rounds obsolete.
-//  4. Before a log is truncated, emptied or created again, forget writes an entry that cancels its
-//     earlier ones.
-//  5. A clean shutdown syncs all logs and removes the journal. After a crash, [OpenDirectory] copies the
-//     records back to their logs before it opens them (journal_restore.go).
+//  1. The write method appends a round to the current file and syncs it. The records are now durable.
+//  2. When that file is full, the room method switches to the other one. The full file is then settled in the
+//     background: every log that has records in it is synced. If the other file is still being settled, logs bypass
+//     the journal for a while, so it never blocks an append.
+//  3. Before a settled file is overwritten, an empty round declares its contents obsolete.
+//  4. Before a log is truncated, emptied or recreated, the forget method writes an entry that cancels the log's
+//     earlier entries.
+//  5. A clean shutdown syncs all logs and removes the journal. After a crash, [OpenDirectory] copies the records back
+//     to their logs before opening them (journal_restore.go).
 //
 // # Invariants
 //
-//   - Each record below the SyncedOffset of its log is synced in its segment, or is in a round that is not
+//   - Every record below its log's SyncedOffset is either synced in its segment or stored in a round that isn't
 //     obsolete.
-//   - A round is written only after the one before it is durable. So a crash can tear only the last round.
-//     Any other invalid round was valid once, and its records may have been acknowledged.
-//   - Each round repeats the header of the one before. So if a round is destroyed, the next one still
-//     lists the logs that had records in it, and the other logs are not affected (journal_format.go).
-//   - An entry identifies its log by the topic id, and by a generation that changes when the log loses
-//     records. The name of the directory alone could mean a new topic with the name of a deleted one.
-//   - The restore never overwrites a valid batch with another one.
+//   - A round is written only after the previous round is durable, so a crash can tear only the last one. Any other
+//     invalid round was once valid, and its records may have been acknowledged.
+//   - Each round repeats the previous round's header. If a round is destroyed, the next one still shows which logs
+//     had records in it, so the other logs are unaffected (journal_format.go).
+//   - An entry identifies its log by topic ID, and by a generation that changes whenever the log is truncated. The
+//     directory name isn't enough, because a topic can be deleted and recreated under the same name.
+//   - Restoring the journal never overwrites a valid batch with a different one.
 //
 // # Rejected designs
 //
-// One sync of the whole file system (syncfs) writes each record only once, but takes 10 to 20 ms and also
-// waits for the files of other programs. It is used only where no client waits, or for many new logs.
+// Syncing the whole file system (syncfs) writes each record only once, but takes 10 to 20 ms and also waits for other
+// programs' files. We use it only when no client is waiting, or for many new logs at once.
 //
-// A shared log as the only copy, with an index for each partition, also writes each record once. But
-// retention, compaction and reads of one partition would have to deal with the records of all others, and
-// Kafka's tools could not read the files. BookKeeper has a journal for the same reason.
+// Keeping all records in one shared log, with an index per partition, also writes each record once. But retention,
+// compaction and reads for one partition would have to deal with every other partition's records, and Kafka's tools
+// couldn't read the files. BookKeeper has a journal for the same reason.
 //
-// A second sync after each round, of an entry that says that the round is complete, would prove that an invalid last
-// round was never acknowledged. It would double the latency of each write. Instead, the logs of such a round
-// are doubtful, and are compared with other replicas before they lead (doubt.go).
+// Syncing a separate commit entry after each round would prove that an invalid last round was never acknowledged, but
+// would double write latency. Instead, the logs in such a round are marked doubtful, and are compared with other
+// replicas before they can lead (doubt.go).
 type journal struct {
 	directory *Directory
 
-	generations atomic.Uint32 // the last one that a log got
+	generations atomic.Uint32 // the last generation assigned to any log
 
-	mu       sync.Mutex // held during a sync of the journal; take the locks of a log before
+	mu       sync.Mutex // held while the journal syncs; acquire after any log locks
 	settled  sync.Cond  // a file has been settled
 	files    [2]journalFile
 	current  int    // the file that gets the next round
 	id       uint64 // see header
-	sequence uint64 // of the last round; the first one has 1
+	sequence uint64 // sequence number of the last round, counting from 1
 	oldest   uint64 // the rounds before this one are obsolete
 	previous []byte // the header of the last round
 	buffer   []byte
-	retry    time.Time // of the next attempt to enlarge a file, after a failure
-	crowded  bool      // a file has been given up because of Env.JournalLogs
+	retry    time.Time // when to retry after failing to enlarge a file
+	crowded  bool      // the warning about reaching Env.JournalLogs has been logged
 }
 
 type journalFile struct {
 	file   vfs.File // nil before the first use
 	size   int64    // allocated bytes
-	length int64    // of the file; less than size if the file system cannot preallocate
+	length int64    // actual file length; less than size if the file system can't preallocate
 	used   int64
 	first  uint64 // sequence of its first round
-	// logs has the logs with records in the file, by directory. A start would copy them until the file is used
-	// again.
+	// logs holds the logs that have records in this file, keyed by directory. Until the file is reused, crash recovery
+	// would restore those records.
 	logs map[string]*Log
 	busy bool // its logs are being synced
 }
 
 const (
-	// journalGrowth is how much larger than Env.JournalBytes a file can become. Each new one is twice as large as
-	// the one before: a broker without much to do needs little space, and after a crash there is little to read.
+	// journalGrowth caps a journal file at this multiple of Env.JournalBytes. The size doubles with each switch between
+	// files, so a quiet broker uses little space and has little to read after a crash.
 	journalGrowth = 16
-	// journaledBytes limits the records of an entry. Writing more twice would take longer than a sync of their log,
-	// see Env.BulkBytes.
+	// journaledBytes is the maximum size of an entry's records. Beyond that, writing them twice is slower than syncing
+	// their log (see Env.BulkBytes).
 	journaledBytes = 64 << 10
-	// roundBytes limits the records of a round, so that a file has space for some rounds.
+	// roundBytes limits the size of a round's records, so that a file can hold several rounds.
 	roundBytes = 512 << 10
-	// roundEntryBytes limits the entries of a round, so that its header is below maxHeader.
+	// roundEntryBytes limits the encoded size of a round's entries, so that its header fits in maxHeader.
 	roundEntryBytes = maxHeader - headerFixed - headerSum
 
 	journalRetry = time.Minute
@@ -112,7 +112,7 @@ const (
 
 var journalNames = [2]string{"journal.0", "journal.1"}
 
-// journalDoneName is the name of a file of the journal during its removal, see removeJournal.
+// journalDoneName is the temporary name of a journal file while the journal is being removed (see removeJournal).
 const journalDoneName = "journal.done"
 
 func (j *journal) init(d *Directory) {
@@ -122,26 +122,26 @@ func (j *journal) init(d *Directory) {
 	j.settled.L = &j.mu
 }
 
-// entry describes the new records of a log in a round.
+// entry describes one log's new records in a journal round.
 type entry struct {
 	log        *Log
 	segment    *segment
-	file       vfs.File // the acquired file of segment
-	generation uint32   // of the log
+	file       vfs.File // the segment's file, already acquired
+	generation uint32   // the log's generation when the round began
 	position   int64
 	size       int64
 	end        int64
 	failed     error
 }
 
-// errNoJournal says that the logs must be synced by themselves. The reason is no failure.
+// errNoJournal tells the caller to bypass the journal and sync the logs directly. It isn't a failure.
 var errNoJournal = errors.New("storage: no journal")
 
-// write makes the records of entries durable. It sets failed where records could not be read. It leaves
-// out logs that were truncated in the meantime: what is left of them is durable.
+// write makes the entries' records durable. If an entry's records can't be read, it sets that entry's failed field.
+// It skips logs that have been truncated in the meantime, since truncation already synced them.
 func (j *journal) write(entries []entry) error {
 	if len(entries) == 1 && entries[0].size < blockSize {
-		// The log itself needs less time: its last block gets more records, and the journal would begin a new one.
+		// Syncing the log directly is faster: it only updates its last block, whereas the journal would start a new one.
 		return errNoJournal
 	}
 	j.mu.Lock()
@@ -180,23 +180,23 @@ func (j *journal) write(entries []entry) error {
 	return nil
 }
 
-// startOfBatches returns the position of the batches in the next round, if its entries need so many bytes.
+// startOfBatches returns where the batches will begin within the next round, given the encoded size of its entries.
 func (j *journal) startOfBatches(entries int) int {
 	return headerFixed + entries + headerSum + len(j.previous)
 }
 
-// begin starts a round of the current file in buffer, with room for so many bytes of entries and batches. It
-// returns the header, to which the caller appends the entries, and the position of the first batch.
+// begin starts building a round in j.buffer, given the sizes of its entries and batches in bytes. It returns the
+// header, to which the caller appends the entries, and the position of the first batch.
 func (j *journal) begin(entries, batches int) (head []byte, start int) {
 	f := &j.files[j.current]
 	start = j.startOfBatches(entries)
 	j.buffer = slices.Grow(j.buffer[:0], start+batches)[:start+batches]
-	clear(j.buffer[:start]) // entries may be left out
+	clear(j.buffer[:start]) // skipped entries leave a gap, which must not hold stale bytes
 	h := header{id: j.id, sequence: j.sequence + 1, oldest: j.oldest, file: j.current, length: f.length, position: f.used, start: int64(start)}
 	return h.appendTo(j.buffer[:0]), start
 }
 
-// end completes the header, which begin returned, and writes and syncs a round of size bytes.
+// end seals a round's header, then writes the first size bytes of j.buffer to the journal and syncs it.
 func (j *journal) end(head []byte, size int) error {
 	f := &j.files[j.current]
 	head = sealHeader(head)
@@ -213,8 +213,8 @@ func (j *journal) end(head []byte, size int) error {
 	return nil
 }
 
-// room returns the file for a round. It returns errNoJournal if both files are in use, or if the disk is
-// full.
+// room returns a file with room for a round of the given size. It returns errNoJournal if neither file is available
+// or the disk is full.
 func (j *journal) room(size int64) (*journalFile, error) {
 	f := &j.files[j.current]
 	env := &j.directory.env
@@ -225,7 +225,7 @@ func (j *journal) room(size int64) (*journalFile, error) {
 		if !j.crowded {
 			j.crowded = true
 			env.Logger.Warn().Int("partitions", env.JournalLogs).
-				Msg("more partitions are being written than can stay open, so the disk has much more to write. Raise the limit of open files (ulimit -n)")
+				Msg("too many partitions are being written to keep all their files open, which causes many extra disk writes. Raise the limit of open files (ulimit -n)")
 		}
 	}
 	next := j.current
@@ -233,7 +233,7 @@ func (j *journal) room(size int64) (*journalFile, error) {
 	if f.file != nil {
 		next = 1 - next
 	}
-	// If a log could not be synced, the directory is fenced, and the next start needs both files.
+	// Don't reuse a file if the directory is fenced. A log may have failed to sync, so recovery will need both files.
 	if j.files[next].busy || j.directory.Damaged() != nil || !j.prepare(next, max(min(2*f.size, journalGrowth*first), first, roundUp(size))) {
 		return nil, errNoJournal
 	}
@@ -249,7 +249,8 @@ func (j *journal) room(size int64) (*journalFile, error) {
 	return &j.files[next], nil
 }
 
-// prepare makes a file ready for new rounds, if possible with size bytes. It reports false if there is none.
+// prepare readies file n for new rounds, growing it to size bytes if possible. It returns false if the file can't be
+// used.
 func (j *journal) prepare(n int, size int64) bool {
 	d := j.directory
 	f := &j.files[n]
@@ -265,8 +266,8 @@ func (j *journal) prepare(n int, size int64) bool {
 		return false
 	}
 	if f.used > 0 {
-		// Without this round, a start would take the overwritten rounds for damage. It goes to the current
-		// file, which may grow for it.
+		// Declare the file's old rounds obsolete, or recovery would see the overwritten rounds as damage. The declaration is
+		// written to the current file, even if that has to grow.
 		j.oldest = j.files[j.current].first
 		if err := j.end(j.begin(0, 0)); errors.Is(err, vfs.ErrNoSpace) {
 			return false
@@ -281,7 +282,7 @@ func (j *journal) prepare(n int, size int64) bool {
 	return true
 }
 
-// enlarge preallocates a file, which it creates if it is missing.
+// enlarge preallocates a journal file, creating it if necessary.
 func (j *journal) enlarge(f *journalFile, name string, size int64) error {
 	env := &j.directory.env
 	free, _, err := env.FS.Space(j.directory.root)
@@ -309,7 +310,7 @@ func (j *journal) enlarge(f *journalFile, name string, size int64) error {
 	return nil
 }
 
-// settle syncs the logs with records in a full file, so that it can be used again.
+// settle syncs every log that has records in a full journal file, so that the file can be reused.
 func (j *journal) settle(f *journalFile, logs []*Log) {
 	if !mutant.Is(mutant.JournalReusedEarly) {
 		j.directory.syncLogs(logs, func(l *Log, err error) {
@@ -324,22 +325,22 @@ func (j *journal) settle(f *journalFile, logs []*Log) {
 	j.settled.Broadcast()
 }
 
-// leave keeps a log out of a round that is about to be written. The caller holds mu of the log.
+// leave excludes a log from any round that is about to be written. The caller holds the log's mu.
 func (j *journal) leave(l *Log) {
 	j.mu.Lock()
 	l.generation = j.generations.Add(1)
 	j.mu.Unlock()
 }
 
-// forget makes sure that a later start does not copy the earlier records of a log from the journal, because they
-// are about to be removed or replaced.
+// forget cancels a log's journal entries, so that crash recovery won't restore them. Call it before removing or
+// replacing the log's records.
 func (j *journal) forget(dir string) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.files[0].logs[dir] == nil && j.files[1].logs[dir] == nil {
 		return nil
 	}
-	// The current file may grow for this round, because the other one may be busy.
+	// Write to the current file even if it is full, because the other file may be busy.
 	forget := journaled{log: path.Base(dir), position: forgotten}
 	b, size := j.begin(entrySize(forget.log), 0)
 	if err := j.end(forget.appendTo(b), size); err != nil {
@@ -350,7 +351,7 @@ func (j *journal) forget(dir string) error {
 	return nil
 }
 
-// close closes the files when they are not needed to sync logs any more.
+// close waits for background syncs to finish, and then closes the journal files.
 func (j *journal) close() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -363,9 +364,10 @@ func (j *journal) close() {
 	}
 }
 
-// removeJournal removes the files of the journal when the logs have all their records. If a crash left only one
-// of them, the next start would report the other as lost. So it first gives one the name journalDoneName,
-// which makes both obsolete, and removes that one last.
+// removeJournal deletes the journal. All of its records must already be durable in their logs.
+//
+// If a crash left just one of the two files behind, recovery would report the other as lost. So removeJournal first
+// renames one file to journalDoneName, which marks both as obsolete, and removes that file last.
 func (d *Directory) removeJournal() error {
 	disk := d.env.FS
 	done := path.Join(d.root, journalDoneName)

@@ -38,35 +38,35 @@ import (
 //	the header of the round before, again
 //	the batches of all entries
 type header struct {
-	// id is the same in all rounds. It is the time at which the directory was opened, in nanoseconds. A client
-	// cannot guess it, so records that look like a header are not taken for one.
+	// id is the time at which the directory was opened, in nanoseconds, and is the same in all rounds. Clients can't
+	// guess it, so they can't produce a record that passes for a header.
 	id       uint64
-	sequence uint64 // one more than that of the round before
+	sequence uint64 // increases by one with each round
 	oldest   uint64 // the rounds before this one are obsolete
 	file     int    // index in journalNames
-	length   int64  // of that file, at least
-	position int64  // of the round in that file
-	start    int64  // of the batches in the round
+	length   int64  // a lower bound on that file's length
+	position int64  // where the round starts in that file
+	start    int64  // where the batches start within the round
 	entries  []journaled
 }
 
-// journaled is an entry of a round: new batches of one log.
+// journaled is a journal entry as stored on disk. It describes one log's new batches.
 type journaled struct {
 	log        string // the name of its directory
 	topic      [16]byte
 	generation uint32 // of the log
 	base       int64  // of the segment
-	position   int64  // of the batches in the segment, or forgotten
+	position   int64  // where the batches start in the segment, or the forgotten constant
 	end        int64  // offset after the last record
 	size       int64  // bytes of the batches
 	sum        uint32
 
 	// These are set when the journal is read.
 	sequence uint64 // of the round
-	batches  []byte // as they were found
+	batches  []byte // as read from disk, possibly damaged
 }
 
-// forgotten is the position in an entry that cancels the earlier entries of its log.
+// forgotten is a special position. An entry that has it cancels all earlier entries for the same log.
 const forgotten = -1
 
 const (
@@ -74,7 +74,7 @@ const (
 	headerFixed = 52 // bytes before the entries
 	headerSum   = 4
 	entryFixed  = 54 // bytes before the name
-	// maxHeader has room for 800 entries with the longest names, and for about 3,000 with usual ones.
+	// maxHeader is enough for 800 entries with maximum-length names, or about 3,000 with typical names.
 	maxHeader = 256 << 10
 )
 
@@ -113,7 +113,7 @@ func sealHeader(b []byte) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// decodeHeader decodes the header at the start of data, and returns its size. That is 0 if there is no valid one.
+// decodeHeader decodes the header at the start of data. It returns a size of 0 if the header is invalid.
 func decodeHeader(data []byte) (h header, size int) {
 	if len(data) < headerFixed || !bytes.HasPrefix(data, journalMagic) {
 		return h, 0
@@ -143,30 +143,30 @@ func decodeHeader(data []byte) (h header, size int) {
 	return h, size
 }
 
-// matches reports whether batches are the bytes that the entry was written with.
+// matches reports whether batches has the size and checksum recorded in the entry.
 func (e *journaled) matches(batches []byte) bool {
 	return int64(len(batches)) == e.size && crc32.Checksum(batches, castagnoli) == e.sum
 }
 
-// journalFiles has the content of the files after a crash. That of a missing file is nil.
+// journalFiles holds the contents of both journal files after a crash. A missing file is nil.
 type journalFiles [2][]byte
 
-// from returns the bytes of a file from a position on.
+// from returns a file's contents, starting at position.
 func (f journalFiles) from(file int, position int64) []byte {
 	return f[file][min(position, int64(len(f[file]))):]
 }
 
-// journalContent is what is left of the rounds that are not obsolete.
+// journalContent is everything that could be recovered from the journal, excluding obsolete rounds.
 type journalContent struct {
 	entries []journaled // in the order of their rounds
-	// last is the sequence of the last round that was begun. It is the only one that a crash can have torn.
+	// last is the sequence number of the last round that was started. A crash can't have torn any other round.
 	last uint64
-	// lastUnknown reports that the header of that round is invalid, so any log may have had records in it.
+	// lastUnknown is true if the last round's header is invalid, in which case any log may have had records in it.
 	lastUnknown bool
-	// unknown is the sequence of the newest other round with no valid header, 0 if there is none, or
-	// math.MaxUint64 if rounds are lost at the end.
+	// unknown is the sequence number of the newest round, other than the last, whose header is lost. It is 0 if there is
+	// none, and math.MaxUint64 if rounds are missing from the end of the journal.
 	unknown uint64
-	// damaged reports that some part is invalid, even if that has cost no records.
+	// damaged is true if any part of the journal is invalid, even if no records were lost.
 	damaged bool
 }
 
@@ -187,7 +187,7 @@ func decodeJournal(files journalFiles) (c journalContent) {
 		}
 		next, end = h.sequence+1, h.position+h.start
 		if _, size := decodeHeader(files.from(h.file, h.position)); size == 0 {
-			c.damaged = true // h is the copy in the next round
+			c.damaged = true // the original header is invalid, so h came from the next round's copy
 			if mutant.Is(mutant.JournalEndsAtDamage) {
 				return journalContent{entries: c.entries}
 			}
@@ -199,11 +199,13 @@ func decodeJournal(files journalFiles) (c journalContent) {
 			c.damaged = c.damaged || !e.matches(e.batches)
 			c.entries = append(c.entries, e)
 		}
-		// The length in the newest header proves nothing, because it becomes durable with that round.
+		// Check whether the file has been cut short. Ignore the newest header: the file length that it records only becomes
+		// durable when its round does.
 		cut = cut || (h != newest && h.file == newest.file && int64(len(files[h.file])) < h.length)
 	}
 	c.last = newest.sequence
-	// The first file is created first, and rounds become obsolete only when there are two files.
+	// Check whether a file has been lost. File 0 is always created first, and file 1 must exist once any round is
+	// obsolete.
 	removed := files[0] == nil || (files[1] == nil && newest.oldest > 1)
 	switch later := laterRounds(files, rounds, roundUp(end)); {
 	case later > 1 || cut || removed:
@@ -221,8 +223,8 @@ func decodeJournal(files journalFiles) (c journalContent) {
 func findRounds(files journalFiles) []header {
 	found := map[uint64]header{}
 	var id, newest uint64
-	// The first header determines the id. The first blocks of both files are read first, because they never
-	// have the records of a client at their start.
+	// The first valid header determines the journal's ID. Start with the first block of each file, because client data
+	// can never appear there.
 	for at := int64(0); at < int64(max(len(files[0]), len(files[1]))); at += blockSize {
 		for file := range files {
 			data := files.from(file, at)
@@ -232,8 +234,8 @@ func findRounds(files journalFiles) []header {
 				continue
 			}
 			id, newest = h.id, max(newest, h.sequence)
-			// A write that failed on a full disk can leave a header, whose sequence the first round of the other
-			// file then has too. That one is found first.
+			// A write that failed on a full disk can leave behind a header with the same sequence number as the other file's
+			// first round. Keep the real one, which is found first.
 			if _, have := found[h.sequence]; !have {
 				found[h.sequence] = h
 			}
@@ -247,8 +249,8 @@ func findRounds(files journalFiles) []header {
 	return slices.SortedFunc(maps.Values(found), func(a, b header) int { return cmp.Compare(a.sequence, b.sequence) })
 }
 
-// laterRounds counts the invalid headers that belong to rounds after the known ones, which end at the
-// position end. Where a new round would begin, any recognizable part of its header counts.
+// laterRounds counts the damaged headers that belong to rounds newer than the known ones. end is the position after
+// the last known round. At the positions where the next round could start, even a fragment of a header counts.
 func laterRounds(files journalFiles, known []header, end int64) (count int) {
 	type filePosition struct {
 		file     int
@@ -259,7 +261,7 @@ func laterRounds(files journalFiles, known []header, end int64) (count int) {
 		taken[filePosition{known[i].file, known[i].position}] = true
 	}
 	newest := &known[len(known)-1]
-	name := newest.appendTo(nil)[:headerName] // the next round repeats it
+	name := newest.appendTo(nil)[:headerName] // the next round contains a copy of these bytes
 	for file, data := range files {
 		for at := int64(0); at+headerName <= int64(len(data)); at += blockSize {
 			if _, size := decodeHeader(data[at:]); size > 0 || taken[filePosition{file, at}] {
@@ -279,8 +281,8 @@ func laterRounds(files journalFiles, known []header, end int64) (count int) {
 	return count
 }
 
-// withoutRounds describes a journal without a valid header. New files have only zeros, so all other bytes
-// come from rounds. If they cannot all come from the first one, more than a torn round is lost.
+// withoutRounds assesses a journal that has no valid header at all. New files contain only zeros, so any other bytes
+// were written by rounds. If the first round alone can't account for them, the loss is more than a torn write.
 func withoutRounds(files journalFiles) journalContent {
 	first, second := bytes.TrimRight(files[0], "\x00"), bytes.TrimRight(files[1], "\x00")
 	more := (len(first) > 0 && len(second) > 0) || (files[0] == nil && files[1] != nil)

@@ -13,22 +13,22 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// maxJournalBytes limits the memory that a damaged file costs.
+// maxJournalBytes limits how much memory is spent on reading a journal file, in case its size is corrupt.
 const maxJournalBytes = 64 << 20
 
-// restore copies the records of the journal to their logs, and removes the journal. If a part of the journal is
-// invalid, it keeps a copy of the files, and marks the logs that may lack records (doubt.go):
+// restore copies the journal's records back to their logs, and removes the journal. If part of the journal is
+// invalid, it saves a copy of the files and marks the logs that may be missing records (doubt.go):
 //
-//	what is invalid                           which logs                          they are
-//	a header, and the next round has it       none
-//	batches, and the segment has them         none
-//	batches of the last round                 the log of the entry                doubtful
-//	the header of the last round              all                                 doubtful
-//	batches of an earlier round               the log of the entry                incomplete
-//	an earlier header and its copy, a file    all without an entry after that     incomplete
+//	what is invalid                              affected logs                marked as
+//	a header, but the next round has a copy      none
+//	batches, but the segment has them intact     none
+//	batches in the last round                    the entry's log              doubtful
+//	the last round's header                      all                          doubtful
+//	batches in an earlier round                  the entry's log              incomplete
+//	an earlier header and its copy, or a file    all with no later entry      incomplete
 //
-// An entry after lost rounds proves how long its log was. If the segment lacks records before that entry,
-// the recovery of the log finds the hole.
+// A log that has an entry after the lost rounds needs no mark, because that entry shows how long the log was. If any
+// earlier records are missing, the log's own recovery will find the hole.
 func (d *Directory) restore() error {
 	if _, err := d.env.FS.Stat(path.Join(d.root, journalDoneName)); err == nil {
 		return d.removeJournal()
@@ -53,12 +53,12 @@ func (d *Directory) restore() error {
 	return d.removeJournal()
 }
 
-// restoring is the state of restore.
+// restoring holds the state of a journal restore.
 type restoring struct {
 	journalContent
 	directory            *Directory
 	disk                 vfs.FS
-	together             bool   // one sync of the file system follows at the end
+	together             bool   // sync the file system once at the end, instead of each file
 	kept                 string // directory with the copy of a damaged journal
 	doubtful, incomplete int    // numbers of logs
 }
@@ -70,7 +70,7 @@ func (r *restoring) run(files journalFiles) error {
 	}
 	byLog := map[string][]journaled{}
 	for _, e := range r.entries {
-		// The generation also changes if the entry that cancels the earlier ones is lost.
+		// A new generation also cancels earlier entries, in case the explicit cancellation was lost.
 		before := byLog[e.log]
 		replaced := len(before) > 0 && (e.position == forgotten || e.generation != before[0].generation)
 		if replaced && !(r.damaged && mutant.Is(mutant.JournalTrustsNames)) {
@@ -92,7 +92,7 @@ func (r *restoring) run(files journalFiles) error {
 			return fmt.Errorf("copy records from the journal to %s: %w", path.Join(r.directory.root, name), err)
 		}
 	}
-	// The copy can help only with incomplete logs. Without any, a full disk must not prevent the start.
+	// The copy is only useful for repairing incomplete logs. If there are none, don't let a full disk prevent startup.
 	if unkept != nil && (r.incomplete > 0 || !errors.Is(unkept, vfs.ErrNoSpace)) {
 		return fmt.Errorf("keep a copy of the damaged journal: %w", unkept)
 	}
@@ -103,8 +103,8 @@ func (r *restoring) run(files journalFiles) error {
 	return nil
 }
 
-// keep copies the files to the directory for damaged files. The name depends only on their content, so a start
-// that fails again and again does not fill the disk.
+// keep saves a copy of the journal under the "damaged" directory. The copy is named after its checksum, so a crash
+// loop won't fill the disk.
 func (r *restoring) keep(files journalFiles) error {
 	sum := crc32.Update(crc32.Checksum(files[0], castagnoli), castagnoli, files[1])
 	dir := path.Join(r.directory.root, damagedName, fmt.Sprintf("journal-%08x", sum))
@@ -136,7 +136,7 @@ func (r *restoring) report() {
 	}
 }
 
-// restoreLog copies the entries of a log to its last segment. Full segments were synced.
+// restoreLog copies a log's journal entries to its last segment. Earlier segments are already durable.
 func (r *restoring) restoreLog(name string, entries []journaled) error {
 	dir := path.Join(r.directory.root, name)
 	files, err := r.disk.List(dir)
@@ -150,7 +150,8 @@ func (r *restoring) restoreLog(name string, entries []journaled) error {
 		}
 	}
 	s.file = handle{dir: dir, base: s.base, suffix: logSuffix}
-	// A log whose id cannot be read is fenced when it is opened. It gets the records for its repair.
+	// If the topic ID is unreadable, the log will be fenced when it is opened. Restore its records anyway, so that it can
+	// be repaired.
 	topic, err := r.directory.readTopicID(name)
 	if err != nil && !errors.Is(err, errTopicID) {
 		return err
@@ -184,14 +185,14 @@ func (r *restoring) restoreLog(name string, entries []journaled) error {
 	return nil
 }
 
-// findings say what the restore of a log could not prove.
+// findings describes the possible data loss detected while restoring a log.
 type findings struct {
 	doubtful bool
 	lost     string // why the log is incomplete, or empty
 }
 
-// restoreSegment writes entries to a segment. It also moves the sync point to their end, so that the log counts
-// as damaged if records before them are missing.
+// restoreSegment writes journal entries to a segment. It also advances the sync point past them, so that any hole
+// before them is treated as damage.
 func (r *restoring) restoreSegment(s *segment, entries []journaled, found *findings) error {
 	f, err := r.disk.OpenReadWrite(s.file.name())
 	if err != nil {
@@ -241,11 +242,11 @@ func (r *restoring) restoreSegment(s *segment, entries []journaled, found *findi
 	return f.Sync()
 }
 
-// restoreTarget is a segment that gets the batches of entries.
+// restoreTarget is the segment file that journal entries are restored to.
 type restoreTarget struct {
 	file  vfs.File
 	size  int64 // before the restore
-	valid int64 // size of the valid batches at the start of the file; -1 until that is needed
+	valid int64 // length of the file's valid prefix, or -1 if not yet computed
 }
 
 type entryOutcome int8
@@ -265,8 +266,8 @@ func (t *restoreTarget) restore(e *journaled, last bool) (entryOutcome, error) {
 	}
 	switch {
 	case e.matches(have):
-		// After a failed sync, the kernel may have the bytes only in its cache, and not write them by itself. A
-		// full disk prevents the start only if the log has lost records.
+		// The segment already has these bytes, but rewrite them anyway: after a failed sync, the kernel may cache them
+		// without ever flushing them. No records are missing, so a full disk isn't fatal here.
 		if _, err := t.file.WriteAt(have, e.position); !errors.Is(err, vfs.ErrNoSpace) {
 			return entryRestored, err
 		}
@@ -280,8 +281,8 @@ func (t *restoreTarget) restore(e *journaled, last bool) (entryOutcome, error) {
 	case last:
 		return entryTorn, nil
 	}
-	// Usually only one of the batches is damaged. The others go to the segment for `leat log repair`, after the
-	// last valid batch that it has.
+	// Usually only one of the batches is damaged. Write everything after the segment's last valid batch, so that `leat
+	// log repair` can salvage the others.
 	from := 0
 	for found := record.Find(have); found.Batch != nil; found = record.Find(found.Rest) {
 		from = len(have) - len(found.Rest)
@@ -293,8 +294,8 @@ func (t *restoreTarget) restore(e *journaled, last bool) (entryOutcome, error) {
 	return entryDamaged, err
 }
 
-// conflicts reports whether the valid batches of an entry would replace other valid batches. have is what the
-// segment has in their place.
+// conflicts reports whether restoring an entry would overwrite different, valid batches. The have argument holds the
+// segment's current bytes at that position.
 func (t *restoreTarget) conflicts(e *journaled, have []byte) (bool, error) {
 	if mutant.Is(mutant.JournalTrustsNames) {
 		return false, nil
@@ -304,7 +305,7 @@ func (t *restoreTarget) conflicts(e *journaled, have []byte) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		// With the same checksum it is the same batch. Then the journal corrects any damage in the segment.
+		// A matching CRC field means that it's the same batch, so overwriting it can only repair damage.
 		if there := record.Batch(have[at : at+len(b)]); there.CRC() != b.CRC() {
 			if conflict, err := t.overlaps(e.position+int64(at), there, b); conflict || err != nil {
 				return conflict, err
@@ -315,9 +316,9 @@ func (t *restoreTarget) conflicts(e *journaled, have []byte) (bool, error) {
 	return false, nil
 }
 
-// overlaps reports whether a write of next would change the valid batches at the start of the segment, which has
-// the bytes have at that position. Where a crash has lost a write, the segment usually has zeros. It is read
-// from its start only if other bytes would change.
+// overlaps reports whether writing next at position would alter the segment's valid prefix. The have argument holds
+// the bytes that are there now. A write lost in a crash usually leaves zeros, so the segment is scanned only if
+// nonzero bytes would change.
 func (t *restoreTarget) overlaps(position int64, have, next []byte) (bool, error) {
 	if slices.EqualFunc(have[:len(next)], next, func(old, new byte) bool { return old == 0 || old == new }) {
 		return false, nil

@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// load finds the segments of the log, or creates the first one, and runs the recovery.
+// load finds the log's segments, or creates the first one, and runs recovery.
 func (l *Log) load() error {
 	names, err := l.fs.List(l.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -45,7 +45,7 @@ func (l *Log) load() error {
 	if err := l.loadEpochs(); err != nil {
 		return err
 	}
-	// These segments were about to be removed.
+	// Finish removing any segments that lie entirely below the start offset.
 	for len(bases) > 1 && bases[1] <= start {
 		if err := l.removeSegmentFiles(bases[0]); err != nil {
 			return err
@@ -85,10 +85,10 @@ func (l *Log) load() error {
 	return l.loadInventory(start)
 }
 
-// finishLoad compares what was loaded with the range of the log.
+// finishLoad reconciles the start offset, epochs and snapshots with the recovered log's offset range.
 func (l *Log) finishLoad(snapshots []int64) error {
 	if l.start.Load() > l.end.Load() && l.Damaged() == nil {
-		// All remaining records are below the start, so they were to be deleted.
+		// All remaining records are below the start offset, so they were due for deletion.
 		l.logger().Warn().Int64("start", l.start.Load()).Int64("end", l.end.Load()).Msg("the log ends before its start: all remaining records were to be deleted. Starting with an empty log")
 		if err := l.prepareReset(); err != nil {
 			return err
@@ -102,7 +102,7 @@ func (l *Log) finishLoad(snapshots []int64) error {
 	return l.pruneSnapshots(snapshots)
 }
 
-// loadEmpty begins a log without segments.
+// loadEmpty initializes a log that has no segments.
 func (l *Log) loadEmpty(start int64, snapshots []int64) error {
 	if err := l.fs.MkdirAll(l.dir); err != nil {
 		return err
@@ -115,7 +115,7 @@ func (l *Log) loadEmpty(start int64, snapshots []int64) error {
 	}
 	l.snapshotAt = -1
 	l.epochs.truncateEnd(0)
-	// The recovery point is older than the removal of the segments.
+	// The recovery point may be left over from segments that no longer exist.
 	if l.recoveryPoint > start {
 		if err := l.setRecoveryPoint(start, true); err != nil {
 			return err
@@ -133,8 +133,7 @@ func (l *Log) loadEmpty(start int64, snapshots []int64) error {
 	return nil
 }
 
-// settleNames makes the names of a new log durable. The caller holds mu or has the only reference
-// to the log.
+// settleNames makes a new log's directory entries durable. The caller holds mu or has the only reference to the log.
 func (l *Log) settleNames() error {
 	if !l.unnamed {
 		return nil
@@ -146,7 +145,7 @@ func (l *Log) settleNames() error {
 	return nil
 }
 
-// syncNames syncs the names on the path to the log's files, and the file with the topic id.
+// syncNames syncs the topic ID file and the directories that lead to the log's files.
 func (l *Log) syncNames() error {
 	f, err := l.fs.OpenReadWrite(l.path(partitionMetadata))
 	if err == nil {
@@ -221,8 +220,8 @@ func (l *Log) loadEpochs() error {
 	return nil
 }
 
-// remakeEpochs reads the history of leader epochs from the batches below an offset, if its checkpoint is lost.
-// Without it, a follower would not notice that its log differs from the leader's.
+// remakeEpochs rebuilds the leader epoch history from the batches if its checkpoint has been lost. Without the
+// history, a follower couldn't detect that its log has diverged from the leader's.
 func (l *Log) remakeEpochs(below int64) error {
 	if len(l.epochs.entries) > 0 || below == l.segments[0].base {
 		return nil
@@ -244,7 +243,7 @@ func (l *Log) remakeEpochs(below int64) error {
 	return nil
 }
 
-// loadSealed loads a segment with a successor, which is durable as a whole.
+// loadSealed loads a full segment. It needs no recovery, because it was synced before the next segment was created.
 func (l *Log) loadSealed(s *segment, nextBase int64) error {
 	info, err := l.fs.Stat(s.file.name())
 	if err != nil {
@@ -257,8 +256,8 @@ func (l *Log) loadSealed(s *segment, nextBase int64) error {
 	return nil
 }
 
-// verifySealed trims the segment before the last one. A crash between the creation of the last
-// segment and the trim leaves a tail of zeros.
+// verifySealed trims the second-to-last segment. A crash in the middle of a roll can leave its preallocated tail in
+// place.
 func (l *Log) verifySealed(s *segment) error {
 	f, err := s.file.acquire()
 	if err != nil {
@@ -305,12 +304,12 @@ func (l *Log) verifySealed(s *segment) error {
 	if err := s.trim(f, false); err != nil {
 		return err
 	}
-	// Sync even if there was nothing to trim: a sync of an earlier process may have failed.
+	// Sync even if there was nothing to trim, because the previous process's sync may have failed.
 	return f.Sync()
 }
 
-// restoreProducers restores the state of the producers at offset, from the newest valid snapshot
-// and the batches after it.
+// restoreProducers rebuilds the producer state as of offset, from the newest valid snapshot and the batches that
+// follow it.
 func (l *Log) restoreProducers(s *segment, offset int64) error {
 	known, now := l.producers.byID, l.env.Now().UnixMilli()
 	l.producers.clear()
@@ -328,7 +327,7 @@ func (l *Log) restoreProducers(s *segment, offset int64) error {
 			list, err = decodeSnapshot(data)
 		}
 		if err != nil {
-			l.logger().Warn().Err(err).Int64("offset", at).Msg("ignoring a damaged producer snapshot: restoring the producers from the one before and the batches after it")
+			l.logger().Warn().Err(err).Int64("offset", at).Msg("ignoring a damaged producer snapshot: rebuilding the producer state from an older snapshot and the log")
 			continue
 		}
 		for _, p := range list {
@@ -346,7 +345,7 @@ func (l *Log) restoreProducers(s *segment, offset int64) error {
 		}
 	}
 	for id, p := range l.producers.byID {
-		if before, ok := known[id]; ok { // a truncation is no write
+		if before, ok := known[id]; ok { // a truncation must not reset a producer's idle time
 			p.seen = min(p.seen, before.seen)
 		}
 		if p.seen <= 0 || p.seen > now {
@@ -375,8 +374,8 @@ func (l *Log) snapshotsUpTo(offset int64) []int64 {
 
 var errDone = errors.New("storage: done")
 
-// replayProducers replays the batches of a segment within [from, to). All of them were durable, so
-// an invalid one is damage, and the state of the producers is then unknown.
+// replayProducers applies a segment's batches in [from, to) to the producer state. These batches were durable, so an
+// invalid one means that the log is damaged.
 func (l *Log) replayProducers(s *segment, from, to int64) error {
 	if from >= to {
 		return nil
@@ -405,8 +404,8 @@ func (l *Log) replayProducers(s *segment, from, to int64) error {
 	return err
 }
 
-// pruneSnapshots removes producer snapshots beyond the end of the log, and those that are neither
-// the newest nor at the start of a segment, where a truncation would use them.
+// pruneSnapshots removes unneeded producer snapshots, including any beyond the end of the log. It keeps the newest
+// remaining snapshot, and those on segment boundaries, which a truncation may need.
 func (l *Log) pruneSnapshots(snapshots []int64) error {
 	end := l.end.Load()
 	newest := int64(-1)

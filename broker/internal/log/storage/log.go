@@ -28,24 +28,24 @@ type Env struct {
 	KeepFree int64
 	// Files limits the number of open files. Default: a new cache.
 	Files *FileCache
-	// JournalBytes is the size of the first file of the journal. Default: 1 MiB.
+	// JournalBytes is the initial size of a journal file. Default: 1 MiB.
 	JournalBytes int64
-	// JournalLogs is the number of logs from which a file of the journal counts as full. Their active segments stay
-	// open until they are synced, so the two files can need twice as many descriptors. If more logs are written
-	// all the time, they are also synced all the time, and the journal saves little. Default: [DefaultJournalLogs].
+	// JournalLogs is the number of distinct logs at which a journal file counts as full. Each log's active segment stays
+	// open until it is synced, so the two files can tie up twice this many descriptors. If more logs than this are
+	// written continuously, the journal saves few syncs. Default: [DefaultJournalLogs].
 	JournalLogs int
-	// BulkBytes is the size of new records above which a round of group commit syncs their log instead of copying
-	// them to the journal. Default: 64 KiB, which is also the maximum.
+	// BulkBytes is the amount of new data above which group commit syncs a log directly instead of journaling it. The
+	// default, 64 KiB, is also the maximum.
 	BulkBytes int64
-	// Synced, if set, gets the duration of each round of group commit and the number of logs that
-	// it synced. One goroutine calls it. It must not block.
+	// Synced, if set, is called after each group commit with its duration and the number of logs synced. It is called
+	// from a single goroutine and must not block.
 	Synced func(took time.Duration, logs int)
-	// Go starts a goroutine, and Sleep returns after d or when stop is closed. They run syncs and the
-	// removal of deleted logs, and slow down compaction. Default: those of the Go runtime.
+	// Go starts a goroutine, and Sleep waits until d has elapsed or stop is closed. They are used for background syncs,
+	// log removal and compaction throttling. They default to real goroutines and timers.
 	Go    func(f func())
 	Sleep func(d time.Duration, stop <-chan struct{})
 
-	directory *Directory // nil for a log without a directory
+	directory *Directory // nil for a standalone log
 }
 
 // Log is one partition on disk. Only one goroutine at a time may append. All methods are safe for
@@ -59,7 +59,7 @@ type Log struct {
 	dir       string
 	topic     string
 	partition int32
-	topicID   [16]byte // zero for a log without a directory
+	topicID   [16]byte // zero for a standalone log
 
 	start    atomic.Int64
 	end      atomic.Int64
@@ -83,30 +83,29 @@ type Log struct {
 	inRound  bool
 	roundErr error
 
-	generation uint32 // changes when the log loses records, see journal.leave; guarded by mu of the journal
+	generation uint32 // changes on truncation, see journal.leave; guarded by journal.mu
 
-	// unstable is false if no transaction can hold back the last stable offset. Then reads take no
-	// lock.
+	// unstable is false if no transaction can be holding back the last stable offset, which lets reads skip the lock.
 	unstable atomic.Bool
 
 	mu            sync.Mutex // held by appends
 	producers     producers
 	epochs        epochs
 	snapshotAt    int64    // offset of the newest snapshot, or -1
-	recoveryPoint int64    // as in the file: data and indexes below are durable; -1 without one
-	cleanedTo     int64    // as in the file: the log is compacted below; -1 without one
-	passedTo      int64    // where the last pass ended; beyond cleanedTo if it has passed an unreadable batch
-	expiring      expiring // what that pass has kept only for a time
-	settled       int64    // the files of the log are durable below; above, synced counts the journal
-	hiddenEnd     int64    // end of a log that opened damaged, see Reached
+	recoveryPoint int64    // checkpointed offset below which data and indexes are durable, or -1
+	cleanedTo     int64    // checkpointed offset below which the log is compacted, or -1
+	passedTo      int64    // where the last compaction pass ended; past cleanedTo if it met an unreadable batch
+	expiring      expiring // data that the last pass kept only temporarily
+	settled       int64    // offset below which the segments are durable without the journal
+	hiddenEnd     int64    // how far the log once reached, if it was damaged when opened
 	closed        bool
-	truncations   uint32 // tells a Backup and the cleaner that bytes of the segments have changed
-	// unnamed reports that the names of a new log are not durable yet. Until its first sync, a
-	// crash may remove the log. So creating one needs no sync.
+	truncations   uint32 // incremented so that backups and the cleaner notice when segments change
+	// unnamed is true while a new log's directory entries aren't durable. Creating a log skips that sync, so a crash
+	// before the log's first sync may remove it.
 	unnamed bool
 	updates []producer // reused by appends
-	// owner is the id of the topic if partition.metadata cannot be read, and nil otherwise. A reset
-	// writes the file again.
+	// owner holds the topic ID if partition.metadata is unreadable, so that a reset can rewrite the file. Otherwise it is
+	// nil.
 	owner *[16]byte
 
 	// readMu is locked for writing while segments are added, truncated or removed.
@@ -115,11 +114,11 @@ type Log struct {
 	hints    hints
 }
 
-// Open opens the log in a directory, or creates one. It runs the recovery if the log was not closed
-// cleanly. The last element of dir must be <topic>-<partition>.
+// Open opens or creates a standalone log, and runs recovery if it wasn't closed cleanly. The last element of dir must
+// be <topic>-<partition>.
 //
-// A log with damaged data opens fenced: [Log.Damaged] returns the damage, records before it can be
-// read, writes fail with [ErrFenced], and [Log.ResetTo] empties the log for a new copy.
+// A damaged log still opens, but is fenced: [Log.Damaged] describes the damage, and writes fail with [ErrFenced].
+// Records before the damage remain readable. [Log.ResetTo] empties the log so that it can be recopied.
 func Open(env Env, dir string, cfg Config) (*Log, error) {
 	env.fill()
 	if env.Files == nil {
@@ -148,7 +147,7 @@ func open(env *Env, dir string, cfg Config) (*Log, error) {
 		}
 		return nil, fmt.Errorf("storage: open %s: %w", dir, err)
 	}
-	l.unstable.Store(true) // the first read finds out
+	l.unstable.Store(true) // the first read will check
 	return l, nil
 }
 
@@ -167,8 +166,8 @@ func parseLogDir(name string) (topic string, partition int32, ok bool) {
 
 func (l *Log) path(name string) string { return path.Join(l.dir, name) }
 
-// logger returns a logger with the name of the log. It is not stored, because it would be a third
-// of the memory of an idle log.
+// logger returns a logger tagged with the log's name. It isn't cached, because it would account for a third of an
+// idle log's memory.
 func (l *Log) logger() *zerolog.Logger {
 	logger := l.env.Logger.With().Str("log", path.Base(l.dir)).Logger()
 	return &logger
@@ -185,12 +184,10 @@ func (l *Log) StartOffset() int64 { return l.start.Load() }
 // EndOffset returns the offset of the next record.
 func (l *Log) EndOffset() int64 { return l.end.Load() }
 
-// SyncedOffset returns the offset below which everything is durable, in the files of the log or in the
-// journal of its directory.
+// SyncedOffset returns the offset below which all records are durable, either in the segments or in the journal.
 func (l *Log) SyncedOffset() int64 { return l.synced.Load() }
 
-// Damaged returns why the log accepts no writes: a [DamageError], or the failure of the disk. It
-// returns nil if the log is writable.
+// Damaged returns the [DamageError] or disk failure that keeps the log from accepting writes, or nil.
 func (l *Log) Damaged() error {
 	if d := l.damage.Load(); d != nil {
 		return d
@@ -198,7 +195,7 @@ func (l *Log) Damaged() error {
 	return l.writable()
 }
 
-// writable returns the error of writes to a fenced log or directory, or nil.
+// writable returns an error if the log or its directory is fenced.
 func (l *Log) writable() error {
 	if f := l.fenced.Load(); f != nil {
 		return f
@@ -211,8 +208,8 @@ func (l *Log) writable() error {
 	return nil
 }
 
-// fence ends all writes to the log until it is reset or the process restarts. If the disk failed,
-// it fences the whole directory. Other causes concern only this log.
+// fence blocks all writes to the log until it is reset or the process restarts. If the cause is a disk failure, it
+// fences the whole directory.
 func (l *Log) fence(cause error) error {
 	if l.fs.isDeleted() {
 		return fmt.Errorf("%w: %s was deleted", ErrClosed, l.dir)
@@ -237,14 +234,14 @@ func (l *Log) fence(cause error) error {
 	return f
 }
 
-// concernsOneFile reports whether an error says nothing about the disk: a file is missing, is in the
-// way, has the wrong owner, or cannot be opened because too many are open.
+// concernsOneFile reports whether err is about a particular file rather than a failing disk: the file is missing,
+// already exists, has the wrong type or permissions, or exceeds the open file limit.
 func concernsOneFile(err error) bool {
 	return slices.ContainsFunc([]error{fs.ErrNotExist, fs.ErrExist, fs.ErrPermission, syscall.EISDIR, syscall.ENOTDIR, syscall.EMFILE, syscall.ENFILE},
 		func(target error) bool { return errors.Is(err, target) })
 }
 
-// damaged fences the log because durable data has changed.
+// damaged fences the log because synced data is corrupt or missing.
 func (l *Log) damaged(s *segment, position, offset int64, err error) error {
 	return l.fence(&DamageError{File: s.file.name(), Position: position, Offset: offset, Err: err})
 }
@@ -297,9 +294,8 @@ func (l *Log) AssignEpoch(epoch int32) {
 	l.epochs.assign(epoch, l.end.Load())
 }
 
-// EndOffsetForEpoch returns the largest epoch that is not larger than epoch, and its end: the start
-// of the next epoch or the end of the log (KIP-101, KIP-279). It returns -1, -1 if the epoch is
-// unknown.
+// EndOffsetForEpoch returns the log's latest epoch at or before the given one, and its end offset: the start of the
+// next epoch, or the end of the log (KIP-101, KIP-279). It returns -1, -1 if the epoch is unknown.
 func (l *Log) EndOffsetForEpoch(epoch int32) (found int32, end int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -335,10 +331,10 @@ func (l *Log) Producers() []Producer {
 	return list
 }
 
-// FirstUnstableOffset returns the first offset of the oldest transaction that is open or ends at or
-// above the high watermark. ok is false if there is none. The last stable offset is this offset or,
-// without one, the high watermark. If the first records of the transaction were deleted, it is the
-// start of the log, because consumers cannot fetch before that.
+// FirstUnstableOffset returns the first offset of the oldest transaction that is still open, or whose marker is at or
+// above the high watermark. This is the last stable offset. If there is no such transaction, ok is false, and the
+// last stable offset equals the high watermark. The result is never below the log start offset, because consumers
+// can't fetch from there.
 func (l *Log) FirstUnstableOffset(highWatermark int64) (offset int64, ok bool) {
 	if !l.unstable.Load() {
 		return 0, false
@@ -355,14 +351,14 @@ func (l *Log) FirstUnstableOffset(highWatermark int64) (offset int64, ok bool) {
 // TransactionState is the part of a producer's state that decides whether a leader accepts a
 // transactional batch.
 type TransactionState struct {
-	// Known reports whether the log remembers the producer, in any epoch. Only then does it check where a sequence begins.
+	// Known is true if the log has state for the producer, in any epoch. An unknown producer may start at any sequence
+	// number.
 	Known bool
 	// Open reports whether the producer has an open transaction in this partition, in the given
 	// epoch.
 	Open bool
-	// Ended counts the transactions that ended here since the log was opened. If it changes between
-	// the verification of a transaction and the append of its batch, the transaction may have ended
-	// (KIP-890).
+	// Ended counts the producer's transactions that have ended since the log was opened. If it changes between verifying
+	// a transaction and appending its batch, the verification may be stale (KIP-890).
 	Ended uint32
 }
 

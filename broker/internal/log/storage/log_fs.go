@@ -8,14 +8,13 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// logFS is the file system as one log sees it. After the log was deleted, every operation on a name
-// fails with [ErrClosed]. Open files remain usable.
+// logFS is one log's view of the file system. Once the log is deleted, every operation that takes a path fails with
+// [ErrClosed]. Files that are already open remain usable.
 //
-// Compaction, verification and readers work without the lock of the log, so a deletion can come
-// between any two of their steps. The directory is then missing, which would look like a failed
-// disk. Worse, it may already belong to a new topic of the same name, whose files they would read
-// or replace. A check before each step would leave a gap, and waiting for these jobs would delay
-// the deletion for as long as they run.
+// Compaction, verification and reads run without the log's lock, so the log can be deleted between any two of their
+// steps. The missing directory would look like a disk failure. Worse, it might already belong to a new topic with the
+// same name, whose files would then be read or overwritten. Checking before each step would be racy, and waiting for
+// these jobs to finish would delay the deletion.
 type logFS struct {
 	vfs.FS
 
@@ -23,7 +22,7 @@ type logFS struct {
 	deleted bool
 }
 
-// delete waits for the current operations and refuses all later ones.
+// delete waits for operations in progress, and makes all later ones fail.
 func (f *logFS) delete() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -37,7 +36,7 @@ func (f *logFS) isDeleted() bool {
 	return f.deleted
 }
 
-// unlessDeleted runs an operation on a name.
+// unlessDeleted runs a file system operation, or returns ErrClosed if the log has been deleted.
 func unlessDeleted[T any](f *logFS, name string, operation func(string) (T, error)) (result T, err error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -47,7 +46,7 @@ func unlessDeleted[T any](f *logFS, name string, operation func(string) (T, erro
 	return operation(name)
 }
 
-// do is unlessDeleted for an operation without a result.
+// do runs an operation that returns only an error, unless the log has been deleted.
 func (f *logFS) do(name string, operation func(string) error) error {
 	_, err := unlessDeleted(f, name, func(name string) (struct{}, error) { return struct{}{}, operation(name) })
 	return err

@@ -6,7 +6,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// timed is a record that a search by time has found, or noRecord.
+// timed is the result of a search by timestamp. It equals noRecord if nothing was found.
 type timed struct {
 	offset, timestamp int64
 	epoch             int32
@@ -14,19 +14,18 @@ type timed struct {
 
 var noRecord = timed{-1, -1, -1}
 
-// MaxTimestamp returns the offset, timestamp and leader epoch of the first record with the largest
-// timestamp, in ms, among those from the start of the log to before limit (KIP-734). All are -1 if
-// there is none. As in Kafka, the record can be the marker of a transaction. limit must not be inside
-// a batch.
+// MaxTimestamp finds the record with the largest timestamp below offset limit (KIP-734), preferring the earliest if
+// there is a tie. It returns the record's offset, timestamp in milliseconds, and leader epoch, which are all -1 if
+// there is none. As in Kafka, the record may be a transaction marker. limit must be on a batch boundary.
 //
-// Each segment knows its largest timestamp, but that is only an upper bound here: the record that has it
-// may be deleted, or not be committed yet.
+// Each segment knows its largest timestamp, but that is only an upper bound, because the record may be deleted or not
+// yet committed.
 func (l *Log) MaxTimestamp(limit int64) (offset, timestamp int64, epoch int32, err error) {
 	l.readMu.RLock()
 	defer l.readMu.RUnlock()
 	from := l.start.Load()
 	best := noRecord
-	// Timestamps usually increase. If the last segment comes first, the others need not be read.
+	// Timestamps usually increase, so searching backward lets us skip most segments.
 	for _, s := range slices.Backward(l.segments[l.segmentOf(from):]) {
 		bound, err := l.largestTimestamp(s)
 		if err != nil {
@@ -46,8 +45,8 @@ func (l *Log) MaxTimestamp(limit int64) (offset, timestamp int64, epoch int32, e
 	return best.offset, best.timestamp, best.epoch, nil
 }
 
-// newestOfSegment is MaxTimestamp within a segment, for the offsets from from to before limit. None of
-// them has a timestamp above bound.
+// newestOfSegment returns the segment's record with the largest timestamp in the offset range [from, limit). bound is
+// a known upper bound on that timestamp.
 func (l *Log) newestOfSegment(s *segment, from, limit, bound int64) (timed, error) {
 	if err := l.ensureIndexes(s); err != nil {
 		return noRecord, err
@@ -60,8 +59,8 @@ func (l *Log) newestOfSegment(s *segment, from, limit, bound int64) (timed, erro
 	if indexed != nil && indexed.Count() > 0 { // compaction leaves batches without records
 		from = max(from, indexed.BaseOffset())
 	}
-	// The header tells the largest timestamp of a batch, so only the best batch has to be read. The
-	// exception is the first one, if some of its records are deleted.
+	// Each header holds its batch's largest timestamp, so only the winning batch has to be decoded. The first batch must
+	// also be decoded if some of its records are deleted.
 	best := noRecord
 	position := int64(0)
 	size := 0
@@ -84,7 +83,7 @@ func (l *Log) newestOfSegment(s *segment, from, limit, bound int64) (timed, erro
 	return l.newestOfBatch(s, position, size, from)
 }
 
-// newestOfBatch is MaxTimestamp within the batch at a position, from an offset on.
+// newestOfBatch returns the record with the largest timestamp in the batch at position, ignoring offsets below from.
 func (l *Log) newestOfBatch(s *segment, position int64, size int, from int64) (timed, error) {
 	batch, err := l.batchAt(s, position, from, size)
 	if err != nil {

@@ -5,16 +5,16 @@ import (
 	"encoding/binary"
 )
 
-// offsetMap stores the offset of the last record of each key, for compaction. It stores 16 bytes of
-// the SHA-256 of a key, so an entry takes 24 bytes, and clients cannot create keys that collide. It
-// uses open addressing with linear probing.
+// offsetMap maps each key to its latest offset, for compaction. Keys are stored as the first 16 bytes of their
+// SHA-256 hash, so an entry takes 24 bytes and clients can't craft collisions. The map uses open addressing with
+// linear probing.
 type offsetMap struct {
 	slots []offsetSlot
 	count int
 	limit int // number of entries at which the map is full
 }
 
-// offsetSlot is free if offset is 0, because the stored offsets are one higher.
+// offsetSlot stores a key's hash and its offset plus one, so that 0 marks a free slot.
 type offsetSlot struct {
 	high, low uint64
 	offset    int64
@@ -22,8 +22,8 @@ type offsetSlot struct {
 
 const offsetSlotBytes = 24
 
-// newOffsetMap returns a map for up to keys keys and bytes bytes. factor is the share of slots that
-// may be used.
+// newOffsetMap returns a map sized for the given number of keys, within a memory limit in bytes. factor is the
+// maximum load factor.
 func newOffsetMap(keys, bytes int64, factor float64) *offsetMap {
 	slots := max(min(bytes/offsetSlotBytes, int64(float64(keys)/factor)+2), 2)
 	return &offsetMap{slots: make([]offsetSlot, slots), limit: max(int(float64(slots)*factor), 1)}
@@ -47,7 +47,7 @@ func (m *offsetMap) find(key []byte) *offsetSlot {
 	}
 }
 
-// put stores the offset of a record. The caller has checked fits.
+// put sets a key's offset. The caller must have checked that it fits.
 func (m *offsetMap) put(key []byte, offset int64) {
 	s := m.find(key)
 	if s.offset == 0 {

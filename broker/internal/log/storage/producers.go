@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// rememberedBatches is the number of batches of a producer that the log remembers, to answer
-// retries with their offsets. Idempotent producers have at most five requests in flight.
+// rememberedBatches is how many recent batches the log tracks per producer, so that it can answer a retry with the
+// original offsets. An idempotent producer has at most five requests in flight.
 const rememberedBatches = 5
 
 type producerBatch struct {
@@ -37,8 +37,8 @@ type producer struct {
 	coordinatorEpoch int32
 	txnStart         int64 // first offset of the open transaction, or -1
 	timestamp        int64 // ms, of the last batch or marker
-	// seen is when the last batch or marker was appended here, in ms, and seenAt is its offset. Unlike timestamp, the
-	// producer cannot choose them. So it does not expire while it writes old records.
+	// seen is the broker's time, in milliseconds, when the producer's last batch or marker was appended. seenAt is that
+	// batch's offset. Expiry can't rely on timestamp alone, or a producer could expire while it is writing old records.
 	seen, seenAt int64
 	// number of markers that were appended since the log was opened
 	ended uint32
@@ -55,7 +55,7 @@ func (p *producer) lastSequence() int32 {
 	return p.batches[p.count-1].lastSequence
 }
 
-// duplicate returns the remembered batch of which b is a retry.
+// duplicate returns the original batch if b is a retry.
 func (p *producer) duplicate(b record.Batch) (producerBatch, bool) {
 	if b.ProducerEpoch() != p.epoch || b.BaseSequence() == record.NoSequence || mutant.Is(mutant.DuplicateAppended) {
 		return producerBatch{}, false
@@ -135,8 +135,8 @@ func parseMarker(b record.Batch) (marker endMarker, ok bool, err error) {
 	return endMarker{commit: kind == markerCommit, coordinatorEpoch: int32(binary.BigEndian.Uint32(r.Value[2:]))}, true, nil
 }
 
-// check reports whether a leader may append b, by the rules of Kafka. An unknown producer may start
-// with any sequence number.
+// check returns an error if Kafka's rules for epochs and sequence numbers forbid appending b. An unknown producer may
+// start at any sequence number.
 func (p *producer) check(b record.Batch) error {
 	epoch := b.ProducerEpoch()
 	first := b.BaseSequence()
@@ -144,7 +144,7 @@ func (p *producer) check(b record.Batch) error {
 		return fmt.Errorf("%w: producer %d sent epoch %d, newest is %d", ErrInvalidProducerEpoch, p.id, epoch, p.epoch)
 	}
 	if b.IsControl() || first == record.NoSequence || mutant.Is(mutant.DuplicateAppended) {
-		return nil // markers and batches of coordinators have no sequence numbers
+		return nil // markers and coordinator batches have no sequence numbers
 	}
 	if epoch != p.epoch {
 		if first != 0 && p.epoch != record.NoProducerEpoch {
@@ -159,7 +159,7 @@ func (p *producer) check(b record.Batch) error {
 	return nil
 }
 
-// checkMarker is check for a transaction marker.
+// checkMarker returns an error if a transaction marker has a stale producer epoch or coordinator epoch.
 func (p *producer) checkMarker(b record.Batch, m endMarker) error {
 	if b.ProducerEpoch() < p.epoch {
 		return fmt.Errorf("%w: marker of producer %d with epoch %d, newest is %d", ErrInvalidProducerEpoch, p.id, b.ProducerEpoch(), p.epoch)
@@ -209,8 +209,8 @@ type producers struct {
 	byID map[int64]*producer
 	// open maps the first offsets of open transactions to their producers.
 	open map[int64]int64
-	// undecided are ended transactions that may still hold back the last stable offset, because
-	// their markers are not replicated yet. They are in the order of their ends.
+	// undecided lists finished transactions that may still hold back the last stable offset, because their markers may
+	// not be replicated yet. It is ordered by marker offset.
 	undecided []completedTxn
 }
 
@@ -273,8 +273,8 @@ func (s *producers) replay(b record.Batch) (done completedTxn, ended bool, err e
 	return done, ended, nil
 }
 
-// firstOpen returns the first offset of the oldest open transaction. It ignores the producer
-// except. ok is false if there is none.
+// firstOpen returns the first offset of the oldest open transaction, or false if there is none. The except argument
+// is a producer ID to ignore, or -1.
 func (s *producers) firstOpen(except int64) (first int64, ok bool) {
 	first = math.MaxInt64
 	for offset, id := range s.open {
@@ -306,9 +306,8 @@ func (s *producers) stableAfter(t completedTxn) int64 {
 	return t.lastOffset + 1
 }
 
-// replayProducer updates the state of a producer after a batch that is in the log, and starts its idle time again. That
-// also holds for a batch after the last snapshot that is read after a crash: no file shows when it was written, and an id
-// must never expire too early.
+// replayProducer applies a stored batch to its producer's state, and resets the producer's idle time. It does so even
+// during crash recovery, because the original write time isn't recorded and a producer must never expire too early.
 func (l *Log) replayProducer(b record.Batch) (done completedTxn, ended bool, err error) {
 	done, ended, err = l.producers.replay(b)
 	if p, ok := l.producers.byID[b.ProducerID()]; ok {

@@ -7,22 +7,23 @@ import (
 	"time"
 )
 
-// ProducerCount returns the number of producers whose state the log has.
+// ProducerCount returns the number of producers that the log is tracking.
 func (l *Log) ProducerCount() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.producers.byID)
 }
 
-// ExpireProducers removes the producers that have not written for the time idle, but none with an open transaction.
+// ExpireProducers removes the producers that have been idle for the given duration, unless they have an open
+// transaction.
 func (l *Log) ExpireProducers(now time.Time, idle time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.producers.expire(now, idle)
 }
 
-// ForgetProducers removes the n producers that have been idle longest, but none with an open transaction. It returns how
-// many it has removed, and when the last of them wrote.
+// ForgetProducers evicts the n producers that have been idle longest, skipping any with an open transaction. It
+// returns how many it evicted, and the time of the most recent write among them.
 func (l *Log) ForgetProducers(n int) (removed int, newest time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -32,13 +33,13 @@ func (l *Log) ForgetProducers(n int) (removed int, newest time.Time) {
 			idle = append(idle, p)
 		}
 	}
-	// Offsets give the order of the writes on every replica and after every restart. Times do not.
+	// Sort by offset rather than time, because offsets are the same on every replica and across restarts.
 	slices.SortFunc(idle, func(a, b *producer) int { return cmp.Or(cmp.Compare(a.seenAt, b.seenAt), cmp.Compare(a.id, b.id)) })
 	idle = idle[:min(n, len(idle))]
 	for _, p := range idle {
 		delete(l.producers.byID, p.id)
 		newest = time.UnixMilli(p.seen)
 	}
-	l.producers.byID = maps.Collect(maps.All(l.producers.byID)) // a map keeps the memory of deleted entries
+	l.producers.byID = maps.Collect(maps.All(l.producers.byID)) // copy the map, because deleting entries doesn't free their memory
 	return len(idle), newest
 }

@@ -30,8 +30,8 @@ func (s Slice) Release() {
 	}
 }
 
-// Failed tells the log, before Release, that the slice could not be read. The log reads it
-// again, unless it was truncated in the meantime. A file that is too short is damage. If the
+// Failed tells the log that reading the slice failed. Call it before Release. Unless it has been truncated in the
+// meantime, the log retries the read to diagnose the problem. If the file is too short, the log is damaged. If the
 // disk fails again, [Log.Unreadable] returns the error.
 func (s Slice) Failed() {
 	if s.log != nil {
@@ -60,8 +60,8 @@ func (l *Log) checkSlice(s Slice) {
 	}
 }
 
-// Unreadable returns why part of the log could not be read twice, see [Slice.Failed]. It returns
-// each failure once, and nil without one.
+// Unreadable returns a read error that persisted when [Slice.Failed] retried the read, or nil. Each error is returned
+// only once.
 func (l *Log) Unreadable() error {
 	if l.unread.Load() == nil {
 		return nil
@@ -72,7 +72,7 @@ func (l *Log) Unreadable() error {
 	return nil
 }
 
-// checkBytes is the size of the reads that check a slice.
+// checkBytes is the buffer size for rereading a failed slice.
 const checkBytes = 64 << 10
 
 // AppendTo appends the bytes of the slice to dst.
@@ -88,11 +88,12 @@ func (s Slice) AppendTo(dst []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// Read appends whole batches to dst, beginning with the one that contains offset. It reads batches
-// that end at or below limit and fit into maxBytes, from one segment. With atLeastOne it returns
-// the first batch even if that is larger. It returns dst unchanged if there is nothing below limit.
+// Read appends up to maxBytes of whole batches to dst, starting with the batch that contains offset. It reads from a
+// single segment, and only batches that end at or below limit. If atLeastOne is true, the first batch is included
+// even if it exceeds maxBytes. If there is nothing to read, dst is returned unchanged.
 //
-// Errors: ErrOffsetOutOfRange below StartOffset and above EndOffset; ErrFenced with a DamageError.
+// Read returns ErrOffsetOutOfRange if offset is below StartOffset or above EndOffset. If it finds damage, it returns
+// ErrFenced with a DamageError.
 func (l *Log) Read(dst []byte, offset, limit int64, maxBytes int, atLeastOne bool) ([]byte, error) {
 	l.readMu.RLock()
 	defer l.readMu.RUnlock()
@@ -104,8 +105,8 @@ func (l *Log) Read(dst []byte, offset, limit int64, maxBytes int, atLeastOne boo
 	return slice.AppendTo(dst)
 }
 
-// Slice is [Log.Read] for sendfile: it returns where the batches are. They do not change unless the
-// log is truncated below limit.
+// Slice is like [Log.Read], but returns the batches' location in a file, for use with sendfile. The bytes won't
+// change unless the log is truncated below limit.
 func (l *Log) Slice(offset, limit int64, maxBytes int, atLeastOne bool) (Slice, error) {
 	l.readMu.RLock()
 	defer l.readMu.RUnlock()
@@ -141,7 +142,8 @@ func (l *Log) segmentOf(offset int64) int {
 	return max(i-1, 0)
 }
 
-// findIn is find within a segment. found is false if all its batches end at or below offset.
+// findIn locates the batches to read within one segment. found is false if the segment has no records at or after
+// offset.
 func (l *Log) findIn(s *segment, offset, limit int64, maxBytes int, atLeastOne bool) (slice Slice, found bool, err error) {
 	size := s.size.Load()
 	if size == 0 {
@@ -187,7 +189,7 @@ func (l *Log) findIn(s *segment, offset, limit int64, maxBytes int, atLeastOne b
 	case nextOffset > limit:
 		return Slice{}, true, nil
 	case s == l.active() && size-position <= int64(maxBytes) && s.end.Load() <= limit:
-		// size was loaded before end, so all batches within size end below it.
+		// size was loaded before s.end, so s.end covers every batch within size.
 		end, upTo = size, s.end.Load()
 		l.hints.put(s.base, s.end.Load(), end)
 	default:
@@ -209,19 +211,20 @@ func (l *Log) findIn(s *segment, offset, limit int64, maxBytes int, atLeastOne b
 }
 
 // errMisplaced describes a batch whose base offset is damaged.
-var errMisplaced = errors.New("the offsets of the batch do not fit those of its neighbors")
+var errMisplaced = errors.New("the batch's offsets are inconsistent with its neighbors")
 
-// follows reports whether a batch can come after one that ends at the offset next.
+// follows reports whether b's base offset is plausible, given that next is the expected offset.
 func (l *Log) follows(b record.Batch, next int64) bool {
 	return b.BaseOffset() == next || (b.BaseOffset() > next && l.mayHaveGaps())
 }
 
-// checkPlace compares the first batch of a read at offset with its neighbors, and returns its header again.
+// checkPlace checks that the first batch of a read has offsets consistent with its neighbors. It returns the batch's
+// header, which the caller must use in place of b.
 //
-// The checksum of a batch does not cover its base offset. If a bit flips there, a consumer takes the batch for a later one,
-// and continues behind it without the records in between. Reading all headers would cost as much as reading the file. So
-// the log checks those that it reads anyway, at both ends of a slice. A reader can see that the others are in order, and
-// if they are not, it asks for the batch in question.
+// A batch's checksum doesn't cover its base offset. If a bit flips there, a consumer could jump ahead and skip
+// records. Checking every header would cost as much as reading the whole file, so the log only checks the headers
+// that it reads anyway, at both ends of a slice. A reader can check the order of the rest itself. If it finds a
+// problem, it refetches the suspect batch, which is then checked here.
 func (l *Log) checkPlace(s *segment, w *window, b record.Batch, position, size, offset int64) (record.Batch, error) {
 	next, following := b.NextOffset(), position+int64(b.Size())
 	if next > s.end.Load() || (b.BaseOffset() > max(offset, s.base) && !l.mayHaveGaps()) {
@@ -231,19 +234,19 @@ func (l *Log) checkPlace(s *segment, w *window, b record.Batch, position, size, 
 		return b, nil
 	}
 	b = append(w.first[:0], b...)
-	// A header that cannot be read is reported by the read that needs it.
+	// If the next header is unreadable, leave the error to the read that actually needs it.
 	if h, err := w.header(following, size); err == nil && !l.follows(h, next) {
 		return nil, l.damaged(s, position, offset, errMisplaced)
 	}
 	return b, nil
 }
 
-// walkedBatches is the number of headers that are read faster than the index is searched.
+// walkedBatches is the number of headers up to which a linear scan is faster than an index lookup.
 const walkedBatches = 8
 
-// lastWithin returns the end position of the last batch, from first at position on, that ends at or
-// before bound and limit. next is an offset at or before the batch that follows. They are position
-// and 0 if first does not fit.
+// lastWithin finds where a read should stop. Starting with the batch at position, it takes batches until one would
+// cross the file position bound or the offset limit. It returns the end position, and a lower bound on the next
+// batch's offset. If not even the first batch fits, it returns position and 0.
 func (l *Log) lastWithin(s *segment, w *window, first record.Batch, position, bound, size, limit int64) (end, next int64, err error) {
 	end, bound = position, min(bound, size)
 	if bound-position > walkedBatches*int64(max(first.Size(), windowBytes)) {
@@ -266,8 +269,8 @@ func (l *Log) lastWithin(s *segment, w *window, first record.Batch, position, bo
 	return end, next, nil
 }
 
-// shortcut returns the position and offset of a batch between position and bound from the index, or
-// position and 0 without one that fits.
+// shortcut uses the index to skip ahead to a batch between position and bound, and returns that batch's position and
+// offset. If there is no usable entry, it returns position and 0.
 func (l *Log) shortcut(s *segment, w *window, position, bound, size, limit int64) (at, offset int64) {
 	scratch := scratches.Get().(*[]byte)
 	defer scratches.Put(scratch)
@@ -289,8 +292,8 @@ func (l *Log) shortcut(s *segment, w *window, position, bound, size, limit int64
 	return int64(start), h.BaseOffset()
 }
 
-// lookup returns a position at or before the batch that contains offset, from the index. It
-// rebuilds an index that does not fit its segment.
+// lookup uses the index to find a position at or before the batch that contains offset. It rebuilds the index if that
+// turns out not to match the segment.
 func (l *Log) lookup(s *segment, w *window, offset, size int64) (int64, error) {
 	if err := l.ensureIndexes(s); err != nil {
 		return 0, err
@@ -324,8 +327,8 @@ func (l *Log) lookup(s *segment, w *window, offset, size int64) (int64, error) {
 	return 0, nil
 }
 
-// unreadable fences the log if data is damaged. It only wraps the error if the disk could not be
-// read.
+// unreadable handles a failed read. Corrupt or missing data fences the log, whereas an I/O error is just returned
+// with context.
 func (l *Log) unreadable(s *segment, position, offset int64, err error) error {
 	if errors.Is(err, errBadHeader) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return l.damaged(s, position, offset, err)
@@ -335,10 +338,10 @@ func (l *Log) unreadable(s *segment, position, offset int64, err error) error {
 
 var errBadHeader = errors.New("storage: invalid batch header")
 
-// windowBytes is the size of the reads for headers. Many small batches fit into one.
+// windowBytes is how much is read at a time when scanning headers. One read covers many small batches.
 const windowBytes = 4 << 10
 
-// window reads the headers of batches from a file, several with one read.
+// window is a buffered reader for batch headers.
 type window struct {
 	file  io.ReaderAt
 	at    int64
@@ -361,8 +364,8 @@ func (w *window) reset(f io.ReaderAt) {
 	w.valid = 0
 }
 
-// header returns the header at position. size is that of the segment. The header is valid until the
-// next call.
+// header returns the batch header at position, in a segment of the given size. The header is valid until the next
+// call.
 func (w *window) header(position, size int64) (record.Batch, error) {
 	if position+record.HeaderSize > size {
 		return nil, fmt.Errorf("%w: %d bytes left", errBadHeader, size-position)
@@ -387,8 +390,8 @@ func (w *window) header(position, size int64) (record.Batch, error) {
 	return h, nil
 }
 
-// hints remembers where the last reads ended, because their consumers continue there. The batches
-// from offset on are at or after position.
+// hints caches the file positions at which recent reads ended, since consumers usually continue from there. For each
+// hint, the batch that contains offset starts at or after position.
 type hints struct {
 	mu      sync.Mutex
 	entries []hint // created by the first put, because most logs have no readers

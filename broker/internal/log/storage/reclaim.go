@@ -11,23 +11,22 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// Retention removes whole segments. That does not help on a full disk if a partition has one segment
-// of 900 MiB, of which the newest 500 MiB must be kept. A file system cannot remove the beginning of a
-// file, and there is no space for a copy of the rest. Removing the whole segment would delete records
-// that the topic promises to keep.
+// Retention removes whole segments. That is no help on a full disk if a partition has a single 900 MiB segment and
+// the newest 500 MiB must be kept. A file system can't drop the beginning of a file, and there is no room to copy the
+// rest. Removing the whole segment would delete records that the topic promises to keep.
 //
-// So ReclaimSpace moves the records that stay into new segments, piece by piece from the end. It
-// truncates the old file after each piece, so it never needs more space than one piece. What is left
-// of the old segment lies below the start of the log, and is removed. One piece takes these steps:
+// So ReclaimSpace moves the retained records into new segments, piece by piece, starting from the end. It truncates
+// the old file after each piece, so it only ever needs room for one. What remains of the old segment is below the log
+// start offset, and is removed. Each piece is moved in four steps:
 //
-//  1. Write and sync <base>.log.cleaned and the transaction index of the piece. After a crash, the
-//     next start removes these files.
-//  2. Rename the piece to <base>.log.split-<position>, durably. From now on it counts, and the next
-//     start completes the remaining steps (finishSplit).
-//  3. Truncate the segment before it at that position, durably.
-//  4. Rename the piece to <base>.log, durably.
+//  1. Write and sync <base>.log.cleaned and the piece's transaction index. If a crash follows, recovery removes these
+//     files.
+//  2. Durably rename the piece to <base>.log.split-<position>. This is the commit point: if a crash follows, recovery
+//     completes the remaining steps (finishSplit).
+//  3. Durably truncate the old segment at that position.
+//  4. Durably rename the piece to <base>.log.
 
-// splitSuffix and a position follow logSuffix in the name of a piece that is about to become a segment.
+// splitSuffix marks a piece that is about to become a segment, as in <base>.log.split-<position>.
 const splitSuffix = ".split-"
 
 // maxPieceBytes limits the size of a piece, unless a single batch is larger.
@@ -36,10 +35,11 @@ const maxPieceBytes = 32 << 20
 // piece is a part of a segment. It ends where the next one begins.
 type piece struct{ base, position int64 }
 
-// ReclaimSpace applies the retention to the single batches of the first segment, and frees the space
-// of all records below StartOffset. Call it after [Log.ApplyRetention], and only on a full disk: it
-// copies up to a segment while appends wait. It returns the number of freed bytes. After
-// vfs.ErrNoSpace the log is intact, and a later call continues.
+// ReclaimSpace applies retention to individual batches in the first segment, and frees the space used by records
+// below StartOffset. It returns the number of bytes freed.
+//
+// Call it after [Log.ApplyRetention], and only if the disk is full, because it blocks appends while it copies up to a
+// whole segment. If it fails with vfs.ErrNoSpace, the log is intact and a later call resumes the work.
 func (l *Log) ReclaimSpace(now time.Time, highWatermark int64) (freed int64, err error) {
 	l.syncMu.Lock()
 	defer l.syncMu.Unlock()
@@ -82,8 +82,8 @@ func (l *Log) ReclaimSpace(now time.Time, highWatermark int64) (freed int64, err
 	return kept.position, l.startAt(start)
 }
 
-// firstKept returns the first batch of the first segment that retention keeps, or the end of the
-// segment. The caller holds mu.
+// firstKept returns the first batch in s that retention keeps, or the end of s if there is none. s must be the log's
+// first segment. The caller holds mu.
 func (l *Log) firstKept(s *segment, now time.Time, highWatermark int64) (piece, error) {
 	cfg := l.config()
 	size := l.Size()
@@ -111,7 +111,7 @@ func (l *Log) firstKept(s *segment, now time.Time, highWatermark int64) (piece, 
 	return kept, err
 }
 
-// planPieces divides a segment, from an offset on, into pieces that fit into the free space.
+// planPieces divides a segment into pieces that fit in the free disk space, starting at the given offset.
 func (l *Log) planPieces(s *segment, from int64) (pieces []piece, err error) {
 	spare, err := l.env.spare(l.dir, keepForCopies, 0)
 	if err != nil {
@@ -127,7 +127,7 @@ func (l *Log) planPieces(s *segment, from int64) (pieces []piece, err error) {
 	return pieces, err
 }
 
-// splitOff makes the last piece of the first segment s a segment of its own. The caller holds mu.
+// splitOff moves piece p from the end of s into a new segment. s must be the log's first segment. The caller holds mu.
 func (l *Log) splitOff(s *segment, p piece) error {
 	from, err := s.file.acquire()
 	if err != nil {
@@ -152,7 +152,7 @@ func (l *Log) splitOff(s *segment, p piece) error {
 	s.aborted = s.aborted[:len(s.aborted)-len(added.aborted)]
 	l.segments = slices.Insert(slices.Clone(l.segments), 1, added)
 	l.hints.clear()
-	// The indexes of s list the piece. A reader that needs them before s is removed rebuilds them.
+	// The old segment's indexes still cover the piece, so discard them. A reader will rebuild them if necessary.
 	s.checked.Store(false)
 	s.hasTimes.Store(false)
 	if err = l.discardIndexes(s); err == nil {
@@ -164,7 +164,7 @@ func (l *Log) splitOff(s *segment, p piece) error {
 	return l.settleIndexes(added)
 }
 
-// copyPiece runs step 1.
+// copyPiece writes and syncs a piece's temporary files (step 1).
 func (l *Log) copyPiece(w *cleanWriter, s *segment, from vfs.File, p piece) error {
 	if err := l.loadAborted(s); err != nil {
 		return err
@@ -192,7 +192,7 @@ func (l *Log) copyPiece(w *cleanWriter, s *segment, from vfs.File, p piece) erro
 	return l.syncCleaned(w, abortedSuffix)
 }
 
-// commitPiece runs steps 2 to 4. The caller holds readMu.
+// commitPiece truncates the old segment and moves the piece into place (steps 2 to 4). The caller holds readMu.
 func (l *Log) commitPiece(added *segment, before vfs.File, position int64) error {
 	if err := l.renameLocked(added, logSuffix+splitSuffix+strconv.FormatInt(position, 10)); err != nil {
 		return err
@@ -206,7 +206,7 @@ func (l *Log) commitPiece(added *segment, before vfs.File, position int64) error
 	return l.fs.SyncDir(l.dir)
 }
 
-// truncateBefore makes the name of a piece durable, and then runs step 3.
+// truncateBefore makes a piece's rename durable, and then truncates the preceding segment (step 3).
 func (l *Log) truncateBefore(before vfs.File, position int64) error {
 	if err := l.fs.SyncDir(l.dir); err != nil {
 		return err
@@ -226,7 +226,8 @@ func parseSplitName(name string) (p piece, ok bool) {
 	return p, ok && err == nil
 }
 
-// finishSplit completes steps 3 and 4 after a crash. names are the sorted files of the log.
+// finishSplit completes a split that a crash interrupted (steps 3 and 4). names is the sorted listing of the log's
+// directory.
 func (l *Log) finishSplit(name string, p piece, names []string) error {
 	before := ""
 	for _, other := range names {

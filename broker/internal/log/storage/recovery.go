@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// scanBytes is the size of the buffer of a scan. Larger batches are checked in parts, so that a
-// damaged length costs no memory.
+// scanBytes is the scan buffer size. Larger batches are checksummed in chunks, so a corrupt length field can't cause
+// a huge allocation.
 const scanBytes = 256 << 10
 
 var scanBuffers = sync.Pool{New: func() any {
@@ -21,15 +21,16 @@ var scanBuffers = sync.Pool{New: func() any {
 	return &b
 }}
 
-// scan reads and checks the batches from position to size. It calls visit with each one. A batch
-// that is larger than scanBytes comes as its header only. scan returns the position after the last
-// valid batch, and what is wrong with the next one (bad), or nil at the end of the file. failed is
-// an error of the disk or of visit.
+// scan validates the batches between position and size, and calls visit on each. For a batch larger than scanBytes,
+// visit receives only the header.
+//
+// end is the position after the last valid batch. bad says why the next batch is invalid, and is nil if the scan
+// reached size. failed is an I/O error or an error from visit.
 func scan(f io.ReaderAt, position, size int64, visit func(b record.Batch, position int64) error) (end int64, bad, failed error) {
 	scratch := scanBuffers.Get().(*[]byte)
 	defer scanBuffers.Put(scratch)
 	buffer := *scratch
-	// buffer[:valid] has the bytes of the file from start on
+	// buffer[:valid] holds the file's bytes beginning at start.
 	start := position
 	valid := 0
 	for position < size {
@@ -96,25 +97,25 @@ func scan(f io.ReaderAt, position, size int64, visit func(b record.Batch, positi
 	return position, nil, nil
 }
 
-// errOutOfPlace says that a valid batch is at the wrong position.
+// errOutOfPlace means that a batch is valid in itself, but doesn't fit its position in the log.
 var errOutOfPlace = errors.New("storage: batch does not follow the one before")
 
-// recovery is what the opening of a log learns about its last segment.
+// recovery holds the state for recovering a log's last segment.
 type recovery struct {
 	fileSize     int64
 	hasSyncPoint bool // the file ends in a sync point
-	// Data below the offset durable and the position durableSize was synced.
+	// durable is the offset, and durableSize the file position, up to which data is known to have been synced.
 	durable     int64
 	durableSize int64
-	// The scan begins at position, where the batch with offset begins.
+	// position and offset identify the batch at which the scan starts.
 	position int64
 	offset   int64
 	bad      error // why the scan ended
 }
 
-// recoverLast finds the last valid batch of the last segment. If it ends before data that is known
-// to be durable, the log is damaged. It is also damaged if incomplete, a finding about the journal, is
-// not nil.
+// recoverLast finds the end of the valid batches in the last segment. The log is marked damaged if they end before
+// data that is known to have been synced. It is also marked damaged if incomplete is not nil, which means that the
+// journal may have lost some of its records.
 func (l *Log) recoverLast(s *segment, incomplete error) error {
 	f, err := s.file.acquire()
 	if err != nil {
@@ -148,7 +149,8 @@ func (l *Log) recoverLast(s *segment, incomplete error) error {
 	if err := l.scanLast(s, f, &r); err != nil {
 		return err
 	}
-	// Without a sync, an earlier process did not sync the names either. That also holds for a damaged log, which is used again after a reset.
+	// If the log was never synced, its directory entries weren't either. Track this even for a damaged log, which can be
+	// reused after a reset.
 	l.unnamed = len(l.segments) == 1 && r.durable == s.base
 	size, end := s.size.Load(), s.end.Load()
 	if size < r.durableSize || end < r.durable || incomplete != nil {
@@ -265,8 +267,7 @@ func (l *Log) discardIndexes(s *segment) error {
 	return s.times.discard()
 }
 
-// scanLast reads the last segment from the recovery point on, and derives from its batches what
-// their appends had.
+// scanLast replays the last segment from the recovery point, rebuilding the indexes, epochs and producer state.
 func (l *Log) scanLast(s *segment, f io.ReaderAt, r *recovery) error {
 	if err := l.loadAborted(s); err != nil {
 		return err
@@ -309,16 +310,15 @@ func (l *Log) scanLast(s *segment, f io.ReaderAt, r *recovery) error {
 	return nil
 }
 
-// settle makes the batches after the last known sync durable, and cuts off everything after them.
+// settle makes the recovered batches durable, and removes any garbage that follows them.
 //
-// It writes these batches again before it syncs them. If an earlier process failed to sync them,
-// the kernel may hold their pages as clean, and a sync alone would do nothing.
+// It rewrites the batches past the last known sync before syncing them. If the previous process's sync failed, the
+// kernel may have marked their pages clean, and a sync alone would do nothing.
 func (l *Log) settle(s *segment, f vfs.File, r *recovery) error {
 	size, end := s.size.Load(), s.end.Load()
 	s.syncedSize = size
 	if size > r.durableSize {
-		// Some file systems need new blocks to overwrite a file. A full disk must not prevent the
-		// start.
+		// Some file systems need new blocks to overwrite a file. Don't let a full disk prevent startup.
 		if err := rewrite(f, r.durableSize, size); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
 			return fmt.Errorf("write %s again: %w", s.file.name(), err)
 		}
@@ -344,7 +344,7 @@ func (l *Log) settle(s *segment, f vfs.File, r *recovery) error {
 			return err
 		}
 	}
-	// The cut removes the sync point, so the recovery point must first say what is durable.
+	// Trimming removes the sync point, so first record what is durable in the recovery point.
 	if err := l.checkpoint(true); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
 		return err
 	}
@@ -382,7 +382,7 @@ func (r *recovery) tailIsBlank(f io.ReaderAt, size int64) bool {
 	return vfs.ReadFull(f, b, size) == nil && len(bytes.Trim(b, "\x00")) == 0
 }
 
-// rewrite writes a range of a file with its own content.
+// rewrite reads a range of a file and writes it back, which marks its pages dirty.
 func rewrite(f vfs.File, from, to int64) error {
 	scratch := scanBuffers.Get().(*[]byte)
 	defer scanBuffers.Put(scratch)
@@ -399,15 +399,15 @@ func rewrite(f vfs.File, from, to int64) error {
 	return nil
 }
 
-// checkpoint makes everything that is derived from the batches durable. Then it moves the recovery
-// point to the end of the log, which must be durable. The caller holds mu or has the only reference
-// to the log.
+// checkpoint writes the indexes, the producer snapshot and the epochs. If durably is true, it also syncs them and
+// moves the recovery point to the end of the log, which must already be synced. The caller holds mu or has the only
+// reference to the log.
 func (l *Log) checkpoint(durably bool) error {
 	if err := l.persistDerived(l.active(), durably); err != nil {
 		return err
 	}
 	if durably {
-		// A log with a recovery point counts as synced.
+		// A recovery point implies that the log has been synced, so its directory entries must be durable first.
 		if err := l.settleNames(); err != nil {
 			return err
 		}

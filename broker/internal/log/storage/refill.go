@@ -7,20 +7,19 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// These limit what refillProducers reads: the number of headers in all attempts, and the size of
-// the log that they cover. Five batches in flight of 1 MiB each, of many producers, are within the
-// limits.
+// These limit how far back refillProducers searches, in bytes and in total headers read. They allow for many
+// producers that each have five 1 MiB batches in flight.
 const (
 	refillFirstBytes = 64 << 10
 	refillBytes      = 1 << 30
 	refillHeaders    = 32 << 10
 )
 
-// refillProducers finds the earlier batches of producers that were restored from the snapshot at an
-// offset. A snapshot has only the last batch of each producer. Without the others, a producer that
-// retries its requests after a restart would get an error for the wrong order instead of the
-// offsets, and could write its records twice. refillProducers reads headers before the offset, and
-// goes further back while batches are missing, within limits.
+// refillProducers recovers each producer's recent batches after the snapshot at the given offset has been loaded. It
+// scans batch headers further and further back, up to a limit, until it has found them all.
+//
+// A snapshot stores only a producer's last batch. If the producer retried an earlier batch after a broker restart, it
+// would get an out-of-order error instead of the original offsets, and might write its records twice.
 func (l *Log) refillProducers(at int64) error {
 	wanted := make(map[int64]*recentBatches)
 	for id, p := range l.producers.byID {
@@ -47,7 +46,7 @@ func (l *Log) refillProducers(at int64) error {
 	return nil
 }
 
-// recentBatches collects the newest batches of a producer, in the order of the log.
+// recentBatches collects a producer's newest batches, in log order.
 type recentBatches struct {
 	producer *producer
 	batches  [rememberedBatches]producerBatch
@@ -66,8 +65,8 @@ func (r *recentBatches) note(h record.Batch) {
 	r.count++
 }
 
-// settle gives the collected batches to the producer, if they lead without a gap to the batch in
-// the snapshot. It reports whether there may be more further back.
+// settle adds the collected batches to the producer's state, as far as they form an unbroken sequence up to the
+// snapshot's batch. It reports whether searching further back could find more.
 func (r *recentBatches) settle() (missing bool) {
 	p := r.producer
 	newest := p.batches[p.count-1]
@@ -90,8 +89,8 @@ func (r *recentBatches) settle() (missing bool) {
 	return !gap && p.count < rememberedBatches && p.batches[0].firstSequence() != 0
 }
 
-// readRecent collects the data batches in about the last span bytes before an offset. It returns
-// the number of headers it read, and whether it read the whole log.
+// readRecent collects data batches from roughly the last span bytes before the given offset. It returns the number of
+// headers read, and whether it went back to the start of the log.
 func (l *Log) readRecent(wanted map[int64]*recentBatches, at, span int64) (headers int, whole bool, err error) {
 	first := l.segmentBefore(at)
 	position := int64(0)
@@ -175,8 +174,8 @@ func (l *Log) entryBefore(s *segment, position int64) (int64, error) {
 	return int64(at), nil
 }
 
-// noteHeaders collects the batches of a segment from position up to the offset to. It stops at an
-// invalid header, which recovery or the first read will report.
+// noteHeaders collects a segment's batches, from a file position up to an offset. It stops silently at an invalid
+// header, which recovery or the first read will report.
 func (l *Log) noteHeaders(wanted map[int64]*recentBatches, s *segment, position, to int64) (headers int, err error) {
 	f, err := s.file.acquire()
 	if errors.Is(err, fs.ErrNotExist) {

@@ -6,8 +6,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// ensureIndexes checks the indexes of a full segment before their first use, and rebuilds missing
-// or wrong ones. Opening the log has checked those of the active segment.
+// ensureIndexes validates a full segment's indexes on first use, and rebuilds them if they are missing or wrong. The
+// active segment's indexes were validated when the log was opened.
 func (l *Log) ensureIndexes(s *segment) error {
 	if s.checked.Load() {
 		return nil

@@ -9,27 +9,23 @@ import (
 
 // Removals describes the tombstones and transaction markers that compaction has removed from a log.
 //
-// Most of what compaction removes is harmless to miss, because a later record replaces it. These two
-// are not. A reader that has an old value and misses its tombstone keeps the value for ever. One that
-// misses a marker never learns how the transaction ended. Package replica uses Removals to find the
-// followers to which that has happened.
+// A reader can safely miss most compacted records, because later records supersede them. But a reader that has seen a
+// value and misses its tombstone keeps the value forever, and a reader that misses a marker never learns how the
+// transaction ended. Package replica uses Removals to detect followers in that situation.
 type Removals struct {
-	// Below is an offset from which the log still has all tombstones and markers that matter. It is
-	// durable and never decreases.
+	// Below is the offset below which tombstones and markers may have been removed. It is durable and never decreases.
 	Below int64
-	// Count changes at the moment at which readers stop seeing a tombstone or marker. It is not
-	// durable.
+	// Count is incremented whenever a removal becomes visible to readers. It isn't persisted.
 	Count int64
 }
 
-// Removals returns what was removed so far. Call it after a read, so that it covers what the read
-// has missed.
+// Removals returns the removals so far. Call it after a read, so that the result covers anything that the read missed.
 func (l *Log) Removals() Removals {
 	return Removals{Below: l.removedBelow.Load(), Count: l.removals.Load()}
 }
 
-// noteRemoved stores durably that tombstones or markers below an offset may be missing. Call it
-// before they are. The caller holds mu.
+// noteRemoved durably records that tombstones or markers below an offset may be missing. Call it before removing
+// them. The caller holds mu.
 func (l *Log) noteRemoved(below int64) error {
 	if below <= l.removedBelow.Load() {
 		return nil
@@ -41,15 +37,15 @@ func (l *Log) noteRemoved(below int64) error {
 	return nil
 }
 
-// lacksRecords reports whether the leader has removed records from a batch, or between it and the
-// offset next. A follower cannot know what they were, so it must assume that they were tombstones.
-// It may also have missed the start of a leader epoch there.
+// lacksRecords reports whether the leader has compacted away records, either within b or between the expected next
+// offset and b. A follower can't know what those records were, so it must assume that they included tombstones. They
+// may also have included the start of a leader epoch.
 func lacksRecords(b record.Batch, next int64) bool {
 	return b.BaseOffset() > next || b.Count() <= b.LastOffsetDelta()
 }
 
-// loadRemoved reads the checkpoint. If that is damaged, tombstones may be missing anywhere in the
-// log. Call it after the recovery.
+// loadRemoved reads the removal checkpoint. If the file is damaged, it assumes that tombstones may be missing
+// anywhere in the log. Call it after recovery.
 func (l *Log) loadRemoved() error {
 	below, ok, err := l.readOffset(removalCheckpointName)
 	if err != nil {

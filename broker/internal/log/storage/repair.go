@@ -13,10 +13,10 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// These directories are next to the logs.
+// These subdirectories sit next to the logs in the data directory.
 const (
-	repairingName = "repairing" // has the new log until it replaces the damaged one
-	damagedName   = "damaged"   // has the originals, by the time of their repair, and damaged journals
+	repairingName = "repairing" // holds a repaired log until it replaces the damaged one
+	damagedName   = "damaged"   // holds damaged journals, and the originals of repaired logs
 )
 
 // Repaired is the result of [Repair].
@@ -24,8 +24,8 @@ type Repaired struct {
 	Missing   []Missing      // sorted by offset
 	Segments  []*DamageError // full segments that are missing or too short
 	Borrowed  int64          // number of records that were taken from copies
-	Corrected []string       // damage that cost no records
-	Journal   string         // why a damaged journal may have cost records, also after the last known offset
+	Corrected []string       // damage that was fixed without losing records
+	Journal   string         // how journal damage may have lost records, even past the last known offset
 	Original  string         // where the damaged log is now; empty if it was not replaced
 }
 
@@ -42,22 +42,25 @@ func (r *Repaired) Damaged() bool {
 
 // RepairOptions are the options of [Repair].
 type RepairOptions struct {
-	// Copies are directories of the same partition, from which missing records are taken.
+	// Copies lists directories that hold other copies of the partition. Missing records are taken from them.
 	Copies []string
-	// DryRun only finds the damage.
+	// DryRun reports the damage without repairing it.
 	DryRun bool
 	// AcceptLoss allows holes in a log that has other replicas.
 	AcceptLoss bool
 }
 
-// ErrOthersMayHaveIt says that a log was not repaired, because other replicas may have what it lacks. If it led with
-// its holes, consumers would miss these records, and a follower that copied it would lose them.
+// ErrOthersMayHaveIt means that Repair refused to leave holes in a log, because other replicas may have the missing
+// records. If the repaired log became the leader, consumers would miss those records, and any follower that copied it
+// would lose them.
 var ErrOthersMayHaveIt = errors.New("other replicas may have the missing records")
 
-// Repair replaces a damaged log in the data directory root with its valid batches. Batches without
-// records fill the holes, as after a compaction, so no offset is used twice. After a crash, the directory
-// has either the old or the new log. Repair needs memory for a segment and for what it takes from copies, and
-// disk space for the log.
+// Repair rebuilds the named log from its valid batches. root is the data directory. Holes are filled with empty
+// batches, like those left by compaction, so no offset is ever reused. A crash leaves either the old log or the new
+// one in place.
+//
+// Repair needs enough disk space for a second copy of the log. It holds one segment in memory at a time, plus any
+// batches taken from other copies.
 func Repair(env Env, root, name string, options RepairOptions) (result Repaired, err error) {
 	if _, _, ok := parseLogDir(name); !ok {
 		return result, fmt.Errorf("storage: %q is not a partition: name a directory <topic>-<partition>", name)
@@ -82,7 +85,7 @@ func Repair(env Env, root, name string, options RepairOptions) (result Repaired,
 	if err != nil || options.DryRun || !result.Damaged() {
 		return result, err
 	}
-	// Only logs with other replicas are in this checkpoint.
+	// The high watermark checkpoint lists only logs that have other replicas.
 	if len(result.Missing) > 0 && !options.AcceptLoss && slices.ContainsFunc(d.ReadCommitted(), func(c Committed) bool {
 		return fmt.Sprintf("%s-%d", c.Topic, c.Partition) == name
 	}) {
@@ -142,7 +145,8 @@ func (s *salvage) assess(id [16]byte, copies []string, result *Repaired) (*fates
 	return transactions, err
 }
 
-// release closes a directory without open logs. It does not mark it as clean if the logs still need a recovery.
+// release closes a directory that has no open logs. It doesn't write the clean shutdown marker if the logs still need
+// recovery.
 func (d *Directory) release() error {
 	if d.clean {
 		return d.Close()
@@ -154,7 +158,7 @@ func (d *Directory) release() error {
 // rebuild appends the valid batches to a new log, which derives its indexes and producers from them.
 func rebuild(env Env, dir string, s *salvage, transactions *fates) (err error) {
 	cfg := DefaultConfig()
-	// segments begin where the old ones did
+	// Disable automatic rolling, so that the new segments start where the old ones did.
 	cfg.SegmentBytes = maxSegmentBytes
 	cfg.SegmentAge = math.MaxInt64
 	l, err := Open(env, dir, cfg)
@@ -165,7 +169,7 @@ func rebuild(env Env, dir string, s *salvage, transactions *fates) (err error) {
 	if err := l.ResetTo(s.from); err != nil {
 		return err
 	}
-	timestamp := int64(0) // of the last batch, so that a hole does not change retention
+	timestamp := int64(0) // holes reuse the previous batch's timestamp, so they don't affect retention
 	_, err = s.walk(func(b record.Batch, first bool) error {
 		if first && l.active().size.Load() > 0 {
 			if err := l.roll(l.EndOffset()); err != nil {
@@ -188,7 +192,7 @@ func rebuild(env Env, dir string, s *salvage, transactions *fates) (err error) {
 	return l.AdvanceStart(s.start)
 }
 
-// setAside moves a log out of its place, durably, and returns its new path.
+// setAside durably moves a log to the "damaged" directory, and returns its new path.
 func (d *Directory) setAside(name string) (string, error) {
 	dir := path.Join(d.root, damagedName, d.env.Now().UTC().Format(timeFormat))
 	if err := makeDir(d.env.FS, dir); err != nil {
@@ -200,8 +204,8 @@ func (d *Directory) setAside(name string) (string, error) {
 	return path.Join(dir, name), errors.Join(d.env.FS.SyncDir(dir), d.env.FS.SyncDir(d.root))
 }
 
-// finishRepair puts a new log in its place if the original was set aside, which shows that the new one is
-// complete. Otherwise it removes the new one.
+// finishRepair completes or rolls back a repair. If the original log has been set aside, the repaired log must be
+// complete, so it is moved into place. Otherwise it is discarded.
 func (d *Directory) finishRepair() error {
 	dir := path.Join(d.root, repairingName)
 	names, err := d.env.FS.List(dir)
@@ -223,7 +227,7 @@ func (d *Directory) finishRepair() error {
 	return d.env.FS.RemoveAll(dir)
 }
 
-// readIfExists returns a file of a log, or nothing if it is missing.
+// readIfExists returns the contents of one of the log's files, or nil if the file doesn't exist.
 func (l *Log) readIfExists(name string) ([]byte, error) {
 	data, err := vfs.ReadFile(&l.fs, l.path(name))
 	if errors.Is(err, fs.ErrNotExist) {

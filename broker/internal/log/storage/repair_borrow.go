@@ -11,19 +11,20 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// A repair can take the records that a log has lost from a copy of it: another replica or a backup. The copy may be
-// damaged too, or end early. Two things make a batch of it unfit:
+// A repair can take lost records from another copy of the log, such as another replica or a backup. That copy may
+// itself be damaged or end early. Even its valid batches can be unusable, for two reasons:
 //
-//   - The copy can have other records at the same offsets, which a former leader wrote and which were never committed.
-//     An offset and a leader epoch identify a record and all before it, so the epochs must agree.
-//   - Compaction may have removed a tombstone or a marker from one log, while the other still has the record that it
-//     deleted or aborted. Together they would bring that record back. So each must have been compacted as far as the
-//     other has removed these. That is usually so, because they stay for delete.retention.ms after their compaction.
+//   - The copy may hold different records at the same offsets, which a previous leader wrote but never committed. An
+//     offset and a leader epoch together identify a record and its history, so the epochs must match.
+//   - Compaction may have removed a tombstone or marker from one log, while the other still has the record that it
+//     deleted or aborted. Merging the logs would resurrect that record. So each log must be compacted at least up to
+//     the other's last such removal. That is usually the case, because tombstones and markers are kept for
+//     delete.retention.ms after they are first compacted.
 
-// errUnfit says that a copy cannot be used to repair a log.
+// errUnfit means that a copy can't be used to repair a log.
 var errUnfit = errors.New("cannot take records from")
 
-// borrow takes batches that lie in holes from the log in dir. id is the topic id of this log, or zero.
+// borrow fills holes with batches from the copy in dir. id is the damaged log's topic ID, or zero if it is unknown.
 func (s *salvage) borrow(dir string, id [16]byte, holes []hole) error {
 	if path.Base(dir) != path.Base(s.log.dir) {
 		return fmt.Errorf("%w %s: name a directory of the same partition, %s", errUnfit, dir, path.Base(s.log.dir))
@@ -53,13 +54,13 @@ func (s *salvage) borrow(dir string, id [16]byte, holes []hole) error {
 		gap := next
 		next = b.NextOffset()
 		for _, h := range holes {
-			// What compaction has removed from the copy is not lost.
+			// Offsets that were compacted away in the copy don't count as lost.
 			if from, to := max(gap, h.from), min(b.BaseOffset(), h.to); from < to && to-from <= math.MaxInt32 {
 				if err := take(record.Placeholder(from, to, max(other.log.epochs.at(from), 0), b.MaxTimestamp()), h); err != nil {
 					return err
 				}
 			}
-			// Without compaction, a batch without records is the hole of an earlier repair.
+			// In an uncompacted log, an empty batch is just a hole left by an earlier repair.
 			insideHole := h.from <= b.BaseOffset() && b.NextOffset() <= h.to
 			if insideHole && (b.Count() > 0 || other.log.gaps.Load()) {
 				return take(b, h)

@@ -12,25 +12,25 @@ import (
 
 // salvage reads the valid batches of a damaged log.
 type salvage struct {
-	log              *Log // not open: it only has the checkpoints
+	log              *Log // not opened; only its checkpoints are loaded
 	bases, snapshots []int64
 	start            int64
-	from             int64          // base of the first segment, even if that is lost
+	from             int64          // base offset of the first segment, even if that segment is lost
 	lost             []*DamageError // full segments that are missing or too short
 	borrowed         []record.Batch // from other copies, sorted; see repair_borrow.go
 	// derived is the offset below which the transaction indexes, snapshots and epochs on disk are complete.
 	derived int64
 	// Tombstones and markers may be missing below removedBelow, and all records below cleanedTo are compacted. Both
-	// include the copies from which batches were taken.
+	// values account for any copies that batches were borrowed from.
 	removedBelow, cleanedTo int64
 }
 
 // hole is a range of offsets without valid batches.
 type hole struct {
 	from, to int64
-	// data reports whether the hole is known to be one batch of a producer, and not a transaction marker.
+	// data is true if the hole is known to have been a single data batch, and not a transaction marker.
 	data bool
-	// absent reports whether no bytes are left of it. A segment can be gone with its transaction index.
+	// absent is true if the bytes are missing altogether. The segment's transaction index may then be gone too.
 	absent bool
 }
 
@@ -94,10 +94,11 @@ type salvageWalk struct {
 	next      int64 // offset after the last batch or hole
 	epoch     int32 // of the last batch
 	corrected []string
-	pending   []record.Batch // the rest of borrowed
+	pending   []record.Batch // borrowed batches that haven't been visited yet
 }
 
-// walk calls visit and miss in the order of the offsets. It returns what it has corrected in the batches.
+// walk calls visit for each valid batch and miss for each hole, in offset order. It returns descriptions of the
+// batches that it corrected.
 func (s *salvage) walk(visit func(b record.Batch, firstOfSegment bool) error, miss func(hole) error) ([]string, error) {
 	w := salvageWalk{salvage: s, visit: visit, miss: miss, next: s.from, pending: s.borrowed}
 	if err := w.reach(s.bases[0], nil, false); err != nil {
@@ -116,7 +117,7 @@ func (s *salvage) walk(visit func(b record.Batch, firstOfSegment bool) error, mi
 		if point, ok := decodeSyncPoint(data[max(0, len(data)-syncPointSize):], base, int64(len(data))); ok {
 			end = max(end, point.offset)
 			if !last {
-				data = data[:point.position] // a crash came before the trim
+				data = data[:point.position] // the node crashed before trimming this segment
 			}
 		}
 		if err := w.segment(data, end, last); err != nil {
@@ -126,9 +127,10 @@ func (s *salvage) walk(visit func(b record.Batch, firstOfSegment bool) error, mi
 	return w.corrected, nil
 }
 
-// segment reads a segment that was durable up to the offset end. Only the last one can have more.
+// segment walks a segment that was durable up to offset end. Only the last segment may have batches beyond that
+// offset.
 func (w *salvageWalk) segment(data []byte, end int64, last bool) error {
-	var skipped []byte // the first bytes that were left out since the last batch
+	var skipped []byte // the first run of invalid bytes since the last valid batch
 	first := true
 	for found := record.Find(data); ; {
 		if len(skipped) == 0 {
@@ -170,7 +172,7 @@ func (w *salvageWalk) segment(data []byte, end int64, last bool) error {
 	}
 }
 
-// reach moves on to an offset. The offsets in between are a hole, unless compaction can explain them.
+// reach advances to offset. Any skipped offsets are treated as a hole, unless compaction explains them.
 func (w *salvageWalk) reach(offset int64, skipped []byte, endOfLog bool) error {
 	h := hole{from: w.next, to: offset, absent: len(skipped) == 0}
 	w.next = max(w.next, offset)
@@ -182,7 +184,7 @@ func (w *salvageWalk) reach(offset int64, skipped []byte, endOfLog bool) error {
 		return nil
 	}
 	if len(skipped) >= record.HeaderSize {
-		// The header has the number of offsets twice, so one flipped bit leaves one of them.
+		// Both Count and LastOffsetDelta give the number of offsets, so one of them survives a single flipped bit.
 		b := record.Batch(skipped)
 		offsets := h.to - h.from
 		largerThanMarker := len(skipped) > record.MarkerSize && b.Size() > record.MarkerSize
@@ -193,7 +195,7 @@ func (w *salvageWalk) reach(offset int64, skipped []byte, endOfLog bool) error {
 	return w.fill(h)
 }
 
-// lostIn reports whether a gap is the place of a missing segment, or of the tail of one that is too short.
+// lostIn reports whether a gap corresponds to a segment that is missing or has lost its tail.
 func (s *salvage) lostIn(h hole) bool {
 	return slices.ContainsFunc(s.lost, func(l *DamageError) bool {
 		i, _ := slices.BinarySearch(s.bases, l.Offset+1)
@@ -201,8 +203,9 @@ func (s *salvage) lostIn(h hole) bool {
 	})
 }
 
-// place returns the base offset of a batch, which its checksum does not cover, or false if the neighbors
-// contradict it and leave more than one possibility. following can be nil. The batch ends at limit at the latest.
+// place works out a batch's true base offset, since the checksum doesn't cover that field. It returns false if the
+// stored offset conflicts with the neighboring batches and the correct one is ambiguous. The following batch may be
+// nil. b must end at or before limit.
 func (w *salvageWalk) place(b, following record.Batch, afterHole bool, limit int64) (int64, bool) {
 	base := b.BaseOffset()
 	offsets := int64(b.LastOffsetDelta()) + 1
@@ -221,8 +224,8 @@ func (w *salvageWalk) place(b, following record.Batch, afterHole bool, limit int
 	return base, base > w.next && base <= bound-offsets
 }
 
-// epochOf returns the leader epoch of a batch, which its checksum does not cover. When in doubt, it returns the
-// lower one: an epoch that the partition has not reached would fence the log.
+// epochOf works out a batch's true leader epoch, since the checksum doesn't cover that field. When in doubt it picks
+// the lower epoch, because an epoch that the partition hasn't reached would fence the log.
 func (w *salvageWalk) epochOf(b, following record.Batch, base int64) int32 {
 	epoch := b.LeaderEpoch()
 	switch known := w.log.epochs.at(base); {

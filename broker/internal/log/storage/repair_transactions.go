@@ -6,18 +6,19 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// fates decides the outcome of transactions whose markers may have been in a hole. Without its marker, a
-// transaction would stay open forever, or share the outcome of its producer's next one. So its batches
-// become ordinary ones if it was committed, and lose their records otherwise.
+// fates decides the outcome of transactions whose markers may have been lost in a hole. Without its marker, a
+// transaction would either stay open forever or share the outcome of the producer's next transaction. So a repair
+// rewrites its batches as non-transactional if it was committed, and empties them otherwise.
 type fates struct {
-	// Below the offset known, aborted has all aborted transactions. pending has the first offsets of those
-	// that are open there. Both are by producer. So all other transactions were committed.
+	// known is the offset up to which the transaction indexes can be trusted. aborted lists the aborted transactions, and
+	// pending holds the first offset of each transaction still open at that point. Both are keyed by producer ID. Any
+	// other transaction below known was committed.
 	known   int64
 	aborted map[int64][]abortedTxn
 	pending map[int64]int64
 
 	open      map[int64][]Missing // the batches of each producer since its last marker
-	committed map[int64]bool      // the decisions, by the base offsets of the batches
+	committed map[int64]bool      // the decided outcomes, keyed by batch base offset
 }
 
 func openFates(s *salvage) (*fates, error) {
@@ -54,7 +55,7 @@ func openFates(s *salvage) (*fates, error) {
 	return f, nil
 }
 
-// note follows a valid batch.
+// note updates the set of open transactions with a valid batch.
 func (f *fates) note(b record.Batch) {
 	id := b.ProducerID()
 	if b.IsControl() {
@@ -64,8 +65,8 @@ func (f *fates) note(b record.Batch) {
 	}
 }
 
-// cross decides the outcome of the transactions that are open at a hole. It returns the batches of those whose
-// outcome is unknown. They count as aborted, because consumers must never see aborted records.
+// cross decides the outcome of the transactions that are open when a hole begins. It returns the batches whose
+// outcome can't be determined. They are treated as aborted, because consumers must never see aborted records.
 func (f *fates) cross(h hole) (unknown []Missing) {
 	if h.data {
 		return nil
@@ -95,8 +96,9 @@ func (f *fates) cross(h hole) (unknown []Missing) {
 	return unknown
 }
 
-// endBelow commits the batches below an offset that have no marker. Compaction has passed that offset, so their transactions
-// have ended, and it has removed the aborted ones. A copy can have such a batch after this log has dropped its marker.
+// endBelow marks all batches below offset that have no marker as committed. Such a batch can be borrowed from a copy
+// after this log has dropped the marker. Compaction has already passed offset, so the transaction has ended, and its
+// records would be gone if it had aborted.
 func (f *fates) endBelow(offset int64) {
 	for _, batches := range f.open {
 		for _, b := range batches {
@@ -107,7 +109,7 @@ func (f *fates) endBelow(offset int64) {
 	}
 }
 
-// apply returns the batch for the new log.
+// apply returns b as it should be written to the repaired log.
 func (f *fates) apply(b record.Batch) record.Batch {
 	committed, decided := f.committed[b.BaseOffset()]
 	if !decided {

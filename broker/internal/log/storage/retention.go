@@ -2,11 +2,12 @@ package storage
 
 import "time"
 
-// ApplyRetention removes the oldest segments: those whose largest timestamp is
-// older than RetentionAge, those that exceed RetentionBytes, and those below StartOffset. It
-// removes only segments below the high watermark. If the active segment is due, it starts a new one
-// first, like Kafka. Without Config.Delete only StartOffset counts. It returns the number of
-// removed segments.
+// ApplyRetention removes the oldest segments, for as long as their newest record is older than RetentionAge or the
+// rest of the log still holds RetentionBytes. It returns the number of segments removed, and does nothing unless
+// Config.Delete is set.
+//
+// Only segments entirely below the high watermark are removed. If the active segment qualifies, a new one is started
+// first, as in Kafka.
 func (l *Log) ApplyRetention(now time.Time, highWatermark int64) (removedSegments int, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// These are the suffixes of the files of a segment. The name begins with the base offset or, for a
-// producer snapshot, with its offset.
+// Suffixes of a segment's files. Each file is named after the segment's base offset, except that a producer snapshot
+// is named after the offset at which it was taken.
 const (
 	logSuffix      = ".log"
 	indexSuffix    = ".index"
@@ -26,18 +26,18 @@ const (
 	swapSuffix     = ".swap"    // follows another suffix: the file is about to replace the segments it compacts
 )
 
-// The preallocated size starts small, because most partitions are small, and doubles up to steps of
-// preallocateStep.
+// Preallocation starts small, because most partitions are small. The file then doubles in size, but grows by at most
+// preallocateStep at a time.
 const (
 	preallocateFirst = 16 << 10
 	preallocateStep  = 16 << 20
 	blockSize        = 4 << 10
 )
 
-// roundUp returns the next multiple of blockSize.
+// roundUp rounds size up to a multiple of blockSize.
 func roundUp(size int64) int64 { return (size + blockSize - 1) / blockSize * blockSize }
 
-// segment is a part of a log: a file with batches from a base offset on, and its indexes.
+// segment is one file of consecutive batches, starting at a base offset, along with its indexes.
 type segment struct {
 	base   int64
 	file   handle
@@ -45,20 +45,20 @@ type segment struct {
 	times  index
 	health sync.Mutex // held while the indexes are checked or rebuilt
 
-	// Readers load size before end. Writers store end first, so end is never behind the batches
-	// within size.
+	// Writers store end before size, and readers load size before end. A reader's end therefore covers every batch within
+	// its size.
 	end  atomic.Int64 // offset after the last batch
-	size atomic.Int64 // size of the whole batches
+	size atomic.Int64 // total size of the complete batches
 
 	checked   atomic.Bool // a quick check found that the indexes fit the segment
 	hasTimes  atomic.Bool // maxTime and maxOffset are known
 	maxTime   atomic.Int64
 	maxOffset atomic.Int64 // last offset of the batch with the largest timestamp
 
-	// These belong to the active segment. They are guarded by mu of the log.
+	// These are used only for the active segment, and are guarded by Log.mu.
 	allocated      int64 // size of the file, with the preallocated tail
 	syncedSize     int64 // size of the durable part
-	journaled      int64 // size of the part that is durable in the file or in the journal; 0 if that is syncedSize
+	journaled      int64 // bytes that are durable thanks to the journal; ignored if below syncedSize
 	created        int64 // ms, when the segment was created or opened
 	sinceIndex     int   // bytes since the last index entry
 	firstTime      int64 // largest timestamp of the first batch, or -1 if unknown
@@ -99,7 +99,7 @@ func (l *Log) newSegment(base int64) *segment {
 	return s
 }
 
-// createSegment creates the file of a new segment. With durably, its name is synced.
+// createSegment creates a new segment's file. If durably is true, it also syncs the directory.
 func (l *Log) createSegment(base int64, durably bool) (*segment, error) {
 	s := l.newSegment(base)
 	// A failed attempt or a reset log may have left these files.
@@ -159,13 +159,13 @@ func (s *segment) unpin() {
 // offsets returns the number of offsets in the segment.
 func (s *segment) offsets() int64 { return s.end.Load() - s.base }
 
-// fits reports whether the file has space for need more bytes and the sync point.
+// fits reports whether the preallocated file has room for a write of the given size, plus the sync point.
 func (s *segment) fits(need int64) bool {
 	return s.size.Load()+need+syncPointSize <= s.allocated && s.hasSyncPoint
 }
 
-// reserve enlarges the file for need more bytes and the sync point, but by no more than room bytes beyond
-// that. If it fails, the write itself enlarges the file.
+// reserve preallocates space for a write of the given size, plus the sync point. It allocates ahead by up to room
+// bytes. Failure is harmless, because the write will extend the file itself.
 func (s *segment) reserve(f vfs.File, need, limit, room int64) {
 	if s.fits(need) {
 		return
@@ -194,8 +194,8 @@ func (s *segment) writeSyncPoint(f vfs.File, position, offset int64) error {
 	return err
 }
 
-// readSyncPoint returns the sync point at the end of the file, or false if there is none. An unreadable
-// disk is an error, because without the sync point damage looks like a torn tail.
+// readSyncPoint returns the sync point at the end of the file, or false if there is none. An I/O error is not treated
+// as a missing sync point, because that would make damage look like a torn write.
 func (s *segment) readSyncPoint(f vfs.File, fileSize int64) (syncPoint, bool, error) {
 	if fileSize < syncPointSize {
 		return syncPoint{}, false, nil
@@ -208,7 +208,7 @@ func (s *segment) readSyncPoint(f vfs.File, fileSize int64) (syncPoint, bool, er
 	return point, ok, nil
 }
 
-// trim cuts off the preallocated tail with the sync point.
+// trim removes the file's preallocated tail, including the sync point.
 func (s *segment) trim(f vfs.File, sync bool) error {
 	size := s.size.Load()
 	if s.allocated == size {
@@ -260,5 +260,5 @@ func (s *segment) noteTime() {
 	s.times.append(appendTimeEntry(scratch[:0], s.maxTime.Load(), int32(s.maxOffset.Load()-s.base)))
 }
 
-// accepts reports whether the offset last fits into the int32 offsets of the segment.
+// accepts reports whether an offset can be stored as an int32 relative to the segment's base offset.
 func (s *segment) accepts(last int64) bool { return last-s.base <= math.MaxInt32 }

@@ -10,23 +10,23 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// A producer snapshot has the state of the producers before the offset in its name, in Kafka's
-// format, big-endian:
+// A producer snapshot holds the state of all producers as of the offset in its name. It uses Kafka's big-endian
+// format:
 //
 //	version int16 = 1
 //	CRC-32C uint32 of what follows
 //	number of entries int32, each:
-//	  producer id int64 | epoch int16 | last sequence int32 | last offset int64 |
+//	  producer ID int64 | epoch int16 | last sequence int32 | last offset int64 |
 //	  offset delta of the last batch int32 | timestamp int64 | coordinator epoch int32 |
-//	  first offset of the open transaction int64, -1 without
+//	  first offset of the open transaction int64, or -1
 //
-// Leat appends when it last saw each producer, so that a restart does not change which ids expire. Kafka reads only the
-// entries, and its snapshots lack this part:
+// Leat adds a trailer that records when each producer was last seen, so that a restart doesn't affect which IDs
+// expire. Kafka neither writes nor reads it:
 //
 //	for each entry: time of the last append int64 | its offset int64
 //
-// It has only the last batch of each producer. Earlier batches are needed to recognize retries
-// after a restart. They are read from the log (refill.go).
+// A snapshot holds only each producer's last batch. Recognizing retries after a restart also requires the earlier
+// batches, which are read from the log (refill.go).
 const (
 	snapshotVersion   = 1
 	snapshotHeader    = 10

@@ -7,22 +7,21 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// Env.KeepFree reserves space for the work that gets a broker out of a full disk. Each kind of write
-// stops at its own share of the reserve:
+// Env.KeepFree reserves space for the work needed to recover from a full disk. Each kind of write must leave a
+// different part of that reserve free:
 //
-//	all of it   records of producers
-//	a half      offsets of groups, states of transactions and their markers, so that consumers can read
-//	a quarter   temporary copies of compaction and ReclaimSpace, which free space in the end
-//	nothing     the metadata log, which stores the deletion of a topic or its lower retention
+//	all of it   producers' records
+//	half        group offsets, transaction state and markers, so that consumers can keep reading
+//	a quarter   temporary files written by compaction and ReclaimSpace, which end up freeing space
+//	none        the metadata log, so that an operator can delete a topic or lower its retention
 const (
 	keepForRecords   = 1
 	keepForEssential = 2
 	keepForCopies    = 4
 )
 
-// spare returns the free bytes beyond a share of the reserve: KeepFree divided by one of the constants
-// above. It fails with vfs.ErrNoSpace if that is less than need. If the free space is unknown, there is
-// no limit, and the write itself fails on a full disk.
+// spare returns the free disk space in excess of KeepFree/divisor, or vfs.ErrNoSpace if that is less than need. If
+// the free space can't be determined, it reports no limit, and leaves it to the write to fail.
 func (e *Env) spare(dir string, divisor, need int64) (int64, error) {
 	free, _, err := e.FS.Space(dir)
 	if err != nil {
@@ -35,8 +34,8 @@ func (e *Env) spare(dir string, divisor, need int64) (int64, error) {
 	return 0, fmt.Errorf("%w: %d bytes are free, and %d are reserved (disk.min.free.bytes)", vfs.ErrNoSpace, free, keep)
 }
 
-// room returns by how many bytes the file of a segment may grow to hold need more bytes. It looks
-// up the free space only if the file has to grow.
+// room returns how much a segment's file may grow for a write of the given size. It checks the free disk space only
+// if the file has to grow.
 func (l *Log) room(s *segment, need int64, essential bool) (int64, error) {
 	if l.env.KeepFree <= 0 || s.fits(need) {
 		return math.MaxInt64, nil
@@ -62,8 +61,8 @@ func (d *Directory) Full() bool {
 // largeBatch is about the size of the largest batch that a topic accepts by default.
 const largeBatch = 1 << 20
 
-// Usage returns the used share of the space outside the reserve, from 0 to 1, and whether the rest is too small for a large
-// batch. As for appends, a disk whose free space is unknown counts as empty.
+// Usage returns the fraction of the disk that is in use, from 0 to 1, not counting the reserve. exhausted is true if
+// a large batch would no longer fit. If the free space can't be determined, the disk counts as empty.
 func (d *Directory) Usage() (used float64, exhausted bool) {
 	free, total, err := d.env.FS.Space(d.root)
 	if err != nil {

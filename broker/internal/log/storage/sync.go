@@ -10,15 +10,14 @@ import (
 // syncTarget describes one sync.
 type syncTarget struct {
 	segment *segment
-	file    vfs.File // the acquired file of segment
-	size    int64    // bytes of segment
-	end     int64    // of the log
-	all     bool     // the whole file system is synced, with names
+	file    vfs.File // the segment's file, already acquired
+	size    int64    // segment size when the sync began
+	end     int64    // log end offset when the sync began
+	all     bool     // the whole file system is synced, including directory entries
 }
 
-// Sync syncs the files of the log, and moves SyncedOffset to the end that the log has at the call. Appends
-// continue meanwhile. A failed sync fences the log and its directory. It is never repeated, because
-// the kernel may have dropped the data.
+// Sync makes everything appended so far durable, and advances SyncedOffset. It doesn't block appends. A failed sync
+// fences the log and its directory, and is never retried, because the kernel may have dropped the data.
 func (l *Log) Sync() error {
 	l.syncMu.Lock()
 	defer l.syncMu.Unlock()
@@ -32,8 +31,8 @@ func (l *Log) Sync() error {
 	return l.endSync(target, target.file.Sync())
 }
 
-// nameFirst makes the names of a new log durable before its first sync. Appends continue meanwhile.
-// The caller holds syncMu.
+// nameFirst makes a new log's directory entries durable before its first sync, without blocking appends. The caller
+// holds syncMu.
 func (l *Log) nameFirst() error {
 	l.mu.Lock()
 	due := l.unnamed && !l.closed && l.end.Load() > l.synced.Load() && l.writable() == nil
@@ -50,8 +49,8 @@ func (l *Log) nameFirst() error {
 	return nil
 }
 
-// beginSync returns what has to be synced. Its file is nil if there is nothing. all says that the
-// caller syncs the whole file system. beginSync locks syncMu until endSync.
+// beginSync captures what needs to be synced. The result's file is nil if there is nothing to do. Set all if you will
+// sync the whole file system. The caller must hold syncMu until it has called endSync.
 func (l *Log) beginSync(all bool) (syncTarget, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -72,7 +71,7 @@ func (l *Log) beginSync(all bool) (syncTarget, error) {
 	return syncTarget{segment: s, file: f, size: s.size.Load(), end: l.end.Load(), all: all}, nil
 }
 
-// endSync takes the result of a sync.
+// endSync records the result of a sync.
 func (l *Log) endSync(t syncTarget, failed error) error {
 	defer t.segment.file.release()
 	if failed != nil {
@@ -87,7 +86,7 @@ func (l *Log) endSync(t syncTarget, failed error) error {
 	l.synced.Store(max(l.synced.Load(), t.end))
 	s := l.active()
 	if s != t.segment || t.size <= s.syncedSize {
-		return nil // a new segment began in the meantime, which synced this one
+		return nil // the segment was rolled in the meantime, which synced it
 	}
 	s.syncedSize = t.size
 	if s.size.Load() == t.size {
@@ -107,8 +106,8 @@ func (l *Log) hasBulk() bool {
 	return s.size.Load()-max(s.syncedSize, s.journaled) > l.env.BulkBytes
 }
 
-// beginCommit returns what the journal has to store of the log. It returns false if the log must be synced by
-// itself.
+// beginCommit returns the journal entry for the log's new records. It returns false if the log must be synced
+// directly instead.
 func (l *Log) beginCommit() (entry, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -125,7 +124,7 @@ func (l *Log) beginCommit() (entry, bool) {
 	return entry{log: l, segment: s, file: f, generation: l.generation, position: position, size: size, end: l.end.Load()}, true
 }
 
-// endCommit takes the result of a round of the journal.
+// endCommit records the result of writing the log's entry to the journal.
 func (l *Log) endCommit(e *entry, failed error) error {
 	defer e.segment.file.release()
 	l.mu.Lock()
@@ -142,7 +141,7 @@ func (l *Log) endCommit(e *entry, failed error) error {
 	return nil
 }
 
-// syncDamaged syncs the active segment of a fenced log, which accepts no other sync. It may be the last copy of
+// syncDamaged syncs a fenced log's active segment, which Sync refuses to do. The segment may hold the last copy of
 // acknowledged records.
 func (l *Log) syncDamaged() {
 	l.mu.Lock()
@@ -169,8 +168,8 @@ func (l *Log) setSynced(offset int64) {
 	l.settled = offset
 }
 
-// leaveJournal makes the log independent of the journal, before the end of the log is removed. The caller
-// holds syncMu and mu.
+// leaveJournal syncs the log and cancels its journal entries, in preparation for a truncation. The caller holds
+// syncMu and mu.
 func (l *Log) leaveJournal() error {
 	if l.env.directory == nil {
 		return nil
@@ -191,8 +190,8 @@ func (l *Log) leaveJournal() error {
 	return l.forgetJournal()
 }
 
-// forgetJournal keeps the records that the journal has, or is about to get, out of the log after a crash. The
-// caller holds mu.
+// forgetJournal cancels the log's journal entries, including any in flight, so that crash recovery won't restore
+// them. The caller holds mu.
 func (l *Log) forgetJournal() error {
 	d := l.env.directory
 	if d == nil {

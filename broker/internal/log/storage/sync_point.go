@@ -6,18 +6,16 @@ import (
 	"hash/crc32"
 )
 
-// syncPoint distinguishes a torn tail from damage. It is stored in the last bytes of the
-// preallocated file of the active segment, written after each successful sync, and durable with the
-// next one. Big-endian:
+// syncPoint records how much of the active segment is durable, so that recovery can tell a torn write from damage. It
+// occupies the last bytes of the preallocated file, until the segment is trimmed. It is written after each successful
+// sync, and becomes durable with the next one. The format is big-endian:
 //
 //	magic 8 bytes "LEATMARK"
-//	base offset of the segment int64
-//	synced position int64: the bytes of the file below were durable
-//	synced offset int64: the offsets of the log below were durable
-//	CRC-32C uint32 of the 32 bytes before
+//	segment's base offset int64
+//	synced file position int64, exclusive
+//	synced offset int64, exclusive
+//	CRC-32C uint32 of the preceding 32 bytes
 //	4 bytes 0xff
-//
-// Trimming the segment removes it.
 type syncPoint struct {
 	base     int64
 	position int64
@@ -37,7 +35,8 @@ func (m syncPoint) encode(dst *[syncPointSize]byte) {
 	binary.BigEndian.PutUint32(dst[36:], 0xffffffff)
 }
 
-// decodeSyncPoint decodes the last bytes of a segment file with fileSize bytes.
+// decodeSyncPoint decodes the last bytes of a segment file. It returns false unless they are a valid sync point for
+// that segment.
 func decodeSyncPoint(b []byte, base, fileSize int64) (syncPoint, bool) {
 	if len(b) != syncPointSize || !bytes.Equal(b[:8], syncPointMagic) || binary.BigEndian.Uint32(b[36:]) != 0xffffffff ||
 		crc32.Checksum(b[:32], castagnoli) != binary.BigEndian.Uint32(b[32:]) {

@@ -30,14 +30,14 @@ func (l *Log) loadTimes(s *segment) error {
 			s.hasTimes.Store(true)
 			return nil
 		}
-		if err := l.rebuildIndexes(s, "the last time is not that of its batch"); err != nil {
+		if err := l.rebuildIndexes(s, "the last time index entry does not match its batch"); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// headerOf returns a copy of the header of the batch that contains offset, or of the next one.
+// headerOf returns a copy of the first batch header whose last offset is at or after offset.
 func (l *Log) headerOf(s *segment, offset int64) (record.Batch, error) {
 	f, err := s.file.acquire()
 	if err != nil {
@@ -64,8 +64,8 @@ func (l *Log) headerOf(s *segment, offset int64) (record.Batch, error) {
 	}
 }
 
-// eachHeader calls visit with the header and the position of each batch of a segment, from the one that
-// contains offset on, as long as visit returns true. The header is valid only during the call.
+// eachHeader calls visit with each batch's header and position, starting with the batch that contains offset, until
+// visit returns false. The header is valid only during the call.
 func (l *Log) eachHeader(s *segment, offset int64, visit func(h record.Batch, position int64) (bool, error)) error {
 	f, err := s.file.acquire()
 	if err != nil {
@@ -90,7 +90,7 @@ func (l *Log) eachHeader(s *segment, offset int64, visit func(h record.Batch, po
 	return err
 }
 
-// batchAt reads the batch that has this position, offset and size.
+// batchAt reads the batch at position. offset is used only in errors.
 func (l *Log) batchAt(s *segment, position, offset int64, size int) (record.Batch, error) {
 	f, err := s.file.acquire()
 	if err != nil {
@@ -104,9 +104,9 @@ func (l *Log) batchAt(s *segment, position, offset int64, size int) (record.Batc
 	return batch, nil
 }
 
-// OffsetForTimestamp returns the offset, timestamp and leader epoch of the first record with a
-// timestamp, in ms, at or after the given one. All are -1 if there is none. It returns
-// [ErrUnreadableBatch] if that record may be in a batch that cannot be read.
+// OffsetForTimestamp finds the first record at or after the given time, in Unix milliseconds. It returns the record's
+// offset, timestamp and leader epoch, which are all -1 if there is none. It returns [ErrUnreadableBatch] if the
+// record may be in a batch that can't be decoded.
 func (l *Log) OffsetForTimestamp(at int64) (offset, timestamp int64, epoch int32, err error) {
 	l.readMu.RLock()
 	defer l.readMu.RUnlock()
@@ -127,7 +127,7 @@ func (l *Log) OffsetForTimestamp(at int64) (offset, timestamp int64, epoch int32
 	return -1, -1, -1, nil
 }
 
-// findTime is OffsetForTimestamp within a segment, from an offset on.
+// findTime searches one segment for the first record at or after both the given offset and the given time.
 func (l *Log) findTime(s *segment, from, at int64) (offset, timestamp int64, epoch int32, err error) {
 	none := func(err error) (int64, int64, int32, error) { return -1, -1, -1, err }
 	if err := l.ensureIndexes(s); err != nil {
@@ -162,8 +162,8 @@ func (l *Log) findTime(s *segment, from, at int64) (offset, timestamp int64, epo
 	return offset, timestamp, epoch, nil
 }
 
-// startOfTime returns an offset from which to search: all earlier records of the segment have
-// smaller timestamps than at.
+// startOfTime returns the offset at which to start a search by time. All records that it skips are older than the
+// target.
 func (l *Log) startOfTime(s *segment, from, at int64) (int64, error) {
 	h, err := l.indexedByTime(s, func(timestamp, _ int64) bool { return timestamp >= at })
 	if h == nil {
@@ -172,9 +172,9 @@ func (l *Log) startOfTime(s *segment, from, at int64) (int64, error) {
 	return max(from, h.NextOffset()), nil
 }
 
-// indexedByTime returns the header of the batch that has the last entry of the time index before those for
-// which after is true. That batch has a larger timestamp than all earlier ones of the segment. The result
-// is nil if there is no such entry, or if the entry does not agree with its batch.
+// indexedByTime finds the last time index entry that doesn't satisfy the predicate, and returns its batch's header.
+// That batch has a larger timestamp than any earlier batch in the segment. The result is nil if there is no such
+// entry, or if the entry doesn't match its batch.
 func (l *Log) indexedByTime(s *segment, after func(timestamp, offset int64) bool) (record.Batch, error) {
 	for range 2 {
 		scratch := scratches.Get().(*[]byte)
@@ -201,15 +201,15 @@ func (l *Log) indexedByTime(s *segment, after func(timestamp, offset int64) bool
 		if s == l.active() {
 			break // only the appender changes this index
 		}
-		if err := l.rebuildIndexes(s, "a time is not that of its batch"); err != nil {
+		if err := l.rebuildIndexes(s, "a time index entry does not match its batch"); err != nil {
 			return nil, err
 		}
 	}
 	return nil, nil
 }
 
-// firstAt returns the first record of a batch, from an offset on, with a timestamp of at least at.
-// It returns -1 if there is none.
+// firstAt returns the batch's first record at or after both the given offset and the given time, or -1 if there is
+// none.
 func firstAt(batch record.Batch, from, at int64) (offset, timestamp int64, err error) {
 	it := record.NewIterator(batch, record.MaxRecordsBytes)
 	defer it.Close()
@@ -221,8 +221,8 @@ func firstAt(batch record.Batch, from, at int64) (offset, timestamp int64, err e
 	return -1, -1, it.Err()
 }
 
-// searchFailed returns the error of a search by time that needs the records of a batch and cannot read them.
-// Clients see only an error code, so it logs the reason, once for a series of searches that fail at the same batch.
+// searchFailed returns the error for a search by time that ran into an undecodable batch. Clients see only an error
+// code, so it also logs the reason. Repeated failures on the same batch are logged once.
 func (l *Log) searchFailed(s *segment, position int64, batch record.Batch, err error) error {
 	if damage := batch.ValidateChecksum(); damage != nil {
 		return fmt.Errorf("storage: %s at byte %d: %w", s.file.name(), position, damage)

@@ -11,13 +11,12 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// TruncateTo removes all records from offset on, durably. It removes the whole batch that contains
-// offset, so EndOffset can be lower afterwards. If offset is the end of the log, it only removes
-// epochs without records. If offset is higher, it does nothing. Below StartOffset it returns
-// [ErrOffsetOutOfRange].
+// TruncateTo durably removes all records at or after offset. It removes the whole batch that contains offset, so the
+// new EndOffset may be lower than requested. Truncating to EndOffset only drops empty epochs, and a higher offset has
+// no effect. An offset below StartOffset returns [ErrOffsetOutOfRange].
 func (l *Log) TruncateTo(offset int64) error { return l.truncate(offset, "") }
 
-// truncate is TruncateTo. If keep is not empty, the removed batches go to that directory.
+// truncate removes all records at or after offset. If keep names a directory, the removed batches are saved there.
 func (l *Log) truncate(offset int64, keep string) error {
 	l.syncMu.Lock()
 	defer l.syncMu.Unlock()
@@ -44,7 +43,7 @@ func (l *Log) truncate(offset int64, keep string) error {
 		return err
 	}
 	if end < l.start.Load() {
-		// The batch with the first record is removed, and so everything is.
+		// The truncation removes the log's first record, so nothing remains.
 		return l.reset("truncate", l.start.Load(), keep)
 	}
 	if err := l.settleNames(); err != nil {
@@ -65,8 +64,8 @@ func (l *Log) truncate(offset int64, keep string) error {
 			return l.failed("truncate", err)
 		}
 	}
-	// A later recovery must not expect the removed data. It must also read the rest of the segment,
-	// because what is derived from that is not durable.
+	// Move the recovery point back to the start of the segment. Recovery must not expect the removed data, and must
+	// rescan what remains, because the truncated indexes won't be durable.
 	if l.recoveryPoint > target.base {
 		if err := l.setRecoveryPoint(target.base, true); err != nil {
 			return l.failed("truncate", err)
@@ -101,7 +100,7 @@ func (l *Log) removeActive(keep string) error {
 	return l.reopen(l.active())
 }
 
-// removeLast removes the last segment durably. If keep is not empty, its batches go to that directory.
+// removeLast durably removes the last segment. If keep names a directory, the segment's file is moved there instead.
 func (l *Log) removeLast(keep string) error {
 	s := l.active()
 	s.drop()
@@ -282,8 +281,8 @@ func (l *Log) noteLastTimes(s *segment, f io.ReaderAt) error {
 	return nil
 }
 
-// removeSnapshots removes the producer snapshots with from < offset < to, durably. If one came back
-// after a power failure, it would describe batches that others have replaced.
+// removeSnapshots removes the producer snapshots with from < offset < to. The removal is durable, because a snapshot
+// that reappeared after a power failure could describe batches that have since been replaced.
 func (l *Log) removeSnapshots(from, to int64) error {
 	names, err := l.fs.List(l.dir)
 	if err != nil {
@@ -314,7 +313,7 @@ func (l *Log) removeSnapshots(from, to int64) error {
 // again afterwards.
 func (l *Log) ResetTo(offset int64) error { return l.resetTo(offset, "") }
 
-// resetTo is ResetTo. If keep is not empty, the removed batches go to that directory.
+// resetTo empties the log and restarts it at offset. If keep names a directory, the removed batches are saved there.
 func (l *Log) resetTo(offset int64, keep string) error {
 	if offset < 0 {
 		return fmt.Errorf("%w: reset to %d", ErrOffsetOutOfRange, offset)
@@ -342,10 +341,10 @@ func (l *Log) resetTo(offset int64, keep string) error {
 	return nil
 }
 
-// reset implements ResetTo. A crash leaves the first part of the old log or nothing of it. If the
-// disk is full before anything was removed, the log is unchanged. If it is full later, the log
-// counts as damaged until the next ResetTo, and other logs of the directory are not affected. The
-// caller holds all locks.
+// reset empties the log and restarts it at offset. The caller holds all locks.
+//
+// A crash leaves a prefix of the old log, which may be empty. If the disk fills up before anything is removed, the
+// log is unchanged. If it fills up later, this log alone is marked damaged until the next ResetTo.
 func (l *Log) reset(what string, offset int64, keep string) error {
 	l.truncations++
 	l.hints.clear()
@@ -430,14 +429,14 @@ func (l *Log) restartAt(offset int64, keep string) error {
 	return nil
 }
 
-// AdvanceStart makes offset the first readable one, durably, and removes the segments below it. It
-// does nothing at or below StartOffset, and returns [ErrOffsetOutOfRange] above EndOffset.
+// AdvanceStart durably moves the log start offset forward, and removes the segments below it. It does nothing if
+// offset is at or below StartOffset, and returns [ErrOffsetOutOfRange] if it is above EndOffset.
 func (l *Log) AdvanceStart(offset int64) error {
 	if offset <= l.start.Load() {
 		return nil
 	}
 	if offset > l.synced.Load() {
-		// After a crash, the start must not be beyond the end.
+		// Sync first, or a crash could leave the start offset beyond the end of the log.
 		if err := l.Sync(); err != nil {
 			return err
 		}
@@ -459,7 +458,7 @@ func (l *Log) AdvanceStart(offset int64) error {
 	return l.startAt(offset)
 }
 
-// startAt moves the start, which the checkpoint already has, and removes the segments below it. The
+// startAt applies a new start offset that has already been checkpointed, and removes the segments below it. The
 // caller holds mu.
 func (l *Log) startAt(offset int64) error {
 	l.start.Store(offset)
@@ -489,8 +488,8 @@ func (l *Log) startAt(offset int64) error {
 	return nil
 }
 
-// removeSegmentFiles removes the data of a segment last, so that after a crash the next start finds
-// and removes the rest.
+// removeSegmentFiles removes a segment's files. The .log file goes last, so that after a crash, recovery still finds
+// the segment and can finish the job.
 func (l *Log) removeSegmentFiles(base int64) error {
 	for _, suffix := range []string{indexSuffix, timesSuffix, abortedSuffix, logSuffix} {
 		if err := l.fs.Remove(l.path(segmentName(base, suffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -10,20 +10,21 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// TruncatedName is the directory with records that followers had to remove although they were committed, or may have
-// been. They are in segment files under <time>/<topic>-<partition>, until an operator restores or deletes them.
+// TruncatedName is the directory where a follower saves truncated records that may have been committed. They stay in
+// segment files under <time>/<topic>-<partition> until an operator restores or deletes them.
 const TruncatedName = "truncated"
 
 // timeFormat names the directories of records that were set aside.
 const timeFormat = "20060102T150405.000Z"
 
-// TruncateAndKeep is [Log.TruncateTo] for a log of a [Directory], but moves the batches to a new directory and returns
-// its path. It needs disk space for at most one segment. Without that, it returns vfs.ErrNoSpace and changes nothing.
+// TruncateAndKeep is like [Log.TruncateTo], but saves the removed batches in a new directory and returns its path.
+// The log must belong to a [Directory]. It may need to copy up to one segment. If there is no room for that, it
+// returns vfs.ErrNoSpace and changes nothing.
 func (l *Log) TruncateAndKeep(offset int64) (dir string, err error) {
 	return l.keeping(func(dir string) error { return l.truncate(offset, dir) })
 }
 
-// ResetAndKeep is [Log.ResetTo] that keeps the batches as [Log.TruncateAndKeep] does.
+// ResetAndKeep is like [Log.ResetTo], but saves the removed batches in a new directory and returns its path.
 func (l *Log) ResetAndKeep(offset int64) (dir string, err error) {
 	return l.keeping(func(dir string) error { return l.resetTo(offset, dir) })
 }
@@ -58,7 +59,8 @@ func (d *Directory) unusedTruncatedDir() (string, error) {
 	}
 }
 
-// keeping calls remove with a new directory. That stays only if it gets files.
+// keeping creates a directory for saved batches and passes it to remove. It deletes the directory again if it stays
+// empty.
 func (l *Log) keeping(remove func(dir string) error) (string, error) {
 	parent, err := l.env.directory.unusedTruncatedDir()
 	if err != nil {
@@ -78,8 +80,8 @@ func (l *Log) keeping(remove func(dir string) error) (string, error) {
 	return dir, err
 }
 
-// keepTail copies a segment, from the batch at a position and an offset on, to the directory keep. It does nothing
-// if keep is empty.
+// keepTail saves the end of a segment, starting with the batch at position, in the directory named by keep. It does
+// nothing if keep is "".
 func (l *Log) keepTail(s *segment, position, offset int64, keep string) error {
 	if keep == "" || position == s.size.Load() {
 		return nil
@@ -103,7 +105,7 @@ func (l *Log) keepTail(s *segment, position, offset int64, keep string) error {
 	return l.env.FS.SyncDir(keep)
 }
 
-// keepSegment moves the file of a segment to the directory keep. It does nothing if keep is empty.
+// keepSegment moves a segment's file to the directory named by keep. It does nothing if keep is "".
 func (l *Log) keepSegment(s *segment, keep string) error {
 	if keep == "" {
 		return nil
@@ -121,7 +123,7 @@ type Truncated struct {
 	Dir       string
 }
 
-// ListTruncated returns the directories of [Log.TruncateAndKeep] in a data directory, oldest first.
+// ListTruncated lists the directories of saved records under a data directory, oldest first.
 func ListTruncated(disk vfs.FS, root string) (list []Truncated, err error) {
 	times, err := disk.List(path.Join(root, TruncatedName))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -139,5 +141,5 @@ func ListTruncated(disk vfs.FS, root string) (list []Truncated, err error) {
 	return list, err
 }
 
-// Truncated is [ListTruncated] for this directory.
+// Truncated lists this data directory's saved records, oldest first.
 func (d *Directory) Truncated() ([]Truncated, error) { return ListTruncated(d.env.FS, d.root) }

@@ -9,11 +9,12 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// Verifier reads a log from its first segment to its end and checks the checksums, the order of
-// offsets and the leader epochs. It finds damage before the other replicas are lost too: readers do
-// not, because the log sends them batches without checking them. It may see data in the page cache
-// instead of the disk. Only one goroutine may use a Verifier. The log may be read, written,
-// truncated and compacted at the same time.
+// Verifier scans a whole log and checks its checksums, offset order and leader epochs. The goal is to find damage
+// while other replicas still have a good copy. Ordinary reads can't do that, because they send batches without
+// checking them. The Verifier's reads may be served from the page cache rather than the disk.
+//
+// A Verifier must be used from a single goroutine, but the log may be read, written, truncated and compacted
+// concurrently.
 type Verifier struct {
 	log       *Log
 	base      int64 // base of the current segment, or the lowest possible base of the next one
@@ -29,10 +30,11 @@ func (l *Log) Verifier() *Verifier { return &Verifier{log: l} }
 // errEnough ends a scan that has read enough.
 var errEnough = errors.New("storage: the scan has read enough")
 
-// Step checks about maxBytes more, but at least one batch. It returns how many bytes it read. done
-// is true at the end of the log. A DamageError describes damage, which Step neither logs nor fences
-// (see [Log.Fence]); the next step continues after the damaged segment. Other errors say that the
-// disk could not be read.
+// Step verifies roughly the next maxBytes, but at least one batch. It returns the number of bytes read, and whether
+// it has reached the end of the log.
+//
+// If it finds damage, Step returns a DamageError, and the next call resumes after the damaged segment. It is up to
+// the caller to report the damage or call [Log.Fence]. Any other error is an I/O error.
 func (v *Verifier) Step(maxBytes int64) (read int64, done bool, err error) {
 	l := v.log
 	l.readMu.RLock()
@@ -43,7 +45,7 @@ func (v *Verifier) Step(maxBytes int64) (read int64, done bool, err error) {
 	}
 	from := v.position
 	f, err := s.file.acquire()
-	size := s.size.Load() // load it before the epochs, which may be ahead
+	size := s.size.Load() // load this first, so that the epochs cover all of these batches
 	l.readMu.RUnlock()
 	if err != nil {
 		return 0, false, err
@@ -54,8 +56,7 @@ func (v *Verifier) Step(maxBytes int64) (read int64, done bool, err error) {
 	bad, err := v.scan(f, size, maxBytes)
 	s.file.release()
 	if err == nil && bad != nil {
-		// The log may have been truncated and written again, or compacted, in the meantime. Read
-		// the segment again from its start while the locks prevent that.
+		// This may be a false alarm, caused by a concurrent truncation or compaction. Rescan the segment with the locks held.
 		err = v.scanAgain()
 	}
 	if err != nil {
@@ -115,7 +116,8 @@ func (v *Verifier) scan(f io.ReaderAt, size, maxBytes int64) (bad, err error) {
 		if epoch := v.epochs.at(b.BaseOffset()); epoch >= 0 && epoch != b.LeaderEpoch() {
 			return fmt.Errorf("%w: leader epoch %d, expected %d", errOutOfPlace, b.LeaderEpoch(), epoch)
 		}
-		// If the history of epochs was damaged, it begins late. Earlier epochs must be lower.
+		// The epoch history may start late if it was damaged. A batch from before its first entry still can't have a higher
+		// epoch.
 		if known := v.epochs.entries; len(known) > 0 && b.BaseOffset() < known[0].start && b.LeaderEpoch() > known[0].epoch {
 			return fmt.Errorf("%w: leader epoch %d before that of %d", errOutOfPlace, b.LeaderEpoch(), known[0].epoch)
 		}
@@ -166,6 +168,6 @@ func (v *Verifier) scanAgain() error {
 	return damage
 }
 
-// Fence ends all writes to the log because a [Verifier] found damage. It returns the error that
-// writes get. [Log.ResetTo] empties the log for a new copy.
+// Fence blocks all writes to the log because the caller has found damage. It returns the error that writes will fail
+// with. [Log.ResetTo] empties the log and makes it writable again.
 func (l *Log) Fence(damage *DamageError) error { return l.fence(damage) }

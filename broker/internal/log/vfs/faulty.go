@@ -62,11 +62,11 @@ func (e *PartialWrite) Error() string { return e.Err.Error() }
 
 func (e *PartialWrite) Unwrap() error { return e.Err }
 
-// Faulty wraps a file system. Before each operation it calls a function that can sleep (a slow
-// disk), take a crash copy, or return an error, which replaces the operation. The function is
-// called concurrently if the file system is used concurrently.
+// Faulty wraps a file system and calls a hook before each operation. The hook can sleep to simulate a slow disk, take
+// a crash snapshot, or return an error to fail the operation. It is called concurrently if the file system is used
+// concurrently.
 type Faulty struct {
-	// Sendfile makes files return their descriptors. Faulty does not see reads through these.
+	// Sendfile makes files expose their descriptors. Reads through a descriptor bypass the hook.
 	Sendfile bool
 
 	inner  FS
@@ -75,19 +75,19 @@ type Faulty struct {
 
 var _ FS = (*Faulty)(nil)
 
-// NewFaulty wraps inner. It calls before for each operation.
+// NewFaulty wraps inner with the given hook.
 func NewFaulty(inner FS, before func(Operation) error) *Faulty {
 	return &Faulty{inner: inner, before: before}
 }
 
-// Quota is a function for [NewFaulty] that limits the number of written bytes. When they are used
-// up, writes, creations and preallocations fail with ErrNoSpace. A write that does not fit is cut.
+// Quota simulates a full disk by limiting the total number of bytes written. Once the quota is used up, writing,
+// creating and preallocating fail with ErrNoSpace. A write that doesn't fit is cut short.
 type Quota struct{ left atomic.Int64 }
 
 // Set sets the number of bytes that can still be written.
 func (q *Quota) Set(bytes int64) { q.left.Store(bytes) }
 
-// Before is the function for [NewFaulty].
+// Before enforces the quota. Pass it to [NewFaulty].
 func (q *Quota) Before(o Operation) error {
 	switch o.Kind {
 	case KindCreate, KindMkdir:

@@ -1,6 +1,6 @@
-// Package vfs is the file system of the broker. There are three implementations: [OS] is the real
-// one, [Mem] is in memory and can lose data that was not synced, and [Faulty] injects errors,
-// delays and full disks. The idea comes from pebble's vfs.
+// Package vfs abstracts the broker's file system, in the style of Pebble's vfs. [OS] is the real file system. [Mem]
+// lives in memory and can simulate losing unsynced data. [Faulty] injects errors, delays and full disks, and
+// [Watched] detects operations that hang.
 package vfs
 
 import (
@@ -11,13 +11,13 @@ import (
 
 // Check for these errors with errors.Is.
 var (
-	// ErrNoSpace says that the disk is full. OS returns it for ENOSPC and EDQUOT.
+	// ErrNoSpace means that the disk is full. OS returns it for ENOSPC and EDQUOT.
 	ErrNoSpace = errors.New("no space left on device")
-	// ErrLocked says that another process holds the lock.
+	// ErrLocked means that another process holds the lock.
 	ErrLocked = errors.New("locked by another process")
 )
 
-// The interfaces are public, so that the tests of users can implement them.
+// The interfaces are defined in a public package, so that users can implement them in their tests.
 type (
 	FS   = filesystem.FS
 	File = filesystem.File

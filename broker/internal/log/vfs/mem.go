@@ -13,12 +13,11 @@ import (
 	"time"
 )
 
-// BlockSize is the size, in bytes, of the blocks that a crash of Mem keeps or loses.
+// BlockSize is the granularity, in bytes, at which [Mem.Crash] keeps or loses unsynced data.
 const BlockSize = 4096
 
-// Mem is a file system in memory that knows what is durable. Crash returns the file system that
-// remains after a power failure. Safe for concurrent use. Relative and absolute paths are
-// equivalent.
+// Mem is an in-memory file system that tracks what has been synced, so that Crash can simulate a power failure.
+// Relative and absolute paths are equivalent. It is safe for concurrent use.
 type Mem struct {
 	mu      sync.Mutex
 	root    *memDir
@@ -36,15 +35,15 @@ type memDir struct {
 	durable map[string]memNode // what is on the disk
 }
 
-// memFile is the content of a file. It remains valid for open files after its names are removed.
+// memFile holds a file's contents. Open handles can keep using it after the file has been removed.
 type memFile struct {
 	data    contents // what processes see
 	durable contents // what is on the disk
 	dirty   map[int64]struct{}
 }
 
-// entryChange is a change of names that becomes durable completely or not at all: name in dir
-// becomes node, or is removed if node is nil. A rename also removes from in fromDir.
+// entryChange is an atomic update to directory entries. It sets dir[name] to node, or deletes the entry if node is
+// nil. A rename also deletes fromDir[from].
 type entryChange struct {
 	dir, fromDir *memDir
 	name, from   string
@@ -109,7 +108,7 @@ func (m *Mem) parent(name string) (*memDir, string, error) {
 	return d, parts[len(parts)-1], err
 }
 
-// change makes a change of names visible. SyncDir makes it durable.
+// change makes a directory update visible. SyncDir makes it durable.
 func (m *Mem) change(c entryChange) {
 	c.apply(visible)
 	m.pending = append(m.pending, c)
@@ -172,8 +171,8 @@ func (m *Mem) Remove(name string) error {
 	return nil
 }
 
-// RemoveAll implements FS. Each removed name is a separate change, beginning with the inner ones,
-// so a crash can leave any part of the tree.
+// RemoveAll implements FS. It removes entries one at a time, innermost first, so a crash can leave any part of the
+// tree behind.
 func (m *Mem) RemoveAll(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

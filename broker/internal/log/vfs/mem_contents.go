@@ -2,20 +2,19 @@ package vfs
 
 import "slices"
 
-// contents is the content of a file in blocks. A crash copies no data: the files before and after
-// it share blocks until one of them writes.
+// contents holds a file's data as copy-on-write blocks, so simulating a crash doesn't have to copy any data.
 type contents struct {
 	size   int64
 	blocks []block
 }
 
-// block has BlockSize bytes. Zeros at the end may be missing.
+// block holds BlockSize bytes. Trailing zeros may be omitted.
 type block struct {
 	bytes  []byte
-	shared bool // with another file, so it must not change
+	shared bool // bytes is shared with another file, and must be copied before writing
 }
 
-// readAt reads existing data from off on.
+// readAt reads into p at offset off, stopping at the end of the file.
 func (c *contents) readAt(p []byte, off int64) (n int) {
 	if off >= c.size {
 		return 0
@@ -61,7 +60,7 @@ func (b *block) write(p []byte, from int) {
 	copy(b.bytes[from:], p)
 }
 
-// cut sets all bytes from an index on to zero.
+// cut zeroes the rest of the block, starting at the given index.
 func (b *block) cut(from int) { b.bytes = b.bytes[:min(from, len(b.bytes))] }
 
 // resize sets the length. If the file grows again, the removed part is zero.
@@ -89,7 +88,7 @@ func (c *contents) take(n int64, from *contents) {
 	to.bytes = append(to.bytes[:0], b...)
 }
 
-// share returns the same content for another file.
+// share returns a copy-on-write clone of c.
 func (c *contents) share() contents {
 	for n := range c.blocks {
 		c.blocks[n].shared = true

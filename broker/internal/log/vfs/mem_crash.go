@@ -6,11 +6,11 @@ import (
 	"slices"
 )
 
-// Crash returns the file system that remains after a power failure. It has everything that was
-// synced. Each other 4 KiB block, file length and change of a name is kept or lost as random
-// decides. A nil random loses all of them. A lost block has its last synced content, or zeros. A
-// rename is kept or lost as a whole. m does not change, and its open files remain usable.
-// Everything in the result is durable.
+// Crash returns the file system as it might look after a power failure. Everything that was synced survives. Each
+// unsynced 4 KiB block, file length and directory update survives or is lost at random. If random is nil, they are
+// all lost. A lost block reverts to its last synced contents, or to zeros. Renames are atomic.
+//
+// Everything in the result is durable. m is unchanged, and its open files remain usable.
 func (m *Mem) Crash(random *rand.Rand) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -93,7 +93,7 @@ func (c *crasher) file(f *memFile) *memFile {
 	return out
 }
 
-// left returns the remaining content of a file.
+// left returns the file contents that survive the crash.
 func (c *crasher) left(f *memFile) contents {
 	left := f.durable.share()
 	if f.data.size != left.size && c.survives() {

@@ -11,7 +11,7 @@ import (
 	"syscall"
 )
 
-// Other accounts of the machine must not read records and password hashes around the ACLs.
+// These modes keep other local users from bypassing ACLs by reading records and password hashes from disk.
 const fileMode, dirMode = 0o640, 0o750
 
 // OS is the real file system. The zero value is ready to use.
@@ -21,7 +21,7 @@ var _ FS = OS{}
 
 type osFile struct{ *os.File }
 
-// full wraps the errors of a full disk with ErrNoSpace.
+// full wraps disk-full errors with ErrNoSpace.
 func full(err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return fmt.Errorf("%w: %w", ErrNoSpace, err)
@@ -94,7 +94,7 @@ func (OS) SyncDir(dir string) error {
 // SyncAll implements FS.
 func (OS) SyncAll(dir string) error { return full(syncAll(filepath.FromSlash(dir))) }
 
-// Lock implements FS. The lock ends with the process.
+// Lock implements FS. The lock is released when the process exits.
 func (OS) Lock(name string) (io.Closer, error) {
 	f, err := os.OpenFile(filepath.FromSlash(name), os.O_RDWR|os.O_CREATE, fileMode)
 	if err != nil {

@@ -44,8 +44,7 @@ func syncAll(dir string) error {
 	return errors.Join(err, f.Close())
 }
 
-// preallocate reserves blocks. If the file system does not support that, it extends the file
-// without blocks.
+// preallocate reserves disk blocks. If the file system doesn't support that, it extends the file sparsely instead.
 func preallocate(f *os.File, from, to int64) error {
 	err := unix.Fallocate(int(f.Fd()), 0, from, to-from)
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOSYS) {

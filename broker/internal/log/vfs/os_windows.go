@@ -1,5 +1,5 @@
 package vfs
 
-// This constant makes the compiler say why the broker does not build. It needs what os_unix.go has: locks that end with
-// the process, and directories that can be synced.
+// This deliberate type error makes the compiler explain why the broker doesn't build on Windows. The broker relies on
+// directory syncs, and on file locks that are released when the process exits.
 const unsupported int = "the broker does not run on Windows: use a container, WSL or another machine"

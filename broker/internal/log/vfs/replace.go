@@ -9,11 +9,11 @@ import (
 	"path"
 )
 
-// TemporarySuffix ends the names of the files that an interrupted [WriteFile] leaves.
+// TemporarySuffix is the suffix of the temporary file that an interrupted [WriteFile] leaves behind.
 const TemporarySuffix = ".tmp"
 
-// ReplaceFile writes a file of directory dir durably. After a crash the file has the old or the new
-// content, never a part of it.
+// ReplaceFile atomically and durably writes a file in dir. After a crash, the file has either its old or its new
+// contents.
 func ReplaceFile(disk FS, dir, name string, data []byte) error {
 	name = path.Join(dir, name)
 	err := WriteFile(disk, name, data, true)
@@ -26,8 +26,8 @@ func ReplaceFile(disk FS, dir, name string, data []byte) error {
 	return nil
 }
 
-// WriteFile is [ReplaceFile] without a sync of the directory. With sync, the content is durable
-// before the file gets its name.
+// WriteFile writes data to a temporary file and renames it into place. If sync is true, the data is synced before the
+// rename. Unlike [ReplaceFile], it doesn't sync the directory.
 func WriteFile(disk FS, name string, data []byte, sync bool) error {
 	temporary := name + TemporarySuffix
 	if err := disk.Remove(temporary); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -51,7 +51,7 @@ func WriteFile(disk FS, name string, data []byte, sync bool) error {
 	return disk.Rename(temporary, name)
 }
 
-// ErrTooLarge says that a file is larger than it can be.
+// ErrTooLarge means that a file exceeds the limit passed to [ReadSmallFile].
 var ErrTooLarge = errors.New("the file is too large")
 
 // ReadFile returns the content of a file.

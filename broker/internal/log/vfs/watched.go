@@ -5,12 +5,11 @@ import (
 	"sync"
 )
 
-// Watched wraps a file system and knows which of its operations have not returned. An operation on a
-// hung disk neither fails nor can be cancelled, so only another goroutine can notice it.
+// Watched wraps a file system and tracks its in-flight operations. An operation on a hung disk doesn't fail and can't
+// be canceled, so only another goroutine can notice it.
 //
-// It measures time in calls of [Watched.Tick]. So an operation reads no clock, and a process that was
-// suspended does not blame its disk. RemoveAll is not watched, because it consists of any number of
-// operations.
+// Time is measured in calls to [Watched.Tick]. That way operations don't have to read a clock, and a process that was
+// suspended doesn't blame its disk. RemoveAll isn't tracked, because it can consist of any number of operations.
 type Watched struct {
 	FS
 
@@ -28,8 +27,8 @@ type watchedOperation struct {
 // NewWatched wraps inner.
 func NewWatched(inner FS) *Watched { return &Watched{FS: inner} }
 
-// Tick returns the oldest running operation, and the number of earlier calls of Tick that it has
-// outlasted. That is 0 if there is no operation.
+// Tick returns the oldest in-flight operation, and how many earlier ticks it has outlasted. The count is 0 if nothing
+// is in flight.
 func (w *Watched) Tick() (oldest Operation, ticks int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
