@@ -1,9 +1,9 @@
-// Package gossip finds the nodes of a cluster, their addresses and roles over
-// hashicorp/memberlist. It only discovers: membership, leadership and liveness are records of
-// the metadata quorum. Its view may be late and differ between nodes.
+// Package gossip discovers a cluster's nodes, with their addresses and roles, using hashicorp/memberlist. It is only
+// for discovery: its view may be stale and may differ between nodes. The metadata quorum is the authority on
+// membership, leadership and liveness.
 //
-// It ignores nodes that have another label, lack the key or the certificate, or belong to
-// another cluster. So two clusters on one network never merge.
+// It ignores nodes that use a different label, lack the right key or certificate, or belong to another cluster. Two
+// clusters on the same network therefore never merge.
 package gossip
 
 import (
@@ -26,7 +26,7 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// Meta describes a node to the others. As JSON it has at most 512 bytes.
+// Meta describes a node to the others. Its JSON encoding must fit in 512 bytes.
 type Meta struct {
 	Node       int32  `json:"n"` // -1 while it has no id
 	Broker     bool   `json:"b,omitempty"`
@@ -55,21 +55,20 @@ type Config struct {
 	Bind string
 	// Label separates networks. Nodes ignore gossip with another label.
 	Label string
-	// Keys have 16, 24 or 32 bytes. The first one encrypts, and all of them decrypt. Default: no
-	// encryption.
+	// Keys are encryption keys of 16, 24 or 32 bytes. The first is used to encrypt, and all are tried to decrypt. By
+	// default, gossip isn't encrypted.
 	Keys [][]byte
-	// TLS configures both ends of connections, which then carry all gossip. Default: none.
+	// TLS, if set, sends all gossip over TLS connections. It is used for both dialing and accepting.
 	TLS *tls.Config
-	// Join contains gossip addresses of other nodes. The node contacts them until one answers, and
-	// again when it is alone.
+	// Join lists other nodes' gossip addresses. This node keeps contacting any of them that aren't currently members.
 	Join []string
 	Meta Meta
-	// Changed is called when a member joined, left or changed. Like Gone and Received, it is called
-	// on a goroutine of memberlist and must not block.
+	// Changed is called when a member joins, leaves or changes. Like Gone and Received, it runs on one of memberlist's
+	// goroutines and must not block.
 	Changed func()
-	// Gone is called when a member left or failed.
+	// Gone is called when a member leaves or fails.
 	Gone func(Meta)
-	// Received is called when another member sent a message.
+	// Received is called for each message from another member.
 	Received func(from string, message []byte)
 	// Refused is called for gossip without the right key or certificate. It must not block.
 	Refused func(error)
@@ -77,11 +76,11 @@ type Config struct {
 }
 
 const (
-	// firstRetry is the time between two attempts to join until one succeeds. Later attempts, which
-	// reunite a network that was partitioned, are laterRetry apart.
+	// firstRetry is the interval between join attempts while this node is alone. After that, attempts continue every
+	// laterRetry, in order to heal network partitions.
 	firstRetry = 200 * time.Millisecond
 	laterRetry = 2 * time.Second
-	// leaveTimeout limits the time to tell others that this node leaves.
+	// leaveTimeout limits the time spent telling the other nodes that this node is leaving.
 	leaveTimeout = 500 * time.Millisecond
 	// updateTimeout limits the time to send a changed Meta.
 	updateTimeout = time.Second
@@ -89,14 +88,14 @@ const (
 	streamTimeout = 2 * time.Second
 )
 
-// Gossip is a running node of the network. It is safe for concurrent use.
+// Gossip is this node's membership in the gossip network. It is safe for concurrent use.
 type Gossip struct {
 	cfg   Config
 	list  *memberlist.Memberlist
 	keys  *memberlist.Keyring // nil without keys
 	stop  chan struct{}
 	tasks sync.WaitGroup
-	meta  chan struct{} // has one element after own changed
+	meta  chan struct{} // signaled when g.own changes
 
 	mu       sync.Mutex
 	own      Meta
@@ -212,7 +211,7 @@ func (g *Gossip) Members() []Member {
 	return list
 }
 
-// SetMeta changes the description of this node. Others learn it later.
+// SetMeta updates this node's description. The change reaches other nodes asynchronously.
 func (g *Gossip) SetMeta(m Meta) {
 	g.mu.Lock()
 	same := g.own == m
@@ -261,7 +260,7 @@ func (g *Gossip) Send(name string, message []byte) error {
 	if !ok {
 		return fmt.Errorf("gossip: unknown member %.100q", name)
 	}
-	// Do not use a node of memberlist, which changes it concurrently.
+	// Build a new Node, because memberlist modifies its own nodes concurrently.
 	to, err := netip.ParseAddrPort(m.Address)
 	if err != nil {
 		return fmt.Errorf("gossip: address of member %.100q: %w", name, err)
@@ -269,7 +268,7 @@ func (g *Gossip) Send(name string, message []byte) error {
 	return g.list.SendReliable(&memberlist.Node{Name: name, Addr: to.Addr().AsSlice(), Port: to.Port()}, data)
 }
 
-// Close tells the others that this node leaves, and stops.
+// Close tells the other nodes that this node is leaving, and shuts down.
 func (g *Gossip) Close() error {
 	close(g.stop)
 	g.tasks.Wait()
@@ -286,7 +285,7 @@ func (g *Gossip) Kill() error {
 	return g.list.Shutdown()
 }
 
-// run joins other nodes and sends them changes of Meta.
+// run keeps trying to join other nodes, and announces changes to this node's Meta.
 func (g *Gossip) run() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -314,7 +313,7 @@ func (g *Gossip) announce() {
 		return
 	}
 	if err := g.list.UpdateNode(updateTimeout); err != nil {
-		g.cfg.Logger.Debug().Err(err).Msg("gossip: other nodes learn a change of this node late")
+		g.cfg.Logger.Debug().Err(err).Msg("gossip: cannot announce a change to this node yet, trying again")
 	}
 }
 
@@ -392,8 +391,8 @@ func (g *Gossip) NotifyConflict(_, other *memberlist.Node) {
 	}
 }
 
-// Conflict describes the last node that was ignored because it has another cluster or the name of this
-// node. It returns nil if there was none.
+// Conflict describes the last node that was ignored because it belongs to another cluster or has the same name as
+// this node. It returns nil if there was none.
 func (g *Gossip) Conflict() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -436,8 +435,8 @@ func memberOf(n *memberlist.Node) (Member, error) {
 	return m, nil
 }
 
-// logWriter writes the log of memberlist at level debug, because memberlist recovers by itself from
-// what it warns about. The log is also its only report of gossip with a wrong key.
+// logWriter forwards memberlist's log at debug level, because memberlist recovers from the problems that it warns
+// about. It also looks for encryption errors, since memberlist has no other way to report gossip with the wrong key.
 type logWriter struct{ cfg *Config }
 
 var _ io.Writer = logWriter{}

@@ -11,13 +11,13 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// The transport does not use memberlist.NetTransport, which allocates 64 KiB for each packet. With that, a
-// trickle of forged packets keeps the garbage collector busy.
+// We don't use memberlist.NetTransport, because it allocates 64 KiB per packet. Even a trickle of forged packets
+// would keep the garbage collector busy.
 
 const (
-	// receiveBuffer is the memory for unread packets that the transport asks the kernel for.
+	// receiveBuffer is the UDP receive buffer size to request from the kernel.
 	receiveBuffer = 2 << 20
-	// socketPause is the time after an error of a socket, such as a lack of file descriptors.
+	// socketPause is the delay after a socket error, such as running out of file descriptors.
 	socketPause = 250 * time.Millisecond
 )
 
@@ -77,7 +77,7 @@ func (t *transport) acceptStreams() {
 	}
 }
 
-// pause waits after the error of a socket, and logs it unless the transport shuts down.
+// pause backs off after a socket error, and logs the error unless the transport is shutting down.
 func (t *transport) pause(err error) {
 	t.sleep()
 	if t.ctx.Err() == nil {

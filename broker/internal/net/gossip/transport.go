@@ -13,12 +13,13 @@ import (
 	"github.com/leatlog/leat/broker/internal/access/limit"
 )
 
-// transport protects memberlist from strangers. With TLS, only nodes reach it: see transport_tls.go.
-// Otherwise memberlist checks the key itself, but would first buffer 20 MiB of each connection.
+// transport shields memberlist from unauthenticated traffic. With TLS, only authenticated nodes get through (see
+// transport_tls.go). Without TLS, memberlist checks the key itself, so the transport just keeps it from buffering up
+// to 20 MiB per connection before that check.
 type transport struct {
 	tcp     net.Listener
 	udp     *net.UDPConn
-	address net.UDPAddr // of both
+	address net.UDPAddr // shared by both sockets
 
 	cfg     *Config
 	packets chan *memberlist.Packet
@@ -29,10 +30,10 @@ type transport struct {
 	tasks   sync.WaitGroup
 
 	mu     sync.Mutex
-	queues map[string]chan []byte // of packets over TLS, by address
+	queues map[string]chan []byte // packets waiting to be sent over TLS, by address
 }
 
-// listen opens the sockets that c names.
+// listen opens the TCP and UDP sockets at c's bind address.
 func listen(cfg *Config, c *memberlist.Config) (*transport, error) {
 	t := &transport{cfg: cfg, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), queues: map[string]chan []byte{}}
 	err := t.bind(c.BindAddr, c.BindPort)
@@ -52,7 +53,7 @@ func listen(cfg *Config, c *memberlist.Config) (*transport, error) {
 func (t *transport) screenPacket(p *memberlist.Packet) {
 	if t.cfg.TLS != nil {
 		t.cfg.Refused(errors.New("gossip without TLS from " + p.From.String()))
-		t.sleep() // no packet is needed, so the kernel may drop a flood of them
+		t.sleep() // UDP isn't used with TLS, so let the kernel drop a flood of packets
 	} else if at := t.labelBytes(); len(t.cfg.Keys) > 0 && at < len(p.Buf) && p.Buf[at] == 0 {
 		t.cfg.Refused(errOldEncryption)
 	} else {
@@ -127,11 +128,12 @@ func (t *transport) Shutdown() error {
 	return err
 }
 
-// The key does not protect the byte with the version of the encryption. If a stranger sets it to 0 in a
-// recorded message, memberlist removes padding that does not exist, and can panic. Nodes send version 1.
+// errOldEncryption rejects messages with encryption version 0. Our nodes always send version 1, but the version byte
+// isn't authenticated. If an attacker replays a message with that byte set to 0, memberlist strips padding that isn't
+// there, and can panic.
 var errOldEncryption = errors.New("gossip with encryption version 0")
 
-// labelBytes returns the size of the header with the label, which begins all that a node did not ask for.
+// labelBytes returns the size of the label header that starts each packet and each inbound stream.
 func (t *transport) labelBytes() int {
 	if t.cfg.Label == "" {
 		return 0
@@ -149,7 +151,7 @@ func (t *transport) guard(conn net.Conn, labelBytes int) net.Conn {
 	return &guardedConn{Conn: conn, head: make([]byte, 0, labelBytes+streamHeader)}
 }
 
-// streamHeader is the size of a type, a length of 4 bytes and the version of the encryption.
+// streamHeader is the size of an encrypted stream's header: a type byte, a 4-byte length and the encryption version.
 const streamHeader = 6
 
 type guardedConn struct {

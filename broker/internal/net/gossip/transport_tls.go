@@ -14,16 +14,17 @@ import (
 	"github.com/leatlog/leat/broker/internal/access/limit"
 )
 
-// With TLS, gossip uses no UDP. The first byte of a connection is its kind.
+// With TLS, gossip doesn't use UDP. A connection's first byte says what it carries.
 const (
-	streamKind  = 's' // a stream of memberlist follows
-	packetsKind = 'p' // packets follow, each after its size in 2 bytes
+	streamKind  = 's' // a memberlist stream
+	packetsKind = 'p' // packets, each with a 2-byte length prefix
 )
 
 const (
-	// packetsTime is how long a connection carries packets. Its end replaces one that broke silently.
+	// packetsTime is the lifetime of a packet connection. Reconnecting regularly replaces connections that have broken
+	// silently.
 	packetsTime = 15 * time.Second
-	// maxPackets limits the packets that wait for one node. Others are lost, as with UDP.
+	// maxPackets limits the packets queued for one node. Further packets are dropped, as with UDP.
 	maxPackets = 64
 )
 
@@ -64,7 +65,8 @@ func (t *transport) post(packet []byte, address string) {
 	}
 }
 
-// sendPackets uses one connection. After an error packets are lost, which memberlist notices.
+// sendPackets sends queued packets over one connection, until it fails or expires. Packets may be lost, which
+// memberlist handles.
 func (t *transport) sendPackets(address string, queue <-chan []byte) {
 	conn, err := t.dialTLS(address, streamTimeout, packetsKind)
 	if err != nil {

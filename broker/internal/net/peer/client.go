@@ -23,8 +23,8 @@ type Config struct {
 	Address func(node int32) (string, bool)
 	// ClusterID returns the id of the cluster, or "" if there is none yet. It is required.
 	ClusterID func() string
-	// Keys returns the keys of the cluster, if there are any. The first one proves, and all of them are
-	// accepted. Default: none.
+	// Keys, if set, returns the cluster's shared keys. This node authenticates with the first key, and accepts any of
+	// them.
 	Keys func() [][]byte
 	// TLS encrypts the connections, and must verify that the other end is a node. Default: none.
 	TLS *tls.Config
@@ -35,8 +35,8 @@ type Config struct {
 }
 
 const (
-	// firstPause and longestPause limit the time between two attempts to connect. It is short because a
-	// node that restarts may soon be a leader.
+	// firstPause and longestPause bound the backoff between connection attempts. They are short, because a restarting
+	// node may soon become a leader.
 	firstPause   = 20 * time.Millisecond
 	longestPause = 100 * time.Millisecond
 	// maxResponseBytes limits the size of a response.
@@ -77,8 +77,9 @@ func NewClient(cfg Config) *Client {
 	return c
 }
 
-// laneOf separates fetches, which wait long, and heartbeats, which must not wait, from other requests. A request to join
-// a transaction can wait for the markers of the previous one, so those must never be behind it.
+// laneOf picks the connection to use for a request. Fetches get their own lane because they block for a long time,
+// and heartbeats because they must not be delayed. AddPartitionsToTxn can wait for the previous transaction's
+// markers, so markers must never queue behind it.
 func laneOf(request kmsg.Request) string {
 	switch request.(type) {
 	case *kmsg.FetchRequest:
@@ -93,16 +94,18 @@ func laneOf(request kmsg.Request) string {
 	return "requests"
 }
 
-// Request sends a request to a node and waits for the response, which has the type of the ResponseKind
-// of the request. It sets the highest version that both nodes support. The caller owns the byte
-// slices of the response. The error is [ErrUnreachable], [ErrUnsupported], [ErrClosed] or that of ctx.
-// Requests of one lane are executed in order. If the deadline of ctx ends before the response, the
-// connection is closed. After a failure, the next attempt to connect waits up to 0.1 s.
+// Request sends a request to a node and waits for the response, using the highest version that both nodes support.
+// The response has the type of request.ResponseKind(), and the caller owns its byte slices. Requests on the same lane
+// are handled in order.
+//
+// Request fails with [ErrUnreachable], [ErrUnsupported], [ErrClosed] or the context's error. If the context's
+// deadline passes, the connection is closed. After a failed connection attempt, the next one is delayed by up to 100
+// ms.
 func (c *Client) Request(ctx context.Context, node int32, request kmsg.Request) (kmsg.Response, error) {
 	return c.RequestOn(ctx, node, laneOf(request), request)
 }
 
-// RequestOn is Request on a lane with a name. Only requests on the same lane delay it.
+// RequestOn is like Request, but uses the named lane. Only other requests on that lane can delay it.
 func (c *Client) RequestOn(ctx context.Context, node int32, name string, request kmsg.Request) (kmsg.Response, error) {
 	key := laneKey{node, "r:" + name}
 	c.mu.Lock()
@@ -119,8 +122,8 @@ func (c *Client) RequestOn(ctx context.Context, node int32, name string, request
 	return l.request(ctx, request)
 }
 
-// Probe checks whether a node can be reached: it opens a new connection and performs the handshake.
-// The error wraps that of the operating system, such as syscall.ECONNREFUSED.
+// Probe checks that a node is reachable, by opening a new connection and performing the handshake. Its error wraps
+// the underlying system error, such as syscall.ECONNREFUSED.
 func (c *Client) Probe(ctx context.Context, node int32) error {
 	conn, _, err := c.connect(ctx, node, "r:probe")
 	if err != nil {
@@ -190,13 +193,13 @@ func (c *Client) connect(ctx context.Context, node int32, lane string) (net.Conn
 	return conn, theirs, nil
 }
 
-// tlsConn closes without the final alert of TLS, which waits for seconds if the other node hangs. Frames
-// have sizes, so the other node notices an incomplete one.
+// tlsConn closes without sending TLS's close_notify alert, which can block for seconds if the other node is hung.
+// Frames are length-prefixed, so the other node can still detect truncation.
 type tlsConn struct{ *tls.Conn }
 
 func (c tlsConn) Close() error { return c.NetConn().Close() }
 
-// pause is the time until the next attempt to connect.
+// pause tracks the backoff between connection attempts.
 type pause struct {
 	length time.Duration
 	until  time.Time

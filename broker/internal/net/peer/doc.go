@@ -2,32 +2,32 @@
 //
 // # Connections
 //
-// A node connects to another one when it first needs to, once for each lane. A connection returns
-// responses in the order of the requests, so separate lanes keep long requests, such as fetches,
-// from delaying others. Messages have their own connection.
+// Traffic to each node is divided into lanes. Each lane has its own connection, which is opened on first use. A
+// connection returns responses in request order, so separate lanes keep slow requests, such as fetches, from delaying
+// others. One-way messages have a lane of their own.
 //
 // # Handshake
 //
-// First, both sides identify themselves. A frame of the handshake consists of a size (4 bytes, at most
-// 16 KiB) and JSON:
+// Both sides start by identifying themselves. Each handshake frame is a 4-byte length followed by up to 16 KiB of
+// JSON:
 //
 //	dialer    hello{version, cluster, node, to, directory, lane, nonce}
 //	listener  hello{version, cluster, node, directory, nonce, apis, proof} or {error}
 //	dialer    {proof, history, generation}
 //	listener  {} or {error, verdict}
 //
-// The listener refuses nodes of another cluster and dialers that expect another node. If there is a
-// key, a proof is the HMAC-SHA256 of the role and both hellos. The hellos contain nonces, so a proof
-// cannot be replayed. The key authenticates the nodes. It does not encrypt the connection. With
-// certificates, all of this happens inside mutual TLS.
+// The listener rejects a dialer that belongs to another cluster or meant to reach a different node. If the cluster
+// has a shared key, each side's proof is an HMAC-SHA256 of its role and both hellos. The hellos contain nonces, so a
+// proof can't be replayed. The key authenticates the nodes, but doesn't encrypt the connection. If certificates are
+// configured, the whole exchange runs inside mutual TLS.
 //
 // # Frames
 //
-// After the handshake, a lane for requests speaks Kafka's protocol: see [Listener.Accept]. On the
-// lane for messages, the dialer sends frames, and the listener acknowledges each with a byte 1:
+// After the handshake, a request lane speaks the Kafka protocol (see [Listener.Accept]). On the message lane, the
+// dialer sends frames, and the listener acknowledges each one with the byte 0x01:
 //
 //	size   4 bytes: size of the rest
-//	kind   1 byte: 0 for a message, 1 for a part of a large message, 2 for its last part
+//	kind   1 byte: 0 for a whole message, 1 for part of a large message, 2 for its last part
 //	bytes
 //
 // Small messages can overtake the parts of a large one.

@@ -10,29 +10,30 @@ import (
 	"time"
 )
 
-// guestLane begins the name of a lane of [Client.DialFor]. The address and the principal of the client follow. The name of
-// a lane is part of what the handshake proves.
+// guestLane is the prefix of the lane names used by [Client.DialFor]. It is followed by the client's address and
+// principal. The handshake authenticates the lane name, so these can't be forged.
 const guestLane = "guest:"
 
-// DialFor connects to a node for a client that has logged in at this node. The other node serves the connection like one of
-// that client, so it has none of the permissions of a node.
+// DialFor connects to another node on behalf of a client that has logged in to this node. The other node treats the
+// connection as coming from that client, so it has none of a node's privileges.
 func (c *Client) DialFor(ctx context.Context, node int32, principal string, client net.Addr) (net.Conn, error) {
 	lane := guestLane + client.String() + " " + principal
 	conn, _, err := c.connect(ctx, node, lane)
 	if err != nil {
 		return nil, err
 	}
-	// The other node confirms that it treats the connection as that of a client, and not as that of a node.
+	// Wait for the other node to confirm that it will treat this as a client connection, without a node's privileges.
 	err = conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	_, confirmation, readErr := readHello(conn)
 	if err = cmp.Or(err, readErr, conn.SetDeadline(time.Time{})); err != nil || confirmation.Lane != lane {
 		conn.Close()
-		return nil, fmt.Errorf("node %d has not accepted the connection of a client: %w", node, cmp.Or(err, ErrRefused))
+		return nil, fmt.Errorf("node %d did not accept a forwarded client connection: %w", node, cmp.Or(err, ErrRefused))
 	}
 	return conn, nil
 }
 
-// serveGuest reports whether a lane is one of DialFor. If so, it passes the connection on or closes it.
+// serveGuest reports whether a connection was opened by DialFor. If so, it either hands the connection to the Guest
+// callback or closes it.
 func (l *Listener) serveGuest(conn net.Conn, lane string) bool {
 	guest, is := strings.CutPrefix(lane, guestLane)
 	if !is {

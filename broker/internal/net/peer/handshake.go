@@ -16,7 +16,7 @@ import (
 
 const (
 	handshakeVersion = 1
-	// maxHello limits a frame of the handshake, because the sender is not authenticated yet.
+	// maxHello limits the size of a handshake frame, because the sender isn't authenticated yet.
 	maxHello = 16 << 10
 	// handshakeTimeout limits the duration of a handshake.
 	handshakeTimeout = 5 * time.Second
@@ -35,7 +35,8 @@ type hello struct {
 	APIs      []API  `json:"apis,omitempty"`
 	Proof     []byte `json:"proof,omitempty"`
 	Error     string `json:"error,omitempty"`
-	// These follow the hellos, because a node that does not know a field would compute another proof.
+	// These fields are sent only after the initial hellos. A node that didn't recognize a field in a hello would compute
+	// a different proof.
 	Lineage
 	Verdict Verdict `json:"verdict,omitempty"`
 }
@@ -43,8 +44,8 @@ type hello struct {
 // messageLane is the lane of [Client.Send]. All other lanes are for requests.
 const messageLane = "messages"
 
-// secrets are the keys of a cluster. The first one proves, and all of them are accepted. Without keys,
-// there is no authentication.
+// secrets holds the cluster's shared keys. A node authenticates with the first key, and accepts any of them. If there
+// are none, authentication is off.
 type secrets [][]byte
 
 func noKeys() [][]byte { return nil }
@@ -122,7 +123,7 @@ func marshalHello(h hello) []byte {
 	return data
 }
 
-// sayHello performs the handshake as the dialer and returns the hello of the listener.
+// sayHello performs the dialer's side of the handshake, and returns the listener's hello.
 func sayHello(ctx context.Context, conn net.Conn, cfg *Config, to int32, lane string) (hello, error) {
 	self := cfg.Self
 	cluster := cfg.ClusterID()
@@ -174,7 +175,7 @@ func sayHello(ctx context.Context, conn net.Conn, cfg *Config, to int32, lane st
 	return theirs, conn.SetDeadline(time.Time{})
 }
 
-// hearHello performs the handshake as the listener and returns the hello of the dialer.
+// hearHello performs the listener's side of the handshake, and returns the dialer's hello.
 func hearHello(conn net.Conn, cfg *ListenerConfig) (hello, error) {
 	if err := conn.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return hello{}, err
@@ -228,5 +229,6 @@ func hearHello(conn net.Conn, cfg *ListenerConfig) (hello, error) {
 	return theirs, conn.SetDeadline(time.Time{})
 }
 
-// foreign reports whether two cluster ids differ. A node that is in no cluster yet matches every one.
+// foreign reports whether two cluster IDs conflict. A node that hasn't joined a cluster yet has an empty ID, which
+// matches any other.
 func foreign(a, b string) bool { return a != "" && b != "" && a != b }

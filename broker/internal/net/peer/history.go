@@ -2,20 +2,24 @@ package peer
 
 import "slices"
 
-// History lists the recent runs of a data directory, oldest first. A node stores it before it shows it
-// to others, which remember its end. An old copy of the directory lacks the time that they remember.
+// History lists the recent periods during which a data directory was in use, oldest first. It lets other nodes detect
+// that the directory has been replaced by an old copy. A node saves its history before sending it, and the other
+// nodes remember where it ended.
 //
-// All times come from the node's own clock and never decrease. A wrong clock can hide an old copy, but
-// never makes the real directory look like one.
+// Suppose that they last saw a history ending at 12:00. At 13:00, the node is restored from a backup taken at 10:00.
+// Its history now has a gap from 10:00 to 13:00, and the remembered time falls in that gap.
+//
+// All times come from the node's own clock and never decrease. A wrong clock can hide an old copy, but can't cause a
+// false alarm.
 type History []Run
 
-// Run is a time in which a process used a data directory, in ms since 1970.
+// Run is a period during which one process used a data directory, in Unix milliseconds.
 type Run struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
 }
 
-// maxRuns makes a history fit into a frame of the handshake.
+// maxRuns keeps a history small enough for a handshake frame.
 const maxRuns = 64
 
 // End returns the end of the last run, or 0.

@@ -31,7 +31,7 @@ type session struct {
 	apis      map[int16]API
 	formatter *kmsg.RequestFormatter
 
-	write sync.Mutex // keeps waiting in the order of the requests on the connection
+	write sync.Mutex // keeps s.waiting in the same order as the requests on the wire
 
 	mu      sync.Mutex
 	last    int32
@@ -39,7 +39,7 @@ type session struct {
 	err     error   // why the session ended
 }
 
-// call is a request that waits for its response.
+// call is an in-flight request.
 type call struct {
 	id       int32
 	response kmsg.Response
@@ -89,7 +89,7 @@ func (l *lane) session(ctx context.Context) (*session, error) {
 	}
 	conn, theirs, err := l.client.connect(ctx, l.node, l.name)
 	if err == nil && len(theirs.APIs) == 0 {
-		// The list of APIs would be valid for the life of the connection.
+		// The node doesn't serve any APIs yet. The list is fixed for the life of a connection, so reconnect later.
 		conn.Close()
 		err = fmt.Errorf("%w: node %d is starting", ErrUnreachable, l.node)
 	}
@@ -203,7 +203,7 @@ func (s *session) readOne() error {
 // decodeResponse reads what follows the correlation id.
 func decodeResponse(r kmsg.Response, body []byte) error {
 	if r.IsFlexible() && r.Key() != int16(kmsg.ApiVersions) {
-		// The tags of the header: there are none yet.
+		// Skip the header's tagged fields, which must be empty.
 		if len(body) == 0 || body[0] != 0 {
 			return errors.New("unexpected tags in the header of a response")
 		}
@@ -231,10 +231,10 @@ func (s *session) end(err error) {
 	}
 }
 
-// firstRead limits the allocated memory until more has arrived.
+// firstRead is the most that readGrowing allocates before any data has arrived.
 const firstRead = 64 << 10
 
-// readGrowing reads n bytes. Its memory grows with the bytes that arrive.
+// readGrowing reads n bytes. It grows its buffer as data arrives, rather than trusting n up front.
 func readGrowing(r io.Reader, n int) ([]byte, error) {
 	data := make([]byte, min(n, firstRead))
 	if _, err := io.ReadFull(r, data); err != nil {

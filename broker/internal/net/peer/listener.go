@@ -21,31 +21,31 @@ type ListenerConfig struct {
 	Self Identity
 	// ClusterID returns the id of the cluster, or "" if there is none yet. It is required.
 	ClusterID func() string
-	// Keys returns the keys of the cluster, if there are any. The first one proves, and all of them are
-	// accepted. Default: none.
+	// Keys, if set, returns the cluster's shared keys. This node authenticates with the first key, and accepts any of
+	// them.
 	Keys func() [][]byte
 	// TLS encrypts the connections, and must verify that the other end is a node. Default: none.
 	TLS *tls.Config
 	// Refused is called after a failed handshake. It is optional and must not block.
 	Refused func(error)
-	// Judge decides whether an authenticated node may connect. The votes and acknowledgements of a refused node
-	// never arrive. It is optional.
+	// Judge, if set, decides whether an authenticated node may connect. Rejecting a node keeps its votes and
+	// acknowledgements from ever arriving.
 	Judge func(Identity, Lineage) Verdict
 	// APIs returns the requests that this node supports. It is required.
 	APIs func() []API
-	// Receive receives a message of another node and owns the slice. Each connection calls it from one
-	// goroutine. If it blocks, it slows the sender down.
+	// Receive is called for each message from another node, and takes ownership of the slice. Calls for the same
+	// connection are sequential. Blocking slows the sender down.
 	Receive func(from Identity, message []byte)
-	// Guest gets a connection of [Client.DialFor], and reports whether it has taken it over. It is optional.
+	// Guest, if set, is offered each connection opened by [Client.DialFor]. It reports whether it has taken ownership.
 	Guest func(conn net.Conn, principal string, client net.Addr) bool
-	// Ended is called after the connection for messages of a node ended and all its messages were
-	// received. It is optional and must not block.
+	// Ended, if set, is called once a node's message connection has closed and all its messages have been delivered. It
+	// must not block.
 	Ended  func(from Identity)
 	Logger zerolog.Logger
 }
 
-// Listener is the inter-node listener of this node. It performs the handshakes and serves the
-// connections for messages itself. [Listener.Accept] returns the connections for requests.
+// Listener accepts connections from other nodes and performs the handshake. It serves message connections itself, and
+// returns request connections from [Listener.Accept].
 type Listener struct {
 	net.Listener
 	cfg    ListenerConfig
@@ -60,7 +60,7 @@ type Listener struct {
 	open  map[net.Conn]bool
 }
 
-// maxPeers limits the number of connections in a handshake or for messages.
+// maxPeers limits the total number of pending handshakes and message connections.
 const maxPeers = 1024
 
 // Conn is a connection after its handshake.
@@ -75,7 +75,7 @@ func (c *Conn) Peer() int32 { return c.identity.Node }
 // Inner returns the underlying connection, which sendfile needs.
 func (c *Conn) Inner() net.Conn { return c.Conn }
 
-// NewListener accepts connections on inner and closes it with the Listener.
+// NewListener starts accepting connections on inner. Closing the Listener also closes inner.
 func NewListener(inner net.Listener, cfg ListenerConfig) *Listener {
 	if cfg.Keys == nil {
 		cfg.Keys = noKeys
@@ -93,7 +93,7 @@ func (l *Listener) run() {
 		if err != nil {
 			var temporary interface{ Temporary() bool }
 			if errors.As(err, &temporary) && temporary.Temporary() {
-				l.cfg.Logger.Warn().Err(err).Msg("cannot accept a connection of a node: close clients or raise the limit of open files")
+				l.cfg.Logger.Warn().Err(err).Msg("cannot accept a connection from another node: close clients or raise the limit of open files")
 				select { // retrying at once would use a whole CPU until a file descriptor is free
 				case <-time.After(acceptPause):
 				case <-l.closed:
@@ -135,7 +135,7 @@ func (l *Listener) serve(guest *limit.Conn) {
 	conn, theirs, err := l.handshake(guest)
 	if err != nil {
 		guest.Close()
-		l.cfg.Logger.Debug().Stringer("address", guest.RemoteAddr()).Int32("node", theirs.Node).Err(err).Msg("handshake of a node failed")
+		l.cfg.Logger.Debug().Stringer("address", guest.RemoteAddr()).Int32("node", theirs.Node).Err(err).Msg("handshake with a node failed")
 		if l.cfg.Refused != nil && !hungUp(err) {
 			l.cfg.Refused(fmt.Errorf("connection from %s: %w", guest.RemoteAddr(), err))
 		}
@@ -164,7 +164,7 @@ func (l *Listener) serve(guest *limit.Conn) {
 
 // handshake authenticates the other end, and returns the connection to use from then on.
 func (l *Listener) handshake(guest *limit.Conn) (net.Conn, hello, error) {
-	conn := guest.Conn // without TLS, maxHello limits the memory, and sendfile needs the socket itself
+	conn := guest.Conn // use the raw socket, for sendfile; maxHello already bounds the memory
 	if l.cfg.TLS != nil {
 		if err := guest.Await(handshakeTimeout); err != nil {
 			return nil, hello{}, err
@@ -184,7 +184,7 @@ func hungUp(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
-// Accept returns the next connection for requests, a [*Conn]. It speaks Kafka's protocol.
+// Accept returns the next request connection, as a [*Conn]. The connection speaks the Kafka protocol.
 func (l *Listener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-l.accept:

@@ -17,7 +17,7 @@ const (
 
 	// partBytes is the size of a part. Larger messages are sent in parts.
 	partBytes = 256 << 10
-	// maxQueued and maxQueuedBytes limit the small messages that wait for a node.
+	// maxQueued and maxQueuedBytes limit the small messages queued for one node.
 	maxQueued      = 4096
 	maxQueuedBytes = 64 << 20
 	// maxMessage limits the size of a message.
@@ -26,7 +26,7 @@ const (
 	ackTimeout = 2 * time.Second
 )
 
-// outbox queues the messages to a node. Its goroutine ends with the client.
+// outbox queues messages for one node. Its goroutine runs until the client is closed.
 type outbox struct {
 	client *Client
 	node   int32
@@ -35,7 +35,7 @@ type outbox struct {
 	mu    sync.Mutex
 	small [][]byte
 	bytes int
-	large []byte // only one at a time, others are lost
+	large []byte // at most one large message is queued; further ones are dropped
 }
 
 // put queues a message, or drops it if there are too many.
@@ -82,7 +82,7 @@ func (o *outbox) take(buffer []byte) []byte {
 	return buffer
 }
 
-// clear drops the waiting messages, which are outdated after a pause.
+// clear drops all queued messages, which would be stale by the time the connection is back.
 func (o *outbox) clear() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -13,37 +13,38 @@ import (
 
 var errEvicted = errors.New("the connection held memory that other requests waited for")
 
-// budget is one half of Limits.Memory. A request waits until [limit.Shares] allows its client the memory, and then gets
-// all of it at once.
+// budget manages one half of Limits.Memory. A request waits until [limit.Shares] lets its client have the memory, and
+// then receives all of it at once.
 //
-// A connection can keep memory for long, for example if its client sends half a request and stops. That harms no other
-// client while memory is plentiful, so the budget does nothing about it. But while a request waits, the budget closes the
-// connections that are overdue and whose client has reached its share.
+// A connection can hold memory for a long time, for example if the client sends half a request and stalls. That is
+// harmless while memory is plentiful, so the budget ignores it. But once other requests are waiting, the budget
+// closes overdue connections whose clients have used up their share.
 //
-// That is not enough against slow clients at many addresses. Each takes half of what the others have left, and none is
-// overdue, so eight of them leave nothing. A light client can therefore borrow from another quarter of the budget. A loan is
-// for stallTime, whatever its progress. If it is still open then and another light client waits, the budget closes its
-// connection, and its client gets no loan for loanBan. Its requests wait for their share as before.
+// That alone doesn't stop slow clients at many different addresses. Each takes half of the remaining memory without
+// ever becoming overdue, so eight of them leave almost nothing. A client that holds little memory, called a light
+// client, can therefore borrow from an extra pool that is a quarter of the budget's size. A loan is due after
+// stallTime, regardless of progress. If it is late and another light client is waiting, the budget closes the
+// connection and bans the client from borrowing for loanBan. The client can still wait for its regular share.
 type budget struct {
 	limits *atomic.Pointer[Limits]
 
 	mu      sync.Mutex
 	shares  limit.Shares[uint64] // by conn.clientKey
 	loans   limit.Shares[uint64]
-	banned  map[uint64]time.Duration // until when clients get no loan, as a time since the start of the server
+	banned  map[uint64]time.Duration // when each client may borrow again, in server uptime
 	holds   map[*hold]bool
 	waiting []waiter    // oldest first
 	timer   *time.Timer // runs evict while requests wait
 }
 
-// hold is memory of a budget. The lock of the budget guards size, guess and repayBy.
+// hold is a reservation of memory from a budget. The budget's lock guards size, guess and repayBy.
 type hold struct {
 	budget  *budget // nil if the request needs none
 	conn    *conn
 	size    int
 	guess   int           // the part of size that is for a response of unknown size
-	due     atomic.Int64  // from when it is overdue, as a time since the start of the server
-	repayBy time.Duration // the same for a loan, otherwise 0
+	due     atomic.Int64  // when the hold becomes overdue, in server uptime
+	repayBy time.Duration // when the loan is due, in server uptime; 0 if this isn't a loan
 }
 
 type waiter struct {
@@ -54,11 +55,12 @@ type waiter struct {
 const (
 	// evictionCheck is the time between two searches for connections to evict.
 	evictionCheck = 250 * time.Millisecond
-	// loanBan is how long a client gets no loan after it has kept one for too long.
+	// loanBan is how long a client is barred from borrowing after it has kept a loan for too long.
 	loanBan = time.Minute
 )
 
-// acquire waits for size bytes and the guess of h. They are overdue after stallTime, unless the caller extends that.
+// acquire blocks until it can reserve size + h.guess bytes. The hold becomes overdue after stallTime, unless the
+// caller extends it.
 func (b *budget) acquire(h *hold, c *conn, size int) error {
 	h.budget = b
 	h.conn = c
@@ -99,7 +101,7 @@ func (b *budget) allows(h *hold) bool {
 	return b.shares.Allows(h.conn.clientKey, h.size, b.limits.Load().Memory/2)
 }
 
-// grant gives h its memory if its client can have it, and reports whether it did.
+// grant reserves h's memory from its client's share, and reports whether there was enough.
 func (b *budget) grant(h *hold) bool {
 	if !b.allows(h) {
 		return false
@@ -108,16 +110,17 @@ func (b *budget) grant(h *hold) bool {
 	return true
 }
 
-// lendable returns the memory for loans.
+// lendable returns the size of the loan pool.
 func (b *budget) lendable() int { return b.limits.Load().Memory / 2 / 4 }
 
-// light reports whether the client of h may borrow its memory.
+// light reports whether h qualifies for a loan: it must fit in the pool, and its client must hold little memory and
+// not be banned.
 func (b *budget) light(h *hold) bool {
 	client := h.conn.clientKey
 	return h.size <= b.lendable() && b.shares.Held(client)+b.loans.Held(client) <= b.lendable()/4 && b.banned[client] <= h.conn.server.uptime()
 }
 
-// lend is grant for a loan.
+// lend reserves h's memory from the loan pool, and reports whether it succeeded.
 func (b *budget) lend(h *hold) bool {
 	if !b.light(h) || !b.loans.Allows(h.conn.clientKey, h.size, b.lendable()) {
 		return false
@@ -133,7 +136,7 @@ func (b *budget) give(h *hold) {
 	b.count(h, h.size)
 }
 
-// count adds bytes to what the client of h holds or has borrowed.
+// count charges bytes to the client's share or, if h is a loan, to its loans.
 func (b *budget) count(h *hold, bytes int) {
 	if h.repayBy > 0 {
 		b.loans.Add(h.conn.clientKey, bytes)
@@ -142,7 +145,7 @@ func (b *budget) count(h *hold, bytes int) {
 	}
 }
 
-// remove frees the memory of h, if it has any, and passes it on.
+// remove frees h's memory, if it has any, and offers it to waiting requests.
 func (b *budget) remove(h *hold) {
 	if b.holds[h] {
 		delete(b.holds, h)
@@ -151,8 +154,8 @@ func (b *budget) remove(h *hold) {
 	}
 }
 
-// wake serves waiting requests. Shares go to the oldest, so that each is served. Loans go to the newest: otherwise a
-// request would wait until hundreds of slow ones before it have each had their loan.
+// wake hands out memory to waiting requests. Shares go to the oldest first, so that none starves. Loans go to the
+// newest first, or a new request could be stuck until hundreds of slow ones had each had their loan.
 func (b *budget) wake() {
 	serve := func(take func(*hold) bool) {
 		b.waiting = slices.DeleteFunc(b.waiting, func(w waiter) bool {
@@ -218,14 +221,15 @@ func (h *hold) release() {
 	}
 }
 
-// extend lets the connection keep the memory for patience from now on.
+// extend resets the hold's deadline to the given duration from now.
 func (h *hold) extend(patience time.Duration) {
 	if h.budget != nil {
 		h.due.Store(int64(h.conn.server.uptime() + patience))
 	}
 }
 
-// settle replaces the guess by bytes that are already allocated.
+// settle replaces the estimated response size with the actual one. It never waits, because the memory is already
+// allocated.
 func (h *hold) settle(bytes int) {
 	b := h.budget
 	if b == nil {

@@ -19,11 +19,11 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// readBufferBytes is the size of the buffer of a reader. The rest of a larger request is read
-// directly into its own memory.
+// readBufferBytes is the size of a connection's read buffer. The rest of a larger request is read directly into the
+// request's own memory.
 const readBufferBytes = 16 << 10
 
-// readBuffers has the buffers that no reader uses. Without it, a flood of short connections keeps the garbage collector busy.
+// readBuffers pools read buffers, so that a flood of short connections doesn't keep the garbage collector busy.
 var readBuffers = sync.Pool{New: func() any { return new([readBufferBytes]byte) }}
 
 // The reasons to close a connection.
@@ -36,10 +36,10 @@ var (
 	errDrained  = errors.New("server shut down")
 )
 
-// conn is one connection.
+// conn is one client connection.
 //
-// The goroutine that sets closed closes the socket. Responses that were taken from the queue before are
-// released by the goroutine that took them.
+// Whichever goroutine sets the closed field also closes the socket. Responses that have already been taken from the
+// queue are released by the goroutine that took them.
 type conn struct {
 	server *Server
 	socket net.Conn
@@ -52,11 +52,11 @@ type conn struct {
 
 	// Only the reader uses these.
 	buffer     []byte
-	start, end int // of the unread bytes in buffer
+	start, end int // buffer[start:end] is unread
 	batch      []*pending
-	completeBy time.Time    // deadline of the request that is being read; zero until the reader waits for it
-	reading    *hold        // its memory, or nil
-	progress   int          // bytes of it since reading was extended
+	completeBy time.Time    // deadline for the request being read; zero until the reader blocks on it
+	reading    *hold        // memory reserved for the request being read, or nil
+	progress   int          // bytes received since that hold was last extended
 	unread     wire.Request // see awaitQuotaToRead
 
 	clientKey uint64      // a hash of its wire.Client; set before the first request
@@ -69,9 +69,9 @@ type conn struct {
 	bytes    int       // size of the requests in queue
 	deferred int       // number of requests at the end of queue that must wait for earlier ones
 	open     int       // number of requests in the handler that have no response
-	produces bool      // whether these are Produce requests
+	produces bool      // whether the open requests are Produce requests
 	busy     bool      // whether the reader will call sendReady, so that respond need not wake the writer
-	sending  bool      // whether the reader or the writer sends responses that it took from the queue
+	sending  bool      // whether the reader or the writer is currently sending responses
 	sent     time.Time // when the last responses were sent
 	draining bool      // whether the reader must stop
 	closed   bool
@@ -89,8 +89,8 @@ type pending struct {
 	read, work hold // its memory in the two budgets
 }
 
-// peerConn is a connection of another node after the handshake. Peer returns the id of the node, and
-// Inner the socket.
+// peerConn is an authenticated connection from another node. Peer returns that node's ID, and Inner returns the
+// socket.
 type peerConn interface {
 	Peer() int32
 	Inner() net.Conn
@@ -117,7 +117,7 @@ func newConn(s *Server, socket net.Conn, listener string) *conn {
 
 func (c *conn) limits() *Limits { return c.server.limits.Load() }
 
-// client returns the client of the connection. Other goroutines can call it while the reader logs in.
+// client returns the client's identity. It is safe to call while the reader is still handling the login.
 func (c *conn) client() wire.Client {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -132,7 +132,7 @@ func (c *conn) close(reason error) {
 		return
 	}
 	c.closed = true
-	var releases []func() // respond releases later responses
+	var releases []func() // responses that arrive later are released by respond
 	for _, p := range c.queue {
 		if p.answered && p.response.Release != nil {
 			releases = append(releases, p.response.Release)
@@ -163,7 +163,7 @@ func (c *conn) drain() {
 	c.cancel()
 }
 
-// read runs the reader.
+// read is the reader goroutine's main loop.
 func (c *conn) read() {
 	defer c.survive("panic while decoding a request or encoding a response")
 	defer c.handOver()
@@ -225,7 +225,7 @@ func (c *conn) handle(p *pending) {
 	c.returnGuess(p)
 }
 
-// handOver lets the writer send the responses, because the reader has to wait or ends.
+// handOver leaves sending responses to the writer. The reader calls it before it blocks or exits.
 func (c *conn) handOver() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -259,9 +259,10 @@ func (c *conn) refuse(err error) {
 	c.close(err)
 }
 
-// sendReady sends the responses that are ready, unless another request has arrived after a Produce request: then
-// their responses go together. Handlers answer most requests at once, and waking the writer would cost more
-// than a small response. It reports false if the reader must stop.
+// sendReady sends the finished responses from the reader goroutine. Most requests are answered immediately, and
+// waking the writer would cost more than sending a small response. If a Produce request is followed by another
+// buffered request, sendReady holds off so that their responses can be sent together. It returns false if the reader
+// must stop.
 func (c *conn) sendReady() bool {
 	c.mu.Lock()
 	sendLater := c.busy && c.produces && c.complete() && !c.full()
@@ -272,7 +273,7 @@ func (c *conn) sendReady() bool {
 	c.busy = false
 	if c.sending || len(c.queue) == 0 || !c.queue[0].answered {
 		if c.deferred > 0 {
-			c.ready.Signal() // the writer handles it, if it need not wait any longer
+			c.ready.Signal() // the writer may now be able to handle a deferred request
 		}
 		c.mu.Unlock()
 		return true
@@ -308,7 +309,7 @@ func (c *conn) waitForRoom() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.closed && !c.draining && c.full() {
-		// The server cannot notice that the client disconnected while it does not read.
+		// Limit the wait, because the server can't detect a disconnect while it isn't reading.
 		timer := time.AfterFunc(c.limits().Idle, func() { c.close(errIdle) })
 		defer timer.Stop()
 	}
@@ -333,7 +334,8 @@ func (c *conn) push(p *pending) (queued, now bool) {
 		c.deferred++
 		return true, false
 	}
-	// Callers that share a connection of a node must not wait while a large response is sent.
+	// On an inter-node connection, leave sending to the writer. Many callers share the connection, so the reader must not
+	// stall on a large response.
 	c.busy = !c.server.cfg.Overlap
 	return true, true
 }
@@ -342,7 +344,7 @@ func (c *conn) push(p *pending) (queued, now bool) {
 // ones, as the package documentation describes. The caller holds mu.
 func (c *conn) begin(p *pending) bool {
 	produce := p.pipelined()
-	// Responses can be large, so a client that does not read them gets no more.
+	// Responses can be large, so don't build another one until the client has read the previous ones.
 	unsent := !produce && (c.sending || c.queue[0] != p)
 	conflicts := c.open > 0 && !(produce && c.produces)
 	if (unsent || conflicts) && !c.server.cfg.Overlap {
@@ -417,8 +419,8 @@ func (c *conn) frame(size int, pooled bool) (*frame, error) {
 	return f, nil
 }
 
-// fill reads until the buffer has n unread bytes. between means that the next request may not have
-// begun to arrive.
+// fill reads until the buffer holds n unread bytes. The between argument is true at a request boundary, where the
+// client may be idle.
 func (c *conn) fill(n int, between bool) error {
 	if c.buffer == nil {
 		c.buffer = readBuffers.Get().(*[readBufferBytes]byte)[:]
@@ -440,7 +442,7 @@ func (c *conn) fill(n int, between bool) error {
 	return nil
 }
 
-// releaseBuffer gives up the buffer with its unread bytes.
+// releaseBuffer returns the read buffer to the pool, discarding any unread bytes.
 func (c *conn) releaseBuffer() {
 	if c.buffer != nil {
 		readBuffers.Put((*[readBufferBytes]byte)(c.buffer))
@@ -450,8 +452,8 @@ func (c *conn) releaseBuffer() {
 	c.end = 0
 }
 
-// receive reads at least one byte from the socket. Between requests, an idle connection is an error
-// only if no request waits for its response and the last response was sent long ago.
+// receive reads at least one byte from the socket. Between requests, the idle timeout runs from the last response,
+// and is suspended while any request is unanswered.
 func (c *conn) receive(b []byte, between bool) (int, error) {
 	idle := c.limits().Idle
 	now := time.Now()
@@ -488,7 +490,7 @@ func (c *conn) receive(b []byte, between bool) (int, error) {
 	}
 }
 
-// lastMove returns when the last response was sent, or now if a request waits for its response.
+// lastMove returns when the last response was sent, or now if any request is still in progress.
 func (c *conn) lastMove(now time.Time) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -529,7 +531,7 @@ func (p *pending) respond(r wire.Response) {
 	}
 	c.mu.Unlock()
 	if p.request.Key == wire.ProduceKey {
-		p.releaseFrame() // the response to another request can refer to its bytes
+		p.releaseFrame() // other APIs keep their frame, because the response may refer to it
 	}
 	if closed && r.Release != nil {
 		r.Release()

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 )
 
-// The settings that Limits.Reached and Limits.Waited name.
+// Setting names that are passed to Limits.Reached and Limits.Waited.
 const (
 	connectionsSetting = "max.connections"
 	perIPSetting       = "max.connections.per.ip"
@@ -19,11 +19,11 @@ func (c *conn) exceeds(setting string) error {
 	return fmt.Errorf("the client exceeds %s", setting)
 }
 
-// admit decides about a new connection. It returns the connection that has to be closed and the setting that demands it,
-// or nil. The caller holds mu.
+// admit checks a new connection against the connection limits. If one is exceeded, it returns the connection to close
+// and the setting's name. The caller holds mu.
 //
-// If the server is full, the newest connection of the address with the most gives way. Otherwise one machine could keep
-// all others out.
+// If the server is full, the address with the most connections loses its newest one. Otherwise a single machine could
+// lock everyone else out.
 func (s *Server) admit(c *conn) (excess *conn, setting string) {
 	limits := s.limits.Load()
 	ip := c.info.IP()
@@ -51,7 +51,7 @@ func (s *Server) admit(c *conn) (excess *conn, setting string) {
 	return excess, connectionsSetting
 }
 
-// register counts a connection, and unregister reverses that if it is still counted. The caller holds mu.
+// register adds a connection to the server's counts. The caller holds mu.
 func (s *Server) register(ip netip.Addr, c *conn) {
 	if s.conns[ip] == nil {
 		s.conns[ip] = map[*conn]bool{}

@@ -6,14 +6,14 @@ import (
 )
 
 const (
-	// firstFrameBytes limits the memory of a request until more of it has arrived.
+	// firstFrameBytes is the most that is allocated for a request up front. The frame grows as more data arrives.
 	firstFrameBytes = 64 << 10
 	// Buffers from 2^minPooledBits to 2^maxPooledBits bytes are kept for reuse.
 	minPooledBits = 10
 	maxPooledBits = 22
 )
 
-// frame is the memory of one request.
+// frame holds the bytes of one request.
 type frame struct {
 	bytes  []byte
 	pooled bool
@@ -53,8 +53,8 @@ func (p *framePool) put(f *frame) {
 	p.pools[bits.Len(uint(cap(f.bytes)-1))].Put(f)
 }
 
-// grow returns a frame with the content of f and room for size bytes, but at most 16 times the size of f:
-// a client must send data before it gets much memory, and most data is not copied.
+// grow copies f into a larger frame, with room for up to size bytes. It grows by at most a factor of 16. That forces
+// a client to send data before it is given much memory, while still copying little.
 func (p *framePool) grow(f *frame, size int, pooled bool) *frame {
 	larger := p.get(min(size, 16*cap(f.bytes)), pooled)
 	larger.bytes = append(larger.bytes, f.bytes...)

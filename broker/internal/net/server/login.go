@@ -19,11 +19,11 @@ const maxLoginRequests = 8
 
 var errNoLogin = errors.New("the client did not log in: set its security.protocol to that of the listener")
 
-// trustedConn is a connection within the process, for a client that has logged in elsewhere.
+// trustedConn is an in-process connection for a client that has already been authenticated elsewhere.
 type trustedConn interface{ Principal() string }
 
-// tlsConn closes without an alert. Sending it could block for seconds, and frames have a length, so
-// truncation is noticed without it.
+// tlsConn closes without sending TLS's close_notify alert, which could block for seconds. Frames are length-prefixed,
+// so the client can still detect truncation.
 type tlsConn struct{ *tls.Conn }
 
 func (c tlsConn) Close() error { return c.NetConn().Close() }
@@ -86,7 +86,7 @@ func (c *conn) sasl(socket net.Conn, ticket *login.Ticket) error {
 		if err != nil {
 			return err
 		}
-		if err := ticket.Work(); err != nil { // TLS may have had the frame in its buffer
+		if err := ticket.Work(); err != nil { // the frame may have come from the TLS buffer, without a socket read
 			return err
 		}
 		var out []byte

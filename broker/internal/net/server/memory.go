@@ -8,26 +8,28 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// A request takes memory from two budgets, always in this order, so that requests never wait for each other in a cycle:
+// A request reserves memory from two budgets. It always does so in this order, so requests can't deadlock:
 //
-//   - Server.reading has the bytes of the request, from before they are read. A Produce request returns them as soon as its
-//     records are in the logs. So while it waits for a slow replica, it keeps no other request from being read.
-//   - Server.working has the decoded request and its response, from before the handler gets it until the response is sent.
+//   - Server.reading covers the raw request, and is reserved before the request is read. A Produce request releases
+//     it as soon as its records are in the logs, so waiting for a slow replica doesn't keep other requests from being
+//     read.
+//   - Server.working covers the decoded request and its response. It is held from before the handler runs until the
+//     response has been sent.
 
 const (
-	// freeBytes is the size up to which a request or a response needs no budget. The limits of
-	// connections bound this memory.
+	// freeBytes is the largest request or response that is exempt from the budgets. The connection limits bound this
+	// memory instead.
 	freeBytes = readBufferBytes
-	// deferredBytes is the size of deferred requests from which a reader stops.
+	// deferredBytes is the total size of deferred requests at which the reader stops reading.
 	deferredBytes = 64 << 10
-	// wideBytes is the decoded size of a Produce request with some thousand partitions.
+	// wideBytes is the largest decoded Produce request that is pipelined. It allows for a few thousand partitions.
 	wideBytes = 1 << 20
 	// guessBytes is reserved for a response until its size is known. Otherwise all connections of a
 	// client could build large responses at the same time.
 	guessBytes = 2 << 20
 	// stallTime is how long a connection can hold memory without progress before it is overdue.
 	stallTime = 2 * time.Second
-	// slowestReader is the number of bytes per second at which a client must read a response.
+	// slowestReader is the minimum rate, in bytes per second, at which a client must read a response.
 	slowestReader = 32 << 10
 )
 
@@ -42,7 +44,7 @@ func (c *conn) readFrame(p *pending, size int, pooled bool) (*frame, error) {
 	if err := c.server.reading.acquire(&p.read, c, size); err != nil {
 		return nil, err
 	}
-	// the client did not cause the wait
+	// Restart the request's deadline, because the wait for memory wasn't the client's fault.
 	c.reading = &p.read
 	c.progress = 0
 	c.completeBy = time.Time{}
@@ -52,8 +54,9 @@ func (c *conn) readFrame(p *pending, size int, pooled bool) (*frame, error) {
 	return f, err
 }
 
-// received notes that n bytes have arrived. A request makes progress if it arrives fast enough to be complete within
-// Limits.RequestTime. So a slow line is never a reason to close a connection whose request would succeed.
+// received records that n bytes have arrived. A request counts as making progress if it is arriving fast enough to
+// finish within Limits.RequestTime. So a client on a slow link is never evicted during a request that would have
+// succeeded.
 func (c *conn) received(n int) {
 	if c.reading == nil {
 		return
@@ -83,7 +86,7 @@ func (c *conn) reserve(p *pending) error {
 		}
 	}
 	if request.Key == wire.ProduceKey {
-		p.work.extend(limits.RequestTime) // it waits for disks and replicas, which is not the fault of its client
+		p.work.extend(limits.RequestTime) // waiting for disks and replicas isn't the client's fault
 	} else {
 		p.read.extend(stallTime)
 	}
@@ -92,7 +95,7 @@ func (c *conn) reserve(p *pending) error {
 
 // ReleaseRecords implements [wire.Frame].
 func (p *pending) ReleaseRecords() {
-	p.request.Body.(*kmsg.ProduceRequest).Topics = nil // they would keep the bytes from the garbage collector
+	p.request.Body.(*kmsg.ProduceRequest).Topics = nil // drop the references, so that the bytes can be garbage collected
 	p.releaseFrame()
 }
 
@@ -104,8 +107,8 @@ func (p *pending) releaseFrame() {
 	}
 }
 
-// returnGuess frees the memory for the response to a request that has to wait. A JoinGroup request,
-// for example, waits for other requests of the same client.
+// returnGuess frees the memory reserved for a response if the handler didn't answer immediately. Holding it could
+// deadlock: a JoinGroup request, for example, waits for other requests from the same client.
 func (c *conn) returnGuess(p *pending) {
 	if !mayAmplify(p.request.Key) {
 		return
@@ -117,9 +120,9 @@ func (c *conn) returnGuess(p *pending) {
 	}
 }
 
-// mayAmplify reports whether a small request can have a response that needs much memory. The other
-// APIs keep producers and consumers running while their address has responses that it does not read.
-// Fetch responses refer to files.
+// mayAmplify reports whether a small request to this API can produce a response that takes a lot of memory. The APIs
+// that producers and consumers depend on are exempt, so they keep working even if another connection from the same
+// address isn't reading its responses. Fetch responses take little memory, because they refer to files.
 func mayAmplify(key int16) bool {
 	switch kmsg.Key(key) {
 	case kmsg.Produce, kmsg.Fetch, kmsg.ListOffsets, kmsg.ApiVersions, kmsg.FindCoordinator, kmsg.Heartbeat, kmsg.OffsetCommit,
@@ -137,7 +140,7 @@ func (p *pending) encoded(size int) {
 	if size > firstFrameBytes {
 		p.conn.sendOnDemand()
 	}
-	memory := 4 * size // with the structs that it was encoded from
+	memory := 4 * size // including the structs that it was encoded from
 	for i := range p.response.Chunks {
 		n := len(p.response.Chunks[i].Bytes)
 		size, memory = size+n, memory+n
@@ -146,7 +149,7 @@ func (p *pending) encoded(size int) {
 	p.work.settle(memory)
 }
 
-// releaseMemory frees all budgets. The reader and the writer call it when they end.
+// releaseMemory frees everything that the connection holds in both budgets. The reader and the writer call it on exit.
 func (c *conn) releaseMemory() {
 	if c.budgeted.Load() {
 		c.server.reading.releaseAll(c)
@@ -154,8 +157,9 @@ func (c *conn) releaseMemory() {
 	}
 }
 
-// takeLargeOutput reports whether responses need a large buffer and can have one. Then the caller
-// must call returnLargeOutput. These buffers are in addition to the budgets, and take up to an eighth as much.
+// takeLargeOutput reports whether a batch of responses needs a large output buffer and one is available. If so, the
+// caller must call returnLargeOutput. These buffers don't count against the budgets, but are limited to an eighth of
+// Limits.Memory.
 func (c *conn) takeLargeOutput(batch []*pending) bool {
 	size := 0
 	for _, p := range batch {

@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// maxSendfile limits one call, because the write deadline is extended between calls.
+// maxSendfile limits the bytes per sendfile call, so that the write deadline can be extended between calls.
 const maxSendfile = 4 << 20
 
 // sendFile sends a range of a file from the page cache to the socket. It reports false, and sends

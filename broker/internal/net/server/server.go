@@ -1,34 +1,34 @@
-// Package server moves requests and responses over connections.
+// Package server is the broker's network layer. It reads Kafka requests from connections, passes them to a handler,
+// and writes the responses.
 //
-// A connection has two goroutines with a bounded queue between them. The reader decodes requests
-// and calls the handler, which keeps the Responder of a request that has to wait. Responses are sent
-// in the order of the requests: by the reader if they are ready before it has to wait, and otherwise
-// by the writer. The writer also handles requests that the reader deferred. The reader stops while too
-// many requests, or too many bytes, wait for a response. Then TCP slows the client down.
+// Each connection has a reader and a writer goroutine, with a bounded queue between them. The reader decodes requests
+// and calls the handler. If the handler can't answer right away, it keeps the Responder and calls it later. Responses
+// are sent in request order. The reader sends those that are ready before it blocks, and the writer sends the rest.
+// The writer also handles requests that the reader had to defer. While too many requests or bytes are in flight, the
+// reader pauses, and TCP backpressure slows the client down.
 //
 // # Order
 //
-// Requests on one connection take effect in order, even if the client does not wait for the
-// responses. As in Kafka, the server handles a request after all earlier ones have a response. So a
-// ListOffsets request finds the records of the Produce request before it, and a long-polling Fetch
-// request delays the requests after it.
+// Requests on one connection take effect in order, even if the client pipelines them. As in Kafka, a request isn't
+// handled until all earlier ones have been answered. So a ListOffsets request sees the records from a preceding
+// Produce request, and a long-polling Fetch delays the requests that follow it.
 //
-// The exception is a Produce request if only Produce requests wait. The server handles it at once, so
-// that all of them can share one fsync. The log appends their records in the order of the calls.
+// The exception is a run of Produce requests. They are handled without waiting, so that they can share one fsync.
+// Their records are still appended in order.
 //
 // # Buffers
 //
-// A reader has a pooled buffer of 16 KiB while it reads. The memory of a request grows with the bytes that arrive, not with
-// the size that the client claims. Produce requests use pooled memory, because they are large and
-// nothing refers to them once their records are in the logs. A writer has a buffer only while it sends. On Linux,
-// large ranges of files go from the page cache to the socket with sendfile.
+// A reader holds a pooled 16 KiB buffer while it reads. A request's memory grows as its bytes arrive, regardless of
+// the size that the client claims. Produce requests use pooled memory, because they are large and aren't referenced
+// once their records are in the logs. A writer holds a buffer only while it sends. On Linux, sendfile copies large
+// file ranges straight from the page cache to the socket.
 //
-// Beyond that, a request needs memory of two budgets (memory.go).
+// Larger requests and responses also reserve memory from two server-wide budgets (memory.go).
 //
 // # Invalid requests
 //
-// An invalid request closes its connection and is logged at level debug. A panic in a handler closes
-// only the connection of the request and is logged as an error with its stack.
+// An invalid request closes its connection and is logged at debug level. A panic in a handler closes only that
+// request's connection, and is logged as an error with a stack trace.
 package server
 
 import (
@@ -55,24 +55,24 @@ var ErrClosed = errors.New("server closed")
 // Config configures a [Server].
 type Config struct {
 	Table *wire.Table // the supported APIs
-	// Handle answers a request through respond. It is called in the order of the requests on a
-	// connection and must not block. ctx ends with the
-	// connection, or when the server shuts down and waiting requests have to be answered.
+	// Handle answers a request by calling respond. It is called in request order for each connection, and must not block.
+	// ctx is canceled when the connection closes or the server starts to shut down. The handler must then answer any
+	// waiting requests.
 	Handle func(ctx context.Context, request *wire.Request, respond wire.Responder)
-	// Logins has the login policy of each listener, by name. Clients of other listeners are anonymous.
+	// Logins maps listener names to login policies. Clients on any other listener are anonymous.
 	Logins map[string]*login.Policy
-	// Overlap handles every request at once, even if earlier ones have no response yet. It is for
-	// connections between nodes, which independent callers share: an earlier request may even need a
-	// later one to finish.
+	// Overlap makes the server handle each request immediately, even if earlier ones are unanswered. It is meant for
+	// inter-node connections, which are shared by independent callers. There, an earlier request may even be waiting for
+	// a later one.
 	Overlap bool
-	Limits  Limits // until [Server.SetLimits]
+	Limits  Limits // initial limits; see [Server.SetLimits]
 	Quotas  Quotas
 	Logger  zerolog.Logger
 	// Metrics may be nil.
 	Metrics Metrics
 }
 
-// Limits limit the resources that clients use. Fields that are zero or nil have the default.
+// Limits bounds the resources that clients can use. A zero or nil field selects the default.
 type Limits struct {
 	// RequestBytes is the maximum size of a Produce request. Default: 100 MiB.
 	RequestBytes int
@@ -83,23 +83,22 @@ type Limits struct {
 	Connections *int
 	// ConnectionsOfIP returns the maximum number of connections from an address. Default: no limit.
 	ConnectionsOfIP func(netip.Addr) int
-	// Memory limits the bytes of all requests and responses. Light clients can briefly borrow another quarter. Default: no limit.
+	// Memory limits the total size of all requests and responses, in bytes. Clients that use little memory can briefly
+	// borrow from an extra 25%. Default: no limit.
 	Memory int
 	// RequestTime limits how long a request takes to arrive, and how long it waits for memory.
 	// Default: Idle.
 	RequestTime time.Duration
-	// Reached is called with the name of a setting when it closes a connection. It must not block.
+	// Reached is called when a connection is closed for exceeding the named setting. It must not block.
 	Reached func(setting string, client wire.Client)
 	// Waited is called after a setting has delayed a request. It must not block.
 	Waited func(setting string, client wire.Client, wait time.Duration)
-	// InFlight is the maximum number of requests of a connection that wait for their response.
-	// Default: 64.
+	// InFlight is the maximum number of unanswered requests per connection. Default: 64.
 	InFlight int
-	// InFlightBytes is the maximum size of these requests together. A single request can be larger.
+	// InFlightBytes is the maximum total size of a connection's unanswered requests. A single request may exceed it.
 	// Default: 16 MiB.
 	InFlightBytes int
-	// Idle is the time after which a connection is closed if it transfers nothing and no request waits
-	// for its response. Default: 10 minutes.
+	// Idle is how long a connection may go without traffic or pending requests before it is closed. Default: 10 minutes.
 	Idle time.Duration
 }
 
@@ -158,14 +157,14 @@ type Server struct {
 	reading, working budget       // see memory.go
 	outputs          atomic.Int32 // number of large buffers in use
 	seed             maphash.Seed // for conn.clientKey
-	// lines has the wire.Conn.Line of each client. It does little harm if a few clients share one.
+	// lines holds the per-client locks for wire.Conn.Line, indexed by a hash of the client. Collisions do little harm.
 	lines [256]sync.Mutex
 
 	mu        sync.Mutex
 	closed    bool
 	listeners map[net.Listener]bool
 	conns     map[netip.Addr]map[*conn]bool
-	count     int            // of conns
+	count     int            // total number of connections
 	goroutine sync.WaitGroup // Serve calls and connections
 }
 
@@ -199,9 +198,9 @@ func (s *Server) Connections() int {
 	return s.count
 }
 
-// Serve accepts connections until the listener fails or the server shuts down, and then closes the
-// listener. name is the name of the listener in the addresses that brokers register (see wire.Conn).
-// A connection with the methods of peerConn belongs to another node.
+// Serve accepts connections until the listener fails or the server shuts down, and then closes the listener. name is
+// the listener name that brokers advertise (see wire.Conn). A connection that implements peerConn is treated as
+// coming from another node.
 func (s *Server) Serve(listener net.Listener, name string) error {
 	defer listener.Close()
 	s.mu.Lock()
@@ -294,9 +293,8 @@ func (s *Server) remove(c *conn) {
 	s.cfg.Metrics.ConnectionClosed()
 }
 
-// Shutdown stops accepting connections and reading requests, and closes each connection after all
-// its responses were sent. If ctx ends first, it closes the remaining connections and returns the
-// error of ctx.
+// Shutdown stops accepting connections and reading requests, and closes each connection once its responses have been
+// sent. If ctx is done first, it closes the remaining connections and returns ctx.Err().
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
 	s.closed = true

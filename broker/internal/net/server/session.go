@@ -15,8 +15,8 @@ import (
 
 var errExpired = errors.New("the session expired and the client did not log in again: see connections.max.reauth.ms")
 
-// session is the login of a connection. It needs no lock, because a connection handles one request at
-// a time.
+// session is a connection's authentication state. It needs no lock, because a connection handles one request at a
+// time.
 type session struct {
 	policy *login.Policy
 	client net.Addr
@@ -54,7 +54,8 @@ func (s *session) handshake(request *kmsg.SASLHandshakeRequest) *kmsg.SASLHandsh
 	return response
 }
 
-// authenticate takes the next step of the exchange. After a failure it waits for the delay.
+// authenticate performs the next step of the SASL exchange. On failure, it sleeps for the policy's FailureDelay
+// before returning.
 func (s *session) authenticate(request *kmsg.SASLAuthenticateRequest, ticket *login.Ticket) *kmsg.SASLAuthenticateResponse {
 	response := request.ResponseKind().(*kmsg.SASLAuthenticateResponse)
 	e := s.exchange
@@ -89,8 +90,8 @@ func (s *session) authenticate(request *kmsg.SASLAuthenticateRequest, ticket *lo
 	return response
 }
 
-// intercept answers the requests of a re-authentication (KIP-368), and closes the connection for other
-// requests after the end of the session. It reports whether it took the request.
+// intercept handles re-authentication requests (KIP-368), and closes the connection if any other request arrives
+// after the session has expired. It reports whether it handled the request.
 func (s *session) intercept(p *pending) bool {
 	if s.expires.IsZero() {
 		return false
@@ -111,7 +112,8 @@ func (s *session) intercept(p *pending) bool {
 	return true
 }
 
-// reauthenticate is authenticate within the limits of a first login. It returns nil beyond them.
+// reauthenticate performs a SASL step on an established connection, under the same resource limits as a first login.
+// It returns nil if a limit is exceeded.
 func (s *session) reauthenticate(p *pending) kmsg.Response {
 	if p.request.Size > s.policy.MessageBytes {
 		s.report(login.ErrTooMuch)

@@ -13,11 +13,12 @@ import (
 type Quotas struct {
 	// Connect returns how long a new connection must wait, and false if it must be closed.
 	Connect func(netip.Addr) (time.Duration, bool)
-	// Admit returns 0 if a request can be handled, or else the time after which to ask again. The
-	// server reads nothing from the connection meanwhile. It also asks before it reads a large request.
-	// Then the request has no Body, and must not be charged.
+	// Admit returns 0 if a request may proceed, or else how long to wait before asking again. The server doesn't read
+	// from the connection in the meantime. Admit is also called before a large request is read. In that case the request
+	// has no Body, and must not be charged.
 	Admit func(*wire.Request) time.Duration
-	// Worked gets the time for handling a request that Admit has marked as Timed, and for encoding its response.
+	// Worked is called with the time spent handling a request, and again with the time spent encoding its response. It is
+	// called only if Admit marked the request as Timed.
 	Worked func(*wire.Request, time.Duration)
 }
 
@@ -26,7 +27,7 @@ var (
 	errThrottled      = errors.New("a request waited for its quota for longer than connections.max.idle.ms")
 )
 
-// awaitConnectionQuota waits until the quota of the address allows the connection.
+// awaitConnectionQuota waits until the client address's connection rate quota allows a new connection.
 func (c *conn) awaitConnectionQuota() error {
 	connect := c.server.cfg.Quotas.Connect
 	if connect == nil {
@@ -41,13 +42,13 @@ func (c *conn) awaitConnectionQuota() error {
 	return nil
 }
 
-// awaitQuota waits until the quotas of the client allow a request.
+// awaitQuota waits until the client's quotas allow a request.
 func (c *conn) awaitQuota(request *wire.Request) error {
 	admit := c.server.cfg.Quotas.Admit
 	if admit == nil {
 		return nil
 	}
-	// The server cannot notice that the client disconnected while it does not read.
+	// Limit the wait, because the server can't detect a disconnect while it isn't reading.
 	for left := c.limits().Idle; left > 0; {
 		wait := admit(request)
 		if wait == 0 {
@@ -61,8 +62,8 @@ func (c *conn) awaitQuota(request *wire.Request) error {
 	return errThrottled
 }
 
-// awaitQuotaToRead is awaitQuota for a request whose beginning is in the buffer. A request
-// that waited in memory would keep that from clients without a quota.
+// awaitQuotaToRead waits for the client's quotas before a large request is read, using only the buffered header.
+// Otherwise a throttled request would tie up memory that unthrottled clients need.
 func (c *conn) awaitQuotaToRead() error {
 	const clientIDAt = 8 // after the key, the version and the correlation id
 	field := c.buffer[c.start+clientIDAt : c.end]
@@ -75,7 +76,7 @@ func (c *conn) awaitQuotaToRead() error {
 	return c.awaitQuota(&c.unread)
 }
 
-// chargeTime reports the time since began as work for a request.
+// chargeTime charges the elapsed time to the request's quota.
 func (c *conn) chargeTime(request *wire.Request, began time.Time) {
 	c.server.cfg.Quotas.Worked(request, time.Since(began))
 }

@@ -11,17 +11,17 @@ import (
 )
 
 const (
-	// flushBytes is the size from which collected responses are sent.
+	// flushBytes is the size at which buffered responses are flushed.
 	flushBytes = 256 << 10
 	// copyBytes is the size of the pieces in which a file is read.
 	copyBytes = 64 << 10
-	// copiedBytes is the size up to which a chunk is copied behind the others.
+	// copiedBytes is the largest chunk that is copied into the output buffer, rather than sent as a separate buffer.
 	copiedBytes = 1 << 10
-	// sendfileFrom is the size from which sendfile is faster than reading and writing.
+	// sendfileFrom is the size at which sendfile becomes faster than a read and a write.
 	sendfileFrom = 64 << 10
 )
 
-// write runs the writer until the connection ends, and closes it.
+// write is the writer goroutine's main loop. It closes the connection on exit.
 func (c *conn) write() {
 	defer c.survive("panic while encoding a response")
 	defer c.releaseMemory()
@@ -40,14 +40,14 @@ func (c *conn) write() {
 	}
 }
 
-// pop waits until the first request in the queue has a response, and takes it with take. It returns
-// none if the connection ends. Meanwhile it handles deferred requests that need not wait any longer.
+// pop waits until the head of the queue has been answered, and then dequeues the leading answered requests. It
+// returns nil if the connection is closing. While waiting, it handles deferred requests as they become ready.
 func (c *conn) pop(batch []*pending) []*pending {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for !c.closed {
 		switch {
-		case c.sending: // the reader
+		case c.sending: // the reader is sending
 			c.ready.Wait()
 		case len(c.queue) > 0 && c.queue[0].answered:
 			return c.take(batch)
@@ -62,8 +62,7 @@ func (c *conn) pop(batch []*pending) []*pending {
 	return nil
 }
 
-// take removes the first request from the queue, and the following ones that have a response too. The
-// caller holds mu, and must pass them to send.
+// take dequeues the leading requests that have been answered. The caller holds mu, and must pass the result to send.
 func (c *conn) take(batch []*pending) []*pending {
 	for _, p := range c.queue {
 		if !p.answered {
@@ -86,7 +85,7 @@ func (c *conn) handleDeferred() {
 	c.mu.Unlock()
 	c.handle(p)
 	c.mu.Lock()
-	c.deferred-- // not before: the reader handles nothing while there is one
+	c.deferred-- // only now, so that the reader can't start a later request in the meantime
 	c.room.Signal()
 }
 
@@ -98,7 +97,7 @@ type output struct {
 	list    net.Buffers // in order: parts of head and large chunks
 	sending net.Buffers // list, while it is sent
 	size    int         // number of collected bytes
-	limit   int         // size of head from which it is sent
+	limit   int         // size at which head is flushed
 }
 
 var (
@@ -115,7 +114,7 @@ func (c *conn) send(batch []*pending) error {
 	}
 	o := pool.Get().(*output)
 	o.conn = c
-	defer func() { // also when encoding panics
+	defer func() { // runs even if encoding panics
 		for _, p := range batch {
 			p.releaseFrame()
 			p.work.release()
@@ -164,7 +163,7 @@ func (o *output) free(pool *sync.Pool) {
 	pool.Put(o)
 }
 
-// add collects a response, and sends the collected ones if they are large enough.
+// add buffers a response, and flushes once enough has accumulated.
 func (o *output) add(p *pending) error {
 	if p.response.Empty() {
 		return nil
@@ -208,7 +207,8 @@ func (o *output) encode(p *pending) (err error) {
 	return err
 }
 
-// addBytes copies a small chunk, which is cheaper than another buffer for the kernel.
+// addBytes adds an in-memory chunk. It copies a small chunk, because that is cheaper than passing the kernel another
+// buffer.
 func (o *output) addBytes(b []byte) {
 	o.size += len(b)
 	if len(b) <= copiedBytes && len(o.head) < o.limit {
