@@ -69,7 +69,7 @@ var onlyIn = map[string][]string{
 
 // public are the packages that users import. docs/api records what they export.
 var public = []string{
-	"broker", "broker/brokertest", "broker/filesystem", "state", "state/badger", "state/memory", "state/statetest",
+	"broker", "broker/brokertest", "state", "state/badger", "state/memory", "state/statetest",
 	"stream", "stream/awslogin", "stream/eventsource", "stream/gokastream", "stream/program", "stream/streamtest", "topology", "topology/serde",
 	"stream/admin", "stream/personal", "stream/report", "stream/tracing",
 	"topology/serde/schema", "topology/debezium",

@@ -18,7 +18,6 @@ var layers = []layer{
 		{"internal/jsonplan", pure},
 	}},
 	{"foundations", []entry{
-		{"broker/filesystem", pure},
 		{"broker/internal/access/audit", impure},
 		{"broker/internal/timerqueue", pure},
 		{"broker/internal/workqueue", impure},
@@ -44,6 +43,7 @@ var layers = []layer{
 		{"internal/testenv/slow", impure},
 		{"internal/testenv/thirdparty", impure},
 		{"internal/tool/backup", impure},
+		{"internal/tool/brokerops", impure},
 		{"state", pure},
 		{"stream/internal/pause", impure},
 		{"stream/internal/testhook", impure},
@@ -70,7 +70,6 @@ var layers = []layer{
 		{"internal/testenv/pgtest", impure},
 		{"stream/awslogin", impure},
 		{"stream/internal/coalesce", impure},
-		{"stream/tracing", impure},
 		{"topology/sink/jsonl", impure},
 		{"topology/sink/postgres", impure},
 		{"topology/sink/sinktest", impure},
@@ -81,7 +80,9 @@ var layers = []layer{
 		{"topology/source/sourcetest", impure},
 	}},
 	{"event time", []entry{
+		{"broker/internal/testdisk", impure},
 		{"internal/engine/watermark", pure},
+		{"stream/tracing", impure},
 	}},
 	{"checkpoints", []entry{
 		{"internal/engine/checkpoint", pure},

@@ -14,9 +14,9 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// ACLSettings configure authorization. All nodes of a cluster need the same values, because each node
+// aclSettings configure authorization. All nodes of a cluster need the same values, because each node
 // checks the requests that it receives.
-type ACLSettings struct {
+type aclSettings struct {
 	Enable        bool   // authorizer.class.name
 	SuperUsers    string // super.users, such as "User:admin;User:CN=ops,O=Example"
 	AllowEveryone bool   // allow.everyone.if.no.acl.found
@@ -51,14 +51,14 @@ func splitPrincipals(list string) (principals []string) {
 	return principals
 }
 
-func (s *ACLSettings) authorization() authorize.Config {
+func (s *aclSettings) authorization() authorize.Config {
 	return authorize.Config{Enable: s.Enable, SuperUsers: splitPrincipals(s.SuperUsers), AllowEveryone: s.AllowEveryone}
 }
 
 // warnAboutACLs warns if the settings allow everything or nothing by mistake.
 func (b *Broker) warnAboutACLs() {
 	count, _ := b.node.Log.Published().ACLs().Size()
-	switch s := &b.cfg.ACLs; {
+	switch s := &b.cfg.tuning.ACLs; {
 	case !s.Enable && (count > 0 || s.SuperUsers != ""):
 		b.logger.Warn().Int("acls", count).Msg("this node ignores ACLs and super.users, so every client may do everything: set authorizer.class.name=" + standardAuthorizer)
 	case s.Enable && count == 0 && s.SuperUsers == "" && !s.AllowEveryone:

@@ -17,8 +17,8 @@ const adminName = "ADMIN"
 // adminPolicy returns the login policy of the admin port, or nil for PLAINTEXT. The default is the
 // policy of the first listener, so that clients cannot bypass it.
 func (b *Broker) adminPolicy() (*login.Policy, error) {
-	if b.cfg.AdminProtocol != "" {
-		return b.newPolicy(adminName, strings.ToUpper(b.cfg.AdminProtocol))
+	if b.cfg.tuning.AdminProtocol != "" {
+		return b.newPolicy(adminName, strings.ToUpper(b.cfg.tuning.AdminProtocol))
 	}
 	if b.listeners[0].policy == nil {
 		return nil, nil
@@ -30,7 +30,7 @@ func (b *Broker) adminPolicy() (*login.Policy, error) {
 
 // adminHosts returns the names that requests to the admin port may have in their Host header.
 func (b *Broker) adminHosts() []string {
-	hosts := append([]string{b.cfg.Admin}, b.cfg.AdminHosts...)
+	hosts := append([]string{b.cfg.Admin}, b.cfg.tuning.AdminHosts...)
 	for _, l := range b.listeners {
 		hosts = append(hosts, l.advertise)
 	}
@@ -53,7 +53,7 @@ func callerOf(r *http.Request) adminCaller { return r.Context().Value(adminCalle
 //
 // In the meantime, /metrics says only what /readyz tells everyone, so that a node that never becomes ready fires an alert.
 func (b *Broker) requireStarted(p *login.Policy, next http.Handler) http.Handler {
-	public := !p.Required() && !b.cfg.ACLs.Enable
+	public := !p.Required() && !b.cfg.tuning.ACLs.Enable
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case b.ready.Load(), public && b.exposed.Load():

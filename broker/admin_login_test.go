@@ -26,8 +26,8 @@ func TestAdminPortDistrustsOldPasswords(t *testing.T) {
 	for protocol, starting := range map[string]int{"SASL_PLAINTEXT": http.StatusServiceUnavailable, plaintext: http.StatusOK} {
 		config := testConfig()
 		config.Admin = "127.0.0.1:0"
-		config.AdminProtocol = protocol
-		config.SASL.InitialUsers = users
+		config.tuning.AdminProtocol = protocol
+		config.tuning.SASL.InitialUsers = users
 		config.AdminHandler = http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 		b := mustStart(t, config)
 		client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
@@ -60,7 +60,7 @@ func TestControllerIsReadyWithCurrentPasswords(t *testing.T) {
 	}
 	first, second := testConfig(), testConfig()
 	first.Gossip = "127.0.0.1:0"
-	first.SASL.InitialUsers = users
+	first.tuning.SASL.InitialUsers = users
 	second.Gossip = "127.0.0.1:0"
 	second.Join = []string{mustStart(t, first).GossipAddr()}
 	second.Listen = "SASL_PLAINTEXT://127.0.0.1:0"
@@ -75,11 +75,11 @@ func TestAdminPortReportsDroppedConnections(t *testing.T) {
 	var logged atomic.Bool
 	config := testConfig()
 	config.Admin = "127.0.0.1:0"
-	config.Environment.Logger = new(zerolog.New(nil).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
+	config.Logger = zerolog.New(nil).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
 		if strings.Contains(message, "too many connections") {
 			logged.Store(true)
 		}
-	})))
+	}))
 	b := mustStart(t, config)
 	await.True(t, "the broker logs a dropped connection", func() bool {
 		for range 10 {

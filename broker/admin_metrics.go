@@ -22,7 +22,7 @@ var resourceLabels = map[string]kmsg.ACLResourceType{"topic": kmsg.ACLResourceTy
 // and groups that they may not describe.
 func (b *Broker) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	caller := callerOf(r)
-	settings := b.cfg.ACLs.authorization()
+	settings := b.cfg.tuning.ACLs.authorization()
 	acls := b.node.Log.Published().ACLs()
 	host := (&wire.Conn{RemoteAddr: caller.address}).IP()
 	unrestricted := !settings.Enable || slices.Contains(settings.SuperUsers, caller.principal)

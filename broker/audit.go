@@ -15,8 +15,8 @@ import (
 // openAudit opens the audit log.
 func (b *Broker) openAudit() error {
 	logger := b.logger
-	if b.cfg.AuditLog != "" {
-		file, err := os.OpenFile(b.cfg.AuditLog, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	if b.cfg.tuning.AuditLog != "" {
+		file, err := os.OpenFile(b.cfg.tuning.AuditLog, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
 		if err != nil {
 			return fmt.Errorf("open audit.log.file: %w", err)
 		}

@@ -12,13 +12,16 @@
 package broker
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
 	"path"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/rs/zerolog"
 
@@ -36,7 +39,7 @@ import (
 // Broker is a running broker. All methods are safe for concurrent use.
 type Broker struct {
 	cfg    Config
-	env    Environment
+	env    environment
 	logger zerolog.Logger
 
 	logLevel    handler.LogLevel
@@ -104,7 +107,7 @@ type advertised struct {
 func Start(ctx context.Context, cfg Config) (*Broker, error) {
 	b, err := startOnce(ctx, cfg)
 	// A node may learn only from the others that it is outdated. A failed start has closed cfg.Listener.
-	if errors.Is(err, quorum.ErrOutdated) && cfg.Rejoin && cfg.Listener == nil {
+	if errors.Is(err, quorum.ErrOutdated) && cfg.tuning.Rejoin && cfg.Listener == nil {
 		return startOnce(ctx, cfg)
 	}
 	return b, err
@@ -116,10 +119,9 @@ func startOnce(ctx context.Context, cfg Config) (*Broker, error) {
 	}
 	b := &Broker{cfg: cfg, failed: make(chan struct{}), closed: make(chan struct{}), unfenced: make(chan struct{})}
 	b.stopped, b.stop = context.WithCancel(context.Background())
-	b.env = cfg.Environment.withDefaults()
-	b.disk = vfs.NewWatched(b.env.FS)
-	b.env.FS = b.disk
-	b.setLogger(*b.env.Logger)
+	b.disk = vfs.NewWatched(cmp.Or[vfs.FS](cfg.disk, vfs.OS{}))
+	b.env = environment{FS: b.disk, Now: time.Now, Random: rand.Reader}
+	b.setLogger(cfg.Logger)
 	b.limits.Store(&b.cfg.tuning.Limits)
 	b.metrics = newMetrics(b)
 	b.logins = newLogins(cfg.tuning.Login, b.metrics.registry)

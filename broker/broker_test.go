@@ -20,7 +20,7 @@ import (
 
 // testConfig is a broker on a free port with a disk in memory.
 func testConfig() Config {
-	return Config{DataDir: "data", Listen: "127.0.0.1:0", Environment: Environment{FS: vfs.NewMem()}}
+	return Config{DataDir: "data", Listen: "127.0.0.1:0", disk: vfs.NewMem()}
 }
 
 func get(t *testing.T, url string) (int, string) {
@@ -84,7 +84,7 @@ func TestLifecycle(t *testing.T) {
 
 func TestDirectoryOfAnotherFormatIsRefused(t *testing.T) {
 	c := testConfig()
-	disk := c.Environment.FS
+	disk := c.disk
 	if err := errors.Join(disk.MkdirAll("data"), vfs.ReplaceFile(disk, "data", identityFile, []byte("version=1\nnode.id=1\n"))); err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +115,7 @@ func TestStartFails(t *testing.T) {
 		"admin port":    {context.Background(), func(c *Config) { c.Admin = taken.Addr().String() }, "in use"},
 		"cancelled":     {cancelled, func(*Config) {}, "canceled"},
 		"disk": {context.Background(), func(c *Config) {
-			c.Environment.FS = vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
+			c.disk = vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
 				if o.Mutates() {
 					return vfs.ErrNoSpace
 				}
@@ -142,7 +142,7 @@ func TestFailedDisk(t *testing.T) {
 	c := testConfig()
 	c.Admin = "127.0.0.1:0"
 	broken := make(chan struct{})
-	c.Environment.FS = vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
+	c.disk = vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
 		select {
 		case <-broken:
 			if o.Mutates() {

@@ -15,8 +15,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/broker/filesystem"
 	"github.com/leatlog/leat/broker/internal/cluster/controller"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/properties"
 )
@@ -46,66 +46,52 @@ const (
 	ControllerRole = "controller"
 )
 
-// DefaultGossip is the gossip address of a node that joins or forms a cluster.
-const DefaultGossip = "127.0.0.1:7946"
+// defaultGossip is the gossip address of a node that joins or forms a cluster.
+const defaultGossip = "127.0.0.1:7946"
 
 // Config configures a [Broker]. Only DataDir is required.
 //
-// The fields say what the node is and how to reach it. Most have a comment with the name of a setting:
-// docs/reference/configuration.md describes it and tells its default and the allowed values. Timeouts, limits and the
-// other settings there have no field. Change them by their names with [Config.Set].
+// The fields cover a node's identity, addresses and storage. Use [Config.Set] for everything else, including TLS, SASL,
+// ACLs, timeouts and limits. docs/reference/configuration.md lists every setting with its default and allowed values.
+// The comment beside a field names the corresponding setting.
 //
-// A field that is zero or nil has the default. A field is a pointer if zero or false is a
-// valid setting but not the default: AutoCreate: new(false).
+// A zero or nil field selects the default. Where false is valid but isn't the default, the field is a pointer:
+// write AutoCreate: new(false).
 type Config struct {
 	DataDir string // log.dirs
 	NodeID  int32  // node.id
 	// Roles are [BrokerRole], [ControllerRole] or both, which is the default (process.roles).
 	// A broker without the role of a controller never votes on metadata. A controller
 	// without the role of a broker stores no partitions.
-	Roles     []string
-	Rack      string // broker.rack
-	RackAware bool   // replica.selector.class
+	Roles []string
+	Rack  string // broker.rack
 	// Listen is HOST:PORT for one listener without TLS and login, or a list of NAME://HOST:PORT.
-	Listen            string   // listeners
-	Advertise         string   // advertised.listeners
-	ListenerProtocols []string // listener.security.protocol.map
+	Listen    string // listeners
+	Advertise string // advertised.listeners
 	// Listener is served instead of the first address of Listen if it is set. It need not be a TCP
 	// listener. The broker closes it.
-	Listener      net.Listener
-	Admin         string   // admin.listener
-	AdminProtocol string   // admin.security.protocol
-	AdminHosts    []string // admin.allowed.hosts
+	Listener net.Listener
+	Admin    string // admin.listener
 	// AdminHandler serves the other paths of Admin, to clients that have passed its login and its checks of Host and
 	// Origin. `leat broker` sets it to the web console. By default, these paths do not exist.
 	AdminHandler http.Handler
 
-	TLS  TLSSettings
-	SASL SASLSettings
-
 	Gossip          string   // gossip.listener
-	GossipKeys      []string // gossip.encryption.key
-	GossipKeyFile   string   // gossip.encryption.key.file
 	Join            []string // gossip.join
 	BootstrapExpect int      // bootstrap.expect
 	ClusterName     string   // cluster.name
 	Internal        string   // inter.node.listener
-	NodeKeyStore    string   // inter.node.ssl.keystore.location
-	NodeTrustStore  string   // inter.node.ssl.truststore.location
-	AutoJoin        bool     // controller.quorum.auto.join.enable
-	Rejoin          bool     // rejoin.enable
-
-	ACLs     ACLSettings
-	AuditLog string // audit.log.file
 
 	Flush         FlushMode     // flush
 	FlushInterval time.Duration // flush.interval.ms
-	MinFree       *int64        // disk.min.free.bytes
-	DiskTimeout   time.Duration // disk.timeout.ms
 
-	Topics      TopicSettings
-	Environment Environment
+	Topics TopicSettings
 
+	// Logger receives the broker's log. The zero value discards it. The broker overrides the logger's sampler, so that
+	// clients can change the log level at run time.
+	Logger zerolog.Logger
+
+	disk                vfs.FS // nil except in tests
 	tuning              tuning
 	controllerListeners []string                // controller.listener.names
 	ignored             map[string]ignoredValue // Kafka's settings that were given but have no effect
@@ -116,6 +102,23 @@ type Config struct {
 
 // tuning has the settings that few programs change. They use [Config.Set] for that.
 type tuning struct {
+	RackAware         bool          // replica.selector.class
+	ListenerProtocols []string      // listener.security.protocol.map
+	AdminProtocol     string        // admin.security.protocol
+	AdminHosts        []string      // admin.allowed.hosts
+	GossipKeys        []string      // gossip.encryption.key
+	GossipKeyFile     string        // gossip.encryption.key.file
+	NodeKeyStore      string        // inter.node.ssl.keystore.location
+	NodeTrustStore    string        // inter.node.ssl.truststore.location
+	AutoJoin          bool          // controller.quorum.auto.join.enable
+	Rejoin            bool          // rejoin.enable
+	AuditLog          string        // audit.log.file
+	MinFree           *int64        // disk.min.free.bytes
+	DiskTimeout       time.Duration // disk.timeout.ms
+
+	TLS          tlsSettings
+	SASL         saslSettings
+	ACLs         aclSettings
 	Login        loginSettings
 	Quotas       quotaSettings
 	Groups       groupSettings
@@ -128,16 +131,17 @@ type tuning struct {
 
 // TopicSettings configure topics.
 type TopicSettings struct {
-	AutoCreate         *bool // auto.create.topics.enable
-	AllowDelete        *bool // delete.topic.enable
-	Partitions         int32 // num.partitions
-	Replication        int16 // default.replication.factor
-	OffsetsPartitions  int32 // offsets.topic.num.partitions
-	OffsetsReplication int16 // offsets.topic.replication.factor
+	AutoCreate  *bool // auto.create.topics.enable
+	Partitions  int32 // num.partitions
+	Replication int16 // default.replication.factor
 	// Defaults are the configurations of topics that do not have their own, by Kafka's name of
 	// the topic configuration, such as retention.ms.
-	Defaults       map[string]string
-	RetentionCheck time.Duration // log.retention.check.interval.ms
+	Defaults map[string]string
+
+	allowDelete        *bool         // delete.topic.enable
+	offsetsPartitions  int32         // offsets.topic.num.partitions
+	offsetsReplication int16         // offsets.topic.replication.factor
+	retentionCheck     time.Duration // log.retention.check.interval.ms
 }
 
 // groupSettings configure consumer groups.
@@ -274,19 +278,6 @@ func (c *clusterSettings) moves() controller.Moves {
 	return controller.Moves{AtOnce: int(c.PartitionMoves), Rate: c.PartitionMoveRate}
 }
 
-// Environment replaces parts of the system that a broker runs on.
-type Environment struct {
-	// FS stores the files. Default: the file system of the operating system.
-	FS filesystem.FS
-	// Now is the clock. Default: time.Now.
-	Now func() time.Time
-	// Random provides the random bits of ids. Default: crypto/rand.
-	Random io.Reader
-	// Logger receives the log of the broker. Default: none. Clients can change its level at run time, and for that the
-	// broker replaces the sampler of its copy.
-	Logger *zerolog.Logger
-}
-
 // Set changes a setting by its name in docs/reference/configuration.md. It returns [ErrConfig] if the
 // name is unknown or the value is invalid. [Start] checks the settings that depend on one
 // another.
@@ -373,7 +364,7 @@ func (c *Config) SetFrom(file io.Reader) error {
 // is nil.
 func (c *Config) complete() error {
 	if c.Gossip == "" && (len(c.Join) > 0 || c.BootstrapExpect > 1) {
-		c.Gossip = DefaultGossip
+		c.Gossip = defaultGossip
 	}
 	var mistakes []error
 	checked := map[any]bool{} // some fields have two names
@@ -423,7 +414,7 @@ func (c *Config) checkCombinations() error {
 // gossipKeys decodes the keys of a complete configuration.
 func (c *Config) gossipKeys() [][]byte {
 	var keys [][]byte
-	for _, text := range c.GossipKeys {
+	for _, text := range c.tuning.GossipKeys {
 		key, _ := base64.StdEncoding.DecodeString(text)
 		keys = append(keys, key)
 	}

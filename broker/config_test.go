@@ -26,7 +26,7 @@ func TestErrorsNameTheSetting(t *testing.T) {
 		"listeners=PLAINTEXT://9092: must be":         func(c *Config) { c.Listen = "9092" },
 		"listeners=:9092: listens on all":             func(c *Config) { c.Listen = ":9092" },
 		"admin.listener=h:70000: must be HOST:PORT":   func(c *Config) { c.Admin = "h:70000" },
-		"gossip.encryption.key=(hidden): must be":     func(c *Config) { c.GossipKeys = []string{"c2hvcnQ="} },
+		"gossip.encryption.key=(hidden): must be":     func(c *Config) { c.tuning.GossipKeys = []string{"c2hvcnQ="} },
 		"gossip.join=a:1,h: must be a list of HOST":   func(c *Config) { c.Join = []string{"a:1", "h"} },
 		"bootstrap.expect=99: must be between":        func(c *Config) { c.BootstrapExpect = 99 },
 		"process.roles=broker: a node that is not":    func(c *Config) { c.Roles = []string{"broker"} },
@@ -64,7 +64,7 @@ func TestSet(t *testing.T) {
 	if err := c.complete(); err != nil {
 		t.Fatal(err)
 	}
-	if c.NodeID != 7 || c.Listen != "localhost:1" || c.Advertise != "h:2" || c.DataDir != "/d" || c.Flush != FlushOS || !c.RackAware ||
+	if c.NodeID != 7 || c.Listen != "localhost:1" || c.Advertise != "h:2" || c.DataDir != "/d" || c.Flush != FlushOS || !c.tuning.RackAware ||
 		*c.Topics.AutoCreate || c.tuning.Groups.OffsetsRetention != 5*time.Minute || len(c.ignored) != 1 || len(c.Roles) != 2 {
 		t.Errorf("%+v", c)
 	}

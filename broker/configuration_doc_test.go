@@ -50,7 +50,7 @@ Kafka's tools can change some at run time: see [run brokers](../operations/broke
 | name | default | allowed | description |
 |---|---|---|---|
 `)
-	for _, s := range Settings() {
+	for _, s := range listSettings() {
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", s.Name, cell(s.Default), s.Allowed, s.Description)
 	}
 	b.WriteString(`

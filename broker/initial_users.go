@@ -18,7 +18,7 @@ import (
 // createInitialUsers creates the users of sasl.initial.users.file if the cluster has none. Only a
 // registered broker does: the metadata of another node may be old, and it would reset passwords.
 func (b *Broker) createInitialUsers(ctx context.Context) error {
-	file := b.cfg.SASL.InitialUsers
+	file := b.cfg.tuning.SASL.InitialUsers
 	if file == "" || !slices.Contains(b.cfg.Roles, BrokerRole) || b.node.Log.Image().CredentialCount() > 0 {
 		return nil
 	}

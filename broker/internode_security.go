@@ -29,8 +29,8 @@ const keyCheck = 250 * time.Millisecond
 func (b *Broker) secureNodes(internal string) error {
 	s := &b.nodeSecurity
 	s.keys = b.cfg.gossipKeys
-	if file := b.cfg.GossipKeyFile; file != "" {
-		if len(b.cfg.GossipKeys) > 0 {
+	if file := b.cfg.tuning.GossipKeyFile; file != "" {
+		if len(b.cfg.tuning.GossipKeys) > 0 {
 			return invalid("gossip.encryption.key.file", file, "gossip.encryption.key is set too: set only one of them")
 		}
 		keys, err := certs.Watch(b.logger, func(contents [][]byte) ([][]byte, error) { return certs.ParseGossipKeys(string(contents[0])) }, file)
@@ -39,7 +39,7 @@ func (b *Broker) secureNodes(internal string) error {
 		}
 		s.keys = keys.Get
 	}
-	if files := (certs.Files{KeyStore: b.cfg.NodeKeyStore, TrustStore: b.cfg.NodeTrustStore}); files != (certs.Files{}) {
+	if files := (certs.Files{KeyStore: b.cfg.tuning.NodeKeyStore, TrustStore: b.cfg.tuning.NodeTrustStore}); files != (certs.Files{}) {
 		store, err := certs.Open(files, b.logger)
 		if err == nil {
 			s.tls, err = store.Node()
@@ -74,7 +74,7 @@ func (b *Broker) secureNodes(internal string) error {
 
 // followKeys passes changes of the key file to gossip, which started with keys.
 func (b *Broker) followKeys(keys [][]byte) {
-	if b.cfg.GossipKeyFile == "" {
+	if b.cfg.tuning.GossipKeyFile == "" {
 		return
 	}
 	b.every("gossip keys", keyCheck, func() {

@@ -23,9 +23,9 @@ func TestPortsForNodesNeedAKeyOrACertificate(t *testing.T) {
 	}{
 		{Config{Gossip: "0.0.0.0:0"}, "leat cert gossip-key create"},
 		{Config{Gossip: "127.0.0.1:0", Internal: ":0"}, "leat cert gossip-key create"},
-		{Config{Gossip: "127.0.0.1:0", GossipKeyFile: "/dev/null"}, "no key found"},
-		{Config{Gossip: "127.0.0.1:0", NodeKeyStore: user.KeyStore}, "both a key store and a trust store"},
-		{Config{Gossip: "127.0.0.1:0", NodeKeyStore: user.KeyStore, NodeTrustStore: user.TrustStore}, "not a node certificate"},
+		{Config{Gossip: "127.0.0.1:0", tuning: tuning{GossipKeyFile: "/dev/null"}}, "no key found"},
+		{Config{Gossip: "127.0.0.1:0", tuning: tuning{NodeKeyStore: user.KeyStore}}, "both a key store and a trust store"},
+		{Config{Gossip: "127.0.0.1:0", tuning: tuning{NodeKeyStore: user.KeyStore, NodeTrustStore: user.TrustStore}}, "not a node certificate"},
 	} {
 		test.config.DataDir = t.TempDir()
 		test.config.Listen = "127.0.0.1:0"

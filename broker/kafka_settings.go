@@ -190,7 +190,7 @@ func (c *Config) checkNodeProtocol() error {
 		name = "inter.broker.listener.name"
 		protocol = c.protocolOf(strings.ToUpper(listener.value))
 	}
-	if c.Gossip == "" || c.NodeKeyStore != "" || !strings.HasSuffix(strings.ToUpper(protocol), "SSL") {
+	if c.Gossip == "" || c.tuning.NodeKeyStore != "" || !strings.HasSuffix(strings.ToUpper(protocol), "SSL") {
 		return nil
 	}
 	return invalid(name, c.ignored[name].value,

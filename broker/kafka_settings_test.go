@@ -15,7 +15,7 @@ func startWithFile(t *testing.T, file string) (*Broker, string) {
 	var log lockedText
 	logger := zerolog.New(&log).Level(zerolog.WarnLevel)
 	config := testConfig()
-	config.Environment.Logger = &logger
+	config.Logger = logger
 	if err := config.SetFrom(strings.NewReader(file)); err != nil {
 		t.Fatal(err)
 	}

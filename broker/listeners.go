@@ -66,7 +66,7 @@ type clientListener struct {
 // protocolOf returns the security protocol of a listener, which may be invalid.
 func (c *Config) protocolOf(listener string) string {
 	protocol := listener
-	for _, item := range c.ListenerProtocols {
+	for _, item := range c.tuning.ListenerProtocols {
 		if mapped, ok := strings.CutPrefix(strings.ToUpper(item), listener+":"); ok {
 			protocol = mapped
 		}
@@ -119,7 +119,7 @@ func (c *Config) listeners() ([]*clientListener, error) {
 		}
 	}
 	for _, o := range c.overrides {
-		forAdmin := o.listener == adminName && c.AdminProtocol != ""
+		forAdmin := o.listener == adminName && c.tuning.AdminProtocol != ""
 		if index(o.listener) < 0 && !c.forControllers(o.listener) && !forAdmin {
 			return nil, invalid(o.fullName(), o.value, "there is no such listener: add it to listeners or, for admin, set admin.security.protocol")
 		}

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"reflect"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -10,6 +11,9 @@ import (
 
 // setLogger makes a logger that of the broker, with a level that clients can change.
 func (b *Broker) setLogger(logger zerolog.Logger) {
+	if reflect.ValueOf(logger).IsZero() {
+		logger = zerolog.Nop() // the zero value would report its level as "debug"
+	}
 	b.logLevel.Set(logger.GetLevel())
 	b.logger = logger.Level(zerolog.TraceLevel).Sample(&b.logLevel)
 }

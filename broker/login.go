@@ -50,23 +50,23 @@ func (b *Broker) newPolicy(listener, protocol string) (p *login.Policy, err erro
 			ownAuth = ownAuth || o.name == "ssl.client.auth"
 		}
 	}
-	auth := strings.ToLower(c.TLS.ClientAuth)
+	auth := strings.ToLower(c.tuning.TLS.ClientAuth)
 	asksForCertificate := auth == "requested" || auth == "required"
 	if protocol == "SASL_SSL" && !ownAuth && asksForCertificate { // KIP-684
 		b.logger.Warn().Str("listener", listener).Msg("ssl.client.auth has no effect on a SASL_SSL listener: set " + override{listener: listener, name: "ssl.client.auth"}.fullName())
 		auth = "none"
 	}
-	p = &login.Policy{CertificateSuffices: auth == "sufficient", Session: c.SASL.Session, Report: b.loginReporter(listener),
-		Gate: b.logins.gate, MessageBytes: int(c.SASL.MessageBytes), FailureDelay: *c.tuning.Login.FailureDelay,
+	p = &login.Policy{CertificateSuffices: auth == "sufficient", Session: c.tuning.SASL.Session, Report: b.loginReporter(listener),
+		Gate: b.logins.gate, MessageBytes: int(c.tuning.SASL.MessageBytes), FailureDelay: *c.tuning.Login.FailureDelay,
 		Credential: func(user string, m scram.Mechanism) (scram.Credential, bool) {
 			return b.node.Log.Image().Credential(user, m)
 		}}
-	p.Rules, err = login.ParseRules(c.TLS.PrincipalRules)
+	p.Rules, err = login.ParseRules(c.tuning.TLS.PrincipalRules)
 	if err != nil {
 		return nil, err
 	}
 	if strings.HasPrefix(protocol, "SASL") {
-		p.Mechanisms = c.SASL.Mechanisms
+		p.Mechanisms = c.tuning.SASL.Mechanisms
 		if slices.Contains(p.Mechanisms, kerberos) {
 			return nil, invalid("sasl.enabled.mechanisms", strings.Join(p.Mechanisms, ","), "Leat has no Kerberos: remove GSSAPI for listener "+listener)
 		}
@@ -79,10 +79,10 @@ func (b *Broker) newPolicy(listener, protocol string) (p *login.Policy, err erro
 		} else if auth == "required" || (p.CertificateSuffices && p.Mechanisms == nil) {
 			clients = tls.RequireAndVerifyClientCert
 		}
-		p.TLS, err = b.newTLS(listener, c.TLS, clients)
+		p.TLS, err = b.newTLS(listener, c.tuning.TLS, clients)
 	}
 	if err == nil && slices.Contains(p.Mechanisms, login.OAuthBearer) {
-		p.Tokens, err = b.newTokens(c.SASL)
+		p.Tokens, err = b.newTokens(c.tuning.SASL)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("listener %s: %w", listener, err)
@@ -90,7 +90,7 @@ func (b *Broker) newPolicy(listener, protocol string) (p *login.Policy, err erro
 	return p, nil
 }
 
-func (b *Broker) newTLS(listener string, s TLSSettings, clients tls.ClientAuthType) (*tls.Config, error) {
+func (b *Broker) newTLS(listener string, s tlsSettings, clients tls.ClientAuthType) (*tls.Config, error) {
 	switch {
 	case s.KeyStore == "":
 		return nil, invalid("ssl.keystore.location", "", "TLS needs a certificate: create one with `leat cert init`")
@@ -118,7 +118,7 @@ func (b *Broker) newTLS(listener string, s TLSSettings, clients tls.ClientAuthTy
 	return config, nil
 }
 
-func (b *Broker) newTokens(s SASLSettings) (*login.Tokens, error) {
+func (b *Broker) newTokens(s saslSettings) (*login.Tokens, error) {
 	if s.Issuer == "" || len(s.Audiences) == 0 {
 		return nil, invalid("sasl.enabled.mechanisms", login.OAuthBearer,
 			"tokens for other services would be accepted: set sasl.oauthbearer.expected.issuer and sasl.oauthbearer.expected.audience")

@@ -9,9 +9,9 @@ import (
 	"github.com/leatlog/leat/internal/kafka/scram"
 )
 
-// TLSSettings configure the listeners with the protocols SSL and SASL_SSL. The broker uses changed
+// tlsSettings configure the listeners with the protocols SSL and SASL_SSL. The broker uses changed
 // files for the next connection.
-type TLSSettings struct {
+type tlsSettings struct {
 	KeyStore       string   // ssl.keystore.location
 	Key            string   // ssl.key.location
 	TrustStore     string   // ssl.truststore.location
@@ -22,8 +22,8 @@ type TLSSettings struct {
 	keyStoreType, trustStoreType string
 }
 
-// SASLSettings configure the listeners with the protocols SASL_PLAINTEXT and SASL_SSL.
-type SASLSettings struct {
+// saslSettings configure the listeners with the protocols SASL_PLAINTEXT and SASL_SSL.
+type saslSettings struct {
 	Mechanisms   []string      // sasl.enabled.mechanisms
 	InitialUsers string        // sasl.initial.users.file
 	Session      time.Duration // connections.max.reauth.ms
@@ -56,8 +56,8 @@ var (
 
 // listenerSettings returns the rows of the table that can differ between listeners.
 func (c *Config) listenerSettings() []setting {
-	tls := &c.TLS
-	sasl := &c.SASL
+	tls := &c.tuning.TLS
+	sasl := &c.tuning.SASL
 	text := upToBytes(4096)
 	rules := rule{form: "a list of DEFAULT and RULE:pattern/replacement/[LU]", accepts: func(s string) bool {
 		_, err := login.ParseRules(s)

@@ -68,7 +68,7 @@ func (b *Broker) startMembership(ctx context.Context) error {
 func (b *Broker) openMembership(identity identity, known func()) error {
 	controls := slices.Contains(b.cfg.Roles, ControllerRole)
 	cfg := node.MembershipConfig{Runtime: b.runtime(), Random: b.env.Random, Logger: b.logger, Book: b.book, Known: known, Fatal: b.fail,
-		Voter: b.cfg.AutoJoin && controls,
+		Voter: b.cfg.tuning.AutoJoin && controls,
 		Meta:  gossip.Meta{Broker: slices.Contains(b.cfg.Roles, BrokerRole), Controller: controls, Rack: b.cfg.Rack, Internal: b.internalAddress, Client: b.Addr()}}
 	if b.cfg.clustered() {
 		cfg.Gossip = &b.gossip

@@ -27,7 +27,7 @@ func TestTopicMetrics(t *testing.T) {
 	}
 	// some metrics need TLS
 	c.Listen = "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"
-	c.TLS.KeyStore = files.KeyStore
+	c.tuning.TLS.KeyStore = files.KeyStore
 	b, err := Start(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)

@@ -39,7 +39,7 @@ func (b *Broker) startNode(context.Context) error {
 	b.node, err = node.New(node.Config{
 		Runtime: b.runtime(), Membership: b.membership, Random: b.env.Random, Logger: b.logger, Network: network{b}, Alone: b.peers == nil,
 		Fatal:     b.fail,
-		Directory: b.directory, Disk: b.disk, DiskTimeout: b.cfg.DiskTimeout,
+		Directory: b.directory, Disk: b.disk, DiskTimeout: b.cfg.tuning.DiskTimeout,
 		Tick: b.cfg.tuning.Cluster.Tick, Heartbeat: b.cfg.tuning.Cluster.Heartbeat, Registration: registration,
 		Unfenced: func() { close(b.unfenced) }, Audit: b.audit, Quotas: b.quotas,
 		Controller: controller.Config{Partitions: b.cfg.Topics.Partitions, Replication: b.cfg.Topics.Replication,
@@ -153,7 +153,7 @@ func (b *Broker) register(ctx context.Context) error {
 	switch {
 	case slices.Contains(b.cfg.Roles, BrokerRole):
 		b.tasks.run(b.node.Registration.Run)
-	case b.cfg.ACLs.Enable || b.logins.passwords: // a controller answers clients too, so it needs current ACLs and passwords
+	case b.cfg.tuning.ACLs.Enable || b.logins.passwords: // a controller answers clients too, so it needs current ACLs and passwords
 		ready = make(chan struct{})
 		b.tasks.run(func() {
 			if b.node.CatchUp() {
@@ -225,8 +225,8 @@ func (n network) Probe(to int32) error {
 // replicas returns the settings of the replica manager.
 func (c *Config) replicas() replica.Config {
 	flush := map[FlushMode]replica.FlushMode{FlushSync: replica.FlushSync, FlushInterval: replica.FlushInterval, FlushOS: replica.FlushOS}
-	r := replica.Config{Clock: replica.Clock{Now: c.Environment.Now}, Flush: flush[c.Flush], FlushInterval: c.FlushInterval,
-		RetentionInterval: c.Topics.RetentionCheck, CleanerInterval: max(*c.tuning.Cleaner.Interval, time.Millisecond),
+	r := replica.Config{Flush: flush[c.Flush], FlushInterval: c.FlushInterval,
+		RetentionInterval: c.Topics.retentionCheck, CleanerInterval: max(*c.tuning.Cleaner.Interval, time.Millisecond),
 		Cleaner:       storage.CleanerConfig{DedupeBytes: c.tuning.Cleaner.DedupeBytes, BytesPerSecond: c.tuning.Cleaner.BytesPerSecond},
 		Verify:        replica.VerifyConfig{Interval: c.tuning.Verify.Interval, BytesPerSecond: c.tuning.Verify.BytesPerSecond},
 		TopicDefaults: c.Topics.Defaults, Lag: c.tuning.Cluster.ReplicaLag,

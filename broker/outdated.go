@@ -28,7 +28,7 @@ func (b *Broker) markOutdated(reason error) error {
 }
 
 func (b *Broker) explainOutdated(reason error) error {
-	if b.cfg.Rejoin {
+	if b.cfg.tuning.Rejoin {
 		return fmt.Errorf("%s: %w: start the node once more with --rejoin, and it will join as a new member", b.cfg.DataDir, reason)
 	}
 	return fmt.Errorf("%s: %s: start the node with its current directory if that still exists, or add --rejoin (rejoin.enable=true) "+
@@ -44,7 +44,7 @@ func (b *Broker) rejoinIfOutdated() error {
 	switch err := quorum.OutdatedMark(disk, dir); {
 	case !errors.Is(err, quorum.ErrOutdated):
 		return err
-	case !b.cfg.Rejoin:
+	case !b.cfg.tuning.Rejoin:
 		return b.explainOutdated(err)
 	case !b.cfg.clustered():
 		return invalid("rejoin.enable", "true", "the node cannot find its cluster: set gossip.join")

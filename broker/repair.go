@@ -11,25 +11,15 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/tool/brokerops"
 )
 
-// RepairOptions are the options of [RepairLog]. The zero value repairs a partition that has no other replica.
-type RepairOptions struct {
-	// From names directories with other copies of the partition, such as those of other brokers or of a backup. Missing
-	// records are taken from them. They may be damaged too, and no broker may be using them.
-	From []string
-	// AcceptLoss repairs a partition although records are missing that other replicas may have.
-	AcceptLoss bool
-	// DryRun only reports.
-	DryRun bool
-}
-
-// RepairLog replaces the damaged partition in dir, such as data/orders-0, with its valid records, which
+// repairLog replaces the damaged partition in dir, such as data/orders-0, with its valid records, which
 // keep their offsets. It keeps the original, and writes to report which offsets are missing. It fails if a broker uses
 // the data directory, or if records are missing, the partition has other replicas and AcceptLoss is not set.
 //
 // Use it only if no intact replica is in sync. Otherwise the cluster repairs the partition by itself.
-func RepairLog(dir string, options RepairOptions, report io.Writer) error {
+func repairLog(dir string, options brokerops.RepairOptions, report io.Writer) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/coordinator/group"
 	"github.com/leatlog/leat/broker/internal/handler"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/tool/brokerops"
 )
 
 const (
@@ -35,45 +36,45 @@ func (c *Config) nodeSettings() []setting {
 		{"broker.id", &c.NodeID, nil, atLeast(1), "Another name of node.id."},
 		{"process.roles", &c.Roles, []string{BrokerRole, ControllerRole}, oneOf(BrokerRole, ControllerRole), "Roles of the node. Brokers store partitions, controllers vote on metadata."},
 		{"broker.rack", &c.Rack, nil, upToBytes(200), "Rack or availability zone of the node."},
-		{"replica.selector.class", &c.RackAware, false, oneOf("org.apache.kafka.common.replica.LeaderSelector", "org.apache.kafka.common.replica.RackAwareReplicaSelector"),
+		{"replica.selector.class", &c.tuning.RackAware, false, oneOf("org.apache.kafka.common.replica.LeaderSelector", "org.apache.kafka.common.replica.RackAwareReplicaSelector"),
 			"Replica that consumers read from: the leader, or an in-sync replica in the rack of the consumer (client.rack) if there is one."},
 
 		{"listeners", &c.Listen, "127.0.0.1:9092", listener, "Addresses that clients connect to. NAME is PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL or a name in listener.security.protocol.map. Port 0 chooses a free port."},
 		{"advertised.listeners", &c.Advertise, nil, listener, "Address that the broker tells the clients of each listener to connect to. By default, it is the address that the broker listens on. Required if that is all interfaces (0.0.0.0 or ::)."},
-		{"listener.security.protocol.map", &c.ListenerProtocols, nil, rule{form: "NAME:PROTOCOL", accepts: isProtocolMapping}, "Protocols of listeners that are not named after theirs."},
+		{"listener.security.protocol.map", &c.tuning.ListenerProtocols, nil, rule{form: "NAME:PROTOCOL", accepts: isProtocolMapping}, "Protocols of listeners that are not named after theirs."},
 		{"controller.listener.names", &c.controllerListeners, nil, upToBytes(100), "Names of the controller listeners in a configuration of Kafka. The node does not open them, because controllers use inter.node.listener."},
 		{"admin.listener", &c.Admin, nil, address, "Address of the HTTP endpoints /healthz, /readyz and /metrics, and of the web console of leat broker. If it is empty, there are none."},
-		{"admin.security.protocol", &c.AdminProtocol, nil, oneOf(protocols...), "Encryption and login of admin.listener. By default, they are those of the first listener. /healthz and /readyz need no login."},
-		{"admin.allowed.hosts", &c.AdminHosts, nil, upToBytes(255), "Host names under which admin.listener can be reached, besides its own, localhost and the advertised ones. IP addresses are always allowed."},
+		{"admin.security.protocol", &c.tuning.AdminProtocol, nil, oneOf(protocols...), "Encryption and login of admin.listener. By default, they are those of the first listener. /healthz and /readyz need no login."},
+		{"admin.allowed.hosts", &c.tuning.AdminHosts, nil, upToBytes(255), "Host names under which admin.listener can be reached, besides its own, localhost and the advertised ones. IP addresses are always allowed."},
 
-		{"sasl.initial.users.file", &c.SASL.InitialUsers, nil, upToBytes(4096), "File with lines of name=password. The broker creates these users at its start if the cluster has none."},
+		{"sasl.initial.users.file", &c.tuning.SASL.InitialUsers, nil, upToBytes(4096), "File with lines of name=password. The broker creates these users at its start if the cluster has none."},
 		{"login.max.connections", &c.tuning.Login.Connections, 512, atLeast(1), "Maximum number of connections whose TLS handshake or login is not complete. Further ones wait. Hosts share the places equally."},
 		{"login.timeout.ms", &c.tuning.Login.Timeout, 10 * time.Second, atLeast(1), "Time in which a connection must complete its TLS handshake and its login."},
 		{"login.max.cpu.percent", &c.tuning.Login.CPUPercent, 50, between(1, 100), "Share of all CPUs that TLS handshakes and logins can use. Further ones wait."},
 		{"connection.failed.authentication.delay.ms", &c.tuning.Login.FailureDelay, 100 * time.Millisecond, between(0, math.MaxInt32), "Time before a client learns that its login has failed."},
 
-		{"gossip.listener", &c.Gossip, nil, address, "Address at which other nodes find this one, over UDP and TCP. By default, it is " + DefaultGossip + " if gossip.join or bootstrap.expect is set. Otherwise no node can join."},
+		{"gossip.listener", &c.Gossip, nil, address, "Address at which other nodes find this one, over UDP and TCP. By default, it is " + defaultGossip + " if gossip.join or bootstrap.expect is set. Otherwise no node can join."},
 		{"gossip.join", &c.Join, nil, address, "Gossip addresses of other nodes. One that answers is enough."},
-		{"gossip.encryption.key", &c.GossipKeys, nil, gossipKey, "Keys that the nodes of a cluster share. The first one encrypts gossip. Nodes that know none of them are refused. Without a key or a certificate, a node can listen for other nodes only on loopback addresses."},
-		{"gossip.encryption.key.file", &c.GossipKeyFile, nil, upToBytes(4096), "File with the keys of gossip.encryption.key, one per line, as `leat cert gossip-key` writes it. The node follows changes of the file."},
+		{"gossip.encryption.key", &c.tuning.GossipKeys, nil, gossipKey, "Keys that the nodes of a cluster share. The first one encrypts gossip. Nodes that know none of them are refused. Without a key or a certificate, a node can listen for other nodes only on loopback addresses."},
+		{"gossip.encryption.key.file", &c.tuning.GossipKeyFile, nil, upToBytes(4096), "File with the keys of gossip.encryption.key, one per line, as `leat cert gossip-key` writes it. The node follows changes of the file."},
 		{"bootstrap.expect", &c.BootstrapExpect, 1, between(1, maxVoters), "Number of controllers that form a new cluster as soon as they have found each other. With 1 and gossip.join, the node joins an existing cluster. It has no effect on a node that is already in a cluster."},
 		{"cluster.name", &c.ClusterName, "leat", upToBytes(255), "Name that separates clusters on one network. Nodes ignore gossip from clusters with another name."},
 		{"inter.node.listener", &c.Internal, nil, address, "Address that other nodes connect to. By default, it is the host of listeners with a free port, which a restart keeps."},
 		{"inter.node.advertised.listener", &cluster.Advertise, nil, address, "Address that other nodes are told instead of inter.node.listener, if they reach this one through a proxy or a forwarded port."},
-		{"inter.node.ssl.keystore.location", &c.NodeKeyStore, nil, upToBytes(4096), "PEM file with the private key and the certificate of this node, whose subject must contain OU=leat-node. With it, gossip and all other traffic between nodes use mutual TLS. The node follows changes of the file."},
-		{"inter.node.ssl.truststore.location", &c.NodeTrustStore, nil, upToBytes(4096), "PEM file with the authorities that sign the certificates of nodes. The node follows changes of the file."},
-		{"controller.quorum.auto.join.enable", &c.AutoJoin, false, onOff, "Whether this controller becomes a voting member of the metadata quorum as soon as it has caught up. Otherwise a new node is an observer until you add it. A voter whose disk was replaced regains its vote either way."},
-		{"rejoin.enable", &c.Rejoin, false, onOff, "Whether the node joins its cluster as a new member if its data directory is a backup or turns out to be outdated. It has no effect on other directories."},
+		{"inter.node.ssl.keystore.location", &c.tuning.NodeKeyStore, nil, upToBytes(4096), "PEM file with the private key and the certificate of this node, whose subject must contain OU=leat-node. With it, gossip and all other traffic between nodes use mutual TLS. The node follows changes of the file."},
+		{"inter.node.ssl.truststore.location", &c.tuning.NodeTrustStore, nil, upToBytes(4096), "PEM file with the authorities that sign the certificates of nodes. The node follows changes of the file."},
+		{"controller.quorum.auto.join.enable", &c.tuning.AutoJoin, false, onOff, "Whether this controller becomes a voting member of the metadata quorum as soon as it has caught up. Otherwise a new node is an observer until you add it. A voter whose disk was replaced regains its vote either way."},
+		{"rejoin.enable", &c.tuning.Rejoin, false, onOff, "Whether the node joins its cluster as a new member if its data directory is a backup or turns out to be outdated. It has no effect on other directories."},
 		{"controller.quorum.tick.ms", &cluster.Tick, 50 * time.Millisecond, between(1, 10_000), "Time between two ticks of the metadata quorum. Controllers elect a new leader after ten ticks without one."},
 
-		{"authorizer.class.name", &c.ACLs.Enable, false, authorizerClass, "Whether the node checks ACLs. If it is empty, every client may do everything."},
-		{"super.users", &c.ACLs.SuperUsers, nil, principalList, "Principals that may do everything, whatever the ACLs say."},
-		{"allow.everyone.if.no.acl.found", &c.ACLs.AllowEveryone, false, onOff, "Whether every client may use the resources that no ACL matches."},
+		{"authorizer.class.name", &c.tuning.ACLs.Enable, false, authorizerClass, "Whether the node checks ACLs. If it is empty, every client may do everything."},
+		{"super.users", &c.tuning.ACLs.SuperUsers, nil, principalList, "Principals that may do everything, whatever the ACLs say."},
+		{"allow.everyone.if.no.acl.found", &c.tuning.ACLs.AllowEveryone, false, onOff, "Whether every client may use the resources that no ACL matches."},
 		{"quota.window.num", &c.tuning.Quotas.Windows, 11, between(1, 10_000), "Number of windows for quotas of bytes, request time and connections. A client can use the quota of all windows but one at once."},
 		{"quota.window.size.seconds", &c.tuning.Quotas.Window, time.Second, between(1, 86_400), "Length of a window for quotas of bytes, request time and connections."},
 		{"controller.quota.window.num", &c.tuning.Quotas.MutationWindows, 11, between(1, 10_000), "Number of windows for controller_mutation_rate. A client can use the quota of all windows at once."},
 		{"controller.quota.window.size.seconds", &c.tuning.Quotas.MutationWindow, time.Second, between(1, 86_400), "Length of a window for controller_mutation_rate."},
-		{"audit.log.file", &c.AuditLog, nil, upToBytes(4096), "File to which the audit log is appended, as JSON lines. By default, it is part of the log of the broker."},
+		{"audit.log.file", &c.tuning.AuditLog, nil, upToBytes(4096), "File to which the audit log is appended, as JSON lines. By default, it is part of the log of the broker."},
 	}
 }
 
@@ -91,17 +92,17 @@ func (c *Config) brokerSettings() []setting {
 		{"flush", &c.Flush, string(FlushSync), oneOf(string(FlushSync), string(FlushInterval), string(FlushOS)),
 			"When records are synced to disk: before they are acknowledged, every flush.interval.ms, or when the operating system does it. Only sync keeps acknowledged records when the machine crashes."},
 		{"flush.interval.ms", &c.FlushInterval, time.Second, atLeast(1), "Time between two syncs with flush=interval."},
-		{"disk.min.free.bytes", &c.MinFree, 64 << 20, atLeast(0), "Free disk space reserved for the metadata of the cluster, the offsets of groups and the ends of transactions. With less, the broker refuses records as if the disk were full."},
-		{"disk.timeout.ms", &c.DiskTimeout, 15 * time.Second, atLeast(100), "Time after which a disk operation counts as hung. The node then hands its partitions over and fails its health check, until the operation returns."},
+		{"disk.min.free.bytes", &c.tuning.MinFree, 64 << 20, atLeast(0), "Free disk space reserved for the metadata of the cluster, the offsets of groups and the ends of transactions. With less, the broker refuses records as if the disk were full."},
+		{"disk.timeout.ms", &c.tuning.DiskTimeout, 15 * time.Second, atLeast(100), "Time after which a disk operation counts as hung. The node then hands its partitions over and fails its health check, until the operation returns."},
 
 		{"auto.create.topics.enable", &topics.AutoCreate, true, onOff, "Whether a metadata request for an unknown topic creates it."},
-		{"delete.topic.enable", &topics.AllowDelete, true, onOff, "Whether topics can be deleted."},
+		{"delete.topic.enable", &topics.allowDelete, true, onOff, "Whether topics can be deleted."},
 		{"num.partitions", &topics.Partitions, 1, between(1, maxPartitions), "Number of partitions of topics created without one."},
 		{"default.replication.factor", &topics.Replication, nil, atLeast(1), "Replication factor of topics created without one. By default, it is 3, or the number of brokers if there are fewer. Brokers that are down count too."},
-		{"log.retention.check.interval.ms", &topics.RetentionCheck, 5 * time.Minute, atLeast(1), "Time between two checks for segments to delete."},
+		{"log.retention.check.interval.ms", &topics.retentionCheck, 5 * time.Minute, atLeast(1), "Time between two checks for segments to delete."},
 
-		{"offsets.topic.num.partitions", &topics.OffsetsPartitions, 50, between(1, maxPartitions), "Number of partitions of __consumer_offsets when it is created."},
-		{"offsets.topic.replication.factor", &topics.OffsetsReplication, nil, atLeast(1), "Replication factor of __consumer_offsets when it is created. By default, it is 3, or the number of brokers if there are fewer."},
+		{"offsets.topic.num.partitions", &topics.offsetsPartitions, 50, between(1, maxPartitions), "Number of partitions of __consumer_offsets when it is created."},
+		{"offsets.topic.replication.factor", &topics.offsetsReplication, nil, atLeast(1), "Replication factor of __consumer_offsets when it is created. By default, it is 3, or the number of brokers if there are fewer."},
 		{"offsets.retention.minutes", &groups.OffsetsRetention, 7 * 24 * time.Hour, atLeast(1), "Time after which the offsets of a group without members are deleted."},
 		{"offsets.retention.check.interval.ms", &groups.OffsetsCheck, 10 * time.Minute, atLeast(1), "Time between two checks for offsets to delete."},
 		{"offset.metadata.max.bytes", &groups.OffsetMetadataBytes, 4096, atLeast(0), "Maximum size of the text that a client commits with an offset."},
@@ -175,19 +176,11 @@ func migrationPolicies() []string {
 	return names
 }
 
-// Setting describes a setting that [Config.Set] changes.
-type Setting struct {
-	Name        string
-	Description string
-	Default     string // "" if there is none
-	Allowed     string // describes the allowed values; "" if there is no restriction
-}
-
-// Settings describes the settings of the broker, without the defaults of topic configurations.
-func Settings() []Setting {
-	var list []Setting
+// listSettings describes the settings of the broker, without the defaults of topic configurations.
+func listSettings() []brokerops.Setting {
+	var list []brokerops.Setting
 	for _, s := range new(Config).settings() {
-		list = append(list, Setting{s.name, s.doc, s.defaultText(), s.allowed()})
+		list = append(list, brokerops.Setting{Name: s.name, Description: s.doc, Default: s.defaultText(), Allowed: s.allowed()})
 	}
 	return list
 }

@@ -2,15 +2,12 @@ package broker
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"sync"
 	"time"
-
-	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/internal/access/login"
 	"github.com/leatlog/leat/broker/internal/handler"
@@ -20,22 +17,11 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-func (e Environment) withDefaults() Environment {
-	if e.FS == nil {
-		e.FS = vfs.OS{}
-	}
-	if e.Now == nil {
-		e.Now = time.Now
-	}
-	if e.Random == nil {
-		e.Random = rand.Reader
-	}
-	e.Random = &lockedReader{reader: e.Random}
-	if e.Logger == nil {
-		nop := zerolog.Nop()
-		e.Logger = &nop
-	}
-	return e
+// environment holds the system resources that the broker passes to its components.
+type environment struct {
+	FS     vfs.FS
+	Now    func() time.Time
+	Random io.Reader
 }
 
 // start starts the parts in order. Shutdown stops them, also after an error.
@@ -80,7 +66,7 @@ func (b *Broker) openDirectory(context.Context) error {
 	// Connections leave a quarter of the descriptors to the logs. Those in the two files of the journal can use most of that.
 	journaled := max(openFilesLimit()/10, storage.DefaultJournalLogs)
 	directory, err := storage.OpenDirectory(storage.Env{FS: b.env.FS, Now: b.env.Now, Logger: b.logger, JournalLogs: journaled,
-		Synced: b.metrics.synced, KeepFree: *b.cfg.MinFree}, b.cfg.DataDir)
+		Synced: b.metrics.synced, KeepFree: *b.cfg.tuning.MinFree}, b.cfg.DataDir)
 	if err != nil {
 		return err
 	}
@@ -157,26 +143,14 @@ func (b *Broker) unlessHung(handle func(context.Context, *wire.Request, wire.Res
 // nodesDrainTimeout bounds how long a stop waits for responses to other nodes.
 const nodesDrainTimeout = 500 * time.Millisecond
 
-// lockedReader makes a source of randomness safe for concurrent use.
-type lockedReader struct {
-	mu     sync.Mutex
-	reader io.Reader
-}
-
-func (r *lockedReader) Read(p []byte) (int, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.reader.Read(p)
-}
-
 // drainTimeout bounds how long a stop waits for responses to clients.
 const drainTimeout = 5 * time.Second
 
 // handlers returns the settings of the request handlers.
 func (c *Config) handlers() handler.Config {
-	return handler.Config{AutoCreateTopics: *c.Topics.AutoCreate, DeleteTopics: *c.Topics.AllowDelete,
-		Authorization: c.ACLs.authorization(), DefaultPartitions: c.Topics.Partitions, DefaultReplication: c.Topics.Replication,
-		OffsetsPartitions: c.Topics.OffsetsPartitions, OffsetsReplication: c.Topics.OffsetsReplication, RackAware: c.RackAware,
+	return handler.Config{AutoCreateTopics: *c.Topics.AutoCreate, DeleteTopics: *c.Topics.allowDelete,
+		Authorization: c.tuning.ACLs.authorization(), DefaultPartitions: c.Topics.Partitions, DefaultReplication: c.Topics.Replication,
+		OffsetsPartitions: c.Topics.offsetsPartitions, OffsetsReplication: c.Topics.offsetsReplication, RackAware: c.tuning.RackAware,
 		TransactionsPartitions: c.tuning.Transactions.Partitions, TransactionsReplication: c.tuning.Transactions.Replication, TransactionsMinISR: c.tuning.Transactions.MinISR,
 		Limits: handler.Limits{TrustBatches: !*c.tuning.Limits.ValidateBatches}, FetchMaxBytes: c.tuning.Limits.FetchBytes, FetchSessions: int(*c.tuning.Limits.FetchSessions),
 		TopicDefaults: c.Topics.Defaults, GroupDefaults: c.tuning.Groups.Consumer.rules().Default, Broker: c.describe()}

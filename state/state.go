@@ -70,19 +70,6 @@ type Reader interface {
 	Scan(from, to []byte, reverse bool, fn func(key, value []byte) bool) error
 }
 
-// Store is the view that the operators of a task have: reads see uncommitted writes. Keys and values are copied. A nil
-// value is a deletion.
-type Store interface {
-	Reader
-	// Put sets key to value. timestamp, in ms since the epoch, is that of the changelog record.
-	Put(key, value []byte, timestamp int64) error
-	// Delete removes key.
-	Delete(key []byte, timestamp int64) error
-	// DeleteBefore removes every key less than bound. It writes no changelog records, because the retention of the changelog
-	// deletes them. Windows expire in this way.
-	DeleteBefore(bound []byte) error
-}
-
 // Engine is the store of one task. It has committed state only. One goroutine calls the methods that write, while
 // others may call Get and Scan for interactive queries. It must accept keys and values of any length, because their
 // changelog records are already committed when it gets them.

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -178,7 +179,7 @@ var remedies = map[string]func(a *advised){
 		a.counts.reach(a.results, 1, "k")
 		app.stopped()
 		a.deleted(a.prefix + "app-n-index-changelog")
-		noRestarts := func(c *stream.Config) { c.RestartTask = func(stream.TaskFailure) bool { return false } }
+		noRestarts := func(c *stream.Config) { c.RestartTask = func(report.TaskFailure) bool { return false } }
 		a.says(a.start(program(1), noRestarts).wait(), "raise the operator's topology.Version")
 		a.start(program(2), nil)
 		a.produce(a.in, valueFrom(116, "k", ""), valueFrom(125, "k", ""))

@@ -121,7 +121,7 @@ func (a *App) onState(from, to State) {
 // the record. Exit the process then, because the App's stores and ports stay open for as long as the function runs.
 func (a *App) Run(ctx context.Context) error {
 	if !a.ran.CompareAndSwap(false, true) {
-		return ErrRunAgain
+		return errors.New("stream: the App has already run: create a new one")
 	}
 	end := a.markRunning()
 	err := a.run(ctx)
@@ -264,8 +264,8 @@ func (a *App) Resume() {
 	a.applyPause()
 }
 
-// Paused reports whether the App is paused.
-func (a *App) Paused() bool { return a.paused.Load() }
+// isPaused reports whether the App is paused.
+func (a *App) isPaused() bool { return a.paused.Load() }
 
 func (a *App) applyPause() {
 	a.pausing.Lock()

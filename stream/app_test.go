@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -87,7 +88,7 @@ func TestWordCountOverFourPartitions(t *testing.T) {
 	if n := testutil.CollectAndCount(registry); n != 0 {
 		t.Errorf("%d metrics are left after the stop", n)
 	}
-	if err := app.Run(t.Context()); !errors.Is(err, stream.ErrRunAgain) {
+	if err := app.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "has already run") {
 		t.Errorf("second Run: %v", err)
 	}
 }
@@ -162,7 +163,7 @@ func TestRestartGoesOnFromDisk(t *testing.T) {
 		var restored int64
 		app := c.start(p, func(cfg *stream.Config) {
 			cfg.StateDir = dir
-			cfg.OnRestore = func(p stream.RestoreProgress) {
+			cfg.OnRestore = func(p report.RestoreProgress) {
 				if p.Restored == p.Total { // its end
 					restored += p.Total
 				}

@@ -158,8 +158,8 @@ type Config struct {
 
 	// AcceptLostRecords lets the app continue after records of its internal topics were lost, or records
 	// that it had processed or written to a sink, as after the restore of a broker from a backup. Results
-	// may be wrong from then on. Otherwise Run fails with a [LostRecordsError]. It does not apply to
-	// a batch that cannot be read, see [UnreadableError]. It also allows a reset whose results can't be recomputed exactly.
+	// may be wrong from then on. Otherwise Run fails with a [report.LostRecordsError]. It does not apply to
+	// a batch that cannot be read, see [report.UnreadableError]. It also allows a reset whose results can't be recomputed exactly.
 	AcceptLostRecords bool
 
 	// RestartTask reports whether a failed task starts again from its last commit, after a pause that
@@ -167,7 +167,7 @@ type Config struct {
 	// error. The error policies of operators come first (see topology.OnError). It must return quickly.
 	// Default: RestartFor(time.Minute). But an app that runs entities of package eventsource restarts its
 	// other tasks for ever, so that a failing stream does not stop commands.
-	RestartTask func(TaskFailure) bool
+	RestartTask func(report.TaskFailure) bool
 
 	// Guests run as long as the app, with its addresses, dialer and stores.
 	Guests []Guest
@@ -178,17 +178,17 @@ type Config struct {
 	Metrics prometheus.Registerer
 	// Tracer continues traces through the app, and through the writers and the clients of entities that have this configuration.
 	// Get one from package tracing. Default: none, and the headers of traces are passed on like any others.
-	Tracer report.Tracer
+	Tracer Tracer
 
 	// OnState is called when the state of the app changes, OnRestore while stores are restored, and
 	// OnError for each error, even if the app recovers from it. They are called one at a time and must
 	// return quickly.
 	OnState   func(from, to State)
-	OnRestore func(RestoreProgress)
+	OnRestore func(report.RestoreProgress)
 	OnError   func(error)
 
 	// ExpectedProblems has problems that are normal for this app, so that its health, its metrics and the console leave them out. An
-	// entry is a kind of [Problem] with its subject, such as "skipped-records:parse", or only a kind. Default: none.
+	// entry is a kind of [report.Problem] with its subject, such as "skipped-records:parse", or only a kind. Default: none.
 	ExpectedProblems []string
 
 	tuning tuning

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/state/badger"
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -411,7 +412,7 @@ func TestChangelogIsCutDuringARestore(t *testing.T) {
 	var once sync.Once
 	app, log := d.over(d.disk(t.TempDir()), func(cfg *stream.Config) {
 		cfg.AcceptLostRecords = true
-		cfg.OnRestore = func(stream.RestoreProgress) {
+		cfg.OnRestore = func(report.RestoreProgress) {
 			once.Do(func() { d.cut(changelog, before) })
 		}
 	})

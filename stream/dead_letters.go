@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/report"
 )
 
 const (
@@ -49,10 +50,10 @@ func (a *App) updateDeadLetters(ctx context.Context, p *process, c *redrive.Coun
 	err := c.Update(ctx, p.client)
 	switch {
 	case errors.Is(err, client.ErrNotAuthorized):
-		a.monitor.SetDeadLetters(c.Topic, &Problem{Kind: status.UncountedDeadLetters, Subject: c.Topic})
+		a.monitor.SetDeadLetters(c.Topic, &report.Problem{Kind: status.UncountedDeadLetters, Subject: c.Topic})
 		return false
 	case c.Waiting > 0 && !errors.Is(err, client.ErrUnknownTopic):
-		a.monitor.SetDeadLetters(c.Topic, &Problem{Kind: status.DeadLetters, Subject: c.Topic, Count: c.Waiting, Detail: c.Example})
+		a.monitor.SetDeadLetters(c.Topic, &report.Problem{Kind: status.DeadLetters, Subject: c.Topic, Count: c.Waiting, Detail: c.Example})
 	default:
 		a.monitor.SetDeadLetters(c.Topic, nil)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -17,7 +18,7 @@ import (
 func (c *cluster) refusal(p *topology.Plan, want string) string {
 	c.t.Helper()
 	err := c.start(p, nil).wait()
-	if _, refused := errors.AsType[*stream.PlanError](err); !refused || !strings.Contains(err.Error(), want) {
+	if _, refused := errors.AsType[*report.PlanError](err); !refused || !strings.Contains(err.Error(), want) {
 		c.t.Fatalf("the start has ended with %v, want a refusal with %q", err, want)
 	}
 	return err.Error()

@@ -24,7 +24,7 @@
 //
 // # Changes of the topology
 //
-// An app describes its stores and internal topics in the topic <AppID>-plan. [App.Run] returns a [PlanError] if a
+// An app describes its stores and internal topics in the topic <AppID>-plan. [App.Run] returns a [report.PlanError] if a
 // changed topology would misread them. ComparePlan of package [github.com/leatlog/leat/stream/admin] finds that out before
 // a start. That package also resets and rescales apps.
 package stream

@@ -31,7 +31,6 @@ func ExampleAfter() {
 	cities := countPayments(t)
 	program.Main("shop", t, program.Serve(func(_ context.Context, r *program.Running) error {
 		r.Mux.Handle("GET /cities/{city}", showCity(r.App.Table(cities)))
-		r.PagesAdded()
 		return nil
 	}))
 }

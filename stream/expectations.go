@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/expect"
 	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // This file supplies package expect with snapshots and records from the cluster.
@@ -234,13 +235,13 @@ func (c *recordCheck) logFailure(ctx context.Context, err error) {
 	}
 }
 
-func (c *recordCheck) problems() (problems []Problem) {
+func (c *recordCheck) problems() (problems []report.Problem) {
 	for operator, unmet := range c.unmet {
-		problems = append(problems, Problem{Kind: status.UnmetExpectation, Subject: operator, Detail: strings.Join(unmet, "; ")})
+		problems = append(problems, report.Problem{Kind: status.UnmetExpectation, Subject: operator, Detail: strings.Join(unmet, "; ")})
 	}
 	for topic, s := range c.samples {
 		if len(s.missing) > 0 {
-			problems = append(problems, Problem{Kind: status.MissingField, Subject: topic, Detail: strings.Join(s.missing, "; ")})
+			problems = append(problems, report.Problem{Kind: status.MissingField, Subject: topic, Detail: strings.Join(s.missing, "; ")})
 		}
 	}
 	return problems

@@ -44,7 +44,7 @@ type Health struct {
 	State State  `json:"state"`
 	// Problems are what needs attention in this process, the most urgent first. The metric leat_stream_problem, the console
 	// and the command leat show the same list. Only the process with the first task reports dead letters.
-	Problems []Problem `json:"problems"`
+	Problems []report.Problem `json:"problems"`
 	// CatchUp is the progress with a backlog that has lasted for some seconds, or nil.
 	CatchUp *report.CatchUp `json:"catch_up,omitempty"`
 	// Rebuild is the progress of the rebuild in which this process takes part, or nil.
@@ -66,12 +66,6 @@ type Health struct {
 	// LastError is the last error that was passed to Config.OnError, nil if there was none. The App may have recovered from it.
 	LastError *report.HealthError `json:"last_error,omitempty"`
 }
-
-// Problem is something in an App that needs attention. See [report.Problem] for its fields.
-type Problem = report.Problem
-
-// RestoreProgress is the argument of Config.OnRestore. See [report.RestoreProgress] for its fields.
-type RestoreProgress = report.RestoreProgress
 
 // State returns the present state.
 func (a *App) State() State { return a.monitor.State() }
@@ -121,7 +115,7 @@ func (a *App) Ready() error {
 func (a *App) publishStuckDeploy(ctx context.Context, p *process) {
 	for pause.For(ctx, plantopic.StallInterval) {
 		h := a.monitor.Health()
-		i := slices.IndexFunc(h.Problems, func(p Problem) bool { return p.Kind == status.StuckProcess && !p.Ending })
+		i := slices.IndexFunc(h.Problems, func(p report.Problem) bool { return p.Kind == status.StuckProcess && !p.Ending })
 		if !h.WaitsForOthers || i < 0 {
 			continue
 		}
@@ -136,7 +130,7 @@ func (a *App) publishStuckDeploy(ctx context.Context, p *process) {
 
 // addHealth adds what the monitor does not know.
 func (a *App) addHealth(h *monitor.Health) {
-	h.Paused = a.Paused()
+	h.Paused = a.isPaused()
 	if s := a.rebuildStanding.Load(); s != nil {
 		h.Rebuild = new(s.Report)
 		h.CatchUp = nil // it would include the records beyond the cut
@@ -153,7 +147,7 @@ func (a *App) addHealth(h *monitor.Health) {
 
 // addWork adds the work that the monitor does not know.
 func (a *App) addWork(work *symptom.Process) {
-	work.Paused = a.Paused()
+	work.Paused = a.isPaused()
 	work.Resting = work.Resting || work.Paused
 	p := a.process.Load()
 	if p == nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -175,7 +176,7 @@ func TestRenamedOperatorWithoutFormerly(t *testing.T) {
 	for _, dropped := range [][]string{nil, {"unused"}} {
 		program.dropped = dropped
 		err := c.start(program.plan(t), nil).wait()
-		if _, refused := errors.AsType[*stream.PlanError](err); !refused ||
+		if _, refused := errors.AsType[*report.PlanError](err); !refused ||
 			!strings.Contains(err.Error(), `give it Formerly("counts"); to give up the state, add t.Dropped("counts")`) {
 			t.Fatalf("with Dropped %q: %v", dropped, err)
 		}
@@ -211,7 +212,7 @@ func TestStartThatWouldMisreadState(t *testing.T) {
 		t.Errorf("compared: %v, error %v", compared, err)
 	}
 	refused := c.start(other.plan(t), nil)
-	var misread *stream.PlanError
+	var misread *report.PlanError
 	if err := refused.wait(); !errors.As(err, &misread) {
 		t.Fatalf("Run returned %v", err)
 	} else {
@@ -377,7 +378,7 @@ func TestPlanThatWasFaster(t *testing.T) {
 			if compatible {
 				app.reach(stream.Running)
 				app.stopped()
-			} else if err := app.wait(); !errors.As(err, new(*stream.PlanError)) {
+			} else if err := app.wait(); !errors.As(err, new(*report.PlanError)) {
 				t.Fatalf("Run returned %v", err)
 			}
 			written := c.manifests()

@@ -197,7 +197,7 @@ func TestAppOnACluster(t *testing.T) {
 	got := newCounts()
 	for i := range slow.Size(1, nodes.Size()) {
 		c.produce(in, lines("wN", 500)...)
-		nodes.Kill(i)
+		nodes.Node(i).Kill()
 		c.produce(in, lines("wN", 500)...)
 		got.reach(r, int64(100*(i+1)), tenWords...)
 		nodes.Restart(i)

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -92,7 +93,7 @@ func TestJoinOfOtherPartitionersDoesNotBegin(t *testing.T) {
 		}
 	}
 	err := c.start(ordersOf(t, topics["sarama"], topics["kafka"], out), nil).wait()
-	if _, refused := errors.AsType[*stream.PlanError](err); !refused || !strings.Contains(err.Error(), "PartitionedBy(topology.SaramaHash)") {
+	if _, refused := errors.AsType[*report.PlanError](err); !refused || !strings.Contains(err.Error(), "PartitionedBy(topology.SaramaHash)") {
 		t.Errorf("the start returns %v", err)
 	}
 	c.start(ordersOf(t, topics["sarama"], topics["kafka"], out, topology.PartitionedBy(topology.SaramaHash)), nil).reach(stream.Running)
@@ -118,7 +119,7 @@ func TestKeysOfOtherPartitioners(t *testing.T) {
 			app := c.start(ordersOf(t, in, names, out), func(cfg *stream.Config) { cfg.OnError = func(err error) { told <- err } })
 			app.reach(stream.Running)
 			saramaOrders(t, c.addr, in, test.make, 200)
-			var wrong *stream.PartitionerError
+			var wrong *report.PartitionerError
 			select {
 			case err := <-told:
 				if !errors.As(err, &wrong) || wrong.Topic != in || wrong.Partitioner != string(test.by) {

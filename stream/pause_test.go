@@ -101,9 +101,9 @@ func TestRestoreIsReported(t *testing.T) {
 	})
 	first.stopped()
 	var mu sync.Mutex
-	told := make(map[string][]stream.RestoreProgress)
+	told := make(map[string][]report.RestoreProgress)
 	second := c.start(q.plan, func(cfg *stream.Config) {
-		cfg.OnRestore = func(p stream.RestoreProgress) {
+		cfg.OnRestore = func(p report.RestoreProgress) {
 			mu.Lock()
 			defer mu.Unlock()
 			told[p.Store] = append(told[p.Store], p)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/internal/engine/worker"
@@ -34,6 +35,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/spill"
 	"github.com/leatlog/leat/stream/internal/standby"
 	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/report"
 )
 
 const (
@@ -184,11 +186,11 @@ func (a *App) openSources(ctx context.Context, p *process) (err error) {
 
 // clusterWentBack ends the process. What it has in memory, from stores to watermarks, can stem from records that no longer exist.
 func (a *App) clusterWentBack(p client.Partition, seen, end int64) {
-	a.monitor.Fail(&HistoryError{
+	a.monitor.Fail(&report.HistoryError{
 		What: fmt.Sprintf("the cluster has gone back while the process was running, for example by a restore from a backup: "+
 			"%s had records up to offset %d, and now ends at %d", p, seen, end),
 		Do:  "start the process again; it continues with what the cluster has, or says what is missing",
-		Err: &LostRecordsError{Topic: p.Topic, Partition: p.Partition, From: seen, To: end},
+		Err: &report.LostRecordsError{Topic: p.Topic, Partition: p.Partition, From: seen, To: end},
 	})
 }
 
@@ -273,7 +275,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	m.Seen = fetcher.Seen
 	p.sinks, err = sinks.Open(sinks.Config{
 		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m, Tasks: p.member.Tasks,
-		Tracer: cfg.Tracer, Snapshot: p.poller.Try, Drain: cfg.Drain,
+		Tracer: plan.OpenTracer(cfg.Tracer), Snapshot: p.poller.Try, Drain: cfg.Drain,
 		Codec: cfg.codec(), Now: cfg.tuning.Now, StopTimeout: cfg.tuning.StopTimeout, AcceptLostRecords: cfg.AcceptLostRecords, Damages: damages,
 	})
 	p.closers = append(p.closers, p.sinks.Close)
@@ -339,7 +341,7 @@ func (a *App) workerConfig(ctx context.Context, p *process) *worker.Config {
 		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval,
 		Now: cfg.tuning.Now, Pause: pause.For, Topics: p.topics, Observer: m, Failpoint: a.failpoint, Hurry: p.topics.Hurry, FromReset: p.topics.FromReset,
 		Announce: p.topics.Announce,
-		Drain:    cfg.Drain, Cut: cut, Deployment: p.topics.Deployment, Tracer: cfg.Tracer,
+		Drain:    cfg.Drain, Cut: cut, Deployment: p.topics.Deployment, Tracer: plan.OpenTracer(cfg.Tracer),
 		Disk:             &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.tuning.DiskTimeout},
 		UncommittedBytes: p.budget.Uncommitted(cfg.Workers),
 		CacheBytes:       func() int { return p.budget.Cache(a.plan, m.Owned()) },

@@ -1,7 +1,10 @@
 package stream
 
-import "github.com/leatlog/leat/internal/engine/status"
+import (
+	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/stream/report"
+)
 
 func init() {
-	status.AddCheck = func(app any, check func() []Problem) { app.(*App).monitor.AddCheck(check) }
+	status.AddCheck = func(app any, check func() []report.Problem) { app.(*App).monitor.AddCheck(check) }
 }

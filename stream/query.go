@@ -27,14 +27,11 @@ var (
 	// ErrNoStore is returned if the topology of the App has no such store.
 	ErrNoStore = query.ErrNoStore
 	// ErrNotOwner is returned if another process has the key, and either the query has the option [Here] or that process
-	// has no query port. The error wraps a [*NotOwnerError].
+	// has no query port. The error wraps a [*report.NotOwnerError].
 	ErrNotOwner = report.ErrNotOwner
 	// ErrStale is returned together with the context's error if the store was still older than [MaxStaleness] allows.
 	ErrStale error = query.ErrStale
 )
-
-// NotOwnerError is an [ErrNotOwner] with the task and the address of its owner. See [report.NotOwnerError].
-type NotOwnerError = report.NotOwnerError
 
 // Entry is a key of a store with its value.
 type Entry[K, V any] struct {

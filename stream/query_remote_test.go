@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/query"
+	"github.com/leatlog/leat/stream/report"
 )
 
 func listening(cfg *stream.Config) { cfg.Query.Listen = "127.0.0.1:0" }
@@ -52,7 +53,7 @@ func TestQueriesOfTwoProcesses(t *testing.T) {
 		elsewhere := 0
 		for p := range int32(4) { // two are here
 			rows, err := list(counts.All(ctx, stream.InPartition(p), stream.Here()), plain)
-			var not *stream.NotOwnerError
+			var not *report.NotOwnerError
 			if errors.As(err, &not) && errors.Is(err, stream.ErrNotOwner) && strings.HasPrefix(not.Address, "127.0.0.1:") {
 				elsewhere++
 			} else if err != nil {

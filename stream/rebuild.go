@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/rebuild"
 	"github.com/leatlog/leat/stream/internal/runner"
+	"github.com/leatlog/leat/stream/report"
 )
 
 const (
@@ -217,7 +218,7 @@ func (r *rebuildRun) run(ctx context.Context) (result error) {
 			logged = time.Now()
 			err = cmp.Or(err, r.check(ctx))
 			switch {
-			case errors.As(err, new(*PlanError)):
+			case errors.As(err, new(*report.PlanError)):
 				return err
 			case isClose && err == nil:
 				r.log.Info().Msg("the rebuild has nearly caught up; the app will switch to it when the previous version has left")

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/report"
 )
 
 func TestCutoverReusesLocalStores(t *testing.T) {
@@ -13,7 +14,7 @@ func TestCutoverReusesLocalStores(t *testing.T) {
 	dir := t.TempDir()
 	onDisk := func(cfg *stream.Config) {
 		cfg.StateDir = dir
-		cfg.OnRestore = func(p stream.RestoreProgress) {
+		cfg.OnRestore = func(p report.RestoreProgress) {
 			const markers = 10 // transaction markers can follow a checkpoint
 			if p.Total > markers {
 				t.Errorf("task %s restores %d offsets of store %q", p.Task, p.Total, p.Store)

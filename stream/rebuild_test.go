@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/offline"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -589,7 +590,7 @@ func TestRebuildReplacesAStuckRepartition(t *testing.T) {
 	}
 	r.produce(r.in, row("k", "a", 1))
 	stuck := r.start(program("first", func(string, string) string { panic("a bug") }), func(cfg *stream.Config) {
-		cfg.RestartTask = func(stream.TaskFailure) bool { return false }
+		cfg.RestartTask = func(report.TaskFailure) bool { return false }
 	})
 	if stuck.wait() == nil {
 		t.Fatal("the first program hasn't failed")

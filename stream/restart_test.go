@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/report"
 )
 
 func TestFailingStreamDoesNotEndEntities(t *testing.T) {
@@ -13,7 +14,7 @@ func TestFailingStreamDoesNotEndEntities(t *testing.T) {
 	alone := &plan.Physical{SubTopologies: []plan.SubTopology{{}}}
 	both := &plan.Physical{SubTopologies: []plan.SubTopology{{}, entity}}
 	restarts := func(p *plan.Physical, sub int, after time.Duration) bool {
-		return defaultRestart(p)(TaskFailure{Task: plan.TaskID{SubTopology: sub}, For: after})
+		return defaultRestart(p)(report.TaskFailure{Task: plan.TaskID{SubTopology: sub}, For: after})
 	}
 	if !restarts(both, 0, time.Hour) {
 		t.Error("a stream ends the app of an entity")

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -35,7 +36,7 @@ func (p *pair) start(i int) {
 	p.apps[i] = p.cluster.start(p.plan, func(cfg *stream.Config) {
 		cfg.StateDir = p.dirs[i]
 		cfg.StandbyReplicas = 1
-		cfg.OnRestore = func(r stream.RestoreProgress) {
+		cfg.OnRestore = func(r report.RestoreProgress) {
 			if r.Restored == 0 { // its begin
 				p.begun.Add(r.Total)
 			}

@@ -70,7 +70,7 @@ func (d *stopDrain) run(ctx context.Context) error {
 	}
 	sinks := p.topics.Manifest().SinkTopics()
 	needsTasks := func(place deploy.Place) bool { return !slices.Contains(sinks, place.Topic) }
-	for !d.app.Paused() {
+	for !d.app.isPaused() {
 		if err := d.measure(ctx); err != nil || len(d.inFlight.Places) == 0 {
 			return err
 		}

@@ -56,7 +56,7 @@ type follower struct {
 }
 
 // OpenTopicView returns a view that has all records that the topic contains at the time of the call. It fails if that
-// takes longer than ctx allows, or with an [UnreadableError] if a batch is damaged. Afterwards ctx has no effect.
+// takes longer than ctx allows, or with an [report.UnreadableError] if a batch is damaged. Afterwards ctx has no effect.
 // config is used as by [NewWriter].
 func OpenTopicView[K, V any](ctx context.Context, config Config, topic topology.Topic[K, V]) (*TopicView[K, V], error) {
 	c, err := connectTo(&config, topic)

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -187,7 +188,7 @@ func TestViewDoesNotOpenWithoutABatch(t *testing.T) {
 	if err == nil {
 		view.Close()
 	}
-	if _, ok := errors.AsType[*stream.UnreadableError](err); !ok || !strings.Contains(err.Error(), "leat partition verify "+name+" 0") {
+	if _, ok := errors.AsType[*report.UnreadableError](err); !ok || !strings.Contains(err.Error(), "leat partition verify "+name+" 0") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -210,7 +211,7 @@ func TestStateOfATopicWithAddedPartitionsIsRefused(t *testing.T) {
 	if !told.find(stream.ErrPartitionsAdded) {
 		t.Error("OnError was not told")
 	}
-	var refused *stream.PlanError
+	var refused *report.PlanError
 	if err := c.start(p, nil).wait(); !errors.As(err, &refused) || !strings.Contains(err.Error(), "leat app reset") {
 		t.Errorf("the next start: %v", err)
 	}
@@ -337,8 +338,8 @@ func TestLostInputIsReported(t *testing.T) {
 		cfg.Metrics = registry
 	})
 	r.values("kept 0")
-	var lost *stream.LostRecordsError
-	if len(told.list) != 1 || !errors.As(told.list[0], &lost) || *lost != (stream.LostRecordsError{Topic: in, From: 1, To: 4}) {
+	var lost *report.LostRecordsError
+	if len(told.list) != 1 || !errors.As(told.list[0], &lost) || *lost != (report.LostRecordsError{Topic: in, From: 1, To: 4}) {
 		t.Errorf("told: %v", told.list)
 	}
 	if n, err := testutil.GatherAndCount(registry, "leat_stream_lost_records_total"); n != 1 || err != nil {
@@ -373,7 +374,7 @@ func TestLostRecordsOfInternalTopicsEndTheApp(t *testing.T) {
 		if err := c.client.DeleteRecords(t.Context(), map[client.Partition]int64{at: end}); err != nil {
 			t.Fatal(err)
 		}
-		var lost *stream.LostRecordsError
+		var lost *report.LostRecordsError
 		if err := c.start(p, nil).wait(); !errors.As(err, &lost) || lost.Topic != topic || lost.To != end || !strings.Contains(err.Error(), "AcceptLostRecords") {
 			t.Errorf("%s: the app ended with %v", topic, err)
 		}

@@ -13,7 +13,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/outage"
-	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -39,8 +38,8 @@ type Writer[K, V any] struct {
 type topicWriter struct {
 	client *client.Client
 	writer *client.Writer
-	tracer report.Tracer // can be nil
-	create string        // the command that creates the topic
+	tracer plan.Tracer // can be nil
+	create string      // the command that creates the topic
 	// failure is set if it could not be created, or if its app has ended.
 	failure atomic.Pointer[error]
 }
@@ -121,7 +120,7 @@ func newTopicWriter(config *Config, topic, create string) (*topicWriter, error) 
 		c.Close()
 		return nil, err
 	}
-	return &topicWriter{client: c, writer: w, tracer: config.Tracer, create: create}, nil
+	return &topicWriter{client: c, writer: w, tracer: plan.OpenTracer(config.Tracer), create: create}, nil
 }
 
 func failedWriter(err error) *topicWriter {
@@ -135,7 +134,7 @@ func (w *topicWriter) write(ctx context.Context, topic string, records []plan.Re
 	if w.tracer == nil {
 		return w.writer.Write(ctx, records...)
 	}
-	_, trace, end := w.tracer.Start(ctx, report.Step{Kind: report.SendStep, Topic: topic, Records: len(records)})
+	_, trace, end := w.tracer.Start(ctx, plan.Step{Kind: plan.SendStep, Topic: topic, Records: len(records)})
 	if trace.Parent != "" {
 		for i := range records {
 			records[i].Headers = plan.WithDefaultTrace(records[i].Headers, trace)

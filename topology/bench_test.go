@@ -16,7 +16,7 @@ import (
 type benchContext struct {
 	plan.Context // what the benchmark does not need
 
-	stores     map[string]state.Store
+	stores     map[string]plan.Store
 	commits    int64
 	streamTime int64
 	emitted    int
@@ -38,9 +38,9 @@ func (c *benchContext) Changed()                               {}
 func (c *benchContext) CacheBytes() int                        { return 64 << 20 }
 func (c *benchContext) Dropped(string, plan.DropReason, error) { c.late++ }
 
-func (c *benchContext) Store(name string) state.Store {
+func (c *benchContext) Store(name string) plan.Store {
 	if c.stores == nil {
-		c.stores = map[string]state.Store{}
+		c.stores = map[string]plan.Store{}
 	}
 	if c.stores[name] == nil {
 		c.stores[name] = newFakeStore()

@@ -176,7 +176,7 @@ func (f *fakeTask) Task() plan.TaskID { return plan.TaskID{SubTopology: f.part.I
 
 func (f *fakeTask) TopicName(source int) string { return f.part.Sources[source].FullName("app") }
 
-func (f *fakeTask) Store(name string) state.Store {
+func (f *fakeTask) Store(name string) plan.Store {
 	s, ok := f.stores[name]
 	if !ok {
 		panic("no store " + name)

@@ -55,7 +55,7 @@ func (s *encodedStore) declare(t *Topology) int {
 
 func (s *encodedStore) runtime() processor.Store { return &s.run }
 
-func (s *encodedStore) In(c any) (state.Store, error) { return s.run.In(&c.(*ProcessorContext).run) }
+func (s *encodedStore) In(c any) (plan.Store, error) { return s.run.In(&c.(*ProcessorContext).run) }
 
 func (s *encodedStore) rows() (any, error) { return statekey.EncodedRows(s.spec.Name), nil }
 

@@ -194,7 +194,7 @@ func (t *task) arrivals() (some bool, err error) {
 
 func (t *task) Task() plan.TaskID                 { return plan.TaskID{SubTopology: t.part.ID} }
 func (t *task) TopicName(source int) string       { return t.part.Sources[source].FullName("app") }
-func (t *task) Store(name string) state.Store     { return t.stores[name] }
+func (t *task) Store(name string) plan.Store      { return t.stores[name] }
 func (t *task) App() string                       { return "app" }
 func (t *task) Tasks() int32                      { return 1 }
 func (t *task) StreamTime() int64                 { return t.streamTime }

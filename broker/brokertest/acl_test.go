@@ -166,7 +166,8 @@ func TestDedicatedControllersStartWithACLs(t *testing.T) {
 	var starting sync.WaitGroup
 	for _, address := range gossip {
 		config := broker.Config{DataDir: t.TempDir(), Listen: "127.0.0.1:0", Gossip: address, Join: gossip, BootstrapExpect: len(gossip),
-			Roles: []string{broker.ControllerRole}, ACLs: broker.ACLSettings{Enable: true}}
+			Roles: []string{broker.ControllerRole}}
+		noError(t, config.Set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"))
 		starting.Go(func() {
 			b, err := broker.Start(ctx, config)
 			if err != nil {

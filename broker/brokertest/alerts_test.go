@@ -112,12 +112,12 @@ func lostQuorumScenario(m *monitor) {
 	m.expect()
 	leader := c.Controller()
 	survivor := (leader + 2) % 3
-	c.Kill((leader + 1) % 3)
-	c.Kill(leader)
+	c.Node((leader + 1) % 3).Kill()
+	c.Node(leader).Kill()
 	m.expect("LeatNoController")
 
-	c.Kill(survivor)
-	c.Kill(3)
+	c.Node(survivor).Kill()
+	c.Node(3).Kill()
 	m.expect("LeatClusterDown")
 
 	ready := c.startInBackground(survivor)
@@ -136,7 +136,7 @@ func recoveredQuorumScenario(m *monitor) {
 	c.Wipe(2)
 	m.expect("LeatNoController")
 
-	c.Kill(0)
+	c.Node(0).Kill()
 	c.leat("cluster quorum recover --yes %s", c.Node(0).Config().DataDir)
 	c.Restart(0)
 	m.expect("LeatUnderMinISR", "LeatVoterMissing", "LeatVoterMissing", "LeatBrokerAway", "LeatBrokerAway")
@@ -155,7 +155,7 @@ func deadBrokerScenario(m *monitor) {
 	m.expect("LeatTooFewReplicas")
 	c.shows("cluster brokers", "fewer replicas than the default\n  Topics: single\n")
 
-	c.Kill(2)
+	c.Node(2).Kill()
 	m.expect("LeatTooFewReplicas", "LeatPartitionsOffline", "LeatUnderMinISR", "LeatVoterMissing", "LeatBrokerAway")
 	c.shows("cluster brokers", "1 partition without a leader\n  Topics: single\n")
 	c.shows("cluster brokers", "3 partitions with too few replicas in sync\n  Topics: orders\n")
@@ -169,7 +169,7 @@ func deadBrokerScenario(m *monitor) {
 func lostNodeScenario(m *monitor) {
 	c := m.startCluster(4, firstThreeVote, brokertest.Set("partition.heal.timeout.ms", "1000"))
 	c.leat("topic create orders --partitions 4")
-	c.Kill(1)
+	c.Node(1).Kill()
 	m.expect("LeatVoterMissing")
 	c.leat("cluster drain 2")
 	c.leat("cluster unregister 2")
@@ -198,7 +198,7 @@ func slowHealingScenario(m *monitor) {
 		c.leat("cluster quorum add 4")
 		c.leat("cluster quorum remove %d", dead+1)
 	}
-	c.Kill(dead)
+	c.Node(dead).Kill()
 	var progressed string
 	for range 4 {
 		progressed = m.awaitChange(progress, progressed)
@@ -336,7 +336,7 @@ func uncleanElectionScenario(m *monitor) {
 	c.Node(behind).Stop()
 	c.inSync(1)
 	c.write("only on one disk")
-	c.Kill(complete)
+	c.Node(complete).Kill()
 	c.Restart(behind)
 	m.expect("LeatPartitionsOffline", "LeatVoterMissing", "LeatBrokerAway")
 
@@ -374,7 +374,7 @@ func damagedLogScenario(m *monitor) {
 	c.shows("cluster brokers", "1 damaged partition on broker 1")
 	c.shows("topic describe orders --timeout 2s", "offsets are unknown")
 
-	c.Kill(0)
+	c.Node(0).Kill()
 	c.leat("log repair %s", filepath.Dir(segment))
 	c.Restart()
 	m.elapse(60) // the damage is reported for an hour

@@ -17,10 +17,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/internal/tool/brokerops"
 )
 
 // backUp returns a directory with an extracted backup.
@@ -155,7 +155,7 @@ func TestBackupsOfACluster(t *testing.T) {
 
 	// All disks are lost.
 	for i, dir := range all {
-		c.Kill(i)
+		c.Node(i).Kill()
 		c.Node(i).Config().DataDir = dir
 	}
 	recoverQuorum(t, all...)
@@ -173,7 +173,7 @@ func TestBackupsOfACluster(t *testing.T) {
 	node.Stop()
 	node.Config().DataDir = dir
 	wantOutdated(t, node, "backup of a node in a cluster")
-	node.Config().Rejoin = true
+	noError(t, node.Config().Set("rejoin.enable", "true"))
 	node.Restart()
 	awaitReplicas(t, node.Addr(), "orders")
 	client.check()
@@ -203,13 +203,13 @@ func TestRepairedLogServesClients(t *testing.T) {
 	if err := b.Running().Backup(io.Discard); err == nil || !strings.Contains(err.Error(), "`leat log repair "+partition+"`") {
 		t.Errorf("the error does not name the command: %v", err)
 	}
-	if err := broker.RepairLog(partition, broker.RepairOptions{}, io.Discard); err == nil || !strings.Contains(err.Error(), "stop the broker") {
+	if err := brokerops.RepairLog(partition, brokerops.RepairOptions{}, io.Discard); err == nil || !strings.Contains(err.Error(), "stop the broker") {
 		t.Fatalf("repair while the broker runs: %v", err)
 	}
 	b.Kill()
 	for _, dryRun := range []bool{true, false} {
 		var report strings.Builder
-		noError(t, broker.RepairLog(partition, broker.RepairOptions{DryRun: dryRun}, &report))
+		noError(t, brokerops.RepairLog(partition, brokerops.RepairOptions{DryRun: dryRun}, &report))
 		if !strings.HasPrefix(report.String(), "missing: offsets 2 to 2:") {
 			t.Errorf("report: %s", &report)
 		}

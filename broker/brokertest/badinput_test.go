@@ -58,7 +58,7 @@ func newBadInput(t *testing.T) *badInput {
 	log := &errorLog{}
 	b := brokertest.Start(t, brokertest.Dir(dir), brokertest.Set("auto.create.topics.enable", "false"), brokertest.Configure(func(c *broker.Config) {
 		logger := zerolog.New(log)
-		c.Environment.Logger = &logger
+		c.Logger = logger
 	}))
 	createTopic(t, b, "bystander", 1, nil)
 	i := &badInput{t: t, b: b, dir: dir, log: log, stop: make(chan struct{}), stopped: make(chan struct{})}

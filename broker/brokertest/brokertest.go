@@ -37,6 +37,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/broker/internal/testdisk"
 )
 
 // Option configures a broker of a test.
@@ -55,7 +56,7 @@ func InMemoryNetwork() Option { return func(o *options) { o.memoryNetwork = true
 // InMemoryDisk stores all data in memory. [Broker.PowerCut] requires it.
 func InMemoryDisk() Option {
 	return Configure(func(c *broker.Config) {
-		c.Environment.FS = vfs.NewMem()
+		testdisk.Set(c, vfs.NewMem())
 		c.DataDir = "data"
 	})
 }
@@ -167,7 +168,7 @@ func newBroker(t testing.TB, opts []Option) *Broker {
 	}
 	if o.logs {
 		logger := zerolog.New(zerolog.NewConsoleWriter(zerolog.ConsoleTestWriter(t))).With().Timestamp().Logger()
-		c.Environment.Logger = &logger
+		c.Logger = logger
 	}
 	for _, f := range o.configure {
 		f(&c)
@@ -175,8 +176,8 @@ func newBroker(t testing.TB, opts []Option) *Broker {
 	if !o.memoryNetwork && firstAddress(c.Listen) == anyPort { // it must survive a restart
 		c.Listen = strings.Replace(c.Listen, anyPort, FreeAddress(t), 1)
 	}
-	if c.Environment.FS == nil {
-		c.Environment.FS = vfs.OS{}
+	if testdisk.Of(&c) == nil {
+		testdisk.Set(&c, vfs.OS{})
 	}
 	return &Broker{t: t, config: c, memory: o.memoryNetwork}
 }
@@ -263,12 +264,12 @@ func (b *Broker) PowerCut(seed uint64) {
 		b.all.cutAll(seed)
 		return
 	}
-	disk, ok := b.config.Environment.FS.(*vfs.Mem)
+	disk, ok := testdisk.Of(&b.config).(*vfs.Mem)
 	if !ok {
 		b.t.Fatal("brokertest: PowerCut needs a broker with InMemoryDisk")
 	}
 	b.Kill()
-	b.config.Environment.FS = disk.Crash(rand.New(rand.NewPCG(seed, 0)))
+	testdisk.Set(&b.config, disk.Crash(rand.New(rand.NewPCG(seed, 0))))
 }
 
 // Restart starts the broker again with its data and its address. It stops a running broker first.
@@ -302,7 +303,7 @@ func (b *Broker) start() error {
 func (b *Broker) startOnce() error {
 	c := b.config
 	killed := new(atomic.Bool)
-	disk := vfs.NewFaulty(c.Environment.FS, func(vfs.Operation) error {
+	disk := vfs.NewFaulty(testdisk.Of(&c), func(vfs.Operation) error {
 		if killed.Load() {
 			return errKilled
 		}
@@ -310,7 +311,7 @@ func (b *Broker) startOnce() error {
 	})
 	disk.Sendfile = true
 	b.killed = killed
-	c.Environment.FS = disk
+	testdisk.Set(&c, disk)
 	if b.memory {
 		l := broker.NewMemoryListener(memoryAddress)
 		b.listener.Store(l)

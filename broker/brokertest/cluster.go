@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/broker/internal/testdisk"
 )
 
 // Cluster is a cluster of brokers that runs in a test. It is not safe for concurrent use.
@@ -39,9 +40,9 @@ func StartCluster(t testing.TB, n int, opts ...Option) *Cluster {
 		if b.memory {
 			t.Fatal("brokertest: a cluster needs a real network: remove InMemoryNetwork")
 		}
-		switch b.config.Environment.FS.(type) {
+		switch testdisk.Of(&b.config).(type) {
 		case *vfs.Mem:
-			b.config.Environment.FS = vfs.NewMem()
+			testdisk.Set(&b.config, vfs.NewMem())
 		default:
 			b.config.DataDir = filepath.Join(b.config.DataDir, fmt.Sprint("node-", i))
 		}
@@ -79,12 +80,6 @@ func (c *Cluster) Addrs() []string {
 	return list
 }
 
-// Kill ends a node like kill -9, see [Broker.Kill].
-func (c *Cluster) Kill(i int) { c.nodes[i].Kill() }
-
-// PowerCut simulates a power failure of a node, see [Broker.PowerCut].
-func (c *Cluster) PowerCut(i int, seed uint64) { c.nodes[i].PowerCut(seed) }
-
 // Wipe kills a node and gives it an empty disk. The node keeps its id.
 func (c *Cluster) Wipe(i int) {
 	c.t.Helper()
@@ -94,8 +89,8 @@ func (c *Cluster) Wipe(i int) {
 	}
 	b.Kill()
 	b.config.Join = []string{c.nodes[(i+1)%len(c.nodes)].config.Gossip} // it has lost the addresses of the others
-	if _, memory := b.config.Environment.FS.(*vfs.Mem); memory {
-		b.config.Environment.FS = vfs.NewMem()
+	if _, memory := testdisk.Of(&b.config).(*vfs.Mem); memory {
+		testdisk.Set(&b.config, vfs.NewMem())
 		return
 	}
 	b.config.DataDir += "-wiped"

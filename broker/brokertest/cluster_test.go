@@ -130,7 +130,7 @@ func TestClusterOutlivesItsNodes(t *testing.T) {
 		if victim == 2 {
 			victim = c.Controller() // in any case one of them
 		}
-		c.Kill(victim)
+		c.Node(victim).Kill()
 		alive := (victim + 1) % 3
 		name := fmt.Sprint("without-", len(topics))
 		topics = append(topics, name)
@@ -139,7 +139,7 @@ func TestClusterOutlivesItsNodes(t *testing.T) {
 		topicsAt(t, c.Addrs()[victim], topics...)
 	}
 	for i := range 3 {
-		c.PowerCut(i, uint64(i))
+		c.Node(i).PowerCut(uint64(i))
 	}
 	c.Restart()
 	for i := range 3 {
@@ -174,7 +174,7 @@ func TestControllerHandsOver(t *testing.T) {
 	c.Restart(old)
 	id = c.Node(killed).Running().NodeID()
 	start = time.Now()
-	c.Kill(killed)
+	c.Node(killed).Kill()
 	await.True(t, "another controller", func() bool { return last.Controller() >= 0 && last.Controller() != id })
 	t.Logf("another controller %v after the kill", time.Since(start))
 }
@@ -200,7 +200,7 @@ func TestClusterReplacesAndGrows(t *testing.T) {
 	makeTopic(t, admin(t, joined.Addr()), "through-the-new-one")
 	// The wiped node votes again: without one of the others there is still a majority.
 	await.True(t, "the wiped node to vote", func() bool { return c.Node(1).Running().Voter() })
-	c.Kill(0)
+	c.Node(0).Kill()
 	makeTopic(t, admin(t, c.Addrs()[1]), "after")
 	joined.Restart()
 	topicsAt(t, joined.Addr(), "after", "before", "through-the-new-one")
@@ -212,7 +212,7 @@ func TestStrangersStayOut(t *testing.T) {
 	t.Parallel()
 	key, name := "AAAAAAAAAAAAAAAAAAAAAA==", ""
 	c := brokertest.StartCluster(t, 1, brokertest.Configure(func(c *broker.Config) {
-		c.GossipKeys = []string{key}
+		noError(t, c.Set("gossip.encryption.key", key))
 		c.Gossip = "127.0.0.1:0"
 		name = c.ClusterName
 	}))
@@ -224,7 +224,7 @@ func TestStrangersStayOut(t *testing.T) {
 		b.Close()
 		t.Fatal("a node without the key joined")
 	}
-	stranger.GossipKeys = []string{key}
+	noError(t, stranger.Set("gossip.encryption.key", key))
 	b, err := broker.Start(clusterContext(t), stranger)
 	if err != nil {
 		t.Fatal(err)

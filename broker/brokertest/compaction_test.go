@@ -156,7 +156,7 @@ func TestCompactedLogIsReplicated(t *testing.T) {
 	cluster.Restart(wiped)
 	await.True(t, "the wiped replica to be in sync", inSync)
 	await.True(t, "the wiped node to vote", func() bool { return cluster.Node(wiped).Running().Voter() })
-	cluster.Kill(old)
+	cluster.Node(old).Kill()
 	await.True(t, "another leader", func() bool { return leader() >= 0 && leader() != old })
 	var alive []string
 	for i, addr := range cluster.Addrs() {

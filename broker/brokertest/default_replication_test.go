@@ -87,7 +87,7 @@ func joining(member *brokertest.Broker) brokertest.Option {
 // withLogHook calls f with each message that a broker logs, on the goroutine that logs it.
 func withLogHook(f func(message string)) brokertest.Option {
 	hook := zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) { f(message) })
-	return brokertest.Configure(func(c *broker.Config) { c.Environment.Logger = new(zerolog.New(nil).Hook(hook)) })
+	return brokertest.Configure(func(c *broker.Config) { c.Logger = zerolog.New(nil).Hook(hook) })
 }
 
 // loggedMessages collects what brokers log.

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/broker/internal/testdisk"
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
@@ -85,9 +86,9 @@ func failedSyncHandsOver(t *testing.T, fails func(string) bool, lives bool) {
 		n.mount(vfs.NewMem())
 		nodes = append(nodes, n)
 		logger := zerolog.New(n).Level(zerolog.WarnLevel)
-		c.Environment.FS = n
+		testdisk.Set(c, n)
 		c.DataDir = "data"
-		c.Environment.Logger = &logger
+		c.Logger = logger
 		c.Admin = "127.0.0.1:0"
 	}))
 	newTopic(t, "orders", 1, 3, minInSync(2), c.Addrs()...)
@@ -125,7 +126,7 @@ func failedSyncHandsOver(t *testing.T, fails func(string) bool, lives bool) {
 			t.Errorf("the node stopped with %v", err)
 		}
 	}
-	c.Kill(sick)
+	c.Node(sick).Kill()
 	nodes[sick].sick.Store(false)
 	nodes[sick].mount(nodes[sick].memory.Crash(rand.New(rand.NewPCG(7, 0))))
 	c.Restart(sick)

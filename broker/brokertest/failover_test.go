@@ -39,7 +39,7 @@ func TestDeadLeaderIsReplacedBeforeItsSessionEnds(t *testing.T) {
 		if n%2 == 1 {
 			victim = c.Controller()
 		}
-		c.Kill(victim)
+		c.Node(victim).Kill()
 		if err := client.ProduceSync(clusterContext(t), kgo.StringRecord(fmt.Sprint(n))).FirstErr(); err != nil {
 			t.Fatal(err)
 		}

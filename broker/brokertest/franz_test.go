@@ -89,7 +89,7 @@ func TestKillsDuringFranz(t *testing.T) {
 	next := -1
 	again(t, 20*time.Second, func() {
 		next = (next + 1) % c.Size()
-		c.Kill(next)
+		c.Node(next).Kill()
 		c.Restart(next)
 	})
 	testFranz(t, folder, binary, address, true)

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -17,6 +16,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/broker/internal/testdisk"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
@@ -55,20 +55,20 @@ func hungDiskHandsOver(t *testing.T, controller bool) {
 		number := int32(len(nodes) + 1)
 		nodes = append(nodes, n)
 		logger := zerolog.New(n).Level(zerolog.WarnLevel)
-		c.Environment.Logger = &logger
+		c.Logger = logger
 		c.Admin = "127.0.0.1:0"
 		c.DataDir = "data"
-		c.DiskTimeout = time.Second
+		noError(t, c.Set("disk.timeout.ms", "1000"))
 		// Neither the lag nor the session must be what removes the node.
 		if err := errors.Join(c.Set("replica.lag.time.max.ms", "3600000"), c.Set("broker.session.timeout.ms", "9000")); err != nil {
 			t.Fatal(err)
 		}
-		c.Environment.FS = vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
+		testdisk.Set(c, vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
 			if o.Mutates() && frozen.Load() == number {
 				<-thawed
 			}
 			return nil
-		})
+		}))
 	}))
 	thaw := sync.OnceFunc(func() { close(thawed) })
 	defer thaw()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/broker/internal/testdisk"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
@@ -65,7 +66,7 @@ func killAll(c *brokertest.Cluster) {
 // the first file and the positions of its rounds.
 func flipInJournal(t *testing.T, b *brokertest.Broker, place func(journal []byte, rounds []int) int) {
 	t.Helper()
-	disk := b.Config().Environment.FS
+	disk := testdisk.Of(b.Config())
 	journal, err := vfs.ReadFile(disk, "data/journal.0")
 	if err != nil {
 		t.Fatal(err)
@@ -108,8 +109,8 @@ func TestDamagedJournalLosesNoReplicatedRecords(t *testing.T) {
 			produceThroughJournal(t, c.Addrs(), "orders", "order", 10)
 			killAll(c)
 			for n, place := range test.places {
-				env := &c.Node(n).Config().Environment
-				env.FS = env.FS.(*vfs.Mem).Crash(nil)
+				config := c.Node(n).Config()
+				testdisk.Set(config, testdisk.Of(config).(*vfs.Mem).Crash(nil))
 				flipInJournal(t, c.Node(n), place)
 			}
 			c.Restart(0, 1)
@@ -133,8 +134,8 @@ func TestMostCompleteReplicaLeadsWithoutSyncs(t *testing.T) {
 	newTopic(t, "orders", journalPartitions, 3, minInSync(1), c.Addrs()...)
 	produceThroughJournal(t, c.Addrs(), "orders", "order", 3)
 	killAll(c)
-	env := &c.Node(0).Config().Environment
-	env.FS = env.FS.(*vfs.Mem).Crash(nil)
+	config := c.Node(0).Config()
+	testdisk.Set(config, testdisk.Of(config).(*vfs.Mem).Crash(nil))
 	c.Restart()
 	expectRecords(t, c.Addrs(), "orders", "order", 3)
 }

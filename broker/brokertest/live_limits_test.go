@@ -29,7 +29,7 @@ func alterOf(kind kmsg.ConfigResourceType, resource, name, value string) *kmsg.I
 func startLogged(t *testing.T) (*brokertest.Broker, *sickNode) {
 	log := &sickNode{}
 	return brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("node.id", "1"), brokertest.Set("offsets.topic.num.partitions", "1"),
-		brokertest.Configure(func(c *broker.Config) { c.Environment.Logger = new(zerolog.New(log).Level(zerolog.InfoLevel)) })), log
+		brokertest.Configure(func(c *broker.Config) { c.Logger = zerolog.New(log).Level(zerolog.InfoLevel) })), log
 }
 
 func TestLimitsChangeWithoutARestart(t *testing.T) {

@@ -42,7 +42,7 @@ func crashedCluster(t *testing.T, opts ...brokertest.Option) (c *brokertest.Clus
 		}
 	}
 	followers.Wait()
-	c.Kill(leader)
+	c.Node(leader).Kill()
 	return c, client, leader
 }
 
@@ -151,7 +151,7 @@ func TestNodeThatLostRaftStateMustRejoin(t *testing.T) {
 			}
 			c.Restart((damaged+1)%3, (damaged+2)%3)
 			wantOutdated(t, node, test.reason)
-			node.Config().Rejoin = true
+			noError(t, node.Config().Set("rejoin.enable", "true"))
 			c.Restart(damaged)
 			await.True(t, "the new member votes", node.Running().Voter)
 			client.produce()

@@ -134,7 +134,7 @@ func TestLimitsWhereverTheLeadersAre(t *testing.T) {
 		brokertest.Set("broker.session.timeout.ms", "60000"), brokertest.Configure(func(config *broker.Config) {
 			nodes++
 			config.NodeID = nodes
-			config.Environment.Logger = new(zerolog.New(&c.log).Level(zerolog.WarnLevel))
+			config.Logger = zerolog.New(&c.log).Level(zerolog.WarnLevel)
 		}))
 	c.from(1, 1).succeed(&kmsg.CreateTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "data", NumPartitions: 6, ReplicationFactor: 3}}}, 7)
 	if err := c.commit(floodHost, "old"); err != nil {

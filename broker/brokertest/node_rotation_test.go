@@ -119,7 +119,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 	}
 	r := startRotation(t, func(c *broker.Config, dir string) {
 		noError(t, write(old)(dir))
-		c.GossipKeyFile = filepath.Join(dir, "key")
+		noError(t, c.Set("gossip.encryption.key.file", filepath.Join(dir, "key")))
 	})
 	r.each(write(old, next))
 	r.awaitMeeting(true, gossip.Config{Keys: [][]byte{next, old}})
@@ -127,7 +127,9 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 	r.awaitMeeting(true, gossip.Config{Keys: [][]byte{next}})
 	r.each(write(next))
 	r.awaitMeeting(false, gossip.Config{Keys: [][]byte{old, next}})
-	r.join(func(c *broker.Config) { c.GossipKeys = []string{base64.StdEncoding.EncodeToString(next)} })
+	r.join(func(c *broker.Config) {
+		noError(t, c.Set("gossip.encryption.key", base64.StdEncoding.EncodeToString(next)))
+	})
 }
 
 func newAuthority(t *testing.T) *certs.Authority {
@@ -154,8 +156,8 @@ func TestNodeCertificatesRotateUnderLoad(t *testing.T) {
 	secure := func(ca *certs.Authority, c *broker.Config, dir string) {
 		files, err := ca.Write(dir, node)
 		noError(t, err)
-		c.NodeKeyStore = files.KeyStore
-		c.NodeTrustStore = files.TrustStore
+		noError(t, c.Set("inter.node.ssl.keystore.location", files.KeyStore))
+		noError(t, c.Set("inter.node.ssl.truststore.location", files.TrustStore))
 	}
 	trust := func(pem []byte) func(string) error {
 		return func(dir string) error { return certs.WriteFile(certs.FilesIn(dir).TrustStore, pem) }

@@ -108,7 +108,7 @@ func TestGroupOutlivesItsCoordinator(t *testing.T) {
 	}
 	work(20)
 	kill := coordinatorOf(t, a, c, "workers")
-	c.Kill(kill)
+	c.Node(kill).Kill()
 	work(20)
 	c.Restart(kill)
 	await.True(t, "all replicas of the groups in sync", func() bool { return replicated(t, a, offsetsTopic, 3) })

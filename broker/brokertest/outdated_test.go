@@ -85,7 +85,7 @@ func TestOutdatedDirectoryRejoins(t *testing.T) {
 				node.Stop()
 			}
 			wantOutdated(t, node, test.reason)
-			node.Config().Rejoin = true
+			noError(t, node.Config().Set("rejoin.enable", "true"))
 			c.Restart(2)
 			await.True(t, "the new member votes", node.Running().Voter)
 			awaitReplicas(t, node.Addr(), "orders")
@@ -101,8 +101,8 @@ func TestDirectoryOfAnotherClusterIsExplained(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	ours, theirs := brokertest.StartCluster(t, 1), brokertest.StartCluster(t, 2)
-	theirs.Kill(0)
-	theirs.Kill(1)
+	theirs.Node(0).Kill()
+	theirs.Node(1).Kill()
 	ctx, stop := context.WithTimeout(t.Context(), await.Timeout)
 	defer stop()
 	logger := zerolog.New(nil).Level(zerolog.WarnLevel).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
@@ -112,7 +112,7 @@ func TestDirectoryOfAnotherClusterIsExplained(t *testing.T) {
 	}))
 	config := *theirs.Node(1).Config()
 	config.Join = []string{ours.Node(0).Running().GossipAddr()}
-	config.Environment.Logger = &logger
+	config.Logger = logger
 	_, err := broker.Start(ctx, config)
 	if ctx.Err() != context.Canceled {
 		t.Fatalf("no warning names the other cluster: %v", err)

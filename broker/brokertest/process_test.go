@@ -50,7 +50,7 @@ func runNode(settings string) error {
 	zerolog.TimeFieldFormat = "15:04:05.000"
 	logger := zerolog.New(os.Stderr).Level(zerolog.InfoLevel).With().Timestamp().Logger()
 	c := broker.Config{BootstrapExpect: 3}
-	c.Environment.Logger = &logger
+	c.Logger = logger
 	for line := range strings.Lines(settings) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		switch name {

@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -44,7 +43,7 @@ func clusterClient(t *testing.T, addrs ...string) *kgo.Client {
 func TestRemovedVoterStaysRemoved(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
-	c := brokertest.StartCluster(t, 3, brokertest.Configure(func(c *broker.Config) { c.AutoJoin = true }))
+	c := brokertest.StartCluster(t, 3, brokertest.Set("controller.quorum.auto.join.enable", "true"))
 	client := clusterClient(t, c.Addrs()...)
 	quorum := describeQuorum(t, client)
 	removed := -1

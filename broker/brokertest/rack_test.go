@@ -86,6 +86,6 @@ func TestConsumersReadInTheirRack(t *testing.T) {
 	if its, others := sources.of(c.Node(1).Running().NodeID()); its == 0 || others > 0 {
 		t.Errorf("%d batches were read in the rack, %d elsewhere", its, others)
 	}
-	c.Kill(1)
+	c.Node(1).Kill()
 	exchange(30)
 }

@@ -32,7 +32,7 @@ func TestReassignmentIsCancelled(t *testing.T) {
 	}
 	dead := slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { return !slices.Contains(before, c.Node(i).Running().NodeID()) })
 	id := c.Node(dead).Running().NodeID()
-	c.Kill(dead)
+	c.Node(dead).Kill()
 	move := func(change func(*kadm.AlterPartitionAssignmentsReq)) {
 		t.Helper()
 		await.True(t, "a reassignment that is taken", func() bool {

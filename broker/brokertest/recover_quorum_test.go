@@ -13,12 +13,13 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/internal/tool/brokerops"
 )
 
 // recoverQuorum does what `leat cluster quorum recover --yes` does, and returns the report.
 func recoverQuorum(t *testing.T, dataDirs ...string) string {
 	t.Helper()
-	recovery, err := broker.PlanQuorumRecovery(dataDirs...)
+	recovery, err := brokerops.PlanQuorumRecovery(dataDirs...)
 	noError(t, err)
 	defer recovery.Close()
 	if err := recovery.Check(); err != nil && !strings.Contains(err.Error(), "seems to be running") { // another test may have the port now
@@ -95,7 +96,7 @@ func TestQuorumIsRecoveredFromOneDisk(t *testing.T) {
 	if <-ended == nil {
 		t.Fatal("a replacement has started without a quorum")
 	}
-	c.Kill(0)
+	c.Node(0).Kill()
 
 	recoverQuorum(t, c.Node(0).Config().DataDir, waiting.DataDir)
 	c.Restart()
@@ -125,8 +126,8 @@ func TestOldVotersReturnAfterAStaleRecovery(t *testing.T) {
 	missed := &steady{t: t, client: quickProducer(t, c.Addrs()[1:], "orders")}
 	missed.produce()
 	usedEpoch := metadataAt(t, c.Node(1).Addr())("orders")[0].Partitions[0].LeaderEpoch
-	c.Kill(1)
-	c.Kill(2)
+	c.Node(1).Kill()
+	c.Node(2).Kill()
 
 	if report := recoverQuorum(t, c.Node(0).Config().DataDir); !strings.Contains(report, "no surviving replica was in sync:\n    orders: 0\n") {
 		t.Errorf("the report doesn't name the partition that may lack records:\n%s", report)
@@ -146,7 +147,7 @@ func TestOldVotersReturnAfterAStaleRecovery(t *testing.T) {
 	noError(t, err)
 
 	rejoin := func(old *brokertest.Broker) {
-		old.Config().Rejoin = true
+		noError(t, old.Config().Set("rejoin.enable", "true"))
 		old.Restart()
 		for _, partition := range []string{"orders-0", "later-0"} {
 			await.True(t, "the records of "+partition+" to be set aside", func() bool {
@@ -181,7 +182,7 @@ func TestPartitionWithoutSurvivorWaitsForTheOperator(t *testing.T) {
 	await.True(t, "the survivor to know the topic", func() bool { return metadataAt(t, c.Node(survivor).Addr())("single") != nil })
 	c.Wipe(owner)
 	c.Wipe((owner + 2) % 3)
-	c.Kill(survivor)
+	c.Node(survivor).Kill()
 	if report := recoverQuorum(t, c.Node(survivor).Config().DataDir); !strings.Contains(report, "no leader:\n    single: 0\n") {
 		t.Errorf("the report doesn't name the lost partition:\n%s", report)
 	}
@@ -201,7 +202,7 @@ func TestNeedlessQuorumRecoveryIsRefused(t *testing.T) {
 	c, client := clusterWithOrders(t)
 	refused := func(reason string, dataDirs ...string) {
 		t.Helper()
-		recovery, err := broker.PlanQuorumRecovery(dataDirs...)
+		recovery, err := brokerops.PlanQuorumRecovery(dataDirs...)
 		if err == nil {
 			err = recovery.Check()
 			noError(t, recovery.Close())
@@ -213,7 +214,7 @@ func TestNeedlessQuorumRecoveryIsRefused(t *testing.T) {
 	first, second := c.Node(0).Config().DataDir, c.Node(1).Config().DataDir
 	refused("stop all nodes first", first)
 	refused("there is no metadata", t.TempDir())
-	c.Kill(0)
+	c.Node(0).Kill()
 	refused("seems to be running", first)
 	c.Stop()
 	refused("the quorum isn't lost", first, second)

@@ -37,7 +37,7 @@ func TestReplicatedRecordsOutliveTheirLeader(t *testing.T) {
 			for i := range 3 {
 				if r := c.Node(i).Running(); r != nil && r.NodeID() == leader {
 					start := time.Now()
-					c.Kill(i)
+					c.Node(i).Kill()
 					if err := client.ProduceSync(clusterContext(t), kgo.StringRecord(fmt.Sprint("kill ", n))).FirstErr(); err != nil {
 						t.Fatal(err)
 					}

@@ -70,12 +70,12 @@ func TestControllersAndBrokersApart(t *testing.T) {
 	if active < 0 {
 		t.Fatalf("node %d leads the quorum, which is no controller", quorum.LeaderID)
 	}
-	c.Kill(active)
+	c.Node(active).Kill()
 	produce()
 	makeTopic(t, admin(t, brokers...), "after")
 	c.Restart(active)
 	for i := range c.Size() {
-		c.Kill(i)
+		c.Node(i).Kill()
 	}
 	c.Restart()
 	produce()

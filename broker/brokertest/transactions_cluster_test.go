@@ -94,7 +94,7 @@ func TestTransactionsOutliveTheirCoordinator(t *testing.T) {
 			} else {
 				dead = leader()
 			}
-			cluster.Kill(dead)
+			cluster.Node(dead).Kill()
 		}
 		names := []string{fmt.Sprint(round, "a"), fmt.Sprint(round, "b"), fmt.Sprint(round, "c")}
 		last := produceAndEnd(t, client, kgo.TransactionEndTry(round%3 != 1), kill, names...)

@@ -48,7 +48,7 @@ func liveTopology(speed time.Duration) (*topology.Topology, tables) {
 }
 
 // serve serves the page, which asks for /state several times a second.
-func (t tables) serve(ctx context.Context, r *program.Running) error {
+func (t tables) serve(_ context.Context, r *program.Running) error {
 	r.Mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
 		_, _ = w.Write(page) // it fails only if the browser has left
@@ -62,7 +62,6 @@ func (t tables) serve(ctx context.Context, r *program.Running) error {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(s)
 	})
-	r.PagesAdded()
 
 	text := "\nReplaying New York's flights of January 2013. Ctrl-C stops.\n"
 	if r.URL != "" {
@@ -72,7 +71,6 @@ func (t tables) serve(ctx context.Context, r *program.Running) error {
 		text += "\n  Console        " + consolePage(r)
 	}
 	fmt.Fprint(r.Stdout, text, "\n\n")
-	<-ctx.Done()
 	return nil
 }
 

@@ -22,7 +22,7 @@ var pages = []string{"/", "/leat", "/wheel", "/bakery"}
 var visitorName = regexp.MustCompile(`^[a-z]{1,20}-[0-9]{1,9}$`)
 
 // serve serves the site.
-func (t tables) serve(ctx context.Context, r *program.Running) error {
+func (t tables) serve(_ context.Context, r *program.Running) error {
 	w := r.App.Writer(activities)
 	r.Mux.HandleFunc("GET /", func(out http.ResponseWriter, request *http.Request) {
 		if !slices.Contains(pages, request.URL.Path) {
@@ -42,9 +42,7 @@ func (t tables) serve(ctx context.Context, r *program.Running) error {
 		out.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(out).Encode(s)
 	})
-	r.PagesAdded()
 	r.Show("\nVisit " + r.URL + " and click around. Ctrl-C stops.")
-	<-ctx.Done()
 	return nil
 }
 

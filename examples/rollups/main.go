@@ -60,7 +60,7 @@ func measure(ctx context.Context, r *program.Running) error {
 
 func parts() []program.Part {
 	h := &history{series: map[rollup.Labels][]point{}}
-	return []program.Part{program.Go(measure), program.Go(h.follow), program.Serve(h.show)}
+	return []program.Part{program.Go(measure), program.Go(h.follow), program.Go(h.show), program.Serve(h.serve)}
 }
 
 func main() { program.Main("rollups", aggregate(), parts()...) }

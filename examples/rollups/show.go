@@ -50,8 +50,8 @@ func (h *history) follow(ctx context.Context, r *program.Running) error {
 	return nil
 }
 
-// show serves the page, and draws a table in the terminal every second.
-func (h *history) show(ctx context.Context, r *program.Running) error {
+// serve serves the page with the charts.
+func (h *history) serve(_ context.Context, r *program.Running) error {
 	r.Mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
 		_, _ = w.Write(page)
@@ -60,7 +60,11 @@ func (h *history) show(ctx context.Context, r *program.Running) error {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(h.byText())
 	})
-	r.PagesAdded()
+	return nil
+}
+
+// show draws a table in the terminal every second.
+func (h *history) show(ctx context.Context, r *program.Running) error {
 	for tick := time.Tick(time.Second); ; {
 		r.Show(table(h.byText()) + "\nCharts: " + r.URL + "   Stop: Ctrl-C")
 		select {

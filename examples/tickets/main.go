@@ -32,13 +32,13 @@ func serve(ctx context.Context, p *program.Running) error {
 	if err != nil {
 		return err
 	}
-	defer vault.Close()
+	context.AfterFunc(ctx, vault.Close)
 	customer := customers.Client(p.Config, p.App)
 	order := orders.Client(p.Config, p.App)
 	seat := seats.Client(p.Config, p.App)
-	defer customer.Close()
-	defer order.Close()
-	defer seat.Close()
+	context.AfterFunc(ctx, customer.Close)
+	context.AfterFunc(ctx, order.Close)
+	context.AfterFunc(ctx, seat.Close)
 
 	p.Mux.Handle("PUT /customers/{key}", customer.HandlerFor(func(ctx context.Context, key string, body struct{ Email string }) (any, error) {
 		email, err := vault.SealUnique(ctx, key, strings.ToLower(body.Email))
@@ -57,7 +57,5 @@ func serve(ctx context.Context, p *program.Running) error {
 	p.Mux.Handle("GET /orders/{key}", order.AwaitHandler(Order.atRest))
 	p.Mux.Handle("GET /orders/{key}/events", order.EventsHandler())
 	p.Mux.Handle("GET /seats/{key}", seat.StateHandler())
-	p.PagesAdded()
-	<-ctx.Done()
 	return nil
 }

@@ -150,7 +150,7 @@ func runRelease[S any](r release, seats *eventsource.Entity[S]) {
 
 	program.Main("tickets", t, program.Configure(func(c *stream.Config) { c.Workers = 1 }), program.Serve(func(ctx context.Context, p *program.Running) error {
 		seat := seats.Client(p.Config, p.App)
-		defer seat.Close()
+		context.AfterFunc(ctx, seat.Close)
 		shop := *p
 		shop.Mux = http.NewServeMux()
 		p.Mux.Handle("/", acknowledging(shop.Mux))

@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/encoded"
-	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -38,9 +37,9 @@ type agent struct {
 	*operator
 	c     *topology.ProcessorContext
 	ctx   plan.AgentContext
-	store state.Store
+	store plan.Store
 	// tracer is nil unless the app continues traces.
-	tracer report.Tracer
+	tracer plan.Tracer
 
 	due     index
 	overdue overdue

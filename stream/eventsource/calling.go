@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/stream/report"
 )
 
 // calling is the part of an [agent] that makes calls.
@@ -198,7 +197,7 @@ func (x *attempt) Run(ctx context.Context) error {
 	if x.discarded.Load() {
 		return nil
 	}
-	ctx, metadata, end := x.agent.startSpan(ctx, report.CallStep, &x.row.Message)
+	ctx, metadata, end := x.agent.startSpan(ctx, plan.CallStep, &x.row.Message)
 	x.metadata = metadata
 	err := x.run(contextWith(ctx, metadata))
 	end(err)

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -66,7 +67,7 @@ func (c *cluster) newApp(accounts eventsource.AnyEntity) *stream.App {
 	plan, err := top.Build()
 	c.must(err)
 	config := c.config
-	config.RestartTask = func(stream.TaskFailure) bool { return false }
+	config.RestartTask = func(report.TaskFailure) bool { return false }
 	app, err := stream.New(plan, config)
 	c.must(err)
 	return app

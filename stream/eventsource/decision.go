@@ -56,14 +56,22 @@ type Sent struct {
 	Command any
 }
 
-// Timer stands for a call of [Decision.After] in a test.
+// Timer describes an expected call to [Decision.After] or [Decision.AfterNamed], for use with [Scenario.Then].
 type Timer struct {
 	After   time.Duration
 	Timeout any
+	// Name is the name passed to AfterNamed. Leave it empty for After.
+	Name string
 }
 
-// Cancelled stands for a call of [Decision.Cancel] in a test. Timeout is the zero value of its type.
-type Cancelled struct{ Timeout any }
+// Cancelled describes an expected call to [Decision.Cancel] or [Decision.CancelNamed], for use with [Scenario.Then].
+// Set only one of its fields.
+type Cancelled struct {
+	// Timeout is the zero value of the type passed to Cancel.
+	Timeout any
+	// Name is the name passed to CancelNamed.
+	Name string
+}
 
 // Record records events. It returns an error only after a mistake, so that a function can end with
 //
@@ -120,14 +128,14 @@ func (d *Decision) Send(key string, command any) {
 // itself again never waits for steps.
 func (d *Decision) After(wait time.Duration, timeout any) {
 	m, err := d.timeout(timeout)
-	d.add(effect{value: Timer{max(0, wait), timeout}, message: m}, err)
+	d.add(effect{value: Timer{After: max(0, wait), Timeout: timeout}, message: m}, err)
 }
 
 // Cancel removes the timeout that [Decision.After] has set for the type T, if the key has one.
 func (d *Decision) Cancel[T any]() {
 	var timeout T
 	m, err := d.timeout(timeout)
-	d.add(effect{value: Cancelled{timeout}, message: m}, err)
+	d.add(effect{value: Cancelled{Timeout: timeout}, message: m}, err)
 }
 
 func (d *Decision) timeout(value any) (message, error) {

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/internal/testhook"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -38,7 +39,7 @@ func (c *cluster) startTopology(top *topology.Topology) (*stream.App, func()) {
 	c.must(err)
 	config := c.config
 	config.StateDir = c.t.TempDir()
-	config.RestartTask = func(stream.TaskFailure) bool { return false }
+	config.RestartTask = func(report.TaskFailure) bool { return false }
 	app, err := stream.New(built, config)
 	c.must(err)
 	testhook.SetPatience(app, 3*time.Second)

@@ -167,8 +167,8 @@ func (d *definition) handlerOf(input any) (found *handler, k kind) {
 	return found, k
 }
 
-// Then checks that the decision has exactly these effects, in this order: events, and for sagas also [Sent], [Called], [Timer],
-// [Cancelled], [NamedTimer] and [NamedCancelled]. Values are equal if they have the same type and the same JSON.
+// Then checks that the decision has exactly these effects, in this order: events, and for sagas also [Sent], [Called], [Timer]
+// and [Cancelled]. Values are equal if they have the same type and the same JSON.
 func (s *Scenario[S]) Then(effects ...any) *Scenario[S] {
 	s.t.Helper()
 	if s.rejection != nil {
@@ -204,19 +204,26 @@ func describe(values ...any) string {
 		case Sent:
 			texts = append(texts, fmt.Sprintf("send %s to %q", describe(v.Command), v.Key))
 		case Timer:
-			texts = append(texts, fmt.Sprintf("%s after %v", describe(v.Timeout), v.After))
-		case NamedTimer:
-			texts = append(texts, fmt.Sprintf("%s after %v as %q", describe(v.Timeout), v.After, v.Name))
-		case NamedCancelled:
-			texts = append(texts, fmt.Sprintf("cancel %q", v.Name))
+			texts = append(texts, fmt.Sprintf("%s after %v%s", describe(v.Timeout), v.After, describeName(v.Name)))
 		case Called:
 			texts = append(texts, "call "+describe(v.Call))
 		case Cancelled:
-			texts = append(texts, fmt.Sprintf("cancel %T", v.Timeout))
+			if v.Name != "" {
+				texts = append(texts, fmt.Sprintf("cancel %q", v.Name))
+			} else {
+				texts = append(texts, fmt.Sprintf("cancel %T", v.Timeout))
+			}
 		default:
 			encoded, _ := marshal(v) // the decision has encoded what it contains
 			texts = append(texts, fmt.Sprintf("%T%s", v, encoded))
 		}
 	}
 	return strings.Join(texts, ", ")
+}
+
+func describeName(timeoutName string) string {
+	if timeoutName == "" {
+		return ""
+	}
+	return fmt.Sprintf(" as %q", timeoutName)
 }

@@ -12,11 +12,10 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/mutant"
-	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -33,7 +32,7 @@ type handling struct {
 	resent bool
 	// now is the time at which the cluster has appended the message, the deadline of a timeout, or the time at which a parked message is tried.
 	now      time.Time
-	history  state.Store
+	history  plan.Store
 	remember outcomes
 
 	// repeat sets these. first is what is remembered of the id, or nil.
@@ -298,7 +297,7 @@ func (h *handling) attempt() (failure, err error) {
 		return unclear("it comes from %.100q, and this program cannot answer that entity: deploy one that has both", m.Entity), nil
 	}
 	arrived := h.message.Metadata
-	_, metadata, end := h.startSpan(context.Background(), report.DecideStep, h.message)
+	_, metadata, end := h.startSpan(context.Background(), plan.DecideStep, h.message)
 	h.message.Metadata = metadata
 	defer func() {
 		h.message.Metadata = arrived // the message may be parked and tried again
@@ -449,8 +448,6 @@ func (h *handling) write(e effect, r *reply) error {
 	case delivery:
 		return h.send(v.entity, v.key, e.message)
 	case Timer:
-		return h.setTimeout(v.After, e.message)
-	case NamedTimer:
 		return h.setTimeout(v.After, e.message)
 	case Called:
 		return h.askForCall(e.message)

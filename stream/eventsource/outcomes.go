@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
@@ -37,7 +38,7 @@ import (
 //
 // The rejected alternative is a table with a time-to-live. It would need an index row and two tombstones for each command.
 type outcomes struct {
-	store             state.Store
+	store             plan.Store
 	previous, current int64
 	// now is the wall time in milliseconds.
 	now int64
@@ -118,7 +119,7 @@ func (h *handling) keepOutcome(first outcome) error {
 var metadataKey = statekey.WindowKey(nil, -1, nil)
 
 // openOutcomes reads the metadata row, or creates it.
-func openOutcomes(c *topology.ProcessorContext, store state.Store, history state.Reader) (o outcomes, err error) {
+func openOutcomes(c *topology.ProcessorContext, store plan.Store, history state.Reader) (o outcomes, err error) {
 	o = outcomes{store: store, now: c.WallTime().UnixMilli()}
 	row, found, err := store.Get(nil, metadataKey)
 	if err != nil {

@@ -63,7 +63,7 @@ const sessionTimeout, transactionTimeout = 3 * time.Second, 3 * time.Second
 
 func runBroker(log zerolog.Logger, settings []string) error {
 	var config broker.Config
-	config.Environment.Logger = &log
+	config.Logger = log
 	for _, setting := range settings {
 		name, value, _ := strings.Cut(setting, "=")
 		if err := config.Set(name, value); err != nil {

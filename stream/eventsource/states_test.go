@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -48,7 +49,7 @@ func (c *cluster) runReport(build func(*topology.Topology), f func(context.Conte
 	c.must(err)
 	config.AppID = "report"
 	config.StateDir = ""
-	config.RestartTask = func(stream.TaskFailure) bool { return false }
+	config.RestartTask = func(report.TaskFailure) bool { return false }
 	app, err := stream.New(plan, config)
 	c.must(err)
 	ctx, stop := context.WithCancel(c.ctx)

@@ -7,28 +7,18 @@ import (
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 )
 
-// NamedTimer stands for a call of [Decision.AfterNamed] in a test.
-type NamedTimer struct {
-	Name    string
-	After   time.Duration
-	Timeout any
-}
-
-// NamedCancelled stands for a call of [Decision.CancelNamed] in a test.
-type NamedCancelled struct{ Name string }
-
 // AfterNamed is [Decision.After] for a key that needs several timeouts of one type, such as one for each item of a cart. It replaces only
 // the timeout with the same name, whatever its type is. A name is UTF-8 without control characters, of up to 512 bytes. After uses the name of
 // the type.
 func (d *Decision) AfterNamed(name string, wait time.Duration, timeout any) {
 	m, err := d.timeout(timeout)
 	m.Name = name
-	d.add(effect{value: NamedTimer{name, max(0, wait), timeout}, message: m}, cmp.Or(err, checkName("name of the timeout", name)))
+	d.add(effect{value: Timer{Name: name, After: max(0, wait), Timeout: timeout}, message: m}, cmp.Or(err, checkName("name of the timeout", name)))
 }
 
 // CancelNamed removes the timeout with this name, if the key has one.
 func (d *Decision) CancelNamed(name string) {
-	d.add(effect{value: NamedCancelled{name}, message: message{Name: name}}, checkName("name of the timeout", name))
+	d.add(effect{value: Cancelled{Name: name}, message: message{Name: name}}, checkName("name of the timeout", name))
 }
 
 func timeoutKey(key, name string) string { return rowKey("timeout", key, name) }

@@ -93,7 +93,7 @@ func TestNamedTimeouts(t *testing.T) {
 	d.expect("b:z", "a:x", "a:w")
 
 	eventsource.Given(t, d.entity).When(Do{Text: "a", Set: waits{"x": time.Second}, Cancel: "y"}).
-		Then(eventsource.NamedTimer{Name: "x", After: time.Second, Timeout: Ring{"x"}}, eventsource.NamedCancelled{Name: "y"}, Noted{"a"})
+		Then(eventsource.Timer{Name: "x", After: time.Second, Timeout: Ring{"x"}}, eventsource.Cancelled{Name: "y"}, Noted{"a"})
 }
 
 // Memory has only the first timeouts.

@@ -52,12 +52,12 @@ func (h *handling) adoptTrace(headers []plan.Header) {
 
 // startSpan begins the span of a step for a message, if that belongs to a trace. It returns the metadata for what the step causes. It
 // can be used on any goroutine.
-func (a *agent) startSpan(ctx context.Context, kind report.StepKind, m *message) (_ context.Context, _ Metadata, end func(error)) {
+func (a *agent) startSpan(ctx context.Context, kind plan.StepKind, m *message) (_ context.Context, _ Metadata, end func(error)) {
 	if a.tracer == nil {
 		return ctx, m.Metadata, func(error) {}
 	}
-	step := report.Step{Kind: kind, Parent: m.Metadata.trace(), App: a.ctx.App(), Operator: a.def.name}
-	if a.def.handlers[m.route()] != nil || kind == report.CallStep { // a caller can send any text as a type
+	step := plan.Step{Kind: kind, Parent: m.Metadata.trace(), App: a.ctx.App(), Operator: a.def.name}
+	if a.def.handlers[m.route()] != nil || kind == plan.CallStep { // a caller can send any text as a type
 		step.Type = m.Type
 	}
 	ctx, trace, end := a.tracer.Start(ctx, step)

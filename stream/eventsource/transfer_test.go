@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -207,7 +208,7 @@ func TestStrayRecordsChangeNoEvent(t *testing.T) {
 	defer func() { cancel(); c.must(<-ended) }()
 	c.pay(client, 3)
 	await.True(t, "the app reports the records", func() bool {
-		return slices.ContainsFunc(app.Health().Problems, func(p stream.Problem) bool {
+		return slices.ContainsFunc(app.Health().Problems, func(p report.Problem) bool {
 			return strings.Contains(fmt.Sprint(p), "of topic accounts-events is ignored")
 		})
 	})

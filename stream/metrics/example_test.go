@@ -9,6 +9,20 @@ import (
 	"github.com/leatlog/leat/topology/rollup"
 )
 
+// This topology totals a counter by job every minute, and writes the results to Prometheus. A [metrics.Receiver] would
+// fill the samples topic.
+func Example() {
+	config := rollup.Config{Rules: []rollup.Rule{
+		{Name: "job", Match: "requests_total", By: []string{"job"}, Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Total}},
+	}}
+	t := topology.New()
+	results := rollup.Aggregate(t.From(rollup.NewTopic("samples")), "rules", config)
+	results.ToSink("prometheus", metrics.RemoteWrite("http://localhost:9090/api/v1/write"), topology.OnError(topology.Skip()))
+	_, err := t.Build()
+	fmt.Println(err)
+	// Output: <nil>
+}
+
 // One server gets both a rollup's results and the samples that pass through.
 func ExampleAwaitResults() {
 	const url = "http://localhost:9090/api/v1/write"

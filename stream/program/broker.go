@@ -21,7 +21,7 @@ func (c *cluster) startBroker(ctx context.Context, o *options) error {
 	}
 	// The log of the broker is for its operator. Users of the program see only its problems.
 	log := onlyProblems(c.log).With().Str("part", "broker").Logger()
-	config.Environment.Logger = &log
+	config.Logger = log
 	// The program is the only member of its group, so do not wait for others.
 	if err := config.Set("group.initial.rebalance.delay.ms", "0"); err != nil {
 		return err

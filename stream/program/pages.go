@@ -4,26 +4,23 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"sync"
 	"sync/atomic"
 	"time"
 )
 
-// Serve is like [Go], for a function that adds pages to Running.Mux. It can take its time, for example to connect to a database.
-// Until it calls [Running.PagesAdded] or returns, the program is not ready, and answers requests for pages that it does not have yet
-// with status 503. So a load balancer sends it no requests, and no client takes a 404 for "this order does not exist".
+// Serve calls f once to register HTTP handlers on Running.Mux. f may take its time, for example to connect to a database,
+// but it must return: until then, /readyz and unregistered paths respond with status 503. That keeps load balancers away,
+// and keeps clients from mistaking a 404 for "this order doesn't exist". If f returns an error, the program stops.
 //
-// When the program is told to stop, it closes its port. The app and the parts continue until the open requests have their answers, for
-// at most 30 seconds. The request contexts of WebSockets and server-sent events end at once, so that their handlers can
-// close them cleanly.
+// ctx stays valid after f returns, until the program stops. To close a resource that the handlers use, write
+//
+//	context.AfterFunc(ctx, client.Close)
+//
+// instead of deferring the call. Use [Go] for long-running work, and for anything that waits for [Running.AwaitReady].
+//
+// On shutdown, the program closes its port and keeps the app running for up to 30 seconds, so that requests in flight can
+// finish. The request contexts of WebSockets and server-sent events are canceled immediately.
 func Serve(f func(ctx context.Context, r *Running) error) Part { return Part{run: f, adds: addsPages} }
-
-// PagesAdded says that the function of [Serve] has added all its pages. It has no effect in other parts, or if it is called again.
-func (r *Running) PagesAdded() {
-	if r.pagesAdded != nil {
-		r.pagesAdded()
-	}
-}
 
 // adding says whether a part adds pages.
 type adding int
@@ -38,7 +35,7 @@ const (
 // say when it is done.
 const pagesGrace = 5 * time.Second
 
-var errAddingPages = errors.New("the program is starting: a part of program.Serve has not called PagesAdded yet")
+var errAddingPages = errors.New("the program is starting: a function passed to program.Serve has not returned yet; move any long-running work to program.Go")
 
 // pending tells whether a program may still get more pages.
 type pending struct {
@@ -68,19 +65,16 @@ func (p *pending) complete() bool {
 
 // runPart runs a part that pending.expect has counted.
 func (r *Running) runPart(ctx context.Context, part Part) error {
-	own := r
-	if part.adds == addsPages {
-		own = new(*r)
-		own.pagesAdded = sync.OnceFunc(func() { r.pending.serving.Add(-1) })
+	if err := part.run(ctx, r); err != nil {
+		return unlessInterrupted(ctx, err) // the part stays pending, so the program can't become ready while it stops
 	}
-	err := part.run(ctx, own)
-	if err == nil { // otherwise the program ends, and must not become ready meanwhile
-		own.PagesAdded()
-		if part.adds == mayAddPages {
-			r.pending.going.Add(-1)
-		}
+	switch part.adds {
+	case addsPages:
+		r.pending.serving.Add(-1)
+	case mayAddPages:
+		r.pending.going.Add(-1)
 	}
-	return unlessInterrupted(ctx, err)
+	return nil
 }
 
 // checkReady returns why the program should get no requests, or nil.

@@ -110,8 +110,6 @@ func TestNoPageIsMissingDuringTheStart(t *testing.T) {
 		case <-ctx.Done():
 		}
 		r.Mux.HandleFunc("GET /orders", func(http.ResponseWriter, *http.Request) {})
-		r.PagesAdded()
-		<-ctx.Done()
 		return err
 	}))
 	<-appRuns
@@ -165,8 +163,6 @@ func TestAProgramThatStopsAnswersItsOpenRequests(t *testing.T) {
 				http.Error(w, err.Error(), http.StatusInternalServerError)
 			}
 		})
-		r.PagesAdded()
-		<-ctx.Done()
 		return nil
 	}))
 	await.True(t, "the program is ready", func() bool { return p.is("/readyz") })

@@ -74,7 +74,7 @@ type Program struct {
 type Part struct {
 	configure func(*stream.Config)
 	logger    *slog.Logger
-	tracer    Tracer
+	tracer    stream.Tracer
 	// declare declares how the topic of the part is created.
 	declare func(*topology.Topology)
 	// start is called before the app starts.
@@ -117,8 +117,7 @@ type Running struct {
 	log    zerolog.Logger
 	ready  chan struct{} // closed when all tasks run for the first time
 
-	pending    *pending
-	pagesAdded func() // nil except for a part of Serve
+	pending *pending
 }
 
 // AwaitReady waits until the topology processes records. It returns the error of ctx if that ends first.

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/source/file"
@@ -229,7 +230,7 @@ func TestPlan(t *testing.T) {
 	refused.Stdin = strings.NewReader("")
 	refused.Stderr = &log
 	err := refused.Run(t.Context())
-	if _, ok := errors.AsType[*stream.PlanError](err); !ok || strings.Contains(log.String(), "incompatible") {
+	if _, ok := errors.AsType[*report.PlanError](err); !ok || strings.Contains(log.String(), "incompatible") {
 		t.Errorf("only the error should explain the refusal: %v\n%s", err, &log)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -72,7 +73,7 @@ func (l *reloader) run(ctx context.Context, o *options, current version, r *Runn
 			status.AddCheck(r.App, l.problems)
 			next, err = l.runUntilReload(ctx, o, current, r, c, former != nil)
 		}
-		_, refused := errors.AsType[*stream.PlanError](err)
+		_, refused := errors.AsType[*report.PlanError](err)
 		switch {
 		case ctx.Err() != nil:
 			return err

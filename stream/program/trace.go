@@ -8,29 +8,19 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/report"
 )
-
-// Tracer is the tracer of a program. Package tracing has one for OpenTelemetry.
-type Tracer interface {
-	report.Tracer
-	// Handler returns a handler that serves each request in a span.
-	Handler(http.Handler) http.Handler
-	// Flush exports the spans that have ended.
-	Flush(context.Context) error
-}
 
 // Trace records traces, from the requests for the pages of the program through its app:
 //
 //	program.Main("shop", t, program.Trace(tracing.New(provider)))
 //
 // Probes and /metrics are not traced. Before the program ends, it waits up to five seconds for the export of the last spans.
-func Trace(t Tracer) Part {
+func Trace(t stream.Tracer) Part {
 	return Part{tracer: t, configure: func(c *stream.Config) { c.Tracer = t }}
 }
 
 // tracer returns the tracer of the program, or nil.
-func (p *Program) tracer() (last Tracer) {
+func (p *Program) tracer() (last stream.Tracer) {
 	for _, part := range p.parts {
 		if part.tracer != nil {
 			last = part.tracer
@@ -40,7 +30,7 @@ func (p *Program) tracer() (last Tracer) {
 }
 
 // traced returns a handler that traces the requests for the program's own pages.
-func traced(t Tracer, pages http.Handler) http.Handler {
+func traced(t stream.Tracer, pages http.Handler) http.Handler {
 	inSpan := t.Handler(pages)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
@@ -52,7 +42,7 @@ func traced(t Tracer, pages http.Handler) http.Handler {
 	})
 }
 
-func flushSpans(t Tracer, log zerolog.Logger) {
+func flushSpans(t stream.Tracer, log zerolog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	if err := t.Flush(ctx); err != nil {

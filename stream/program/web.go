@@ -53,7 +53,7 @@ const (
 )
 
 // serve opens the address of --http. A batch has no server unless the user asks for one. tracer can be nil.
-func (o *options) serve(ctx context.Context, log zerolog.Logger, tracer Tracer) (*web, error) {
+func (o *options) serve(ctx context.Context, log zerolog.Logger, tracer stream.Tracer) (*web, error) {
 	w := &web{failed: make(chan error, 1)}
 	batchWithoutServer := o.batch && !o.given["http"]
 	if batchWithoutServer || o.http == "" || o.plan != "" || o.given["replay"] {

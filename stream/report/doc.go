@@ -3,7 +3,7 @@
 // You get these values from package stream: from App.Health, App.Run, queries, and the listeners in its Config. Find an error
 // with [errors.As]:
 //
-//	var failed *stream.OperatorError
+//	var failed *report.OperatorError
 //	if errors.As(err, &failed) {
 //		log.Printf("operator %s failed at offset %d", failed.Operator, failed.Offset)
 //	}

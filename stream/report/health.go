@@ -46,12 +46,13 @@ func (s *State) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// RestoreProgress is the progress of the restore of a store.
+// RestoreProgress reports how much of a store has been restored from its changelog.
 type RestoreProgress struct {
-	Task  TaskID
-	Store string
-	// Restored and Total count changelog offsets. Restored is 0 at the beginning of the restore and equals Total at its end.
-	Restored, Total int64
+	Task  TaskID `json:"-"`
+	Store string `json:"store"`
+	// Restored and Total count changelog offsets. Restored starts at 0, and equals Total when the restore is complete.
+	Restored int64 `json:"restored"`
+	Total    int64 `json:"total"`
 }
 
 // Problem is something in an app that needs attention. Each process keeps one list of them. Its health, its metrics, the
@@ -146,7 +147,7 @@ type TaskHealth struct {
 	// Failure is the last failure of a task that has not recovered, or nil.
 	Failure *FailureHealth `json:"failure,omitempty"`
 	// Restores are the stores that are being restored. It is empty while the task runs.
-	Restores []RestoreHealth `json:"restores,omitempty"`
+	Restores []RestoreProgress `json:"restores,omitempty"`
 }
 
 // FailureHealth describes a failure after which a task or a sink tries again.
@@ -167,13 +168,6 @@ type InputHealth struct {
 	Committed int64 `json:"committed"`
 	End       int64 `json:"end"`
 	Lag       int64 `json:"lag"`
-}
-
-// RestoreHealth is the progress of the restore of a store in changelog offsets.
-type RestoreHealth struct {
-	Store    string `json:"store"`
-	Restored int64  `json:"restored"`
-	Total    int64  `json:"total"`
 }
 
 // StandbyHealth is the health of a copy of the state of a task.

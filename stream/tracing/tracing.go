@@ -24,14 +24,18 @@ import (
 	semconv "go.opentelemetry.io/otel/semconv/v1.44.0" // later ones rename attributes that the tools for Kafka know
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/stream/report"
 )
 
 // Tracer records the steps of an app as spans of OpenTelemetry. It is safe for concurrent use.
 type Tracer struct {
 	provider trace.TracerProvider
-	tracer   trace.Tracer
+	sealedTracer
 }
+
+// sealedTracer gives the embedded field an unexported name.
+type sealedTracer = plan.SealedTracer
 
 // New returns a tracer whose spans go to a provider, or to the global provider if that is nil.
 //
@@ -41,14 +45,18 @@ func New(provider trace.TracerProvider) *Tracer {
 	if provider == nil {
 		provider = otel.GetTracerProvider()
 	}
-	return &Tracer{provider, provider.Tracer("github.com/leatlog/leat/stream/tracing", trace.WithSchemaURL(semconv.SchemaURL))}
+	tracer := provider.Tracer("github.com/leatlog/leat/stream/tracing", trace.WithSchemaURL(semconv.SchemaURL))
+	return &Tracer{provider, plan.SealTracer(recorder{tracer})}
 }
 
 // w3c is the only format in records, because entities and other apps must find it there, whatever the global propagator is.
 var w3c propagation.TraceContext
 
-// Start implements [report.Tracer]. Apps call it.
-func (t *Tracer) Start(ctx context.Context, step report.Step) (_ context.Context, _ report.TraceContext, end func(error)) {
+// recorder turns an app's steps into OpenTelemetry spans.
+type recorder struct{ tracer trace.Tracer }
+
+// Start implements [plan.Tracer].
+func (r recorder) Start(ctx context.Context, step plan.Step) (_ context.Context, _ report.TraceContext, end func(error)) {
 	ctx = w3c.Extract(ctx, (*carrier)(&step.Parent))
 	if !trace.SpanContextFromContext(ctx).IsValid() {
 		return ctx, report.TraceContext{}, func(error) {}
@@ -58,7 +66,7 @@ func (t *Tracer) Start(ctx context.Context, step report.Step) (_ context.Context
 	for i := range step.Links {
 		links = append(links, trace.LinkFromContext(w3c.Extract(context.Background(), (*carrier)(&step.Links[i]))))
 	}
-	ctx, span := t.tracer.Start(ctx, name, trace.WithSpanKind(kind), trace.WithAttributes(attributes...), trace.WithLinks(links...))
+	ctx, span := r.tracer.Start(ctx, name, trace.WithSpanKind(kind), trace.WithAttributes(attributes...), trace.WithLinks(links...))
 	var own carrier
 	w3c.Inject(ctx, &own)
 	return ctx, report.TraceContext(own), func(err error) {
@@ -71,7 +79,7 @@ func (t *Tracer) Start(ctx context.Context, step report.Step) (_ context.Context
 }
 
 // describe returns the name, the kind and the attributes of the span of a step.
-func describe(s *report.Step) (name string, kind trace.SpanKind, attributes []attribute.KeyValue) {
+func describe(s *plan.Step) (name string, kind trace.SpanKind, attributes []attribute.KeyValue) {
 	for _, a := range [...]attribute.KeyValue{attribute.String("leat.app", s.App), attribute.String("leat.operator", s.Operator), attribute.String("leat.type", s.Type)} {
 		if a.Value.AsString() != "" {
 			attributes = append(attributes, a)
@@ -83,25 +91,25 @@ func describe(s *report.Step) (name string, kind trace.SpanKind, attributes []at
 		if s.Records > 1 {
 			attributes = append(attributes, semconv.MessagingBatchMessageCount(s.Records))
 		}
-		if s.Kind != report.SendStep {
+		if s.Kind != plan.SendStep {
 			attributes = append(attributes, semconv.MessagingConsumerGroupName(s.App),
 				semconv.MessagingDestinationPartitionID(strconv.Itoa(int(s.Partition))), semconv.MessagingKafkaOffset(int(s.Offset)))
 		}
 	}
 	subject := strings.TrimSpace(s.Operator + " " + s.Type)
 	switch s.Kind {
-	case report.SendStep:
+	case plan.SendStep:
 		messaging("send", semconv.MessagingOperationTypeSend)
 		return "send " + s.Topic, trace.SpanKindProducer, attributes
-	case report.ProcessStep:
+	case plan.ProcessStep:
 		messaging("process", semconv.MessagingOperationTypeProcess)
 		return "process " + s.Topic, trace.SpanKindConsumer, attributes
-	case report.WriteStep:
+	case plan.WriteStep:
 		messaging("write", semconv.MessagingOperationTypeProcess)
 		return "write " + subject, trace.SpanKindConsumer, attributes
-	case report.CallStep:
+	case plan.CallStep:
 		return "call " + subject, trace.SpanKindClient, attributes
-	case report.DecideStep:
+	case plan.DecideStep:
 		return "decide " + subject, trace.SpanKindInternal, attributes
 	}
 	return "update " + subject, trace.SpanKindInternal, attributes

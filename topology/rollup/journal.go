@@ -10,8 +10,8 @@ import (
 
 	"github.com/golang/snappy"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/metric"
-	"github.com/leatlog/leat/state"
 )
 
 // This file saves the state of the two operators.
@@ -50,7 +50,7 @@ const (
 
 // journal has the rows of an operator.
 type journal struct {
-	store state.Store
+	store plan.Store
 	// changes are the entries since the last flush. Operators append to them.
 	changes []byte
 	// outdated is set after a change that has no entry. The next flush then takes a snapshot.

@@ -99,7 +99,7 @@ func (p *appProcess) checkStall(t *watchedTask, topics map[string][]symptom.Part
 	}
 	// A process has more patience with calls and with stores that are written to disk.
 	excused := (t.Standing != nil && t.Standing.Blocked) ||
-		(len(t.Restores) > 0 && !slices.ContainsFunc(t.Restores, func(r report.RestoreHealth) bool { return r.Restored < r.Total }))
+		(len(t.Restores) > 0 && !slices.ContainsFunc(t.Restores, func(r report.RestoreProgress) bool { return r.Restored < r.Total }))
 	t.opening += watchEvery
 	if t.Standing != nil {
 		t.opening = 0

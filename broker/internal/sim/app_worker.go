@@ -162,8 +162,8 @@ type appObserver struct {
 
 func (o appObserver) Restoring(id plan.TaskID, store string, restored, total int64) {
 	t := o.p.watch.of(id)
-	t.Restores = slices.DeleteFunc(t.Restores, func(r report.RestoreHealth) bool { return r.Store == store })
-	t.Restores = append(t.Restores, report.RestoreHealth{Store: store, Restored: restored, Total: total})
+	t.Restores = slices.DeleteFunc(t.Restores, func(r report.RestoreProgress) bool { return r.Store == store })
+	t.Restores = append(t.Restores, report.RestoreProgress{Store: store, Restored: restored, Total: total})
 	t.still = 0
 }
 

@@ -36,11 +36,11 @@ func serve(ctx context.Context, p *program.Running, turnover *stream.View[string
 	if err != nil {
 		return err
 	}
-	defer vault.Close()
+	context.AfterFunc(ctx, vault.Close)
 	account := accounts.Client(p.Config, p.App)
 	transfer := transfers.Client(p.Config, p.App)
-	defer account.Close()
-	defer transfer.Close()
+	context.AfterFunc(ctx, account.Close)
+	context.AfterFunc(ctx, transfer.Close)
 
 	// The client has handlers for the usual requests.
 	p.Mux.Handle("GET /accounts/{key}", account.StateHandler())
@@ -69,13 +69,12 @@ func serve(ctx context.Context, p *program.Running, turnover *stream.View[string
 		total, _, err := turnover.Get(r.Context(), r.PathValue("key"), stream.After(position))
 		return total, err
 	}))
-	p.PagesAdded()
 
-	if err := p.AwaitReady(ctx); err != nil {
-		return err
-	}
-	fmt.Fprintln(p.Stdout, "The bank is open at", p.URL)
-	<-ctx.Done() // the handlers need the vault and the clients
+	go func() {
+		if p.AwaitReady(ctx) == nil {
+			fmt.Fprintln(p.Stdout, "The bank is open at", p.URL)
+		}
+	}()
 	return nil
 }
 

@@ -47,12 +47,11 @@ func main() {
 		s.handle("GET /{$}", s.page)
 		s.handle("GET /stats", s.json)
 		s.handle("GET /work", work)
-		r.PagesAdded()
-		if err := r.AwaitReady(ctx); err != nil {
-			return err
-		}
-		fmt.Fprintln(r.Stdout, "Open", r.URL)
-		<-ctx.Done()
+		go func() {
+			if r.AwaitReady(ctx) == nil {
+				fmt.Fprintln(r.Stdout, "Open", r.URL)
+			}
+		}()
 		return nil
 	}))
 }

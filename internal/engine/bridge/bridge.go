@@ -44,7 +44,7 @@ func ReaderOf[K, V any](queryable any) (statekey.Reader[K, V], error) {
 // EncodedStore is a processor store that holds raw bytes. Package stream/internal/encoded wraps it with typed methods, and
 // documents them. The argument c is always a *topology.ProcessorContext.
 type EncodedStore interface {
-	In(c any) (state.Store, error)
+	In(c any) (plan.Store, error)
 	Agent(c any) plan.Agent
 	SetAgent(waits bool, start func(c any, ctx plan.AgentContext) (plan.Agent, error))
 	SetRouting(keyFormat string, keyOf func(rowKey []byte) []byte)

@@ -32,7 +32,7 @@ type Context interface {
 	TopicName(source int) string
 	// Store returns a store of the sub-topology, which is already restored. It panics if there is no
 	// store with this name.
-	Store(name string) state.Store
+	Store(name string) Store
 	// Global returns the global table of a topic in Physical.Globals. The table changes while the task
 	// runs. Global panics if there is no such table.
 	Global(topic string) state.Reader
@@ -119,4 +119,17 @@ func CloneHeaders(headers []Header) []Header {
 		headers[i].Value = slices.Clone(headers[i].Value)
 	}
 	return headers
+}
+
+// Store is a state store as a task's operators see it: reads include uncommitted writes. Keys and values are copied,
+// and a nil value deletes the key.
+type Store interface {
+	state.Reader
+	// Put sets key to value. timestamp, in ms since the epoch, is that of the changelog record.
+	Put(key, value []byte, timestamp int64) error
+	// Delete removes key.
+	Delete(key []byte, timestamp int64) error
+	// DeleteBefore removes every key less than bound. It writes no changelog records, because the retention of the changelog
+	// deletes them. Windows expire in this way.
+	DeleteBefore(bound []byte) error
 }

@@ -18,8 +18,8 @@ const (
 const maxTraceState = 512
 
 // TracerOf returns the app's tracer, or nil. task is a [Context] or one of its extensions.
-func TracerOf(task any) report.Tracer {
-	if t, ok := task.(interface{ Tracer() report.Tracer }); ok {
+func TracerOf(task any) Tracer {
+	if t, ok := task.(interface{ Tracer() Tracer }); ok {
 		return t.Tracer()
 	}
 	return nil

@@ -50,7 +50,7 @@ type Task struct {
 	ID plan.TaskID
 	// Topics lists the topics that the task reads.
 	Topics   []string
-	Restores []report.RestoreHealth
+	Restores []report.RestoreProgress
 	Failure  *report.FailureHealth
 	// Standing is the worker's latest report on the task, or nil until the task runs. Standings counts the reports.
 	Standing  *Standing

@@ -324,7 +324,7 @@ func (s *Stalls) ofWorker(t *Task) queue {
 	q := queue{Stall: Stall{Place: InTask, Task: t.ID}, waits: true, moves: t.Standings, patience: s.limits.Patience + s.limits.Commit}
 	q.task = t
 	why := "waits for its worker, which is busy with another task or is waiting for the cluster or the disk to finish a commit"
-	switch incomplete := slices.IndexFunc(t.Restores, func(r report.RestoreHealth) bool { return r.Restored < r.Total }); {
+	switch incomplete := slices.IndexFunc(t.Restores, func(r report.RestoreProgress) bool { return r.Restored < r.Total }); {
 	case t.Standing != nil:
 	case incomplete >= 0:
 		r := t.Restores[incomplete]

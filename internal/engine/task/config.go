@@ -5,7 +5,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/report"
 )
 
 // Output writes to one topic.
@@ -67,7 +66,7 @@ type Config struct {
 	// Warn is called for problems that do not stop an operator. It can be nil.
 	Warn func(operator string, err error)
 	// Tracer is nil unless the app continues traces.
-	Tracer report.Tracer
+	Tracer plan.Tracer
 	// Interrupt makes Process return after the current record. If it is nil, nothing interrupts Process.
 	Interrupt *atomic.Bool
 	// RowSize returns the size of a row in a changelog, see [plan.Context]. If it is nil, there is no limit.
@@ -79,7 +78,7 @@ type Config struct {
 
 // Store is a state store whose changes stay pending until the task commits.
 type Store interface {
-	state.Store
+	plan.Store
 	// Commit applies the changes since the last Commit. The changelog must have them.
 	Commit() error
 	// Unlogged keeps the changes out of the changelog until the next Abort.

@@ -6,7 +6,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/report"
 )
 
 // taskContext implements plan.Context for the operators of a task.
@@ -27,7 +26,7 @@ func (c taskContext) Tasks() int32 { return c.t.Tasks() }
 func (c taskContext) TopicName(source int) string { return c.t.sources[source].topic }
 
 // Store implements plan.Context.
-func (c taskContext) Store(name string) state.Store {
+func (c taskContext) Store(name string) plan.Store {
 	s, ok := c.t.stores[name]
 	if !ok {
 		panic(fmt.Sprintf("task %s: sub-topology %d declares no store %q", c.t.cfg.ID, c.t.cfg.Sub.ID, name))
@@ -153,7 +152,7 @@ func (c taskContext) Warn(operator string, err error) { c.t.warn(operator, err) 
 func (c taskContext) CacheBytes() int { return c.t.cfg.CacheBytes }
 
 // Tracer is for plan.TracerOf.
-func (c taskContext) Tracer() report.Tracer { return c.t.cfg.Tracer }
+func (c taskContext) Tracer() plan.Tracer { return c.t.cfg.Tracer }
 
 // Changed implements plan.Context.
 func (c taskContext) Changed() { c.t.markDirty() }

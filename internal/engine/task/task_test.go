@@ -321,7 +321,7 @@ func (p *filter) Process(source int, records []plan.Record) (int, error) {
 
 type count struct {
 	script
-	store  state.Store
+	store  plan.Store
 	buffer []byte
 }
 

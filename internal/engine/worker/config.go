@@ -27,7 +27,7 @@ type Config struct {
 	// Cut is nil unless the app is a rebuild, see [task.Config].
 	Cut         func() *task.Cut
 	RestartTask func(report.TaskFailure) bool
-	Tracer      report.Tracer
+	Tracer      plan.Tracer
 
 	// Now returns the wall time.
 	Now      func() time.Time

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/internal/state/rowtable"
@@ -46,7 +47,7 @@ type logged struct {
 	closed, unlogged bool
 }
 
-var _ state.Store = (*logged)(nil)
+var _ plan.Store = (*logged)(nil)
 
 // newLogged wraps cfg.Engine and takes ownership of it. The engine must be restored before the store is used; see
 // [restorer].
@@ -117,7 +118,7 @@ func (l *logged) Scan(from, to []byte, reverse bool, fn func(key, value []byte) 
 	}, reverse, fn)
 }
 
-// Put implements state.Store. Every call writes a changelog record, so operators cache their writes and call Put once
+// Put implements plan.Store. Every call writes a changelog record, so operators cache their writes and call Put once
 // per key per commit.
 func (l *logged) Put(key, value []byte, timestamp int64) error {
 	if err := l.log(key, value, timestamp); err != nil {
@@ -127,10 +128,10 @@ func (l *logged) Put(key, value []byte, timestamp int64) error {
 	return nil
 }
 
-// Delete implements state.Store.
+// Delete implements plan.Store.
 func (l *logged) Delete(key []byte, timestamp int64) error { return l.Put(key, nil, timestamp) }
 
-// DeleteBefore implements state.Store.
+// DeleteBefore implements plan.Store.
 func (l *logged) DeleteBefore(bound []byte) error {
 	if l.closed {
 		return state.ErrClosed

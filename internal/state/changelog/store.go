@@ -18,7 +18,7 @@ type Writer interface {
 	NextOffset() int64
 }
 
-// Store is a [state.Store] backed by a changelog. Restore it and call [Store.WriteTo] before the first write. A Store
+// Store is a [plan.Store] backed by a changelog. Restore it and call [Store.WriteTo] before the first write. A Store
 // is not safe for concurrent use, but its Engine is.
 type Store struct {
 	*logged

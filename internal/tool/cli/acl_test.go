@@ -12,8 +12,7 @@ func TestACLAndQuotaCommands(t *testing.T) {
 	t.Parallel()
 	l := &leat{t: t, addr: brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Configure(func(c *broker.Config) {
 		c.NodeID = 1
-		c.ACLs = broker.ACLSettings{Enable: true, SuperUsers: "User:other; User:ANONYMOUS"}
-	})).Addr()}
+	}), enableACLs, brokertest.Set("super.users", "User:other; User:ANONYMOUS")).Addr()}
 	for _, step := range [][2]string{ // a command, and the end of its output or of its error
 		{"acl add --principal User:CN=a,O=b --operation read,describe-configs --topic orders",
 			"HOST User:CN=a,O=b allow read topic literal orders * User:CN=a,O=b allow describe-configs topic literal orders *"},
@@ -47,3 +46,5 @@ func TestACLAndQuotaCommands(t *testing.T) {
 		}
 	}
 }
+
+var enableACLs = brokertest.Set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -127,7 +128,7 @@ func TestAppThatWaitsAtAGlobalTableIsVisible(t *testing.T) {
 
 func TestDescribePrintsTheStackOfAHungFunction(t *testing.T) {
 	app := &appJSON{}
-	app.Problems = []stream.Problem{{Stack: "main.enrich()\n\tmain.go:7\n"}}
+	app.Problems = []report.Problem{{Stack: "main.enrich()\n\tmain.go:7\n"}}
 	var out strings.Builder
 	printApp(&out, app)
 	if !strings.Contains(out.String(), "  stack:\n    main.enrich()\n      main.go:7\n") {

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/tool/backup"
+	"github.com/leatlog/leat/internal/tool/brokerops"
 	"github.com/leatlog/leat/internal/tool/console"
 )
 
@@ -74,7 +75,7 @@ To join an existing cluster, use --join without --bootstrap-expect.`,
 			if err != nil {
 				return err
 			}
-			config.Environment.Logger = &logger
+			config.Logger = logger
 			ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
 			if f.console && config.Admin != "" {
@@ -100,8 +101,8 @@ To join an existing cluster, use --join without --bootstrap-expect.`,
 
 func (f *flags) register(c *cobra.Command) {
 	p := c.Flags()
-	settings := map[string]broker.Setting{}
-	for _, s := range broker.Settings() {
+	settings := map[string]brokerops.Setting{}
+	for _, s := range brokerops.Settings() {
 		settings[s.Name] = s
 	}
 	for _, flag := range settingFlags {
@@ -190,7 +191,7 @@ func run(ctx context.Context, out io.Writer, config broker.Config) error {
 	}
 	stopBackups, err := backup.Serve(config.DataDir, b.Backup)
 	if err != nil {
-		config.Environment.Logger.Warn().Err(err).Msg(backup.Unavailable)
+		config.Logger.Warn().Err(err).Msg(backup.Unavailable)
 		stopBackups = func() {}
 	}
 	admin := b.AdminAddr()

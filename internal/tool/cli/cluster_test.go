@@ -15,7 +15,10 @@ import (
 func startBroker(t *testing.T) string {
 	t.Helper()
 	c := broker.Config{DataDir: t.TempDir(), Listen: "127.0.0.1:0"}
-	c.Topics.OffsetsPartitions = 5 // each partition costs several files and syncs
+	// Each partition costs several files and syncs.
+	if err := c.Set("offsets.topic.num.partitions", "5"); err != nil {
+		t.Fatal(err)
+	}
 	if err := c.Set("transaction.state.log.num.partitions", "5"); err != nil {
 		t.Fatal(err)
 	}

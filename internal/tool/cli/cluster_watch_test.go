@@ -79,7 +79,7 @@ func TestWatchGoesOnWithAnotherBroker(t *testing.T) {
 	if err := json.Unmarshal([]byte(awaitLine(t, lines, `"type":"topic"`, `"name":"first"`)), &change); err != nil || change.Offset <= 0 || change.Time.IsZero() {
 		t.Errorf("%+v, %v", change, err)
 	}
-	c.Kill(0) // it reads from the first that answers
+	c.Node(0).Kill() // it reads from the first that answers
 	awaitLine(t, lines, `"type":"broker-fence"`, `"fenced":true`)
 	(&leat{t: t, addr: c.Addrs()[2]}).run("", "topic", "create", "second", "--timeout", "40s")
 	awaitLine(t, lines, `"name":"second"`)

@@ -148,7 +148,7 @@ func TestDeadBrokerIsReplaced(t *testing.T) {
 			victim := c.Controller()
 			dead := c.Node(victim).Running().NodeID()
 			c.addr = c.Addrs()[(victim+1)%c.Size()]
-			c.Kill(victim)
+			c.Node(victim).Kill()
 			if !heals {
 				await.True(t, "a drain, once the cluster has noticed the death", func() bool {
 					_, err := runCluster("drain", fmt.Sprint(dead), "--bootstrap", c.addr, "--timeout", "3s")

@@ -74,8 +74,8 @@ func TestInspectionWithoutAController(t *testing.T) {
 	r, groupOn := newOutageCluster(t, 3)
 	controller := r.cluster.Controller()
 	survivor := r.ids[(controller+2)%3]
-	r.cluster.Kill(controller)
-	r.cluster.Kill((controller + 1) % 3)
+	r.cluster.Node(controller).Kill()
+	r.cluster.Node((controller + 1) % 3).Kill()
 	hung, err := net.Listen("tcp", r.cluster.Node(controller).Addr())
 	noError(t, err)
 	defer hung.Close()
@@ -124,7 +124,7 @@ func TestAppInspectionWithoutAController(t *testing.T) {
 	noError(t, err)
 	for i, id := range r.ids {
 		if id != group.Coordinator {
-			r.cluster.Kill(i)
+			r.cluster.Node(i).Kill()
 		}
 	}
 	r.wantOutputs(map[string]string{"app list": "\nshop ", "app describe shop": "app shop, stopped"})

@@ -173,7 +173,7 @@ func TestReplicasThatAreAllDamagedKeepTheirRecords(t *testing.T) {
 func (r *replicated) combine(id int32) {
 	r.t.Helper()
 	node := r.node(id)
-	r.cluster.Kill(node) // a clean stop would report the damage as an error of the test
+	r.cluster.Node(node).Kill() // a clean stop would report the damage as an error of the test
 	r.refused("--accept-loss", "log", "repair", r.path(id, "orders-0"))
 	other := filepath.Join(r.t.TempDir(), "orders-0")
 	noError(r.t, os.CopyFS(other, os.DirFS(r.path(r.ids[(node+1)%3], "orders-0"))))
@@ -190,7 +190,7 @@ func TestConsumeSaysWhyItWaits(t *testing.T) {
 	r := newReplicated(t, 1)
 	r.run("first\n", "produce", "orders")
 	leader := r.inSync(1).Leader
-	defer r.cluster.Kill(r.node(leader)) // a clean stop would report the damage
+	defer r.cluster.Node(r.node(leader)).Kill() // a clean stop would report the damage
 	noError(t, os.Truncate(r.path(leader, "orders-0/00000000000000000000.log"), 0))
 	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	notes := output{line: make(chan string, 10)}
@@ -260,7 +260,7 @@ func appendTruncatedRecords(t *testing.T, beforeRepair func(*replicated), want s
 	noError(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
 	waitUntil(t, "the marker", func() bool { return strings.Contains(r.run("", "txn", "list"), "CompleteCommit") })
 	r.run("b\nc\n", "produce", "orders")
-	r.cluster.Kill(r.node(complete))
+	r.cluster.Node(r.node(complete)).Kill()
 	r.cluster.Restart(r.node(behind))
 	r.await("no leader", func(p client.PartitionState) bool { return p.Leader < 0 })
 	r.refused("add --unclean", "partition", "elect", "orders", "0")

@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -67,10 +66,8 @@ func (l *leat) startSecured() (settings func(user string) string, audit string) 
 		t.Fatal(err)
 	}
 	l.addr = brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT"),
-		brokertest.Set("sasl.initial.users.file", users), brokertest.Set("transaction.state.log.num.partitions", "1"), brokertest.Configure(func(c *broker.Config) {
-			c.ACLs = broker.ACLSettings{Enable: true, SuperUsers: "User:admin"}
-			c.AuditLog = audit
-		})).Addr()
+		brokertest.Set("sasl.initial.users.file", users), brokertest.Set("transaction.state.log.num.partitions", "1"),
+		enableACLs, brokertest.Set("super.users", "User:admin"), brokertest.Set("audit.log.file", audit)).Addr()
 	settings = func(user string) string {
 		name := filepath.Join(t.TempDir(), user+".properties")
 		text := fmt.Sprintf("bootstrap.servers=%s\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\nsasl.jaas.config=M required username=%s password=secret;", l.addr, user)

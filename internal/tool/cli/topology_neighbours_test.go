@@ -12,7 +12,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -32,7 +31,7 @@ func TestPermissionsOfNeighbours(t *testing.T) {
 	}
 	b := brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT"),
 		brokertest.Set("sasl.initial.users.file", users), brokertest.Set("transaction.state.log.num.partitions", "1"),
-		brokertest.Configure(func(c *broker.Config) { c.ACLs = broker.ACLSettings{Enable: true, SuperUsers: "User:admin"} }))
+		enableACLs, brokertest.Set("super.users", "User:admin"))
 	checkNeighbours(t, b.Addr(), "SCRAM-SHA-256")
 }
 

@@ -29,7 +29,7 @@ func TestUnregisterSaysHowToShrinkAClusterOfThree(t *testing.T) {
 		c.do(remedy[1])
 	}
 	c.awaitReplicas(2, leaving)
-	c.Kill(2)
+	c.Node(2).Kill()
 	await.True(t, "the drained broker to be unregistered", func() bool { return unregister() == nil })
 	c.produce(100)
 	c.checkRecords()

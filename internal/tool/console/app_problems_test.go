@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink"
@@ -236,7 +237,7 @@ func TestAppThatHasCrashedIsDown(t *testing.T) {
 	top.From(topology.NewTopic("sales", serde.String, serde.String)).PeekRecord(func(*topology.Record[string, string]) error { return errors.New("refused") }).ToTable("latest")
 	built, err := top.Build()
 	must(t, err)
-	app, err := stream.New(built, stream.Config{AppID: "billing", Bootstrap: f.bootstrap, RestartTask: func(stream.TaskFailure) bool { return false }})
+	app, err := stream.New(built, stream.Config{AppID: "billing", Bootstrap: f.bootstrap, RestartTask: func(report.TaskFailure) bool { return false }})
 	must(t, err)
 	if err := app.Run(t.Context()); err == nil {
 		t.Fatal("the app has not failed")

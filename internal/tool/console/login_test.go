@@ -28,8 +28,8 @@ func secured(t *testing.T) []brokertest.Option {
 		cfg.Listen = "SASL_PLAINTEXT://" + cfg.Listen
 		cfg.Admin = "127.0.0.1:0"
 		cfg.AdminHandler = c
-		cfg.ACLs.Enable = true
-		cfg.SASL.InitialUsers = users
+		must(t, cfg.Set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"))
+		must(t, cfg.Set("sasl.initial.users.file", users))
 	})}
 }
 

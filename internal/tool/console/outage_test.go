@@ -29,8 +29,8 @@ func TestPagesWithoutAController(t *testing.T) {
 		}
 	}
 
-	cluster.Kill(controller)
-	cluster.Kill((controller + 1) % 3)
+	cluster.Node(controller).Kill()
+	cluster.Node((controller + 1) % 3).Kill()
 	hung, err := net.Listen("tcp", cluster.Node(controller).Addr())
 	must(t, err)
 	defer hung.Close()

@@ -25,7 +25,7 @@ func NewStore(spec state.Spec) *Store {
 }
 
 // In returns the current task's part of the store. The result is valid for as long as c is.
-func (s *Store) In(c *topology.ProcessorContext) (state.Store, error) { return s.inner.In(c) }
+func (s *Store) In(c *topology.ProcessorContext) (plan.Store, error) { return s.inner.In(c) }
 
 // WithAgent makes each task call start to create an agent, which can act even when no records arrive. Set waits if the store
 // holds pending work during normal operation. WithAgent returns s.

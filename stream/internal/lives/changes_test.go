@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // This file has the steps that edit the program. The model predicts what each deploy does.
@@ -231,7 +232,7 @@ func (l *life) proposeWaysOut(refused *proposal, facts generate.Facts) *proposal
 func (l *life) checkRefused(next generate.Case) {
 	unchanged := l.planUnchanged()
 	_, err := l.tryStart(next, "")
-	if !errors.As(err, new(*stream.PlanError)) {
+	if !errors.As(err, new(*report.PlanError)) {
 		l.t.Fatalf("the start should have been refused, but has ended with %v", err)
 	}
 	l.step.refused++

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/generate"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // This file has the steps that take an app or its broker back, or to another place.
@@ -120,7 +121,7 @@ func move(l *life) {
 	whole := l.oneIn(2) || l.feed.Compacted() != nil
 	dir := l.save(admin.SaveOptions{Retire: true, WholeTopics: whole})
 	results := l.allStored()
-	if err := l.tryStartAll(l.program); !errors.As(err, new(*stream.HistoryError)) {
+	if err := l.tryStartAll(l.program); !errors.As(err, new(*report.HistoryError)) {
 		l.t.Fatalf("the start of the retired app has ended with %v", err)
 	}
 	l.step.refused--
@@ -192,7 +193,7 @@ func (l *life) meetRestoredBroker(running []*process) {
 		l.await(p.name+" has ended or continues", func() bool { return p.ended() || l.hasProcessed(p) })
 		if p.ended() {
 			l.refused(p.err)
-			if !errors.As(p.err, new(*stream.HistoryError)) {
+			if !errors.As(p.err, new(*report.HistoryError)) {
 				l.t.Fatal(p.err)
 			}
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/engine/status"
-	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // patience is so short that a busy machine can cause stalls. That is harmless, because a life never asserts that there is no problem at
@@ -18,14 +18,14 @@ var stalls = []string{status.StuckProcess, status.StuckTasks, status.StuckInput,
 
 // reports reports whether a process has a problem of one of these kinds, whose cause is still there.
 func (l *life) reports(kinds ...string) bool {
-	return slices.ContainsFunc(l.problems(), func(p stream.Problem) bool { return slices.Contains(kinds, p.Kind) })
+	return slices.ContainsFunc(l.problems(), func(p report.Problem) bool { return slices.Contains(kinds, p.Kind) })
 }
 
-func (l *life) problems() (all []stream.Problem) {
+func (l *life) problems() (all []report.Problem) {
 	for _, p := range l.processes {
 		all = append(all, p.Health().Problems...)
 	}
-	return slices.DeleteFunc(all, func(p stream.Problem) bool { return p.Ending })
+	return slices.DeleteFunc(all, func(p report.Problem) bool { return p.Ending })
 }
 
 // stall lets input wait behind the open transaction of another producer, which nothing in the app fails on.
@@ -36,7 +36,7 @@ func stall(l *life) {
 	l.say("a transaction is open in partition 0 of %s", topic)
 	l.write()
 	l.await("a process reports that the input waits for the transaction", func() bool {
-		return slices.ContainsFunc(l.problems(), func(p stream.Problem) bool {
+		return slices.ContainsFunc(l.problems(), func(p report.Problem) bool {
 			return p.Kind == status.StuckInput && p.Subject == topic
 		})
 	})

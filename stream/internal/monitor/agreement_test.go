@@ -21,7 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/tool/apphealth"
 	"github.com/leatlog/leat/internal/tool/cli"
 	"github.com/leatlog/leat/internal/tool/console"
-	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/report"
 )
 
 const queryToken = "a-secret-of-more-than-16-bytes"
@@ -144,7 +144,7 @@ func TestToolsTellACrashFromAStop(t *testing.T) {
 	alerts := newAlertCheck(t)
 	for crashes, want := range map[bool]view{true: crashed, false: {State: "stopped", Health: apphealth.Stopped}} {
 		inVirtualTime(t, func(r *rig) {
-			r.cfg.RestartTask = func(stream.TaskFailure) bool { return false }
+			r.cfg.RestartTask = func(report.TaskFailure) bool { return false }
 			r.From(in).Peek(r.taking(10 * second)).PeekRecord(func(*text) error { return map[bool]error{true: errors.New("wrong")}[crashes] }).ToTable("table")
 			r.write("in", 1, plain)
 			scraped := alerts.scrape(r)

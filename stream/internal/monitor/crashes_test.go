@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/engine/plantopic"
-	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -17,7 +17,7 @@ func TestStartAfterACrashIsToldFromADeploy(t *testing.T) {
 				if hasDir {
 					r.cfg.StateDir = t.TempDir()
 				}
-				r.cfg.RestartTask = func(stream.TaskFailure) bool { return false }
+				r.cfg.RestartTask = func(report.TaskFailure) bool { return false }
 				r.From(in).PeekRecord(func(*text) error {
 					return map[bool]error{true: errors.New("wrong")}[crashes && !r.after(10*second)]
 				}).ToTable("table", topology.InMemory())
@@ -56,7 +56,7 @@ func TestAppIsMeantToRunUntilItsLastProcessIsStopped(t *testing.T) {
 func TestProcessThatKeepsCrashingIsNeverHealthy(t *testing.T) {
 	inVirtualTime(t, func(r *rig) {
 		r.cfg.StateDir = t.TempDir()
-		r.cfg.RestartTask = func(stream.TaskFailure) bool { return false }
+		r.cfg.RestartTask = func(report.TaskFailure) bool { return false }
 		var fixed atomic.Bool
 		r.From(in).PeekRecord(func(*text) error {
 			if fixed.Load() || !r.sleep(20*second) {
@@ -81,7 +81,7 @@ func TestProcessThatKeepsCrashingIsNeverHealthy(t *testing.T) {
 func TestCrashLoopIsSeenWithoutALastingStateDirectory(t *testing.T) {
 	for _, newDir := range []func() string{t.TempDir, func() string { return "" }} {
 		inVirtualTime(t, func(r *rig) {
-			r.cfg.RestartTask = func(stream.TaskFailure) bool { return false }
+			r.cfg.RestartTask = func(report.TaskFailure) bool { return false }
 			var fixed atomic.Bool
 			r.From(in).PeekRecord(func(*text) error {
 				if fixed.Load() || !r.sleep(5*second) {

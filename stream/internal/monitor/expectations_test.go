@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/metrics"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"
 	"github.com/leatlog/leat/topology/serde"
@@ -36,7 +37,7 @@ func TestFindingsSurviveARestartAndEndWithTheirCause(t *testing.T) {
 		r.sleep(second)
 		r.write("in", 100, always(`{"amount":1,"cents":1}`))
 		r.within("all problems are ending", 30*second, func() bool {
-			return !slices.ContainsFunc(r.apps[0].Health().Problems, func(p stream.Problem) bool { return !p.Ending })
+			return !slices.ContainsFunc(r.apps[0].Health().Problems, func(p report.Problem) bool { return !p.Ending })
 		})
 	})
 }

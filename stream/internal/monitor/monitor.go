@@ -63,7 +63,7 @@ type Monitor struct {
 	full       bool // tasks wait for space on the disk
 	owned      []plan.TaskID
 	running    map[plan.TaskID]*RunningTask
-	restores   map[plan.TaskID]map[string]report.RestoreHealth
+	restores   map[plan.TaskID]map[string]report.RestoreProgress
 	failures   map[plan.TaskID]*report.FailureHealth // of tasks that will try again
 	lastError  *report.HealthError
 	noted      map[string]*noted           // see Seldom
@@ -88,7 +88,7 @@ type Monitor struct {
 func New(cfg Config) (*Monitor, error) {
 	m := &Monitor{
 		Log: cfg.Log, letters: make(map[string]status.Problem), cfg: cfg, fatal: make(chan error, 1), noted: make(map[string]*noted),
-		running: make(map[plan.TaskID]*RunningTask), restores: make(map[plan.TaskID]map[string]report.RestoreHealth),
+		running: make(map[plan.TaskID]*RunningTask), restores: make(map[plan.TaskID]map[string]report.RestoreProgress),
 		failures: make(map[plan.TaskID]*report.FailureHealth), incidents: incidents{of: make(map[incidentKey]*incident), drops: make(map[dropKey]uint64)},
 		workerOf: map[plan.TaskID]int{},
 		reported: make(map[string][]status.Problem), globals: make(map[string][]symptom.Partition), misplaced: make(map[string]plan.Partitioner),

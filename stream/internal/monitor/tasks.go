@@ -67,9 +67,9 @@ func (m *Monitor) Restoring(id plan.TaskID, store string, restored, total int64)
 	m.Metrics.restoreLeft.WithLabelValues(id.String(), store).Set(float64(total - restored))
 	m.mu.Lock()
 	if m.restores[id] == nil {
-		m.restores[id] = make(map[string]report.RestoreHealth)
+		m.restores[id] = make(map[string]report.RestoreProgress)
 	}
-	m.restores[id][store] = report.RestoreHealth{Store: store, Restored: restored, Total: total}
+	m.restores[id][store] = report.RestoreProgress{Task: id, Store: store, Restored: restored, Total: total}
 	m.mu.Unlock()
 	if m.cfg.OnRestore != nil {
 		m.listen.Lock()

@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/offline"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink/sinktest"
@@ -215,7 +216,7 @@ func (c *cluster) refuses(top *topology.Topology, texts ...string) {
 	p := c.start(top)
 	<-p.ctx.Done()
 	err := p.stop()
-	if _, ok := errors.AsType[*stream.HistoryError](err); !ok {
+	if _, ok := errors.AsType[*report.HistoryError](err); !ok {
 		c.Fatalf("the app ended with %v, want a HistoryError", err)
 	}
 	for _, text := range texts {

@@ -57,7 +57,7 @@ type Config struct {
 	StopTimeout       time.Duration
 	AcceptLostRecords bool
 	Drain             bool
-	Tracer            report.Tracer
+	Tracer            plan.Tracer
 }
 
 // Sinks runs the sinks of a process. Health is safe for concurrent use.

@@ -26,8 +26,8 @@ func (w *writer) writeTraced(ctx context.Context, from, to int64, records []plan
 		}
 		seen[parent] = true
 		var end func(error)
-		inSpan, _, end = w.cfg.Tracer.Start(ctx, report.Step{
-			Kind: report.WriteStep, Parent: parent, App: w.cfg.App, Operator: w.Operator,
+		inSpan, _, end = w.cfg.Tracer.Start(ctx, plan.Step{
+			Kind: plan.WriteStep, Parent: parent, App: w.cfg.App, Operator: w.Operator,
 			Topic: w.partition.Topic, Partition: w.partition.Partition, Offset: records[i].Offset, Records: len(records),
 		})
 		defer func() { end(err) }()

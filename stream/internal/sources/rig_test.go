@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/offline"
 	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/source"
@@ -199,7 +200,7 @@ func (c *cluster) runToEnd(t *topology.Topology) error {
 }
 
 func (p process) hasProblem(kind string) bool {
-	return slices.ContainsFunc(p.Health().Problems, func(p stream.Problem) bool { return p.Kind == kind })
+	return slices.ContainsFunc(p.Health().Problems, func(p report.Problem) bool { return p.Kind == kind })
 }
 
 func (c *cluster) each(topic string, f func(*plan.Record)) {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -22,7 +21,7 @@ type RowSource interface {
 
 // Previous is an operator's store from before a rebuild, with the windows that the operator had then.
 type Previous struct {
-	state.Store
+	plan.Store
 	Windows *plan.Windows
 }
 

@@ -8,7 +8,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -21,7 +20,7 @@ type Instance struct {
 	// Registry is the Schema Registry of the app, or nil.
 	Registry *serde.Registry
 	// Tracer is nil unless the app continues traces.
-	Tracer report.Tracer
+	Tracer plan.Tracer
 	// Tables has what other operators look up, by node.
 	Tables map[int]any
 	// LateCopies has the functions of stores.OnLateCopy, by the node of the copy.

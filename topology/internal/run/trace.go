@@ -34,8 +34,8 @@ func (s *source) sendTraced(headers *[]plan.Header, value any, send func() error
 	if !sampled {
 		return send()
 	}
-	_, trace, end := i.Tracer.Start(context.Background(), report.Step{
-		Kind: report.ProcessStep, Parent: parent, App: i.Ctx.App(), Operator: s.Operator,
+	_, trace, end := i.Tracer.Start(context.Background(), plan.Step{
+		Kind: plan.ProcessStep, Parent: parent, App: i.Ctx.App(), Operator: s.Operator,
 		Topic: i.Ctx.TopicName(s.index), Partition: i.Ctx.Task().Partition, Offset: i.record.Offset,
 	})
 	if trace.Parent == "" { // the header is not valid
@@ -92,6 +92,6 @@ func (i *Instance) StartCall(ctx context.Context, operator string, headers []pla
 	if i.Tracer == nil {
 		return ctx, func(error) {}
 	}
-	ctx, _, end = i.Tracer.Start(ctx, report.Step{Kind: report.CallStep, Parent: plan.TraceOf(headers), App: i.Ctx.App(), Operator: operator})
+	ctx, _, end = i.Tracer.Start(ctx, plan.Step{Kind: plan.CallStep, Parent: plan.TraceOf(headers), App: i.Ctx.App(), Operator: operator})
 	return ctx, end
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -57,7 +58,7 @@ func TestAnOutageMakesEveryPolicyWait(t *testing.T) {
 		"retry": topology.Retry(1, 50*time.Millisecond).Then(topology.DeadLetter("dead")),
 	}
 	c := newCluster(t, 1, "fail", "skip", "letter", "retry", "plain", "out", "dead")
-	c.config.RestartTask = func(stream.TaskFailure) bool { return false }
+	c.config.RestartTask = func(report.TaskFailure) bool { return false }
 	var changes, failures atomic.Int32
 	c.config.OnState = func(from, to stream.State) {
 		if from == stream.Running && to != stream.Stopping {

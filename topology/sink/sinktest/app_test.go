@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -194,7 +195,7 @@ func TestDeletedRecordsOfASinkEndTheApp(t *testing.T) {
 	empty := &target{}
 	r.start(empty)
 	await.True(t, "the app fails", func() bool { return r.app.State() == stream.Failed })
-	if _, ok := errors.AsType[*stream.LostRecordsError](r.stop()); !ok {
+	if _, ok := errors.AsType[*report.LostRecordsError](r.stop()); !ok {
 		t.Fatalf("got %v, want a LostRecordsError", r.stop())
 	}
 	r.config.AcceptLostRecords = true

@@ -5,8 +5,8 @@ package vfs
 
 import (
 	"errors"
-
-	"github.com/leatlog/leat/broker/filesystem"
+	"io"
+	"io/fs"
 )
 
 // Check for these errors with errors.Is.
@@ -17,8 +17,58 @@ var (
 	ErrLocked = errors.New("locked by another process")
 )
 
-// The interfaces are defined in a public package, so that users can implement them in their tests.
-type (
-	FS   = filesystem.FS
-	File = filesystem.File
-)
+// FS is a file system. Paths are complete and use slashes. All methods are safe for concurrent use.
+// A missing file is fs.ErrNotExist and an existing one fs.ErrExist, both wrapped in *fs.PathError.
+//
+// The content of a file is durable after File.Sync. Created, renamed and removed names are durable
+// after SyncDir of their directory.
+type FS interface {
+	// Create creates an empty file for reading and writing. It fails with fs.ErrExist if the name
+	// exists.
+	Create(name string) (File, error)
+	// Open opens an existing file for reading.
+	Open(name string) (File, error)
+	// OpenReadWrite opens an existing file for reading and writing.
+	OpenReadWrite(name string) (File, error)
+	// Remove removes a file or an empty directory.
+	Remove(name string) error
+	// RemoveAll removes a directory with its content. A missing one is no error.
+	RemoveAll(name string) error
+	// Rename renames a file or directory. It replaces an existing file atomically.
+	Rename(from, to string) error
+	// MkdirAll creates a directory and its missing parents.
+	MkdirAll(name string) error
+	// List returns the names in a directory, sorted.
+	List(dir string) ([]string, error)
+	// Stat describes a file or directory.
+	Stat(name string) (fs.FileInfo, error)
+	// SyncDir makes the names in a directory durable.
+	SyncDir(dir string) error
+	// SyncAll makes everything durable on the file system of dir (syncfs on Linux). On other
+	// systems it fails with errors.ErrUnsupported.
+	SyncAll(dir string) error
+	// Lock creates and locks a lock file, or returns an error if another process holds the lock.
+	Lock(name string) (io.Closer, error)
+	// Space returns the size of the file system of dir and the space that this process can use, in
+	// bytes.
+	Space(dir string) (free, total uint64, err error)
+}
+
+// File is an open file. Each access has its own offset, so concurrent readers can share a File.
+type File interface {
+	io.ReaderAt
+	io.WriterAt
+	io.Closer
+	// Sync makes the content and the length of the file durable (fdatasync on Linux). Never retry
+	// it after an error, because the state of the data is then unknown.
+	Sync() error
+	// Truncate sets the length of the file.
+	Truncate(size int64) error
+	// Preallocate reserves blocks up to size and extends the file with zeros, so that a sync of
+	// appended data writes no metadata. It may do nothing.
+	Preallocate(size int64) error
+	// Size returns the length of the file.
+	Size() (int64, error)
+	// Fd returns the descriptor of the operating system for sendfile, or false.
+	Fd() (uintptr, bool)
+}

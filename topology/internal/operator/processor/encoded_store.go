@@ -2,7 +2,6 @@ package processor
 
 import (
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -28,7 +27,7 @@ func (s *EncodedStore) open(i *run.Instance, n *graph.Node) any {
 }
 
 // In returns the store of a task.
-func (s *EncodedStore) In(c *Context) (state.Store, error) {
+func (s *EncodedStore) In(c *Context) (plan.Store, error) {
 	t, err := tableOf[*encodedTable](c, s, s.Name)
 	if err != nil {
 		return nil, err
@@ -40,7 +39,7 @@ func (s *EncodedStore) In(c *Context) (state.Store, error) {
 // encodedTable passes calls on to a store, and makes its errors stop the task. An error policy must not skip a record of which only
 // some writes have succeeded.
 type encodedTable struct {
-	store  state.Store
+	store  plan.Store
 	c      *Context
 	runner *agentRunner // nil if the store has no agent
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -49,7 +50,7 @@ func (s *storedWindows) EmitDifferences(previous run.Previous, from []byte, stop
 	if s.sessions {
 		clockKey = statekey.WindowKey(clockKey, stores.ClockRowStart, nil)
 	}
-	for _, store := range []state.Store{previous, s.Store} {
+	for _, store := range []plan.Store{previous, s.Store} {
 		clock, _, err := stores.ReadClockRow(store, clockKey)
 		if err != nil {
 			return s.Broken(err)

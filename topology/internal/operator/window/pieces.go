@@ -8,7 +8,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/timers"
 )
@@ -77,7 +76,7 @@ func parsePiece(rowKey []byte) (*piece, error) {
 // only if they are still there at a commit. The others are only in the store.
 type pieceQueue struct {
 	i     *run.Instance
-	store state.Store
+	store plan.Store
 	tag   byte
 	// heap is empty only if the whole queue is. horizon is nil if it has all pieces.
 	heap         timers.MinHeap[*piece]

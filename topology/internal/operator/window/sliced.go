@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/slicing"
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/mutant"
-	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/aggregate"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -50,7 +49,7 @@ type slicedAggregation struct {
 	// watermark is as in [windowedAggregation].
 	watermark int64
 
-	index  state.Store
+	index  plan.Store
 	pieces pieceQueue
 	// current is nil for hopping windows.
 	current *currentPieces

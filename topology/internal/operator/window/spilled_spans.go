@@ -8,8 +8,8 @@ import (
 	"math"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -29,7 +29,7 @@ import (
 //	| 'h' |                                                ->  | horizon (8) |
 //	| 'b' | length of the key (4) | key | end (8) | start (8) |  ->  empty
 type spilledSpans struct {
-	index   state.Store
+	index   plan.Store
 	horizon int64
 	// resident has the row keys of the spilled spans that memory knows. That includes rows which the next flush deletes.
 	resident map[string]struct{}
@@ -51,7 +51,7 @@ const (
 
 var horizonKey = []byte{'h'}
 
-func newSpilledSpans(index state.Store, cacheBytes int) spilledSpans {
+func newSpilledSpans(index plan.Store, cacheBytes int) spilledSpans {
 	budget := max(8, cacheBytes/spanBytes)
 	return spilledSpans{
 		index: index, horizon: noHorizon, budget: budget, crowded: budget,

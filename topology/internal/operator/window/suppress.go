@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -68,7 +67,7 @@ type suppressor struct {
 	i     *run.Instance
 	name  string
 	node  *graph.Node
-	store state.Store
+	store plan.Store
 	// decodeKey and send know the types of the table.
 	decodeKey func([]byte) (any, error)
 	send      func(*heldUpdate) error

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -18,7 +17,7 @@ import (
 type Backlog[K, V any] struct {
 	In        *run.Inlet[K, V]
 	storeName string
-	store     state.Store
+	store     plan.Store
 	decode    func(*plan.Record, *run.Record[K, V]) error
 	// All has each *Waiter in the order of arrival. Those that are not stored yet are at the end.
 	All list.List

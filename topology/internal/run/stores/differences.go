@@ -5,7 +5,7 @@ import (
 	"cmp"
 	"encoding/binary"
 
-	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -19,7 +19,7 @@ func (c *KeyValueCache) EmitDifferences(previous run.Previous, from []byte, stop
 // program may no longer be able to decode the previous rows.
 type Differences struct {
 	*Rows
-	Previous state.Store
+	Previous plan.Store
 	// Split returns the window and the user's key in a store key, or false for a row that isn't part of the table.
 	Split func(key []byte) (_ run.Window, raw []byte, isRow bool)
 	Emit  Emitter
@@ -76,7 +76,7 @@ func (d Differences) emitOne(cell AnyCell, key, was, now []byte) error {
 
 // rowCursor reads a store in key order, one chunk at a time.
 type rowCursor struct {
-	store state.Store
+	store plan.Store
 	rows  []storedRow
 	// from is where the next chunk begins. ended is set once there is no further chunk.
 	from  []byte

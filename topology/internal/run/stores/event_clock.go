@@ -8,7 +8,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -37,7 +36,7 @@ type EventClock struct {
 	*run.Bounds
 	i     *run.Instance
 	node  *graph.Node
-	store state.Store
+	store plan.Store
 	// Key is the key of the row.
 	Key []byte
 	// Time is the time by which windows close, or -1 before the first record. Stored is that of the row.
@@ -57,7 +56,7 @@ type EventClock struct {
 const clockRowSize = 3 * TimestampSize
 
 // NewEventClock returns a clock that keeps its time under a key of a store. The operator must call Open and Flush.
-func NewEventClock(i *run.Instance, n *graph.Node, store state.Store, key []byte) EventClock {
+func NewEventClock(i *run.Instance, n *graph.Node, store plan.Store, key []byte) EventClock {
 	c := EventClock{Lag: i.LagOf(n), Bounds: i.BoundsOf(n), i: i, node: n, store: store, Key: key, quietSince: i.Ctx.WallTime()}
 	c.Time = -1
 	c.Stored = -1
@@ -74,7 +73,7 @@ func NewEventClock(i *run.Instance, n *graph.Node, store state.Store, key []byte
 type ClockRow struct{ Actual, Closed, Cutoff int64 }
 
 // ReadClockRow reads a clock's row from a store. If there is none, all times are plan.NoTime.
-func ReadClockRow(store state.Store, key []byte) (_ ClockRow, found bool, err error) {
+func ReadClockRow(store plan.Store, key []byte) (_ ClockRow, found bool, err error) {
 	row, found, err := store.Get(nil, key)
 	if found && err == nil && len(row) != clockRowSize {
 		err = fmt.Errorf("the clock row of a store has %d bytes, want %d", len(row), clockRowSize)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -30,7 +29,7 @@ type Rows struct {
 	Cells *CellType
 	// Operator and name are the names of the operator and of its store.
 	Operator, name string
-	Store          state.Store
+	Store          plan.Store
 	// Bytes is the size of the cached values, Limit the maximum. Overhead is added for each value.
 	Bytes, Limit, Overhead int
 	Counted                plan.CacheFigures
@@ -106,7 +105,7 @@ func (r *Rows) readBack(c AnyCell, encoded []byte) error {
 
 // EachRow calls f for the rows of a store between two keys, until f fails. It names the operator in errors of the
 // store, but not in those of f.
-func EachRow(i *run.Instance, operator string, store state.Store, from, to []byte, f func(key, row []byte) error) error {
+func EachRow(i *run.Instance, operator string, store plan.Store, from, to []byte, f func(key, row []byte) error) error {
 	var failed error
 	err := store.Scan(from, to, false, func(key, row []byte) bool {
 		failed = f(key, row)

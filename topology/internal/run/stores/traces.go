@@ -3,6 +3,7 @@ package stores
 import (
 	"context"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -36,8 +37,8 @@ func (c *cache) emitTraced(e *Entry, emit func(*Entry) error) (err error) {
 	case 0:
 		i.Trace = &traces[0]
 	default:
-		_, trace, end := i.Tracer.Start(context.Background(), report.Step{
-			Kind: report.UpdateStep, Parent: traces[last], Links: traces[:last], App: i.Ctx.App(), Operator: c.Operator,
+		_, trace, end := i.Tracer.Start(context.Background(), plan.Step{
+			Kind: plan.UpdateStep, Parent: traces[last], Links: traces[:last], App: i.Ctx.App(), Operator: c.Operator,
 		})
 		i.Trace = &trace
 		defer func() { end(err) }()

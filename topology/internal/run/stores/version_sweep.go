@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/state"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 // versionSweeper deletes versions that are before the history of a store. Each commit sweeps a few rows,
 // in rounds, because old versions can be anywhere in the store.
 type versionSweeper struct {
-	store state.Store
+	store plan.Store
 	// written counts the rows that were written since the last sweep.
 	written int
 	// cursor is where the next sweep starts. nil is the first row.

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -24,7 +23,7 @@ import (
 type Index struct {
 	i                   *run.Instance
 	operator, storeName string
-	store               state.Store
+	store               plan.Store
 
 	// head has the key of each pending row before bound. It can also have keys of removed rows, and duplicates.
 	head  MinHeap[pendingKey]

@@ -17,12 +17,12 @@ import (
 // storeContext is a task that has nothing but a store.
 type storeContext struct {
 	plan.Context
-	store state.Store
+	store plan.Store
 }
 
-func (c storeContext) Store(string) state.Store { return c.store }
-func (storeContext) Changed()                   {}
-func (storeContext) WallTime() int64            { return 0 }
+func (c storeContext) Store(string) plan.Store { return c.store }
+func (storeContext) Changed()                  {}
+func (storeContext) WallTime() int64           { return 0 }
 
 // An index that has all entries in its head, and then gets too many, still returns each once and in order.
 func TestTimeIndexBeyondItsHead(t *testing.T) {

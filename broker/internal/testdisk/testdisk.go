@@ -1,0 +1,12 @@
+// Package testdisk lets tests replace a broker's file system, which the public API doesn't expose.
+package testdisk
+
+import "github.com/leatlog/leat/broker/internal/log/vfs"
+
+// Package broker sets these functions when it is initialized. The argument config must be a *broker.Config.
+var (
+	// Set makes the broker store its files on disk instead of the operating system's file system.
+	Set func(config any, disk vfs.FS)
+	// Of returns the file system that was passed to Set, or nil.
+	Of func(config any) vfs.FS
+)
