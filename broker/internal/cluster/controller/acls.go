@@ -20,7 +20,7 @@ const (
 
 var errManyItems = wire.Errorf(kerr.PolicyViolation, "A request can change at most %d items totaling %d MiB. Split it.", maxRequestItems, maxRequestBytes>>20)
 
-// listSize is the size of the ACLs or of the quotas.
+// listSize tracks the size of the cluster's ACL list or quota list.
 type listSize struct{ items, textBytes int }
 
 func newListSize(items, textBytes int) *listSize { return &listSize{items, textBytes} }

@@ -25,7 +25,7 @@ type Config struct {
 	Groups          metadata.GroupRules
 	Imbalance       Imbalance
 	Spread          Spread
-	// FirstProducerID is the lowest producer id. It is 0, except in simulations that start with large ids.
+	// FirstProducerID is the lowest producer ID. It is 0, except in simulations that start with large IDs.
 	FirstProducerID int64
 	// HealAfter is how long a broker may be away before its replicas are recreated elsewhere, or 0 for no limit. See heal.go.
 	HealAfter time.Duration
@@ -57,10 +57,10 @@ type Controller struct {
 	cfg       Config
 	active    bool
 	epoch     int32
-	clusterID metadata.UUID   // for a cluster that has no id yet
+	clusterID metadata.UUID   // used if the cluster has no ID yet
 	image     *metadata.Image // speculative: includes uncommitted proposals
-	proposed  uint64          // id of the last proposal
-	settled   uint64          // id of the last proposal that was committed or has failed
+	proposed  uint64          // ID of the last proposal
+	settled   uint64          // ID of the last proposal that was committed or has failed
 	waiting   []waiting       // sorted by proposal
 	sessions  map[int32]*session
 	balanced  time.Time // when leader balance was last checked

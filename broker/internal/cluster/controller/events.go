@@ -23,7 +23,7 @@ type Request struct {
 type BecameLeader struct {
 	Epoch     int32           // the epoch in which this node leads
 	Image     *metadata.Image // the metadata applied so far
-	ClusterID metadata.UUID   // used if the cluster has no id yet
+	ClusterID metadata.UUID   // used if the cluster has no ID yet
 }
 
 // Resigned reports that this node no longer leads the metadata log.

@@ -12,8 +12,8 @@ import (
 // has no field for a node's roles.
 const controllerRole = "leat.controller"
 
-// RegistrationRequest returns the request that registers b. The controller decides its Epoch
-// and whether it is fenced. The caller adds the cluster's id and the previous epoch.
+// RegistrationRequest returns the request that registers b. The controller decides b's epoch and whether it is
+// fenced. The caller must add the cluster ID and the previous epoch.
 func RegistrationRequest(b *metadata.Broker) *kmsg.BrokerRegistrationRequest {
 	r := kmsg.NewPtrBrokerRegistrationRequest()
 	r.SetVersion(r.MaxVersion())

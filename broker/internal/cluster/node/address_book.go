@@ -49,8 +49,8 @@ type AddressPage struct {
 	Seen    map[int32]sighting `json:"seen,omitempty"`
 }
 
-// storedPage is the content of the file. Without the checksum, a flipped bit in a history could make this node, or
-// another one, look like an old copy of itself.
+// storedPage is the address book's on-disk format. Without the checksum, a flipped bit in a history could make a node
+// appear to be running from an old copy of its directory.
 type storedPage struct {
 	AddressPage
 	Checksum uint32 `json:"checksum"` // CRC-32C of the page as compact JSON

@@ -28,8 +28,8 @@ type ControllerConfig struct {
 	Log    *MetadataLog
 	Random io.Reader
 	Logger zerolog.Logger
-	// ClusterID returns the id with which the cluster was formed. If it is empty, the first active
-	// controller creates one.
+	// ClusterID returns the ID that the cluster was formed with. If it is empty, the first active controller generates
+	// one.
 	ClusterID func() string
 	// Activated is called after this node became the active controller. It must not block.
 	Activated func()
@@ -129,7 +129,7 @@ func (c *Controller) LeaderChanged(self bool, epoch int32, image *metadata.Image
 	})
 }
 
-// newClusterID returns the id for a cluster whose metadata log has none yet.
+// newClusterID returns the cluster ID to use if the metadata log doesn't contain one yet.
 func (c *Controller) newClusterID() (metadata.UUID, error) {
 	if id := c.cfg.ClusterID(); id != "" {
 		return metadata.ParseUUID(id)

@@ -54,7 +54,8 @@ func (n *Node) followerProgress(image *metadata.Image) map[int32]time.Time {
 	return oldest
 }
 
-// runningNodes returns the ids of the cluster's live nodes. The metadata lists only brokers, so the others come from gossip.
+// runningNodes returns the IDs of the cluster's live nodes. The metadata lists only brokers, so the others come from
+// gossip.
 func (n *Node) runningNodes(image *metadata.Image) (ids []int32) {
 	for _, b := range image.Brokers() {
 		if image.Alive(b.ID) {

@@ -77,7 +77,7 @@ type envelope struct {
 // joinRequest asks the active controller to add a replica to the quorum.
 type joinRequest struct {
 	Directory quorum.Directory `json:"directory"`
-	Node      int32            `json:"node"` // -1 if the controller must choose an id
+	Node      int32            `json:"node"` // -1 asks the controller to assign an ID
 	Voter     bool             `json:"voter"`
 }
 
@@ -163,7 +163,7 @@ func (m *Membership) Outcome() *quorum.Outcome { return m.outcome.Load() }
 // Name returns the gossip name of this node.
 func (m *Membership) Name() string { return MemberName(m.formation.Self().Directory) }
 
-// ClusterID returns the id of the cluster, or "" if there is none yet.
+// ClusterID returns the cluster's ID, or "" if it isn't known yet.
 func (m *Membership) ClusterID() string {
 	if o := m.Outcome(); o != nil && o.Cluster != "" {
 		return o.Cluster
@@ -209,8 +209,8 @@ func (m *Membership) Missed(was gossip.Meta) {
 	}
 }
 
-// RunningBrokers returns the number of brokers that gossip sees, whether or not they have registered.
-// It includes brokers that are still joining, and so don't know the cluster's id yet.
+// RunningBrokers returns the number of brokers that gossip sees, whether or not they have registered. It includes
+// brokers that are still joining, and so don't know the cluster ID yet.
 func (m *Membership) RunningBrokers() int {
 	cluster := m.ClusterID()
 	count := 0
@@ -410,7 +410,7 @@ func (m *Membership) accept(from string, r joinRequest) {
 	})
 }
 
-// joined stores the id that the cluster chose for this node.
+// joined handles the answer to a join request, and stores the node ID that the cluster assigned.
 func (m *Membership) joined(a joinAnswer) error {
 	o := m.formation.Outcome()
 	switch {

@@ -71,8 +71,8 @@ func (m *MetadataLog) Published() *metadata.Image { return m.published.Load() }
 // Image returns the image with all committed entries. It may not be published yet.
 func (m *MetadataLog) Image() *metadata.Image { return m.image.Load() }
 
-// Apply implements [quorum.StateMachine]. If this program cannot read or apply an entry, the node
-// stops, because its state would differ from that of the other nodes.
+// Apply implements [quorum.StateMachine]. If an entry can't be decoded or applied, the node stops rather than diverge
+// from the other nodes.
 func (m *MetadataLog) Apply(e quorum.Entry) {
 	if m.failed {
 		return

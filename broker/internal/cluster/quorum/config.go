@@ -96,7 +96,7 @@ type Transport interface {
 
 // Config configures a [Member] and its [Node]. Zero fields have the documented defaults.
 type Config struct {
-	// NodeID is the id of this node, 0 or more.
+	// NodeID is this node's ID. It must not be negative.
 	NodeID int32
 	// Directory identifies the data directory.
 	Directory Directory
@@ -111,7 +111,7 @@ type Config struct {
 	FS vfs.FS
 	// Now is used to timestamp entries. Required.
 	Now func() time.Time
-	// StateMachine gets the committed entries. Required.
+	// StateMachine receives the committed entries. Required.
 	StateMachine StateMachine
 	// Transport sends messages to the other voters. Default: none.
 	Transport Transport

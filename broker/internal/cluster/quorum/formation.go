@@ -16,7 +16,7 @@ import (
 // Candidate is a node that gossip has found.
 type Candidate struct {
 	Directory Directory
-	// Node is the id of the node, or negative if it has none yet.
+	// Node is the node's ID, or negative if it has none yet.
 	Node int32
 	// Address is the node's unique gossip address. It is used to order nodes that have no ID yet.
 	Address string
@@ -24,7 +24,7 @@ type Candidate struct {
 	// if it will only join an existing one.
 	Controller bool
 	Expect     int
-	// Cluster is the id of the node's cluster, or empty.
+	// Cluster is the node's cluster ID, or empty if it has none yet.
 	Cluster string
 }
 
@@ -38,7 +38,7 @@ type FormationConfig struct {
 	NewDirectory func() (Directory, error)
 	// ListenTicks is how long this node waits to be found by an existing cluster before it proposes a new one.
 	ListenTicks int
-	// NewClusterID returns a random id for a new cluster.
+	// NewClusterID returns a random ID for a new cluster.
 	NewClusterID func() (string, error)
 	// Send sends a message to another node, which passes it to Receive. It must not block. It may
 	// lose, repeat and reorder messages.
@@ -79,9 +79,9 @@ const formationFile = "formation.json"
 type formationRecord struct {
 	Version   int       `json:"version"`
 	Directory Directory `json:"directory"`
-	// Node is the id of the node, or -1 if it is unknown.
+	// Node is this node's ID, or -1 if it has none yet.
 	Node int32 `json:"node"`
-	// Cluster is the id of the node's cluster, or empty.
+	// Cluster is the cluster ID, or empty if this node isn't in a cluster yet.
 	Cluster string `json:"cluster,omitempty"`
 	// Proposal is the proposal that this node voted for. If Cluster is set, the proposal succeeded. It is nil if the node
 	// hasn't voted, or joined an existing cluster.
@@ -112,9 +112,9 @@ func (p *firstQuorum) voter(d Directory) (proposedVoter, bool) {
 
 // Outcome is the result of a [Formation].
 type Outcome struct {
-	// Cluster is the id of the cluster.
+	// Cluster is the cluster ID.
 	Cluster string
-	// Node is the id of this node, or -1 if the cluster must choose one.
+	// Node is this node's ID, or -1 if the cluster has yet to assign one.
 	Node      int32
 	Directory Directory
 	// Voters lists the initial voters, including this node. It is nil if the node joined an existing cluster.
@@ -162,7 +162,7 @@ func (f *Formation) begin() error {
 	return f.save(formationRecord{Directory: directory, Node: f.cfg.Self.Node})
 }
 
-// Located sets the address of this node, see Candidate.Address.
+// Located sets this node's gossip address.
 func (f *Formation) Located(address string) { f.cfg.Self.Address = address }
 
 // Self returns this node, as other nodes should see it.
@@ -182,7 +182,7 @@ func (f *Formation) Outcome() *Outcome {
 	return o
 }
 
-// Named stores the id that the cluster chose for this node.
+// Named stores the ID that the cluster assigned to this node.
 func (f *Formation) Named(node int32) error {
 	r := f.saved
 	r.Node = node

@@ -165,7 +165,7 @@ func (m *Member) Propose(epoch int32, value []byte, done func(offset int64, err 
 	m.queued = append(m.queued, proposal{done: done})
 }
 
-// Leader returns the node id of the leader, or -1, and the epoch.
+// Leader returns the leader's node ID, or -1, and the current epoch.
 func (m *Member) Leader() (leader, epoch int32) { return m.leader, m.epoch }
 
 // Process stores, sends and applies what raft has ready.

@@ -36,7 +36,7 @@ func replicasOf(raftIDs []uint64) []Replica {
 // Directory identifies a data directory by a random number. 0 means that it is unknown.
 type Directory uint32
 
-// NewDirectory returns a random id.
+// NewDirectory returns a random directory ID.
 func NewDirectory(random io.Reader) (Directory, error) {
 	for {
 		var bits [4]byte

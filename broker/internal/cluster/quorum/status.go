@@ -9,11 +9,11 @@ import (
 
 // Status is one member's view of the quorum.
 type Status struct {
-	// Leader is the node id of the leader, or -1, and Epoch is its epoch.
+	// Leader is the leader's node ID, or -1. Epoch is the current epoch.
 	Leader, Epoch int32
 	// End is the offset after the last committed entry.
 	End int64
-	// Voters and Learners are sorted by node id. A vacant seat appears as a voter that is never heard from.
+	// Voters and Learners are sorted by node ID. A vacant seat appears as a voter that is never heard from.
 	Voters, Learners []ReplicaStatus
 }
 

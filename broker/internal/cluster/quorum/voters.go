@@ -50,7 +50,7 @@ type Role int32
 // The roles are in increasing order.
 const (
 	Outsider Role = iota // not a member, as far as it knows
-	Learner              // has the log but no vote
+	Learner              // replicates the log but doesn't vote
 	Voter
 )
 
@@ -60,11 +60,11 @@ func (m *Member) Role() Role { return Role(m.role.Load()) }
 // JoinRequest asks the leader to add a replica.
 type JoinRequest struct {
 	Directory Directory
-	// Node is the id of the node, or negative if the leader must choose one.
+	// Node is the joining node's ID. If it is negative, the leader assigns one.
 	Node int32
 	// Voter asks for the replica to be promoted to voter once it has caught up.
 	Voter bool
-	// Used reports whether a node id is in use outside of the quorum. May be nil.
+	// Used, if set, reports whether a node ID is in use outside the quorum.
 	Used func(node int32) bool
 }
 
@@ -118,7 +118,7 @@ func singleChange(kind raftpb.ConfChangeType, r Replica) *raftpb.ConfChangeSingl
 	return &raftpb.ConfChangeSingle{Type: &kind, NodeId: &id}
 }
 
-// nodeFor returns the node id of a joining replica, or chooses one.
+// nodeFor returns a joining replica's node ID, assigning one if necessary.
 func (m *Member) nodeFor(r JoinRequest, members []Replica) (int32, error) {
 	for _, member := range members {
 		sameDirectory := r.Directory != 0 && member.Directory == r.Directory

@@ -36,7 +36,7 @@ type Partition interface {
 	TransactionState(producerID int64, epoch int16) storage.TransactionState
 	// LeadsNewLog reports whether this replica is the leader, and its log has never had a record.
 	LeadsNewLog() bool
-	// Producers returns the known producers, ordered by id.
+	// Producers returns the known producers, sorted by ID.
 	Producers() ([]storage.Producer, *kerr.Error)
 
 	// Read returns a range of a log file that holds whole batches. The caller must release the slice.

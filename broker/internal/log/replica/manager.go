@@ -174,8 +174,8 @@ func NewManager(cfg Config) (*Manager, error) {
 	m.alterer = newAlterer(m)
 	m.bring = m.alterer.bring
 	cfg.Directory.OnFence(func(cause error) {
-		// The caller may hold the lock of a log, and a sink may append. So this needs its own
-		// goroutine.
+		// Use a new goroutine. The caller may hold a log's lock, and failing the parked appends runs sinks, which may append
+		// again.
 		cfg.Go(func() { m.Each(func(r *Replica) { r.damaged(cause) }) })
 	})
 	return m, nil

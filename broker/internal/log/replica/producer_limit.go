@@ -14,7 +14,7 @@ const (
 	maxExpiryPause = 5 * time.Minute
 )
 
-// ProducerLimit limits the producer ids that the logs of a broker remember. The zero value means no limit.
+// ProducerLimit limits how many producer IDs a broker's logs track. The zero value means no limit.
 type ProducerLimit struct {
 	// Settings returns the maximum number of IDs, and how long an ID may be idle before it expires. An ID counts once for
 	// each partition that it has written to. known is false until the broker has read its settings, and no ID expires

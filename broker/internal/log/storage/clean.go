@@ -150,7 +150,7 @@ func (l *Log) setCleaned(offset int64) error {
 	return nil
 }
 
-// lowerCleaned marks the log as not compacted from offset on. Call it before a truncation.
+// lowerCleaned marks everything at or after offset as not yet compacted. Call it before truncating.
 func (l *Log) lowerCleaned(offset int64) error {
 	l.passedTo = min(l.passedTo, offset)
 	if l.cleanedTo <= offset {

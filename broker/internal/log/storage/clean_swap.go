@@ -40,8 +40,8 @@ func (l *Log) syncCleaned(w *cleanWriter, suffix string) error {
 	return nil
 }
 
-// replaceSegments replaces a group of segments by a compacted one, whose files are durable. It
-// returns errObsolete if the log no longer has the group.
+// replaceSegments replaces a group of segments with a compacted one, whose files must be durable. It returns
+// errObsolete if the group has changed in the meantime.
 func (p *cleanPass) replaceSegments(group []*segment, s *segment) error {
 	l := p.log
 	// Hold mu for the whole swap. If truncation or retention ran halfway through, crash recovery would undo it.

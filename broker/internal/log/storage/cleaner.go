@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// cleanBufferBytes is the size of the buffers of a cleaner.
+// cleanBufferBytes is the size of the cleaner's read and write buffers.
 const cleanBufferBytes = 512 << 10
 
 // CleanerConfig configures a [Cleaner]. Zero fields have Kafka's defaults.

@@ -242,7 +242,7 @@ func tell(requests []CommitRequest, inRound bool) {
 	}
 }
 
-// together reports whether one sync of the whole file system is faster than one for each of n logs.
+// together reports whether syncing the whole file system is faster than syncing n logs individually.
 func together(n int) bool { return vfs.SyncsAll && n >= syncAllFrom }
 
 // syncLogs syncs the files of logs, and calls done with the result of each.

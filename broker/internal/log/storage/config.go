@@ -11,9 +11,9 @@ import (
 // Config configures a log. The comments name Kafka's topic configurations with the same meaning.
 // [DefaultConfig] returns Kafka's defaults.
 type Config struct {
-	SegmentBytes      int64         // segment.bytes: size of a full segment
-	SegmentAge        time.Duration // segment.ms: age of a full segment, by the timestamps of its records
-	SegmentIndexBytes int           // segment.index.bytes: size of the offset index of a full segment
+	SegmentBytes      int64         // segment.bytes: size at which a segment is rolled
+	SegmentAge        time.Duration // segment.ms: age at which a segment is rolled, by record timestamps
+	SegmentIndexBytes int           // segment.index.bytes: offset index size at which a segment is rolled
 	IndexInterval     int           // index.interval.bytes: bytes between two index entries
 	RetentionBytes    int64         // retention.bytes; -1: no limit
 	RetentionAge      time.Duration // retention.ms; negative: no limit

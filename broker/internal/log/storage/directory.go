@@ -235,7 +235,7 @@ func (d *Directory) Log(id LogID, cfg Config) (*Log, error) {
 		return l, nil
 	}
 	dir := path.Join(d.root, name)
-	var illegible error // why the topic id cannot be read
+	var illegible error // why the topic ID can't be read
 	if _, err := d.env.FS.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		if err := d.Damaged(); err != nil {
 			return nil, err
@@ -452,7 +452,7 @@ func decodeTopicID(data []byte) (id [16]byte, err error) {
 	return id, nil
 }
 
-// readTopicID returns the topic id of a log on disk, or zero if the file is missing.
+// readTopicID reads a log's topic ID from disk. It returns zero if the file is missing.
 func (d *Directory) readTopicID(name string) (id [16]byte, err error) {
 	return readTopicID(d.env.FS, path.Join(d.root, name))
 }

@@ -73,7 +73,7 @@ type journal struct {
 	mu       sync.Mutex // held while the journal syncs; acquire after any log locks
 	settled  sync.Cond  // a file has been settled
 	files    [2]journalFile
-	current  int    // the file that gets the next round
+	current  int    // the file that the next round is written to
 	id       uint64 // see header
 	sequence uint64 // sequence number of the last round, counting from 1
 	oldest   uint64 // the rounds before this one are obsolete

@@ -54,15 +54,15 @@ type header struct {
 type journaled struct {
 	log        string // the name of its directory
 	topic      [16]byte
-	generation uint32 // of the log
-	base       int64  // of the segment
+	generation uint32 // the log's generation
+	base       int64  // the segment's base offset
 	position   int64  // where the batches start in the segment, or the forgotten constant
 	end        int64  // offset after the last record
 	size       int64  // bytes of the batches
 	sum        uint32
 
 	// These are set when the journal is read.
-	sequence uint64 // of the round
+	sequence uint64 // the round's sequence number
 	batches  []byte // as read from disk, possibly damaged
 }
 

@@ -276,7 +276,7 @@ func (l *Log) Segments() int {
 	return len(l.segments)
 }
 
-// active returns the segment that gets new batches. The caller holds mu or readMu.
+// active returns the segment that is being appended to. The caller holds mu or readMu.
 func (l *Log) active() *segment { return l.segments[len(l.segments)-1] }
 
 // LatestEpoch returns the newest leader epoch, or -1.
@@ -319,7 +319,7 @@ type Producer struct {
 	TxnStartOffset   int64 // -1 without an open transaction
 }
 
-// Producers returns the known producers, sorted by id.
+// Producers returns the known producers, sorted by ID.
 func (l *Log) Producers() []Producer {
 	l.mu.Lock()
 	defer l.mu.Unlock()

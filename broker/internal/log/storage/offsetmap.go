@@ -56,7 +56,7 @@ func (m *offsetMap) put(key []byte, offset int64) {
 	s.offset = offset + 1
 }
 
-// get returns the offset of the last record of a key, or -1.
+// get returns a key's latest offset, or -1.
 func (m *offsetMap) get(key []byte) int64 { return m.find(key).offset - 1 }
 
 // grow enlarges an empty map to n keys, for a batch that does not fit.

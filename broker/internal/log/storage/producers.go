@@ -26,9 +26,8 @@ func (b *producerBatch) firstSequence() int32 {
 	return record.AddSequence(b.lastSequence, -b.offsetDelta)
 }
 
-// producer is the state of one producer id.
-//
-// Invariant: batches[:count] have the current epoch, oldest first.
+// producer is the state of one producer ID. batches[:count] holds its most recent batches in the current epoch,
+// oldest first.
 type producer struct {
 	id               int64
 	epoch            int16
@@ -72,7 +71,7 @@ func (p *producer) duplicate(b record.Batch) (producerBatch, bool) {
 type completedTxn struct {
 	producerID  int64
 	firstOffset int64
-	lastOffset  int64 // of the marker
+	lastOffset  int64 // the marker's offset
 	aborted     bool
 }
 

@@ -92,7 +92,7 @@ type salvageWalk struct {
 	visit     func(b record.Batch, firstOfSegment bool) error
 	miss      func(hole) error
 	next      int64 // offset after the last batch or hole
-	epoch     int32 // of the last batch
+	epoch     int32 // the last batch's leader epoch
 	corrected []string
 	pending   []record.Batch // borrowed batches that haven't been visited yet
 }

@@ -28,11 +28,11 @@ import (
 
 // Meta describes a node to the others. Its JSON encoding must fit in 512 bytes.
 type Meta struct {
-	Node       int32  `json:"n"` // -1 while it has no id
+	Node       int32  `json:"n"` // -1 until the node has an ID
 	Broker     bool   `json:"b,omitempty"`
 	Controller bool   `json:"v,omitempty"`
 	Rack       string `json:"r,omitempty"`
-	Cluster    string `json:"c,omitempty"` // id of the cluster; empty if the node is in none yet
+	Cluster    string `json:"c,omitempty"` // cluster ID; empty until the node has joined one
 	Internal   string `json:"i,omitempty"` // HOST:PORT of the inter-node listener
 	Client     string `json:"k,omitempty"` // HOST:PORT that clients connect to
 	Expect     int    `json:"e,omitempty"` // number of controllers that form the cluster
@@ -304,7 +304,7 @@ func (g *Gossip) run() {
 // announce sends this node's Meta to the others, unless memberlist already has the current one.
 //
 // One attempt isn't enough. If memberlist refutes a suspicion during an update, the refutation wins and keeps the
-// previous Meta. The other nodes would then never learn this node's id, and couldn't connect to it.
+// previous Meta. The other nodes would then never learn this node's ID, and couldn't connect to it.
 func (g *Gossip) announce() {
 	g.mu.Lock()
 	current := g.members[g.cfg.Name].Meta == g.own

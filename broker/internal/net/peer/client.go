@@ -18,10 +18,10 @@ type Config struct {
 	Self Identity
 	// Dial connects to an address, HOST:PORT. Default: TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// Address returns the address of the inter-node listener of a node, or false if it is unknown. It
-	// is required, and called for each connection.
+	// Address returns a node's inter-node address, or false if it is unknown. It is required, and is called for each new
+	// connection.
 	Address func(node int32) (string, bool)
-	// ClusterID returns the id of the cluster, or "" if there is none yet. It is required.
+	// ClusterID returns the cluster's ID, or "" if it isn't known yet. It is required.
 	ClusterID func() string
 	// Keys, if set, returns the cluster's shared keys. This node authenticates with the first key, and accepts any of
 	// them.

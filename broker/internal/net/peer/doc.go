@@ -57,8 +57,8 @@ type API struct {
 
 // Identity identifies a node.
 type Identity struct {
-	// Node is the node's id.
+	// Node is the node's ID.
 	Node int32
-	// Directory is the id of its data directory. It changes if the node loses its disk.
+	// Directory identifies the node's data directory. It changes if the node loses its disk.
 	Directory string
 }

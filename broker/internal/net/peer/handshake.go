@@ -28,7 +28,7 @@ type hello struct {
 	Version   int    `json:"version"`
 	Cluster   string `json:"cluster,omitempty"` // empty if the node is in none yet
 	Node      int32  `json:"node"`
-	To        int32  `json:"to"` // id of the node that should receive it
+	To        int32  `json:"to"` // the intended recipient's node ID
 	Directory string `json:"directory,omitempty"`
 	Lane      string `json:"lane,omitempty"`
 	Nonce     []byte `json:"nonce"`

@@ -200,7 +200,7 @@ func (s *session) readOne() error {
 	return k.err
 }
 
-// decodeResponse reads what follows the correlation id.
+// decodeResponse decodes the part of a response that follows the correlation ID.
 func decodeResponse(r kmsg.Response, body []byte) error {
 	if r.IsFlexible() && r.Key() != int16(kmsg.ApiVersions) {
 		// Skip the header's tagged fields, which must be empty.

@@ -19,7 +19,7 @@ import (
 type ListenerConfig struct {
 	// Self is this node.
 	Self Identity
-	// ClusterID returns the id of the cluster, or "" if there is none yet. It is required.
+	// ClusterID returns the cluster's ID, or "" if it isn't known yet. It is required.
 	ClusterID func() string
 	// Keys, if set, returns the cluster's shared keys. This node authenticates with the first key, and accepts any of
 	// them.

@@ -288,7 +288,7 @@ func (c *conn) sendReady() bool {
 	return err == nil
 }
 
-// complete reports whether the buffer has all bytes of the next request.
+// complete reports whether the next request is fully buffered.
 func (c *conn) complete() bool {
 	unread := c.buffer[c.start:c.end]
 	return len(unread) >= 4 && int64(len(unread)-4) >= int64(binary.BigEndian.Uint32(unread))

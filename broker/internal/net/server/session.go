@@ -23,7 +23,7 @@ type session struct {
 	socket login.Socket
 
 	user      string          // "" before the first login; it never changes afterwards
-	mechanism string          // of the first login
+	mechanism string          // the mechanism used for the first login
 	expires   time.Time       // zero for never
 	exchange  *login.Exchange // in progress
 	err       error           // why the connection must close

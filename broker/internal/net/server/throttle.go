@@ -65,7 +65,7 @@ func (c *conn) awaitQuota(request *wire.Request) error {
 // awaitQuotaToRead waits for the client's quotas before a large request is read, using only the buffered header.
 // Otherwise a throttled request would tie up memory that unthrottled clients need.
 func (c *conn) awaitQuotaToRead() error {
-	const clientIDAt = 8 // after the key, the version and the correlation id
+	const clientIDAt = 8 // after the key, the version and the correlation ID
 	field := c.buffer[c.start+clientIDAt : c.end]
 	size := max(int(int16(binary.BigEndian.Uint16(field))), 0)
 	if id := field[2:min(2+size, len(field))]; string(id) != c.unread.ClientID {
@@ -81,7 +81,7 @@ func (c *conn) chargeTime(request *wire.Request, began time.Time) {
 	c.server.cfg.Quotas.Worked(request, time.Since(began))
 }
 
-// pause lets the reader sleep. The writer sends the responses meanwhile.
+// pause puts the reader to sleep. The writer keeps sending responses in the meantime.
 func (c *conn) pause(d time.Duration) error {
 	c.handOver()
 	select {
