@@ -183,7 +183,7 @@ func (c *comparison) needsEveryResult(o *ManifestOperator) bool {
 		return true
 	case m.isRebuilt(o.Store):
 		return false
-	case o.Calls != prop.NoCalls, m.exposesLookups(o):
+	case o.Calls != prop.NoCalls, c.exposesLookups(o):
 		return true
 	case o.Store != "":
 		return slices.ContainsFunc(m.behind(o.Name), c.existedBefore)
@@ -199,13 +199,22 @@ func (c *comparison) existedBefore(o *ManifestOperator) bool {
 
 // exposesLookups reports whether an operator looks up a rebuilt table, and sends its results to anything but rebuilt
 // stores. The records in a head start would find rows from their future.
-func (m *Manifest) exposesLookups(o *ManifestOperator) bool {
-	if lookups := o.Inputs[len(o.senders()):]; !slices.ContainsFunc(lookups, m.dependsOnRebuilt) {
+//
+// A processor's own stores count as lookups too. But a processor skips those records, so it can only cause a gap, and
+// only in a store or an output that already exists.
+func (c *comparison) exposesLookups(o *ManifestOperator) bool {
+	m := c.new
+	lookups := o.Inputs[len(o.senders()):]
+	if !slices.ContainsFunc(lookups, m.dependsOnRebuilt) {
 		return false
 	}
+	readsTable := slices.ContainsFunc(lookups, func(name string) bool { return !slices.Contains(m.feeders(o), name) })
 	isRebuilt := func(later *ManifestOperator) bool { return m.isRebuilt(later.Store) }
 	return slices.ContainsFunc(m.reached(o.Name, isRebuilt), func(later *ManifestOperator) bool {
-		return m.place(later) != "" && !isRebuilt(later)
+		if m.place(later) == "" || isRebuilt(later) {
+			return false
+		}
+		return readsTable || c.existedBefore(later)
 	})
 }
 

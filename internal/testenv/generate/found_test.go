@@ -576,3 +576,25 @@ func TestHeadStartInATaskThatMergesAnInputWithARepartition(t *testing.T) {
 		},
 	})
 }
+
+func TestHeadStartWithAnAddedProcessor(t *testing.T) {
+	check(t, Case{
+		Partitions: 2, Tail: 1, Schedule: 766932,
+		Program: model.Program{
+			0: {Op: "From", Salt: 81},
+			1: {Op: "GroupBy", In: []int{0}, Salt: 390, How: model.How{Added: true}},
+			2: {Op: "Aggregate", In: []int{1}, Salt: 743, Fold: "Chain", Windows: model.Windows{Kind: "Sliding", Size: 4, OnClose: true}},
+			3: {Op: "DropWindow", In: []int{2}, Salt: 553},
+			4: {Op: "Process", In: []int{3}, Salt: 114},
+			5: {Op: "To", In: []int{2}, Salt: 398},
+			6: {Op: "To", In: []int{0}, Salt: 319},
+			7: {Op: "To", In: []int{4}, Salt: 496},
+		},
+		Input: []model.Event{
+			{Partition: 1, Value: "v34", Time: 80},
+			{Key: "a", Value: "v36", Time: 82},
+			{Key: "a", Value: "v38", Time: 84},
+			{Key: "a", Value: "v39", Time: 85},
+		},
+	})
+}
