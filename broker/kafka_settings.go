@@ -35,21 +35,21 @@ var ignoredSettings = []ignoredSetting{
 		follower.fetch.last.tiered.offset.enable rlmm.config.* rsm.config.*`},
 	{"Leat has no delegation tokens", `delegation.token.*`},
 	{"Leat has no Kerberos", `sasl.kerberos.*`},
-	{"there are no pools of threads", `num.network.threads num.io.threads num.recovery.threads.per.data.dir background.threads
+	{"Leat has no thread pools", `num.network.threads num.io.threads num.recovery.threads.per.data.dir background.threads
 		group.coordinator.threads group.coordinator.background.threads group.consumer.assignor.offload.enable`},
 	{"waiting requests are limited by their memory, see queued.max.request.bytes", `queued.max.requests *.purgatory.purge.interval.requests`},
-	{"the operating system sizes the buffers and queues of sockets", `socket.send.buffer.bytes socket.receive.buffer.bytes
+	{"the operating system sizes socket buffers and queues", `socket.send.buffer.bytes socket.receive.buffer.bytes
 		socket.listen.backlog.size replica.socket.receive.buffer.bytes`},
 	{"one goroutine compacts logs, with buffers of a fixed size", `log.cleaner.threads log.cleaner.io.buffer.size log.cleaner.io.buffer.load.factor`},
-	{"a follower has one fetcher for each leader, with fixed sizes and times", `num.replica.fetchers replica.fetch.backoff.ms replica.fetch.max.bytes
+	{"a follower has one fetcher per leader, with fixed buffer sizes and timeouts", `num.replica.fetchers replica.fetch.backoff.ms replica.fetch.max.bytes
 		replica.fetch.min.bytes replica.fetch.response.max.bytes replica.fetch.wait.max.ms replica.socket.timeout.ms replication.quota.window.*`},
-	{"the setting flush decides when records are on disk, and checkpoints have fixed intervals", `log.flush.scheduler.interval.ms
+	{"the flush setting controls syncing, and checkpoints have fixed intervals", `log.flush.scheduler.interval.ms
 		log.flush.offset.checkpoint.interval.ms log.flush.start.offset.checkpoint.interval.ms`},
 	{"a node has one directory, log.dirs, which also contains the metadata", `metadata.log.dir alter.log.dirs.replication.quota.window.*
 		num.replica.alter.log.dirs.threads log.dir.failure.timeout.ms`},
-	{"the log of the metadata has fixed sizes and snapshots", `metadata.log.* metadata.max.* internal.metadata.*`},
+	{"the metadata log's sizes and snapshot intervals are fixed", `metadata.log.* metadata.max.* internal.metadata.*`},
 	{"controllers find each other by gossip: use gossip.join and bootstrap.expect", `controller.quorum.voters controller.quorum.bootstrap.servers`},
-	{"the times of the metadata quorum follow from controller.quorum.tick.ms", `controller.quorum.append.linger.ms controller.quorum.election.*
+	{"quorum timeouts are derived from controller.quorum.tick.ms", `controller.quorum.append.linger.ms controller.quorum.election.*
 		controller.quorum.fetch.* controller.quorum.request.timeout.ms controller.quorum.retry.backoff.ms`},
 	{"nodes connect to each other at inter.node.listener, with a key or certificates of their own", `inter.broker.listener.name
 		security.inter.broker.protocol sasl.mechanism.inter.broker.protocol sasl.mechanism.controller.protocol early.start.listeners
@@ -58,35 +58,35 @@ var ignoredSettings = []ignoredSetting{
 		add.partitions.to.txn.retry.backoff.*`},
 	{"a node waits for its cluster without a time limit", `initial.broker.registration.timeout.ms server.max.startup.time.ms`},
 	{"a broker that stops always hands over its partitions", `controlled.shutdown.*`},
-	{"the coordinators write and load their topics with fixed sizes and times, and without compression", `group.coordinator.append.linger.ms
+	{"coordinators use fixed buffer sizes and timeouts, and no compression", `group.coordinator.append.linger.ms
 		group.coordinator.cached.buffer.max.bytes offsets.commit.timeout.ms offsets.commit.required.acks offsets.load.buffer.size
 		offsets.topic.compression.codec transaction.state.log.load.buffer.size`},
 	{"the internal topics are created with segments of 100 MiB: change segment.bytes of the topic", `offsets.topic.segment.bytes
 		transaction.state.log.segment.bytes`},
 	{"groups can always use the classic and the consumer protocol", `group.coordinator.rebalance.protocols`},
-	{"groups get a new assignment at once or, from 100 members on, within a second", `group.consumer.assignment.interval.ms
+	{"assignments are computed immediately, or within a second for groups of 100 or more", `group.consumer.assignment.interval.ms
 		group.consumer.min.assignment.interval.ms group.consumer.max.assignment.interval.ms`},
-	{"the broker acts when it is due, or checks at a fixed interval", `transaction.abort.timed.out.transaction.cleanup.interval.ms
+	{"the broker schedules this work itself", `transaction.abort.timed.out.transaction.cleanup.interval.ms
 		producer.id.expiration.check.interval.ms unclean.leader.election.interval.ms log.initial.task.delay.ms group.consumer.regex.refresh.interval.ms`},
 	{"the broker always verifies that a partition belongs to the transaction", `transaction.partition.verification.enable`},
 	{"DescribeTopicPartitions returns at most 2,000 partitions at a time", `max.request.partition.size.limit`},
 	{"use max.connections for the whole broker, and the quota connection_creation_rate for addresses", `max.connection.creation.rate
 		listener.name.*.max.connections`},
-	{"the metrics are at /metrics of admin.listener, in the format of Prometheus", `metric.reporters kafka.metrics.* metrics.num.samples
+	{"admin.listener serves Prometheus metrics at /metrics", `metric.reporters kafka.metrics.* metrics.num.samples
 		metrics.recording.level metrics.sample.window.ms telemetry.max.bytes controller.performance.* auto.include.jmx.reporter`},
 	{"key stores and trust stores are PEM files without a password", `ssl.keystore.password ssl.truststore.password ssl.key.password`},
-	{"TLS is that of Go, with the versions of ssl.enabled.protocols", `ssl.protocol ssl.provider security.providers ssl.keymanager.algorithm
+	{"Leat uses Go's TLS implementation: choose versions with ssl.enabled.protocols", `ssl.protocol ssl.provider security.providers ssl.keymanager.algorithm
 		ssl.trustmanager.algorithm ssl.secure.random.implementation`},
-	{"the broker follows every change of its key store", `ssl.allow.dn.changes ssl.allow.san.changes`},
+	{"the broker reloads its key store after any change", `ssl.allow.dn.changes ssl.allow.san.changes`},
 	{"the broker always checks the issuer and the audience of a token, and does not use its scope", `sasl.oauthbearer.allow.unverified.*
 		sasl.oauthbearer.scope.claim.name`},
-	{"the keys of tokens are loaded again at sasl.oauthbearer.jwks.endpoint.refresh.ms, and for an unknown key", `sasl.oauthbearer.jwks.endpoint.retry.*`},
+	{"signing keys are reloaded every sasl.oauthbearer.jwks.endpoint.refresh.ms, and for an unknown key", `sasl.oauthbearer.jwks.endpoint.retry.*`},
 	{"a broker does not log in to other brokers with SASL", `sasl.jaas.config sasl.login.* sasl.client.callback.handler.class
 		sasl.oauthbearer.assertion.* sasl.oauthbearer.client.credentials.* sasl.oauthbearer.jwt.retriever.class sasl.oauthbearer.scope
 		sasl.oauthbearer.token.endpoint.url`},
 	{"providers work only in a configuration file, and have no parameters", `config.providers config.providers.*`},
 	{"Leat serves only released versions", `unstable.api.versions.enable unstable.feature.versions.enable`},
-	{"Kafka 4 has removed it", `zookeeper.* inter.broker.protocol.version log.message.format.version log.message.downconversion.enable
+	{"removed in Kafka 4", `zookeeper.* inter.broker.protocol.version log.message.format.version log.message.downconversion.enable
 		broker.id.generation.enable reserved.broker.max.id password.encoder.*`},
 }
 
@@ -106,7 +106,7 @@ var unsupportedSettings = []unsupportedSetting{
 	{"client.quota.callback.class",
 		"Leat cannot run Java classes: remove the setting, and use `leat quota set`", nil},
 	{"principal.builder.class",
-		"Leat cannot run Java classes, so ACLs would apply to other users: use ssl.principal.mapping.rules",
+		"Leat cannot run Java classes, so ACLs would apply to the wrong users: use ssl.principal.mapping.rules",
 		[]string{"org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"}},
 	{"sasl.server.callback.handler.class sasl.oauthbearer.jwt.validator.class",
 		"Leat cannot run Java classes, so logins would be checked differently: use SCRAM users or sasl.oauthbearer.jwks.endpoint.url",
@@ -114,11 +114,11 @@ var unsupportedSettings = []unsupportedSetting{
 	{"ssl.engine.factory.class",
 		"Leat cannot run Java classes: remove the setting", []string{"org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"}},
 	{"ssl.cipher.suites",
-		"Leat offers the cipher suites of Go, which cannot be restricted: remove the setting, and consider ssl.enabled.protocols=TLSv1.3", nil},
+		"Leat offers Go's cipher suites, which cannot be restricted: remove the setting, and consider ssl.enabled.protocols=TLSv1.3", nil},
 	{"ssl.keystore.key ssl.keystore.certificate.chain ssl.truststore.certificates",
 		"Leat reads keys and certificates only from files: use ssl.keystore.location and ssl.truststore.location", nil},
 	{"remote.log.storage.system.enable",
-		"Leat has no tiered storage: remove the setting, and give the brokers disks for the whole retention", []string{"false"}},
+		"Leat has no tiered storage: remove the setting, and size the disks for the full retention period", []string{"false"}},
 	{"transaction.two.phase.commit.enable",
 		"Leat has no transactions with an external coordinator (KIP-939): remove the setting", []string{"false"}},
 	{"cordoned.log.dirs",

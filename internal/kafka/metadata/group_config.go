@@ -22,11 +22,11 @@ const noStreamsGroups = "Leat has no streams groups"
 
 // groupKeys has the group configurations that Kafka 4.4 shows, sorted by name.
 var groupKeys = []ConfigKey{
-	unusedNumber("consumer.assignment.interval.ms", "1000", 0, "groups get a new assignment at once or, from 100 members on, within a second"),
+	unusedNumber("consumer.assignment.interval.ms", "1000", 0, "assignments are computed immediately, or within a second for groups of 100 or more"),
 	{Name: groupHeartbeat, Type: IntConfig, Default: "5000", min: 1,
-		Doc: "Time between two heartbeats of a member of the consumer protocol, in milliseconds."},
+		Doc: "How often members send heartbeats, in milliseconds."},
 	{Name: groupSession, Type: IntConfig, Default: "45000", min: 1,
-		Doc: "Time without a heartbeat after which a member of the consumer protocol is removed, in milliseconds."},
+		Doc: "How long a member may miss heartbeats before it is removed, in milliseconds."},
 	unusedText("errors.deadletterqueue.copy.record.enable", BooleanConfig, "false", noShareGroups),
 	unusedText("errors.deadletterqueue.topic.name", StringConfig, "", noShareGroups),
 	unusedNumber("share.assignment.interval.ms", "1000", 0, noShareGroups),

@@ -46,10 +46,10 @@ type Synonym struct {
 }
 
 const (
-	notFlushed    = "the setting flush of the broker decides when records are on disk"
-	notTiered     = "Leat has no tiered storage, and keeps all records on its disks"
+	notFlushed    = "the broker's flush setting controls syncing"
+	notTiered     = "Leat has no tiered storage"
 	noShareGroups = "Leat has no share groups"
-	oneLevel      = "the broker keeps the batches of producers, or converts them at the default level of the codec"
+	oneLevel      = "the broker always uses the codec's default level"
 	maxInt64      = "9223372036854775807"
 	hour          = 3_600_000 // in milliseconds
 )
@@ -75,16 +75,16 @@ var topicKeys = []ConfigKey{
 		Doc:   "How old segments are cleaned up: delete removes them after retention.ms or above retention.bytes, compact keeps the last record of each key. An empty value keeps everything."},
 	{Name: "compression.gzip.level", Type: IntConfig, Default: "-1", Synonyms: same("compression.gzip.level"),
 		min: -1, max: 9, check: refuse("0", "Value must be between 1 and 9 or equal to -1"), Unused: oneLevel,
-		Doc: "Level of compression with compression.type=gzip."},
+		Doc: "Compression level for compression.type=gzip."},
 	{Name: "compression.lz4.level", Type: IntConfig, Default: "9", Synonyms: same("compression.lz4.level"),
 		min: 1, max: 17, Unused: oneLevel,
-		Doc: "Level of compression with compression.type=lz4."},
+		Doc: "Compression level for compression.type=lz4."},
 	{Name: "compression.type", Type: StringConfig, Default: "producer", Synonyms: same("compression.type"),
 		oneOf: []string{"uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"},
-		Doc:   "Codec of the stored batches. The leader converts batches that have another one. producer keeps the codec of the producer and costs nothing."},
+		Doc:   "Codec for stored batches. The leader recompresses batches if necessary. The value 'producer' stores them as they arrive."},
 	{Name: "compression.zstd.level", Type: IntConfig, Default: "3", Synonyms: same("compression.zstd.level"),
 		min: -131072, max: 22, Unused: oneLevel,
-		Doc: "Level of compression with compression.type=zstd."},
+		Doc: "Compression level for compression.type=zstd."},
 	{Name: "delete.retention.ms", Type: LongConfig, Default: "86400000", Synonyms: same("log.cleaner.delete.retention.ms"),
 		Doc: "How long compaction keeps tombstones, in milliseconds."},
 	{Name: "errors.deadletterqueue.group.enable", Type: BooleanConfig, Default: "false",
@@ -101,7 +101,7 @@ var topicKeys = []ConfigKey{
 		Doc:    "Time after which the log is flushed, in milliseconds."},
 	{Name: "follower.replication.throttled.replicas", Type: ListConfig, Default: "",
 		check: checkThrottled,
-		Doc:   "Replicas whose replication is throttled on the follower: '*' for all, or partition:broker for each."},
+		Doc:   "Replicas whose replication is throttled on the follower: '*' for all, or a list of partition:broker pairs."},
 	{Name: "index.interval.bytes", Type: IntConfig, Default: "4096", Synonyms: same("log.index.interval.bytes"),
 		Doc: "Bytes of log between two entries of the offset index."},
 	{Name: "internal.segment.bytes", Type: IntConfig, hidden: true,
@@ -109,7 +109,7 @@ var topicKeys = []ConfigKey{
 		Doc: "Overrides segment.bytes. Tests that were written for Kafka use it to get small segments."},
 	{Name: "leader.replication.throttled.replicas", Type: ListConfig, Default: "",
 		check: checkThrottled,
-		Doc:   "Replicas whose replication is throttled on the leader: '*' for all, or partition:broker for each."},
+		Doc:   "Replicas whose replication is throttled on the leader: '*' for all, or a list of partition:broker pairs."},
 	{Name: "local.retention.bytes", Type: LongConfig, Default: "-2", Synonyms: same("log.local.retention.bytes"),
 		min: -2, Unused: notTiered,
 		Doc: "Size above which segments remain only in remote storage, in bytes."},
@@ -121,16 +121,16 @@ var topicKeys = []ConfigKey{
 		Doc: "Maximum time before a record is compacted, in milliseconds."},
 	{Name: "max.decompressed.message.bytes", Type: IntConfig, Default: "2147483639", Synonyms: same("max.decompressed.message.bytes"),
 		min: 1, max: 2147483639,
-		Doc: "Maximum size of one record of a compressed batch after decompression, in bytes. It is checked when the batch is produced, unless batch.validation.enable is false."},
+		Doc: "Maximum size of a decompressed record, in bytes. It is checked when the batch is produced, unless batch.validation.enable is false."},
 	{Name: "max.message.bytes", Type: IntConfig, Default: "1048588", Synonyms: same("message.max.bytes"),
 		Doc: "Maximum size of a record batch, in bytes."},
 	{Name: "message.timestamp.after.max.ms", Type: LongConfig, Default: "3600000", Synonyms: same("log.message.timestamp.after.max.ms"),
-		Doc: "How far the timestamp of a record may be ahead of the clock of the broker, in milliseconds (KIP-937)."},
+		Doc: "How far a record's timestamp may be ahead of the broker's clock, in milliseconds (KIP-937)."},
 	{Name: "message.timestamp.before.max.ms", Type: LongConfig, Default: maxInt64, Synonyms: same("log.message.timestamp.before.max.ms"),
-		Doc: "How far the timestamp of a record may be behind the clock of the broker, in milliseconds (KIP-937)."},
+		Doc: "How far a record's timestamp may be behind the broker's clock, in milliseconds (KIP-937)."},
 	{Name: "message.timestamp.type", Type: StringConfig, Default: "CreateTime", Synonyms: same("log.message.timestamp.type"),
 		oneOf: []string{"CreateTime", "LogAppendTime"},
-		Doc:   "Whether records keep the timestamp of the producer (CreateTime) or get the time of the append (LogAppendTime)."},
+		Doc:   "Whether timestamps are set by the producer (CreateTime) or the broker (LogAppendTime)."},
 	{Name: "min.cleanable.dirty.ratio", Type: DoubleConfig, Default: "0.5", Synonyms: same("log.cleaner.min.cleanable.ratio"),
 		max: 1,
 		Doc: "Share of uncompacted bytes above which a log is compacted."},
@@ -145,7 +145,7 @@ var topicKeys = []ConfigKey{
 		Doc:    "Whether the disk space of a new segment is allocated at once."},
 	{Name: "remote.copy.lag.bytes", Type: LongConfig, Default: "-1", Synonyms: same("log.remote.copy.lag.bytes"),
 		min: -1, Unused: notTiered,
-		Doc: "Size of newer records after which a segment is copied to remote storage, in bytes."},
+		Doc: "Amount of newer data required before a segment is copied to remote storage, in bytes."},
 	{Name: "remote.copy.lag.ms", Type: LongConfig, Default: "0", Synonyms: same("log.remote.copy.lag.ms"),
 		min: -1, Unused: notTiered,
 		Doc: "Age at which a segment is copied to remote storage, in milliseconds."},
