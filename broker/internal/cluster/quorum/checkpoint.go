@@ -133,7 +133,7 @@ func newestCheckpoint(disk vfs.FS, dir string) (c *checkpoint, damaged []error, 
 		damaged = append(damaged, err)
 	}
 	if len(damaged) > 0 {
-		return nil, nil, fmt.Errorf("quorum: all checkpoints in %s are damaged: restore the directory from another controller: %w", dir, errors.Join(damaged...))
+		return nil, nil, fmt.Errorf("quorum: all checkpoints in %s are damaged: %w: %s", dir, errors.Join(damaged...), damageAdvice)
 	}
 	return nil, nil, nil
 }

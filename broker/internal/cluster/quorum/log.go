@@ -16,6 +16,10 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
+// damageAdvice is the remedy for metadata that can't be read. Copying another node's files would also copy its identity.
+const damageAdvice = "if the other nodes are healthy and have replicas of all partitions, move this node's data directory " +
+	"aside and start it with an empty one; otherwise, see \"Recover a lost quorum\" in docs/operations/brokers.md"
+
 // readBytes is the size of the reads when the log is loaded.
 const readBytes = 1 << 20
 
@@ -75,7 +79,7 @@ func openDisk(cfg *Config) (*disk, *checkpoint, error) {
 	}
 	if err := d.log.Damaged(); err != nil {
 		d.log.Close()
-		return nil, nil, fmt.Errorf("quorum: the metadata log is damaged: restore %s from a backup or another controller: %w", cfg.Dir, err)
+		return nil, nil, fmt.Errorf("quorum: the metadata log in %s is damaged: %w: %s", cfg.Dir, err, damageAdvice)
 	}
 	if err = d.load(start, Replica{cfg.NodeID, cfg.Directory}); err == nil {
 		d.end, err = openLogEnd(cfg.FS, cfg.Dir)
@@ -143,7 +147,7 @@ func (d *disk) load(start *checkpoint, self Replica) error {
 		}
 	}
 	if d.log.StartOffset() > first {
-		return fmt.Errorf("quorum: metadata log starts at %d but the checkpoint ends at %d: restore the directory from another controller", d.log.StartOffset(), first)
+		return fmt.Errorf("quorum: metadata log starts at %d but the checkpoint ends at %d: %s", d.log.StartOffset(), first, damageAdvice)
 	}
 	entries, err := d.read(first, start.term)
 	if err != nil {
@@ -172,7 +176,7 @@ func (d *disk) load(start *checkpoint, self Replica) error {
 		zero := uint64(0)
 		state = &raftpb.HardState{Term: &term, Vote: &zero}
 	} else if state.GetTerm() < term {
-		return fmt.Errorf("quorum: %s says term %d but the log has term %d: restore the directory from another controller", stateFile, state.GetTerm(), term)
+		return fmt.Errorf("quorum: %s says term %d but the log has term %d: %s", stateFile, state.GetTerm(), term, damageAdvice)
 	}
 	d.term = state.GetTerm()
 	d.vote = state.GetVote()
@@ -219,7 +223,7 @@ func (d *disk) read(offset int64, term uint64) ([]*raftpb.Entry, error) {
 				return entries, fmt.Errorf("quorum: metadata log at %d: %w", offset, err)
 			}
 			if err := batch.Validate(); err != nil {
-				return entries, fmt.Errorf("quorum: the metadata log is damaged at %d: restore the directory from a backup or another controller: %w", offset, err)
+				return entries, fmt.Errorf("quorum: the metadata log is damaged at %d: %w: %s", offset, err, damageAdvice)
 			}
 			if batch.BaseOffset() < offset {
 				continue
