@@ -141,7 +141,7 @@ func TestAddedPartitionGetsNoOffsetOfItsParent(t *testing.T) {
 // counts, which are the only way in which the size depends on partitions.
 func TestWorstCaseFits(t *testing.T) {
 	const (
-		// These limits of one sub-topology are stated in docs/limits.md.
+		// These limits of one sub-topology are stated in docs/reference/dsl.md.
 		stores      = 32
 		outputs     = 16
 		punctuators = 16

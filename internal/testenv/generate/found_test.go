@@ -424,7 +424,7 @@ func TestTimerFiresAgainAfterRewindWhileIdle(t *testing.T) {
 }
 
 // A deploy adds a source with a backlog to a task that is already far ahead. This still differs from the model, see
-// "A known difference" in docs/contributing/generator.md. It must at least be counted.
+// "Known differences" in docs/contributing/generator.md. It must at least be counted.
 func TestBacklogOfAddedSourceIsRightOrCounted(t *testing.T) {
 	c := Case{
 		Partitions: 1, Tail: 500,
