@@ -138,7 +138,7 @@ func (l *ledger) read(instance string, r io.Reader) {
 		fmt.Fprintf(l.log, "%s %s\n", instance, scan.Bytes())
 		key := instance + " " + e.Task
 		switch e.Message {
-		case "the task runs":
+		case "the task is running":
 			l.runs++
 			l.ran[key] = true
 		case "restoring a store from its changelog":

@@ -91,7 +91,7 @@ func TestRebalanceLeavesOtherTasksAlone(t *testing.T) {
 	awaitTasks(t, first, 8)
 	c.produce(in, lines("wN", 100)...)
 	got.reach(r, 30, tenWords...)
-	ran := log.count("the task runs")
+	ran := log.count("the task is running")
 	for _, task := range started {
 		want := 2 // it went, and came back
 		if slices.Contains(kept, task) {
@@ -134,7 +134,7 @@ func TestStaticMemberReturnsUnnoticed(t *testing.T) {
 			r := c.reader(out)
 			got := newCounts()
 			got.reach(r, 10, tenWords...)
-			ran := log.count("the task runs")
+			ran := log.count("the task is running")
 			took := log.count("applied the assignment")[""]
 			if how == "stopped" {
 				returns.stopped()
@@ -151,7 +151,7 @@ func TestStaticMemberReturnsUnnoticed(t *testing.T) {
 			if now := log.count("applied the assignment")[""]; now != took {
 				t.Errorf("the other process took up %d assignments meanwhile", now-took)
 			}
-			if now := log.count("the task runs"); fmt.Sprint(now) != fmt.Sprint(ran) {
+			if now := log.count("the task is running"); fmt.Sprint(now) != fmt.Sprint(ran) {
 				t.Errorf("the other process's tasks began %v times, %v before", now, ran)
 			}
 		})

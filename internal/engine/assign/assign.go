@@ -8,39 +8,40 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// Member is a process of the app, or a worker of a process.
+// Member is a recipient of tasks: either one of an app's processes, or one of a process's workers.
 type Member struct {
 	// ID is unique.
 	ID string
-	// Capacity is how many workers share its tasks; less than 1 counts as 1.
+	// Capacity is the member's worker count. Values below 1 count as 1.
 	Capacity int
-	// Asked is how many times it has asked for another assignment by itself: a group makes one
-	// for a member that tells something new.
+	// Asked counts the rebalances that the member has requested. Incrementing it changes the member's join metadata,
+	// which makes the group rebalance.
 	Asked uint64
-	// Owned are the tasks it runs, or has not given up yet.
+	// Owned lists the tasks that the member is running or hasn't released yet.
 	Owned []plan.TaskID
-	// Standbys are the tasks that it follows.
+	// Standbys lists the tasks for which the member keeps a standby.
 	Standbys []plan.TaskID
-	// Restored are the tasks whose state it holds, whether it runs or follows them or has
-	// them on disk.
+	// Restored lists the tasks for which the member has local state, whether from an active task, a standby or an earlier
+	// run.
 	Restored []Restored
-	// Address is where it answers queries, "" when it does not; MaxAddress bytes at most.
+	// Address is where the member serves queries, or "" if it serves none. It is at most MaxAddress bytes long.
 	Address string
-	// Process is the id that it names its transactions by. It must be the only one with it.
+	// Process is the ID from which the member's transactional IDs are derived. It must be unique in the app.
 	Process string
-	// Liveness is where other processes can watch it. It is zero if they cannot.
+	// Liveness is where other processes can check that the member is alive, or zero if there is no such port.
 	Liveness Endpoint
-	// Version is only for people.
+	// Version is for display only, and doesn't affect the assignment.
 	Version Version
 }
 
-// Version identifies the program of a process: the version of its build, and a short hash of its plan.
+// Version identifies the program that a process runs, by its build version and a short hash of its plan.
 type Version struct {
 	Build string `json:"build"`
 	Plan  string `json:"plan"`
 }
 
-// String returns a text such as "v1.4.0, plan 3f2a9c1e". A member does not tell its version during a rebalance.
+// String returns text such as "v1.4.0, plan 3f2a9c1e". It returns "unknown" for the zero value, since versions aren't
+// available during a rebalance.
 func (v Version) String() string {
 	if v == (Version{}) {
 		return "unknown"
@@ -48,9 +49,9 @@ func (v Version) String() string {
 	return v.Build + ", plan " + v.Plan
 }
 
-// Copies returns the members, by ID, that have the Process of another member and must take a
-// new one: processes that were started from copies of one state directory. Of each such set the
-// one that has the most tasks keeps it.
+// Copies returns the IDs of the members that must choose a new process ID because another member uses the same one.
+// This happens when processes start from copies of one state directory. Among the duplicates, the member with the
+// most tasks keeps its process ID.
 func Copies(members []Member) map[string]bool {
 	first := make(map[string]Member)
 	copies := make(map[string]bool)
@@ -72,49 +73,48 @@ func Copies(members []Member) map[string]bool {
 	return copies
 }
 
-// MaxAddress is how long an address may be.
+// MaxAddress is the maximum length of an address, in bytes.
 const MaxAddress = 512
 
-// Owner says where the tasks of a member, and its copies of others, can be queried.
+// Owner holds the address at which a member's active tasks and standbys can be queried.
 type Owner struct {
 	Address  string
 	Tasks    []plan.TaskID
 	Standbys []plan.TaskID
 }
 
-// Current is a Restored.Offset: the member runs the task, so that it has all of its state.
+// Current is the Restored.Offset of a task that the member is running, and whose state is therefore up to date.
 const Current = math.MaxUint64
 
 // Restored says how much of a task's state a member holds.
 type Restored struct {
 	Task plan.TaskID
-	// Offset is the sum of the changelog offsets that its stores hold, or Current.
+	// Offset is the sum of the changelog offsets that the task's local stores have reached, or Current.
 	Offset uint64
 }
 
 // Standby is a task whose changelogs a member follows, to have a warm copy of its stores.
 type Standby struct {
 	Task plan.TaskID
-	// WarmUp says that the task is to run on this member as soon as the copy has caught up:
-	// the member asks for another assignment then.
+	// WarmUp is set if the task should move to this member. The member requests a rebalance as soon as the standby has
+	// caught up.
 	WarmUp bool
 }
 
-// Share is what a member is to run and to follow.
+// Share lists the active tasks and standbys assigned to one member.
 type Share struct {
 	// Member is the member's ID.
 	Member string
-	// Tasks and Standbys are ordered; no task is in both.
+	// Tasks and Standbys are sorted and disjoint.
 	Tasks    []plan.TaskID
 	Standbys []Standby
-	// GivesUp says that the member runs tasks that are to go to others, which get them when it
-	// has joined again.
+	// GivesUp is set if the member must release some tasks and then rejoin, so that the next rebalance can reassign them.
 	GivesUp bool
 }
 
-// Assign gives every task to one member, as evenly as the capacities allow. A
-// task stays with its owner unless that owner has too many; a task without
-// owner goes where most of its state is. Results are ordered by member.
+// Assign distributes tasks among members in proportion to their capacities. A task stays with its owner unless the
+// owner has too many. An unowned task goes to the member that holds most of its state. The result is sorted by member
+// ID.
 func Assign(tasks []plan.TaskID, members []Member) []Share {
 	if len(members) == 0 {
 		return nil
@@ -138,12 +138,12 @@ func sorted(members []Member) []Member {
 	return out
 }
 
-// load is a member while tasks are dealt out.
+// load tracks what has been assigned to one member so far.
 type load struct {
 	Member
-	target   int // how many tasks it is to have
+	target   int // the member's fair number of tasks
 	tasks    []plan.TaskID
-	bySub    map[int]int // tasks of each sub-topology
+	bySub    map[int]int // task count per sub-topology
 	restored map[plan.TaskID]uint64
 	standbys []Standby
 	givesUp  bool
@@ -154,16 +154,16 @@ func (m *load) give(t plan.TaskID) {
 	m.bySub[t.SubTopology]++
 }
 
-// assignment deals tasks out.
+// assignment holds the working state of the assignment algorithm.
 type assignment struct {
 	goal    Goal
-	tasks   []plan.TaskID // ordered, each once
+	tasks   []plan.TaskID // sorted, without duplicates
 	members []*load       // ordered by ID
 	given   map[plan.TaskID]bool
-	owner   map[plan.TaskID]*load // who runs a task, or has not given it up yet
+	owner   map[plan.TaskID]*load // each task's owner before this rebalance
 
-	capacity int         // of all members
-	bySub    map[int]int // tasks of each sub-topology
+	capacity int         // summed over all members
+	bySub    map[int]int // task count per sub-topology
 }
 
 func newAssignment(goal Goal, members []Member) *assignment {
@@ -193,13 +193,13 @@ func newAssignment(goal Goal, members []Member) *assignment {
 	return a
 }
 
-// balance deals all tasks out, wherever their state is.
+// balance spreads all tasks evenly, even if that means restoring some of them on another member.
 func (a *assignment) balance() {
 	a.keepOwned()
 	a.giveRest()
 }
 
-// shares returns what was dealt out.
+// shares returns the finished assignment.
 func (a *assignment) shares() []Share {
 	out := make([]Share, len(a.members))
 	for i, m := range a.members {
@@ -210,9 +210,8 @@ func (a *assignment) shares() []Share {
 	return out
 }
 
-// setTargets shares the number of tasks out in proportion to the capacities.
-// What does not divide goes to the largest remainders and, among equals, to
-// those who own more than their share already: fewer tasks move.
+// setTargets computes each member's task count in proportion to its capacity, using the largest remainder method.
+// Ties favor members that already own more than their share, so that fewer tasks move.
 func (a *assignment) setTargets() {
 	for _, m := range a.members {
 		a.capacity += m.Capacity
@@ -235,7 +234,7 @@ func (a *assignment) setTargets() {
 			}
 			return 1
 		}
-		return 0 // by ID: the sort is stable
+		return 0 // the stable sort keeps these in ID order
 	})
 	for _, m := range byRemainder[:left] {
 		m.target++
@@ -278,16 +277,15 @@ func (a *assignment) keepOwned() {
 	}
 }
 
-// warmElsewhere says that a member which is to have more tasks than it owns has caught up
-// with the state of a task that it does not run.
+// warmElsewhere reports whether a member other than t's owner has both room for t and a caught-up copy of its state.
 func (a *assignment) warmElsewhere(t plan.TaskID) bool {
 	return a.stateful(t) && slices.ContainsFunc(a.members, func(m *load) bool {
 		return m != a.owner[t] && len(m.Owned) < m.target && m.restored[t] > 0 && a.caughtUp(m, t)
 	})
 }
 
-// giveRest deals out the tasks that nobody keeps: first those with state
-// somewhere, so that they find their place free.
+// giveRest assigns the remaining tasks. Tasks with existing local state go first, while the members that hold the
+// state still have room.
 func (a *assignment) giveRest() {
 	var warm, cold []plan.TaskID
 	for _, t := range a.tasks {
@@ -312,9 +310,8 @@ func (a *assignment) giveRest() {
 	}
 }
 
-// better says whether x suits task t better than y, which comes earlier by ID. Of members
-// that have all caught up with its state, one that has its share of the sub-topology comes
-// last: state, and the work of keeping it, is to be spread as well as tasks are.
+// better reports whether x is a better home for t than y. If both have caught up with t's state, it avoids a member
+// that already has its share of t's sub-topology, so that stateful work is spread evenly too.
 func (a *assignment) better(x, y *load, t plan.TaskID) bool {
 	if a.stateful(t) && a.caughtUp(x, t) && a.caughtUp(y, t) {
 		if cx, cy := a.crowded(x, t), a.crowded(y, t); cx != cy {
@@ -330,7 +327,7 @@ func (a *assignment) better(x, y *load, t plan.TaskID) bool {
 	return len(x.tasks)*y.Capacity < len(y.tasks)*x.Capacity
 }
 
-// crowded says that a member has its share, rounded up, of a task's sub-topology.
+// crowded reports whether m already has its fair share, rounded up, of the tasks in t's sub-topology.
 func (a *assignment) crowded(m *load, t plan.TaskID) bool {
 	return m.bySub[t.SubTopology]*a.capacity >= a.bySub[t.SubTopology]*m.Capacity
 }

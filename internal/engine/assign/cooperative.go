@@ -7,32 +7,30 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// Goal is what an assignment is to reach, besides an even share for each member.
+// Goal describes the tasks to assign, and the settings for warm-ups and standbys.
 type Goal struct {
-	// Tasks are all tasks of the app.
+	// Tasks lists all of the app's tasks.
 	Tasks []plan.TaskID
-	// Ends are, for the tasks that have state, the sums of the ends of their changelogs.
+	// Ends maps each stateful task to the sum of its changelogs' end offsets.
 	Ends map[plan.TaskID]uint64
-	// AcceptableLag is how many changelog offsets a copy may be behind and count as caught
-	// up: a task may run there at once.
+	// AcceptableLag is how many changelog offsets a member's local state may lag and still count as caught up. A task can
+	// move to such a member without a warm-up.
 	AcceptableLag uint64
-	// WarmUps is how many copies may catch up at a time for tasks that are to move.
+	// WarmUps is the maximum number of concurrent warm-ups.
 	WarmUps int
-	// Standbys is how many warm copies there are to be of each task that has state, besides
-	// the stores of the task itself; fewer when there are not as many members.
+	// Standbys is the desired number of standbys per stateful task. There will be fewer if the group is too small.
 	Standbys int
 }
 
-// Cooperative assigns tasks and standbys in the spirit of KIP-441, in the steps of
-// KIP-429.
+// Cooperative assigns tasks and standbys, with warm-ups as in KIP-441 and an incremental handover as in KIP-429.
 //
-// A task goes where Assign has it go, unless that member has yet to restore its state
-// while another has caught up with it: then it stays with, or goes to, the one that has,
-// and the former gets a warm-up, a standby that the task follows when it has caught up.
+// It starts from the balanced result of [Assign]. If a task's intended member would have to restore its state while
+// another member is already caught up, the task runs on the caught-up member for now. The intended member receives a
+// warm-up standby instead.
 //
-// A task that moves is given to nobody while its owner still runs it. The owner gives it
-// up and joins again, and the next assignment hands it over; meanwhile its next owner
-// follows its changelogs. moving counts those tasks.
+// A task that moves stays unassigned while its owner is still running it. The owner releases the task and rejoins,
+// and the next rebalance completes the move. Meanwhile, the next owner keeps a standby. moving is the number of such
+// tasks.
 func Cooperative(goal Goal, members []Member) (shares []Share, moving int) {
 	if len(members) == 0 {
 		return nil, 0
@@ -45,25 +43,25 @@ func Cooperative(goal Goal, members []Member) (shares []Share, moving int) {
 	return a.shares(), moving
 }
 
-// stateful says whether a task has state to restore.
+// stateful reports whether a task has state to restore.
 func (a *assignment) stateful(t plan.TaskID) bool {
 	_, ok := a.goal.Ends[t]
 	return ok
 }
 
-// lag is how far the copy of a member is behind, in changelog offsets.
+// lag returns how many changelog offsets m would have to restore in order to run t.
 func (a *assignment) lag(m *load, t plan.TaskID) uint64 {
 	end, held := a.goal.Ends[t], m.restored[t]
 	return end - min(end, held)
 }
 
-// caughtUp says that a task can run on a member at once.
+// caughtUp reports whether m can run t without a warm-up.
 func (a *assignment) caughtUp(m *load, t plan.TaskID) bool {
 	return a.lag(m, t) <= a.goal.AcceptableLag
 }
 
-// waitForState gives tasks to members that have caught up with their state, where those
-// they were dealt to have not, and has the latter warm up.
+// waitForState redirects each task whose intended member lags to a member that is caught up, and gives the intended
+// member a warm-up.
 func (a *assignment) waitForState() {
 	type move struct {
 		task     plan.TaskID
@@ -81,7 +79,7 @@ func (a *assignment) waitForState() {
 		}
 	}
 	slices.SortFunc(moves, func(x, y move) int { return CompareTasks(x.task, y.task) })
-	// Copies that are on their way go first: they would have been for nothing.
+	// Prefer the warm-ups that are furthest along, so that their progress isn't wasted.
 	byLag := slices.Clone(moves)
 	slices.SortStableFunc(byLag, func(x, y move) int { return cmp.Compare(a.lag(x.from, x.task), a.lag(y.from, y.task)) })
 	for _, v := range byLag[:min(len(byLag), a.goal.WarmUps)] {
@@ -93,8 +91,8 @@ func (a *assignment) waitForState() {
 	}
 }
 
-// warmest returns the member that a task runs on while it waits for its own: its owner
-// when that has caught up, or who has least to restore; nil when nobody has caught up.
+// warmest returns the member that should run t during a warm-up: its current owner if that is caught up, or else the
+// member with the least to restore. It returns nil if no member is caught up.
 func (a *assignment) warmest(t plan.TaskID) *load {
 	if o := a.owner[t]; o != nil && a.caughtUp(o, t) {
 		return o
@@ -115,7 +113,7 @@ func (a *assignment) warmest(t plan.TaskID) *load {
 	return best
 }
 
-// withhold takes back the tasks that others still run; it returns how many.
+// withhold unassigns the tasks that are still running on a different member, and returns their count.
 func (a *assignment) withhold() (moving int) {
 	for _, m := range a.members {
 		m.tasks = slices.DeleteFunc(m.tasks, func(t plan.TaskID) bool {
@@ -134,8 +132,8 @@ func (a *assignment) withhold() (moving int) {
 	return moving
 }
 
-// placeStandbys spreads the standbys of all tasks evenly. A copy stays where it is as
-// long as its member has not too many; one that is to be made goes where most of it is.
+// placeStandbys spreads the standbys evenly. An existing standby stays where it is unless its member has too many. A
+// new standby goes to the member that holds most of the state.
 func (a *assignment) placeStandbys() {
 	if a.goal.Standbys <= 0 {
 		return
@@ -161,14 +159,14 @@ func (a *assignment) placeStandbys() {
 	}
 }
 
-// standbyPlaces is where standbys are while they are dealt out.
+// standbyPlaces holds the working state for placing standbys.
 type standbyPlaces struct {
 	a       *assignment
-	tasks   []plan.TaskID // those with state, ordered
+	tasks   []plan.TaskID // the stateful tasks, sorted
 	missing map[plan.TaskID]int
-	taken   map[plan.TaskID]map[*load]bool // who runs it, is to run it or follows it
+	taken   map[plan.TaskID]map[*load]bool // the members that already have the task or a standby for it
 	count   map[*load]int
-	limit   map[*load]int // the even share
+	limit   map[*load]int // each member's fair number of standbys
 }
 
 func (a *assignment) newStandbyPlaces() *standbyPlaces {
@@ -192,7 +190,7 @@ func (a *assignment) newStandbyPlaces() *standbyPlaces {
 				s.taken[t][m] = true
 			}
 		}
-		// Warm-ups come on top: they are to be the task's own stores soon.
+		// Warm-ups don't count toward Goal.Standbys, because they will soon become active tasks.
 		for _, b := range m.standbys {
 			s.taken[b.Task][m] = true
 		}
@@ -203,8 +201,7 @@ func (a *assignment) newStandbyPlaces() *standbyPlaces {
 	return s
 }
 
-// best returns who is to follow a task next: who has least to restore, or, among equals,
-// the least to follow and to run.
+// best picks the suitable member with the least to restore for t's next standby. Ties go to the least loaded member.
 func (s *standbyPlaces) best(t plan.TaskID, suits func(*load, plan.TaskID) bool) *load {
 	var best *load
 	for _, m := range s.a.members {

@@ -12,16 +12,16 @@ import (
 // version is the first byte of every message. Messages of other versions are refused.
 const version = 8
 
-// The group protocol of stream apps has the name of the assignor and the version of its messages.
+// The group protocol's name consists of the assignor's name and the message version.
 const (
 	ProtocolPrefix = "leat-sticky-"
 	Protocol       = ProtocolPrefix + string('0'+version)
 )
 
-// ErrMessage says that bytes are none of this package's messages.
+// ErrMessage is wrapped by all decoding errors.
 var ErrMessage = errors.New("assign: message is not valid")
 
-// AppendMember appends what a member tells when it joins; its ID is not part.
+// AppendMember appends a member's JoinGroup metadata to dst. The member's ID isn't included.
 func AppendMember(dst []byte, m Member) []byte {
 	dst = append(dst, version)
 	dst = binary.AppendUvarint(dst, uint64(max(1, m.Capacity)))
@@ -57,22 +57,22 @@ func DecodeMember(b []byte) (Member, error) {
 	return m, d.done()
 }
 
-// Told is what the leader tells a member.
+// Told is the assignment message that the group leader sends to a member.
 type Told struct {
-	// CopyOf is the Process of the member when it has to take another one; see Copies.
+	// CopyOf is the member's process ID if it is a duplicate and must be replaced, and otherwise "". See [Copies].
 	CopyOf string
-	// GivesUp is that of its Share. A process that takes the place of a static member is told
-	// the same, and has to join again in its stead.
+	// GivesUp is set if the member must release some tasks and then rejoin. A process that replaces a static member
+	// inherits this message, so it must rejoin too.
 	GivesUp  bool
 	Tasks    []plan.TaskID
 	Standbys []Standby
-	// Owners say where the tasks of all members can be queried.
+	// Owners lists the query addresses of all members' tasks.
 	Owners []Owner
-	// Peers are the members that can be watched, which may include this one.
+	// Peers lists the members that have a liveness port, possibly including the recipient.
 	Peers []Peer
 }
 
-// AppendTold appends what the leader tells a member.
+// AppendTold appends an encoded assignment to dst.
 func AppendTold(dst []byte, told Told) []byte {
 	dst = appendAddress(append(dst, version), told.CopyOf)
 	dst = appendTasks(appendFlag(dst, told.GivesUp), told.Tasks)
@@ -92,7 +92,7 @@ func AppendTold(dst []byte, told Told) []byte {
 	return dst
 }
 
-// DecodeTold reads what AppendTold wrote; no bytes are no tasks.
+// DecodeTold decodes the output of AppendTold. Empty input decodes as an empty assignment.
 func DecodeTold(b []byte) (Told, error) {
 	var told Told
 	if len(b) == 0 {
@@ -120,7 +120,7 @@ func DecodeTold(b []byte) (Told, error) {
 	return told, d.done()
 }
 
-// Owners lists where the tasks that were given out can be queried, and their copies.
+// Owners returns the query addresses for the assigned tasks and standbys.
 func Owners(shares []Share, members []Member) []Owner {
 	addresses := make(map[string]string, len(members))
 	for _, m := range members {
@@ -168,7 +168,7 @@ func appendTask(dst []byte, t plan.TaskID) []byte {
 	return binary.AppendUvarint(dst, uint64(t.Partition))
 }
 
-// decoder reads a message; after the first error every read gives zero.
+// decoder reads a message. After the first error, every read returns a zero value.
 type decoder struct {
 	b   []byte
 	err error
@@ -192,7 +192,7 @@ func (d *decoder) version() {
 func (d *decoder) uvarint(limit uint64) uint64 {
 	v, n := binary.Uvarint(d.b)
 	if n <= 0 || v > limit {
-		d.fail("%d bytes from its end there is no number up to %d", len(d.b), limit)
+		d.fail("invalid number %d bytes before the end (the maximum is %d)", len(d.b), limit)
 		return 0
 	}
 	d.b = d.b[n:]
@@ -209,7 +209,7 @@ func (d *decoder) task() plan.TaskID {
 func (d *decoder) address() string {
 	n := d.uvarint(min(MaxAddress, uint64(len(d.b))))
 	if n > uint64(len(d.b)) {
-		d.fail("an address of %d bytes has %d", n, len(d.b))
+		d.fail("a string needs %d bytes, but only %d remain", n, len(d.b))
 		return ""
 	}
 	address := string(d.b[:n])

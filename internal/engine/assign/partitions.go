@@ -8,25 +8,28 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// Layout is a plan laid over the topics of a cluster.
+// Layout holds a plan's partition counts and tasks on a particular cluster.
 type Layout struct {
-	// Partitions is the number of partitions of every topic of the plan, by full
-	// name, the app's own topics included.
+	// Partitions maps each topic's full name to its partition count. It includes the internal topics.
 	Partitions map[string]int32
-	// Tasks are all tasks, ordered. The task of a sub-topology and a partition reads
-	// that partition of every source that has it: co-partitioned sources meet there.
+	// Tasks lists all tasks in sorted order. A sub-topology's task n reads partition n of every source that has such a
+	// partition.
 	Tasks []plan.TaskID
 }
 
-// NewLayout works out how many partitions the app's internal topics have and
-// which tasks there are. existing has the number of partitions of every topic
-// that exists, by full name. A topic that is not the app's own must be there: the error names
-// its operators.
+// NewLayout computes the partition counts of an app's internal topics, and the resulting tasks. existing maps each
+// existing topic's full name to its partition count. If an input or output topic is missing, the error names the
+// operator that needs it.
 //
-// An internal topic has, in this order: the count it asks for, the one that it has already, that
-// of the changelogs of the tasks that read it, that of the topics that it is co-partitioned with,
-// and that of the tasks that write it. So the state behind a repartition topic keeps its
-// partitions when the app's input gets more.
+// An internal topic takes its partition count from the first of these that is available:
+//
+//  1. The count that the program sets.
+//  2. The existing topic.
+//  3. The changelogs of the tasks that read it.
+//  4. The topics that it is co-partitioned with.
+//  5. The number of tasks that write it.
+//
+// As a result, state downstream of a repartition topic stays in place when the app's input gains partitions.
 func NewLayout(p *plan.Physical, app string, existing map[string]int32) (*Layout, error) {
 	l := &Layout{Partitions: make(map[string]int32)}
 	if err := l.takeExternal(p, app, existing); err != nil {
@@ -68,7 +71,7 @@ func (l *Layout) takeExternal(p *plan.Physical, app string, existing map[string]
 	}
 	for i := range p.SubTopologies {
 		for _, s := range p.SubTopologies[i].Sources {
-			if s.Redrive { // it is there when dead letters have been redriven
+			if s.Redrive { // the topic exists only after a redrive
 				l.Partitions[s.Name] = existing[s.Name]
 				continue
 			}
@@ -81,7 +84,8 @@ func (l *Layout) takeExternal(p *plan.Physical, app string, existing map[string]
 	return errors.Join(missing...)
 }
 
-// takeInternal takes the counts that count knows of internal topics without one.
+// takeInternal calls count for each internal topic whose partition count is still unknown, and adopts any positive
+// result.
 func (l *Layout) takeInternal(p *plan.Physical, app string, count func(plan.Topic) int32) {
 	found := make(map[string]int32)
 	take := func(t plan.Topic) {
@@ -104,8 +108,8 @@ func (l *Layout) takeInternal(p *plan.Physical, app string, count func(plan.Topi
 	}
 }
 
-// followState gives new repartition topics the count of the state that exists behind them: a
-// repartition that is put before a store keeps its state.
+// followState sizes each new repartition topic to match the existing changelogs downstream. You can therefore insert
+// a repartition upstream of a store without losing its state.
 func (l *Layout) followState(p *plan.Physical, app string, existing map[string]int32) {
 	for i := range p.SubTopologies {
 		s := &p.SubTopologies[i]
@@ -120,8 +124,8 @@ func (l *Layout) followState(p *plan.Physical, app string, existing map[string]i
 	}
 }
 
-// step works out counts that follow from those known; false when none did.
-// Co-partitioning goes before the writers: it is a demand, they are a default.
+// step derives further partition counts from the known ones, and reports whether it found any. Co-partitioning is a
+// requirement, so it takes precedence over the default of one partition per writing task.
 func (l *Layout) step(p *plan.Physical, app string) bool {
 	for i := range p.SubTopologies {
 		s := &p.SubTopologies[i]
@@ -151,8 +155,8 @@ func (l *Layout) step(p *plan.Physical, app string) bool {
 	return false
 }
 
-// fillGroup gives the internal topics of a co-partitioned group the count of the
-// others, once one is known.
+// fillGroup copies a known partition count to the unsized internal topics in a co-partitioned group. It reports
+// whether anything changed.
 func (l *Layout) fillGroup(s *plan.SubTopology, group []int, app string) bool {
 	var n int32
 	for _, i := range group {
@@ -195,7 +199,7 @@ func (l *Layout) check(p *plan.Physical, app string) error {
 		s := &p.SubTopologies[i]
 		for _, source := range s.Sources {
 			if l.Partitions[source.FullName(app)] == 0 && !source.Redrive {
-				wrong = append(wrong, fmt.Errorf("the number of partitions of internal topic %q (source %q) cannot be worked out: give it one",
+				wrong = append(wrong, fmt.Errorf("cannot determine the partition count of internal topic %q (source %q): set it with the Partitions option",
 					source.FullName(app), source.Operator))
 			}
 		}
@@ -229,7 +233,7 @@ func (l *Layout) checkGroup(s *plan.SubTopology, group []int, app string) error 
 	return fmt.Errorf("sub-topology %d joins topics by key that must have equal numbers of partitions: %s: repartition one of them", s.ID, list)
 }
 
-// Reads returns the topics, by full name, whose partition of its number a task reads.
+// Reads returns the full names of the topics that a task reads. It omits topics that lack the task's partition.
 func (l *Layout) Reads(p *plan.Physical, app string, id plan.TaskID) []string {
 	var topics []string
 	for _, s := range p.SubTopologies[id.SubTopology].Sources {
@@ -246,9 +250,8 @@ func (l *Layout) Has(id plan.TaskID) bool {
 	return found
 }
 
-// Moved returns a store, and the topic that it is partitioned by, whose keys are in other
-// partitions after l than before: the topic has another number of partitions. found is false
-// when there is none.
+// Moved looks for a store whose source topic has changed its partition count since l was computed, so that keys no
+// longer match their state. now holds the current partition counts.
 func (l *Layout) Moved(p *plan.Physical, app string, now map[string]int32) (store, topic string, found bool) {
 	for i := range p.SubTopologies {
 		s := &p.SubTopologies[i]

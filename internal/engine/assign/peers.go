@@ -1,18 +1,21 @@
 package assign
 
-// Endpoint is the liveness port of a process, and the token with which the process greets there.
+// Endpoint holds the address of a process's liveness port, and the token that the process sends there to identify
+// itself.
 type Endpoint struct {
 	Address, Token string
 }
 
-// Peer is what a process needs to watch another one, to remove it from the group and to abort its transactions.
+// Peer holds the information needed to monitor another process and, if it dies, to remove it from the group and abort
+// its transactions.
 type Peer struct {
 	Member, Process string
 	Workers         int
 	Liveness        Endpoint
 }
 
-// Peers returns the members that can be watched. It omits [Copies], whose Process names the transactions of another member.
+// Peers returns the members that have a liveness port. It omits members with a duplicate process ID (see [Copies]),
+// because aborting their transactions would hit another member.
 func Peers(members []Member) []Peer {
 	copies := Copies(members)
 	var out []Peer

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// Lead computes an assignment with [Cooperative], and returns what the leader of the group tells each member, by its ID.
-// moving is the number of tasks that wait for their owner to give them up.
+// Lead computes an assignment with [Cooperative], and returns the leader's message for each member ID. moving is the
+// number of tasks that their owners have yet to release.
 func Lead(goal Goal, members []Member) (told map[string]Told, moving int) {
 	shares, moving := Cooperative(goal, members)
 	owners := Owners(shares, members)
@@ -33,13 +33,14 @@ type Placement map[plan.TaskID]int
 // Tasks returns the tasks in order.
 func (p Placement) Tasks() []plan.TaskID { return slices.SortedFunc(maps.Keys(p), CompareTasks) }
 
-// Change leads from one placement to the next. All workers must have revoked their tasks before any opens one, because
-// a task can move between them.
+// Change describes the transition from one placement to the next. Tasks can move between workers, so all workers must
+// finish revoking before any of them opens a task.
 type Change struct {
 	Next Placement
-	// Revoke and Open have the tasks of each worker, in order.
+	// Revoke and Open hold sorted task lists, indexed by worker.
 	Revoke, Open [][]plan.TaskID
-	// GivesUp reports whether a task leaves the process. Then the process must join again, so that another one gets it.
+	// GivesUp is set if a task leaves the process. The process must then rejoin the group, so that the task can be
+	// reassigned.
 	GivesUp bool
 }
 
@@ -55,7 +56,7 @@ func (p Placement) Place(tasks []plan.TaskID, workers int, reopen func(plan.Task
 	}
 	c := Change{Next: make(Placement, len(tasks)), Revoke: make([][]plan.TaskID, workers), Open: make([][]plan.TaskID, workers)}
 	for _, share := range Assign(tasks, members) {
-		w, _ := strconv.Atoi(share.Member) // it is an ID from above
+		w, _ := strconv.Atoi(share.Member) // can't fail: the ID was formatted above
 		for _, id := range share.Tasks {
 			c.Next[id] = w
 			if at, had := p[id]; !had || at != w || reopen(id) {

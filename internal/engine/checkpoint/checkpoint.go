@@ -82,7 +82,8 @@ type Work struct {
 // Equal reports whether all fields are equal.
 func (w Work) Equal(other Work) bool { return reflect.DeepEqual(w, other) }
 
-// LongAgo is the [Work.CallingSince] of a task that hasn't run yet but already has work, as after a rescale.
+// LongAgo is a special value for [Work.CallingSince]. It marks a task that hasn't run yet but already has work, as
+// after a rescale.
 const LongAgo = 1
 
 // UnfinishedSince returns the wall time since which a partition's task has had calls in flight or inherited records

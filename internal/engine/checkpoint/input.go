@@ -28,7 +28,7 @@ type Input struct {
 	// Seen is the greatest event time read from the partition if the source has [plan.Source.Leads], and otherwise 0.
 	// It includes records that are still waiting for their turn.
 	Seen int64 `cbor:"6,keyasint,omitzero" unit:"time"`
-	// Postponed is a time while the app drains: no unprocessed record in the partition has an earlier turn. With or
+	// Postponed is set during a drain, to the event time from which the partition's records are left unprocessed. With or
 	// without a drain, it can also be [UntilNextProgram].
 	Postponed int64 `cbor:"7,keyasint,omitzero" unit:"time"`
 	// Shift is added to a record's offset to give the offset in its turn. Suppose that a move to another cluster
@@ -41,7 +41,8 @@ type Input struct {
 	Step Step `cbor:"10,keyasint,omitzero"`
 }
 
-// Step is a point on a rebuild's way to a cut. Package cut describes the steps.
+// Step records a rebuild's progress toward the serving program's position, which is called the cut. Package cut
+// describes the steps.
 type Step struct {
 	// Cut is the cut's number, which grows with each of the serving program's commits.
 	Cut int64 `cbor:"1,keyasint,omitzero" unit:"number"`
@@ -198,5 +199,6 @@ func (in Input) Due() int64 {
 	return in.Writers.Due
 }
 
-// UntilNextProgram is the [Input.Postponed] of a partition whose next record only a newer program can read.
+// UntilNextProgram is a special value for [Input.Postponed]. It means that only a newer program can read the
+// partition's next record.
 const UntilNextProgram = 1<<63 - 1

@@ -64,7 +64,7 @@ func (l Lineage) parent(partition int32) (parent int32, end int64, ok bool) {
 	return 0, 0, false
 }
 
-// firstCount returns the least partition count at which a partition has existed.
+// firstCount returns the topic's partition count when a partition was created.
 func (l Lineage) firstCount(partition int32) int32 {
 	for _, g := range l {
 		if partition < g.From {
@@ -74,7 +74,7 @@ func (l Lineage) firstCount(partition int32) int32 {
 	return l.Partitions()
 }
 
-// ownLeg returns the beginning of a partition, in which its task has to skip the keys that have moved away.
+// ownLeg returns the offset range at the start of a partition in which its task must skip keys that have moved away.
 func (l Lineage) ownLeg(partition int32) Leg {
 	own := Leg{From: l.firstCount(partition)}
 	for _, g := range l {
@@ -125,7 +125,7 @@ func (l Lineage) AwaitsParent(commits []Commit, partition int32) bool {
 func (l Lineage) Divide(commits []Commit, partition int32) map[int32]Commit {
 	own := commits[partition]
 	in := &own.Checkpoint.Input
-	if in.Split.Inherits(partition) { // the task's time is that of the partition from which it inherits
+	if in.Split.Inherits(partition) { // the task is still using its ancestor partition's time
 		in.Clock = &Clock{Time: watermark.PartitionTime{Time: in.Split.Time, Jump: in.Split.Jump}}
 	}
 	in.Split = l.splitFor(partition, in.Split.Inherited(partition), in.Clock, in.Split.LeastStamp(partition))

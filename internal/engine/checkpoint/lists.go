@@ -19,7 +19,7 @@ func SumOf(name string) NameSum { return NameSum(crc32.ChecksumIEEE([]byte(name)
 // NameSet is a set of stores or topics. The empty set is nil.
 type NameSet []NameSum
 
-// SetOf returns the set of some names.
+// SetOf returns a set containing the given names.
 func SetOf(names []string) NameSet {
 	var set NameSet
 	for _, name := range names {

@@ -16,8 +16,8 @@ type Provenance struct {
 	// Offset repeats the offset that a task committed with this checkpoint. It is nil if a restore or a rescale has
 	// computed the offset.
 	Offset *int64 `cbor:"5,keyasint,omitzero" unit:"offset"`
-	// LostUntil is an event time that none of the records exceeds which the partition had lost by the last reset. It is
-	// 0 if no such record is known.
+	// LostUntil is an upper bound for the event times of the records that the partition had lost by the last reset. It is
+	// 0 if no loss is known.
 	LostUntil int64 `cbor:"6,keyasint,omitzero" unit:"time"`
 }
 

@@ -45,7 +45,7 @@ type SinkOrder struct {
 	Floor int64 `cbor:"3,keyasint,omitzero" unit:"time"`
 }
 
-// SinkPosition is an offset in a partition that a target knows by a sink.Partition.TopicID.
+// SinkPosition is an offset in a sink's topic, together with the topic ID under which the target stores it.
 type SinkPosition struct {
 	ID     string `cbor:"1,keyasint,omitzero"`
 	Offset int64  `cbor:"2,keyasint,omitzero" unit:"number"`
@@ -57,7 +57,8 @@ func SinkTopicID(id [16]byte) string { return base64.RawURLEncoding.EncodeToStri
 // ID returns the sink.Partition.TopicID under which the target keeps its position.
 func (s Sink) ID() string { return s.Topic + s.Branch }
 
-// Reached returns a successor's Former, given that the target has all records before an offset.
+// Reached returns the position to store in Former when the target's ID changes, given that the target has all records
+// below offset.
 func (s Sink) Reached(offset int64) SinkPosition {
 	if offset > s.Begin {
 		return SinkPosition{ID: s.ID(), Offset: offset}
@@ -71,8 +72,8 @@ func (s Sink) IsFor(topic [16]byte) bool { return s.Topic == SinkTopicID(topic) 
 // Encode returns the metadata to commit with the offset.
 func (s Sink) Encode() (string, error) { return sinkFormat.encode(s) }
 
-// DecodeSink reads the metadata of an offset in a sink's topic. If no writer has committed the offset, it returns the
-// zero value, which is for no topic.
+// DecodeSink decodes the offset metadata in a sink's topic. If no sink writer committed the offset, it returns the
+// zero value, which matches no topic.
 func DecodeSink(metadata string) (Sink, error) {
 	if strings.HasPrefix(metadata, `{"topic":`) { // the first format had no header
 		return Sink{}, ErrOlder

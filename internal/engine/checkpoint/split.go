@@ -27,7 +27,8 @@ type Split struct {
 	// Time and Jump are the parent's [watermark.PartitionTime] at Next. They matter only to a task that inherits.
 	Time int64 `cbor:"5,keyasint,omitzero" unit:"time"`
 	Jump int64 `cbor:"6,keyasint,omitzero" unit:"time"`
-	// Earlier is the parent's [Split.LeastStamp] from previous rescales, or plan.NoTime.
+	// Earlier is the minimum stamp time that previous rescales imposed on the parent, or plan.NoTime. See
+	// [Split.LeastStamp].
 	Earlier int64 `cbor:"7,keyasint,omitzero" unit:"time"`
 	// Later is set while a task follows a [Lineage]. From, Next and End describe its current leg, and Later has the
 	// remaining ones. The last leg is in the task's own partition.
@@ -130,7 +131,7 @@ func (c Checkpoint) AsParent(siblings []Checkpoint) Checkpoint {
 	return c
 }
 
-// Rescale derives the commits of the heirs when a topic grows from From to To partitions.
+// Rescale computes each task's starting commit when a topic grows from From to To partitions.
 type Rescale struct{ From, To int32 }
 
 // SplitInput returns the commit at which an heir continues in an input topic. The unread records stay in the parent

@@ -18,7 +18,7 @@ type Tally struct {
 	// Since is the wall time at which the counting began, and Last the wall time of the last counted record, or 0.
 	Since int64 `unit:"time"`
 	Last  int64 `unit:"time"`
-	// Slots has the recent counts for a share, the newest first.
+	// Slots holds the recent counts for an expectation about a share of records, newest first.
 	Slots []Slot
 }
 
@@ -100,7 +100,8 @@ func (t Tally) Merge(e plan.Expectation, other Tally) Tally {
 	return sum
 }
 
-// joinEarlierSlots joins the two neighbors with the fewest records, among the slots that are certainly before the period.
+// joinEarlierSlots merges the two adjacent slots with the fewest records. It considers only slots older than the
+// expectation's period.
 func joinEarlierSlots(slots []Slot) []Slot {
 	recordsInPair := func(i int) int64 { return slots[i].All + slots[i+1].All }
 	smallest := slotsPerPeriod + 1

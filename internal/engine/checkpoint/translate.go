@@ -14,9 +14,9 @@ type Copy struct {
 	Cluster string
 	// Cut means that the copy lacks the topic's earlier records.
 	Cut bool
-	// Shift is the new [Input.Shift].
+	// Shift keeps the copied records sorted after those already processed, see [Input.Shift].
 	Shift int64
-	// Offset returns the offset that follows the copies of all records before an original offset.
+	// Offset translates an offset in the original topic into the equivalent position in the copy.
 	Offset func(partition int32, original int64) int64
 }
 

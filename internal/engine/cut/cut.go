@@ -22,11 +22,12 @@ type Rebuild struct {
 	inputs       []string
 	// adopted has the stores that the app will take over.
 	adopted []string
-	// merged is the result of mergedInputs, or nil if the deploy allows no head start.
+	// merged holds the groups of input topics that need a head start. It is nil if the deploy allows none.
 	merged [][]string
 	// idleMS has each input's idle time.
 	idleMS map[string]int64
-	// timed has the stores that depend on event time. feeds is by the name of such a store, or of a repartition topic.
+	// timed lists the stores that depend on event time. feeds describes what is upstream of each such store and each
+	// repartition topic, by name.
 	timed []*deploy.ManifestStore
 	feeds map[string]feed
 }
@@ -78,9 +79,10 @@ func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, id
 	return r
 }
 
-// ServingTopics returns the topics that a snapshot of the serving program must have. Those in places must be inspected.
+// ServingTopics returns the topics that a snapshot of the serving program must include. places lists the repartition
+// topics among them, which must also be inspected for unread records.
 func (r *Rebuild) ServingTopics() (topics []string, places []deploy.Place) {
-	isDropped := func(p deploy.Place) bool { return slices.Contains(r.own.Dropped, p.Operator) } // it need never drain
+	isDropped := func(p deploy.Place) bool { return slices.Contains(r.own.Dropped, p.Operator) } // a dropped topic needn't drain
 	places = slices.DeleteFunc(r.serving.RepartitionPlaces(), isDropped)
 	topics = slices.Concat(r.inputs, deploy.TopicsOf(places))
 	for _, s := range r.timed {
@@ -92,7 +94,8 @@ func (r *Rebuild) ServingTopics() (topics []string, places []deploy.Place) {
 	return slices.Compact(topics), places
 }
 
-// OwnTopics is ServingTopics for a snapshot of the rebuild.
+// OwnTopics returns the topics that a snapshot of the rebuild must include. places lists the repartition topics among
+// them, which must also be inspected for unread records.
 func (r *Rebuild) OwnTopics() (topics []string, places []deploy.Place) {
 	places = r.own.RepartitionPlaces()
 	return slices.Concat(r.inputs, deploy.TopicsOf(places)), places
@@ -105,7 +108,7 @@ type Position struct {
 
 	*Rebuild
 	served, rebuilt *progress.Snapshot
-	// commits are the serving program's.
+	// commits holds the serving program's committed offsets.
 	commits deploy.Commits
 }
 
@@ -254,8 +257,8 @@ func (p *Position) bounds(s *deploy.ManifestStore, finishes bool) []plan.Bounds 
 	return bounds
 }
 
-// watermark returns a watermark that a feed has at the cut. It is the least time of the active input partitions, or the
-// greatest time if all are idle. Windows that a pinned store keeps open hold it back.
+// watermark returns a feed's watermark at the cut: the minimum time over the active input partitions, or the maximum
+// if all are idle. Windows that must stay open upstream hold it back.
 func (p *Position) watermark(f feed) int64 {
 	least := int64(math.MaxInt64)
 	greatest := int64(plan.NoTime)
@@ -292,10 +295,12 @@ func partitionWatermark(in checkpoint.Input) int64 {
 	return plan.NoTime
 }
 
-// CheckSeamless returns an error if adopting a complete rebuild would skip final results. That has two rare causes. The
-// serving program may have been killed while it emitted a sliced window. Or a record that only the new program passes
-// to an outer join has moved that join's time beyond the serving program's. A record without a key can do that too,
-// by going to a different partition.
+// CheckSeamless returns an error if adopting a complete rebuild would skip final results. That can happen in two rare
+// cases:
+//
+//   - The serving program was killed while emitting a sliced window.
+//   - An outer join's time has advanced further in the rebuild than in the serving program. The cause is a record
+//     that only the new program passes to the join, or a keyless record that went to a different partition.
 func (p *Position) CheckSeamless() error {
 	for _, s := range p.timed {
 		was := p.serving.Pins(p.own, s.Name)
@@ -306,7 +311,7 @@ func (p *Position) CheckSeamless() error {
 		for i, b := range p.Cut.Bounds[s.Name] {
 			served := p.commits.OfTask(was.Sources, i)
 			wasInterrupted := was.Windows.Sliced && served.Work.CallingSince != 0
-			// A record fires a join's earlier timers, so nothing is owed before the latest turn either.
+			// Processing a record fires a join's earlier timers, so all results before the latest record have been emitted too.
 			isAhead := own.OfTask(s.Sources, i).Task.Closed.Of(s.Name) > max(b.Closed, served.Task.LatestTurn.Time-was.Windows.GraceMS)
 			if served.Work.Holding.Contains(s.Name) && (wasInterrupted || isAhead) {
 				return fmt.Errorf("the previous program has stopped before store %q had emitted all results that were due: "+

@@ -11,10 +11,10 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// Class says what a difference between two plans means for the state and topics of the old plan.
+// Class rates how a difference between two plans affects the app's existing state and topics.
 type Class string
 
-// The classes in the order of severity.
+// The classes, from least to most severe.
 const (
 	// Safe: the app continues as before.
 	Safe Class = "safe"
@@ -28,35 +28,36 @@ const (
 	Incompatible Class = "incompatible"
 )
 
-// Difference is a difference between the plan that an app ran last and the one that it is to run.
+// Difference is one difference between the deployed plan and the new one.
 type Difference struct {
 	Class Class `json:"class"`
 	// Operator is the name of the operator in the new plan, or in the old one if it was removed.
 	Operator string `json:"operator"`
 	// What describes the difference.
 	What string `json:"what"`
-	// Do says what the user can do, or is "".
+	// Do is advice for the user, or "".
 	Do string `json:"do,omitempty"`
-	// Topics are the internal topics that it concerns.
+	// Topics lists the affected internal topics.
 	Topics []string `json:"topics,omitempty"`
 	// Dropped is set for a removed store that the program declares as dropped. Its waiting records may be abandoned.
 	Dropped bool `json:"dropped,omitempty"`
 
-	// forgetsWaiting is set if the new plan keeps a store or topic, but cannot continue with all that waits in it.
+	// forgetsWaiting is set if the new plan keeps a store or topic, but can't correctly process the records waiting in it.
 	forgetsWaiting bool
-	// instead says how the new plan could continue with it, or is "".
+	// instead suggests a code change that would preserve the waiting records, or is "".
 	instead string
-	// needsManualDrain is set if the difference makes the running processes fail, so they won't drain at their stop.
+	// needsManualDrain is set if the change makes the running processes fail, so they won't drain when they stop.
 	needsManualDrain bool
-	// movesWaiting is set if the way out keeps what waits, although the difference is incompatible.
+	// movesWaiting is set for an incompatible change whose remedy, a rescale, preserves the waiting records.
 	movesWaiting bool
-	// store names the store whose [Decision] the difference repeats or can turn into a refusal, or is "".
+	// store names the store whose [Decision] already describes this difference, or is "". If the difference is
+	// incompatible, that decision is shown as a refusal.
 	store string
-	// isRoutine is set if the difference is worth showing only as a refusal.
+	// isRoutine hides the difference unless it causes a refusal.
 	isRoutine bool
-	// retired is set for an output that is back.
+	// retired is set for an output that was removed earlier and is being re-added.
 	retired *Retirement
-	// leftovers is the result of Leftovers.
+	// leftovers lists the places whose records cause the incompatibility, see [Difference.Leftovers].
 	leftovers []Place
 }
 
@@ -69,9 +70,9 @@ func (d Difference) String() string {
 	return line
 }
 
-// Compare returns the differences between the plan that an app ran last and the one that it is to run.
-// Stores come first, then repartition topics, other topics and operators, each by name. Numbers of
-// partitions are compared only if both manifests have them.
+// Compare returns the differences between the deployed plan and the new one. Stores come first, then repartition
+// topics, other topics and operators, each sorted by name. Partition counts are compared only if both manifests have
+// them.
 func Compare(old, new *Manifest) []Difference {
 	return NewComparison(old, new, nil).Differences
 }
@@ -106,11 +107,11 @@ func ClassOf(differences []Difference) Class {
 type comparison struct {
 	old, new  *Manifest
 	found     []Difference
-	told      []string        // operators whose differences are complete
+	told      []string        // operators that have already been compared
 	backfills []plan.Backfill // of the new plan
 	// history is nil if no store can be rebuilt.
 	history *History
-	// decisions is by store. republished has the outputs that the rebuild writes.
+	// decisions is keyed by store name. republished lists the outputs that the rebuild writes.
 	decisions   map[string]*Decision
 	republished []*ManifestOperator
 }
@@ -146,7 +147,7 @@ func (c *comparison) repartitions() {
 			compare(was.contents(&now), contents{now.Key, now.Value, now.Types})
 		switch {
 		case was.Partitions == 0 || now.Partitions == 0 || was.Partitions == now.Partitions:
-		case now.Role == "sink": // no state lies behind it, but a later record of a key can be in another partition than one that waits
+		case now.Role == "sink": // there is no state downstream, but a key's new records could overtake those waiting in its old partition
 			c.partitions(Safe, name, now.Topic, was, &now, "")
 			d := &c.found[len(c.found)-1]
 			d.forgetsWaiting = true
@@ -177,7 +178,7 @@ func (c *comparison) repartitions() {
 	}
 }
 
-// internalName names an internal topic with its kind.
+// internalName returns a description such as "repartition topic shop-by-city-repartition".
 func (t ManifestTopic) internalName() string {
 	return cmp.Or(t.Role, "repartition") + " topic " + t.Topic
 }
@@ -189,8 +190,8 @@ func (c *comparison) partitions(class Class, name, internal string, was, now *Ma
 	}
 }
 
-// topics compares the topics that do not belong to the app. Their contents are not state of the app, so
-// no difference is more severe than New.
+// topics compares the input and output topics. They aren't part of the app's state, so no difference is more severe
+// than New.
 func (c *comparison) topics() {
 	verb := map[string]string{"source": "read", "sink": "written"}
 	for _, now := range c.new.Topics {
@@ -219,7 +220,7 @@ func (c *comparison) topics() {
 	}
 }
 
-// operators compares the operators without durable state that have no difference yet.
+// operators compares the remaining operators, which have no durable state.
 func (c *comparison) operators() {
 	told := func(name string) bool {
 		return slices.Contains(c.told, name) || slices.Contains(c.told, strings.TrimSuffix(name, repartitionSuffix))

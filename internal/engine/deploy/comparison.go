@@ -18,20 +18,22 @@ type Comparison struct {
 	Decisions []Decision `json:"decisions,omitempty"`
 	// Differences are the result of [Compare]. There are none if the app has not run yet.
 	Differences []Difference `json:"differences"`
-	// Refusal says why no program can continue with what the cluster has of the app, and what to do. It is usually "".
+	// Refusal is set if no program can continue from the app's current state in the cluster. It gives the reason and the
+	// remedy.
 	Refusal string `json:"refusal,omitempty"`
 	// Rebuild is nil unless the deploy recomputes stores.
 	Rebuild *Rebuild `json:"rebuild,omitempty"`
-	// Missing has the commands that create the outputs and global tables of the program which do not exist yet.
+	// Missing lists the commands that create the missing topics for the program's outputs and global tables.
 	Missing []string `json:"missing,omitempty"`
-	// Running is nil if the app has not run yet or has no durable state.
+	// Running is the deployed manifest. It is nil if the app hasn't run yet or has no durable state.
 	Running *Manifest `json:"running"`
-	// Program has the changelogs that the program will use, and no RetiredStores and RetiredRepartitions.
+	// Program is the new manifest, with the changelogs that its stores will use. It doesn't list retired stores and
+	// topics yet.
 	Program *Manifest `json:"program"`
 }
 
-// NewComparison compares the plan of a program with the one that ran last, or nil. If history is nil, a deploy that needs
-// a rebuild is refused.
+// NewComparison compares a program's manifest with the deployed one, which may be nil. If history is nil, a deploy
+// that needs a rebuild is refused.
 func NewComparison(running, program *Manifest, history *History) *Comparison {
 	program = program.withChangelogsOf(running)
 	result := &Comparison{App: program.App, Class: Safe, Differences: []Difference{}, Running: running, Program: program}
@@ -55,14 +57,14 @@ func (c *Comparison) MayReplay(operator string) bool {
 	if find(c.Program.Operators, operator) != nil {
 		return slices.Contains(c.Rebuild.Operators, operator)
 	}
-	// Its default name may have changed, so any similar operator counts.
+	// The operator's default name may have changed, so any similar operator counts.
 	was := find(c.Running.Operators, operator)
 	return slices.ContainsFunc(c.Rebuild.Operators, func(name string) bool {
 		return was == nil || find(c.Program.Operators, name).Properties == was.Properties
 	})
 }
 
-// RefuseRebuild adds a reason against the rebuild.
+// RefuseRebuild refuses the deploy because its rebuild would count some records twice.
 func (c *Comparison) RefuseRebuild(operator, why, do string) {
 	what := why + ", and a rebuild would count their records twice"
 	c.Amend([]Difference{{Class: Incompatible, Operator: operator, What: what, Do: do}})
@@ -77,7 +79,7 @@ func (c *Comparison) RefuseHistory(topic string) {
 	}})
 }
 
-// Refuse sets the Refusal.
+// Refuse marks the deploy as incompatible for a reason that doesn't depend on the program.
 func (c *Comparison) Refuse(why string) {
 	c.Class = Incompatible
 	c.Refusal = why
@@ -103,7 +105,7 @@ func (c *Comparison) String() string {
 		}
 		fmt.Fprintf(lines, "  %s\t%s\t%s\n", d.Action, d.Store, d.Why)
 	}
-	_ = lines.Flush() // it writes to memory
+	_ = lines.Flush() // writing to memory can't fail
 	for _, d := range c.Differences {
 		if isCovered := d.store != "" || d.isRoutine; isCovered && d.Class != Incompatible {
 			continue
@@ -174,7 +176,8 @@ func (m *Manifest) String() string {
 	return b.String()
 }
 
-// Amend adds differences that were found in the cluster. They replace those of [Compare] that describe the same.
+// Amend adds differences that were found by inspecting the cluster. Each replaces any existing difference with the
+// same operator and description.
 func (c *Comparison) Amend(found []Difference) {
 	c.Differences = append(slices.DeleteFunc(c.Differences, func(d Difference) bool {
 		return slices.ContainsFunc(found, func(f Difference) bool { return f.Operator == d.Operator && f.What == d.What })

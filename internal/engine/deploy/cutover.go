@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// This file records the switch to rebuilt stores, and the rows that their outputs are still owed.
+// This file records the switch to rebuilt stores, and the corrections that their outputs still need.
 
 // Cutover records at which input offsets the app has adopted a rebuild. It stays in the manifest until the new program
 // has committed.
@@ -45,14 +45,15 @@ func (c *Cutover) missed(s *ManifestStore, commits Commits) bool {
 	return c.isPending(commits) && s.Rebuild == c.Rebuild && c.isOutdated(commits)
 }
 
-// Correction says that an output may have outdated rows of a table. Each task corrects them before it reads input.
+// Correction records that an output may hold outdated rows from a table. Each task sends the corrected rows before it
+// reads any input.
 type Correction struct {
 	Generation int64  `json:"generation"`
 	Store      string `json:"store"`
-	// Output is the [Start.Place] of the output.
+	// Output identifies the output, in the form "topic NAME".
 	Output string `json:"output"`
-	// Previous names the retired store whose rows the output has. The output receives the rows that differ from it. If
-	// Previous is "", the output receives all rows.
+	// Previous names the retired store that produced the output's current rows. Only rows that differ from that store are
+	// sent. If Previous is "", all rows are sent.
 	Previous string `json:"previous,omitempty"`
 }
 

@@ -20,11 +20,11 @@ const (
 	Migrate Action = "migrate"
 	// Replay recomputes the store from the input, see [Rebuild].
 	Replay Action = "rebuild"
-	// StartEmpty begins with an empty store. If the store is computed from tables, a backfill then brings their rows.
+	// StartEmpty begins with an empty store. If the store is computed from tables, it is then backfilled with their rows.
 	StartEmpty Action = "start"
-	// Drop leaves the store's changelog behind.
+	// Drop stops using the store, but doesn't delete its changelog.
 	Drop Action = "drop"
-	// Refuse means that the user has to choose.
+	// Refuse stops the deploy until the user has chosen what should happen to the store.
 	Refuse Action = "refuse"
 )
 
@@ -80,7 +80,8 @@ func (c *comparison) decide() {
 	}
 }
 
-// storeOperators returns the operators that have a store. An index isn't a store of its own here: it follows its operator.
+// storeOperators returns the operators that have a store. Indexes aren't listed separately, because they share their
+// main store's fate.
 func (m *Manifest) storeOperators() (operators []*ManifestOperator) {
 	for _, s := range m.Stores {
 		if o := find(m.Operators, s.Operator); o != nil && o.Store == s.Name {
@@ -90,7 +91,7 @@ func (m *Manifest) storeOperators() (operators []*ManifestOperator) {
 	return operators
 }
 
-// whyOutdated says why the cluster doesn't have the contents that an operator's store should have, or returns "".
+// whyOutdated explains why an operator's store can't simply be kept, or returns "" if it can.
 func (c *comparison) whyOutdated(o *ManifestOperator) string {
 	now := find(c.new.Stores, o.Store)
 	was := c.old.anyStore(o.Store)
@@ -104,9 +105,9 @@ func (c *comparison) whyOutdated(o *ManifestOperator) string {
 	switch {
 	case heldRecords && now.isReplaceable():
 		return "re-added"
-	case o.onlyHolds(): // it holds effects, which stay as they are
+	case o.onlyHolds(): // waiting records are never recomputed
 		return ""
-	case !now.isReplaceable() && slices.Equal(was.ownVersions(), now.ownVersions()): // likewise
+	case !now.isReplaceable() && slices.Equal(was.ownVersions(), now.ownVersions()): // changes upstream don't affect a store that can't be replaced
 		return ""
 	case find(c.old.Stores, o.Store) == nil:
 		return "re-added"
@@ -167,7 +168,8 @@ func (m *Manifest) canBeFilled(o *ManifestOperator) bool {
 
 func (s *ManifestStore) isVersioned() bool { return s.Kind == state.Versioned.String() }
 
-// tryReplay decides to rebuild an operator and all that must be rebuilt with it, or returns why that isn't possible.
+// tryReplay marks an operator's store and all related stores for rebuilding, or returns the obstacle that prevents
+// this.
 func (c *comparison) tryReplay(o *ManifestOperator) obstacle {
 	together := c.rebuiltWith(o)
 	found := c.obstacleFor(together)
@@ -177,7 +179,7 @@ func (c *comparison) tryReplay(o *ManifestOperator) obstacle {
 	return found
 }
 
-// assign gives an action to the stores of some operators. The first operator is the reason for the others.
+// assign sets the action for the operators' stores. Stores without a reason of their own cite the first operator.
 func (c *comparison) assign(action Action, operators []*ManifestOperator) {
 	for _, o := range operators {
 		if d := c.decisions[o.Store]; d != nil {
@@ -217,14 +219,15 @@ func (c *comparison) hasSomethingToLose(o *ManifestOperator) bool {
 	now := find(c.new.Stores, o.Store)
 	if find(c.old.Stores, o.Store) == nil {
 		needsWholePast := entityinfo.IsStatesFormat(now.Value) || (o.CopyOf != "" && find(c.old.Stores, o.CopyOf) != nil && now.isVersioned())
-		// A store that a rollback re-adds is like a new one, unless an output still has the rows that it would replace.
+		// A store that a rollback re-adds is treated as new, unless an output still holds its earlier rows.
 		hasRowsInOutput := c.existed(o) && !c.new.canBeFilled(o) && o.Past != prop.InWindows &&
 			slices.ContainsFunc(c.new.outputsOf(o).tables, func(sink *ManifestOperator) bool {
 				return c.old.hasPlace(c.new.place(sink)) || find(c.old.RetiredOutputs, c.new.place(sink)) != nil
 			})
 		return hasRowsInOutput || (needsWholePast && c.hasMissedInput(o))
 	}
-	// While a table is filled, its rows vanish and return. Only the tables that are filled with it may see that.
+	// While a table is refilled, its rows disappear and come back. That is acceptable only if nothing sees it except the
+	// tables that are refilled along with it.
 	partners := c.new.beginTogether(o)
 	wouldNotice := func(later *ManifestOperator) bool {
 		place := c.new.place(later)

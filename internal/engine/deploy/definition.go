@@ -87,7 +87,8 @@ func (s *ManifestStore) migrateAdvice() string {
 	return ""
 }
 
-// inputs compares what feeds a store. With a migration, the user says that the state still fits the new inputs.
+// inputs compares a store's previous and new inputs. By adding a migration, the user asserts that the state is valid
+// for the new inputs.
 func (c *comparison) inputs(was, now *ManifestStore) {
 	o := find(c.new.Operators, now.Operator)
 	redefined := func(what, do string) { c.add(Incompatible, now.Operator, "", what, do) }
@@ -115,7 +116,7 @@ func (c *comparison) inputs(was, now *ManifestStore) {
 				"if a table was renamed, give it Formerly")
 		case areTables && a.rows != b.rows && len(c.new.derivedFrom(o)) > 0:
 			redefined(fmt.Sprintf("%s had the rows of %s, and now has those of %s", part, a.rows, b.rows), "")
-		case areTables: // the stores of those tables have differences of their own
+		case areTables: // changes are reported for the upstream tables themselves
 		case topicsDiffer && !isVouchedFor:
 			redefined(from, was.migrateAdvice())
 		case keysDiffer && !isVouchedFor:
@@ -141,7 +142,7 @@ func (c *comparison) hasCrossedTable(was, now *ManifestStore) bool {
 	return movedDown || movedUp
 }
 
-// functionsAround counts the functions that records pass before a table stores them, and those that the stored rows pass.
+// functionsAround counts the stateless operators upstream of a table, and those that transform its rows downstream.
 func (m *Manifest) functionsAround(table *ManifestOperator) (upstream, downstream int) {
 	for _, o := range m.walk(table.senders(), (*ManifestOperator).senders) {
 		if o.isFunction() {
@@ -157,8 +158,9 @@ func (m *Manifest) functionsAround(table *ManifestOperator) (upstream, downstrea
 	return upstream, downstream
 }
 
-// repartitionedInput returns an input whose producers have chosen the partitions of a store's rows, and whose keys the
-// new program moves to the partitions that Kafka's partitioner chooses. It returns "" if there is none.
+// repartitionedInput returns an input topic that used to feed a store directly, but that the new program repartitions
+// because of PartitionedBy. The keys would then no longer match the store's partitions. It returns "" if there is no
+// such topic.
 func (c *comparison) repartitionedInput(store *ManifestStore) string {
 	for _, input := range c.new.Topics {
 		was := c.old.topic(input)

@@ -13,37 +13,39 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// This file defines the start of an operator that is added to an app which has already processed records.
+// This file defines where an operator starts when it is added to an app that has already processed records, and isn't
+// rebuilt.
 //
-// Suppose that the app has a table of customers, and the deploy adds a count by city. If the count got only further updates, a customer
-// who never changes again would be missing for ever. So each task first passes the rows of its table on once more, only to the new
-// operators. That is a backfill.
+// Suppose that the app has a table of customers, and the deploy adds a count by city. If the count received only
+// future updates, it would never include a customer who doesn't change again. So each task first sends its table's
+// existing rows to the new operators. That is a backfill.
 //
-// A stream has no rows, so an operator behind it begins with the records that the app has not processed. If it counts by the hour and
-// begins at 12:40, it has only a third of the first hour. So it leaves out the windows that had begun by then.
+// A stream has no rows, so a new operator downstream of it starts with the next unprocessed record. An hourly count
+// that starts at 12:40 would see only a third of its first hour, so it skips the windows that had already begun.
 //
-// Both need one moment for all tasks. Programs with different stores or outputs therefore never run together, see
-// [Manifest.Structure]. The first process of the new one records that moment as a [Start] in the manifest, once the group has admitted it and the
-// former program can commit no more. Each such deploy has a number, its generation. With its offsets, a task commits up to which
-// generation it has done its backfills, see [checkpoint.Deployed]. So a crash neither skips nor repeats a row.
+// In both cases, all tasks must switch at the same moment. Programs with different stores or outputs therefore never
+// run together, see [Manifest.Structure]. Once the group has admitted the new program, the previous one can no longer
+// commit, and the first new process records a [Start] in the manifest. Each such deploy has a number, its generation.
+// A task commits its backfill progress along with its offsets (see [checkpoint.Deployed]), so a crash neither skips
+// nor repeats a row.
 
-// Start is the point at which a store or an output has begun, if a deploy has added it. After a reset, a windowed store
-// has one if its input has lost records; see truncated.go.
+// Start records when a deploy added a store or an output. A windowed store also has a Start after a reset, if its
+// input has lost records; see truncated.go.
 type Start struct {
 	// Place is `store NAME` or `topic NAME`.
 	Place      string `json:"place"`
 	Generation int64  `json:"generation"`
-	// Time is the latest event time at which it may have missed a record, or NoTime. If a join or sessions upstream
-	// began in the same deploy, that includes the results which they leave out.
+	// Time is the latest event time at which the store or output may have missed a record, or NoTime. It accounts for
+	// results omitted by upstream joins and sessions that were added in the same deploy.
 	Time int64 `json:"time"`
-	// Offsets has the committed offsets of the inputs that feed it, by topic and partition. They are only for people and tests, and
-	// the next such deploy removes them.
+	// Offsets holds the inputs' committed offsets at the time of the deploy, by topic and partition. They are only for
+	// display and tests, and are removed when a later deploy adds another Start.
 	Offsets map[string][]int64 `json:"offsets,omitempty"`
 }
 
 func (s Start) name() string { return s.Place }
 
-// Commits has the committed offsets of an app, by topic and partition. A partition without one has the zero value.
+// Commits holds an app's committed offsets, by topic and partition. Partitions without a commit have the zero value.
 type Commits map[string][]checkpoint.Commit
 
 // Add adds the offset of a partition.
@@ -59,7 +61,7 @@ func (c Commits) HasRead(topic string) bool {
 	return slices.ContainsFunc(c[topic], func(one checkpoint.Commit) bool { return one.Checkpoint.Task.Commits > 0 })
 }
 
-// OfTask returns the latest checkpoint of the task that reads one partition of some topics.
+// OfTask returns a task's newest checkpoint, given its source topics and partition.
 func (c Commits) OfTask(topics []string, partition int) checkpoint.Checkpoint {
 	latest := checkpoint.Initial()
 	for _, topic := range topics {
@@ -82,7 +84,7 @@ func (c Commits) FollowReset() bool {
 	return false
 }
 
-// renewed returns the sink topics that a reset or a restore has noted in the checkpoints.
+// renewed returns the sink topics that a reset or a restore has deliberately deleted, according to the checkpoints.
 func (c Commits) renewed() (topics checkpoint.NameSet) {
 	for _, partitions := range c {
 		for _, commit := range partitions {
@@ -118,7 +120,7 @@ func (c Commits) sum(topics []string) uint32 {
 	return h.Sum32()
 }
 
-// hold reports whether something waited in a store at one of the commits.
+// hold reports whether any checkpoint lists a store as holding unfinished work.
 func (c Commits) hold(store string) bool {
 	for _, partitions := range c {
 		if slices.ContainsFunc(partitions, func(one checkpoint.Commit) bool { return one.Checkpoint.Work.Holding.Contains(store) }) {
@@ -128,9 +130,9 @@ func (c Commits) hold(store string) bool {
 	return false
 }
 
-// Retirement records how far the app was when a deploy removed a store.
+// Retirement records how far the app had read when a deploy removed a store or an output.
 type Retirement struct {
-	// Topics are those in front of the store, and Sum is a checksum of their committed offsets.
+	// Topics lists the upstream topics, and Sum is a checksum of their committed offsets.
 	Topics []string `json:"topics"`
 	Sum    uint32   `json:"sum"`
 	// Held is set if records were waiting in the store.
@@ -140,9 +142,10 @@ type Retirement struct {
 // isOutdated reports whether the app has processed records since the retirement.
 func (r *Retirement) isOutdated(commits Commits) bool { return commits.sum(r.Topics) != r.Sum }
 
-// Translate replaces each [Retirement] by an equivalent one for other offsets of the same records.
+// Translate updates each [Retirement] after the app's records have been copied to new offsets. before and after are
+// the app's commits on either side of the copy.
 func (m *Manifest) Translate(before, after Commits) {
-	translate := func(r Retirement) *Retirement { // the sums differ by as much as before
+	translate := func(r Retirement) *Retirement { // the checksum matches afterwards only if it matched before
 		r.Sum ^= before.sum(r.Topics) ^ after.sum(r.Topics)
 		return &r
 	}
@@ -162,7 +165,8 @@ func (m *Manifest) Translate(before, after Commits) {
 	}
 }
 
-// place returns the [Start.Place] of an operator, or "" if it has neither a store nor an output.
+// place identifies an operator's store or output as "store NAME" or "topic NAME". It returns "" if the operator has
+// neither.
 func (m *Manifest) place(o *ManifestOperator) string {
 	switch {
 	case o.Store != "":
@@ -184,8 +188,8 @@ func (m *Manifest) topicsBefore(o *ManifestOperator) (topics []string) {
 	return topics
 }
 
-// isAdded reports whether an operator's store starts empty, or whether its output is new or gets another table. What a
-// rebuild computes doesn't count, because it is as complete as if it had always existed.
+// isAdded reports whether an operator's store starts empty, or its output is new or receives an additional table.
+// Rebuilt stores and outputs don't count, because they are as complete as if they had always existed.
 func (m *Manifest) isAdded(o *ManifestOperator, old *Manifest) bool {
 	if o.Store != "" {
 		return (old.anyStore(o.Store) == nil || m.isReplaced(o.Store)) && !m.isRebuilt(o.Store)
@@ -204,15 +208,17 @@ func (m *Manifest) hasPlace(place string) bool {
 	return slices.ContainsFunc(m.Operators, func(o ManifestOperator) bool { return m.place(&o) == place })
 }
 
-// addedBefore returns the operators in front of one whose stores are new.
+// addedBefore returns the operators upstream of o whose stores start empty.
 func (m *Manifest) addedBefore(o *ManifestOperator, old *Manifest) []*ManifestOperator {
 	return slices.DeleteFunc(m.walk(o.senders(), (*ManifestOperator).senders), func(before *ManifestOperator) bool {
 		return before.Store == "" || !m.isAdded(before, old)
 	})
 }
 
-// Succeed makes the manifest of a program the next one of its app. old is the last one, without the stores whose changelogs are gone.
-// It is empty for an app that had no state. If the structure differs, commits must be the last ones of the former program.
+// Succeed turns a program's manifest into the app's next manifest, by carrying over the deploy history from old.
+//
+// old must exclude stores whose changelogs have been deleted, and is empty if the app had no state. If the two
+// structures differ, commits must be the previous program's final commits.
 func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	m.retire(old, commits)
 	m.retireOutputs(old, commits)
@@ -227,7 +233,7 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	m.continueHeadStart(old, commits)
 	m.Generation = old.Generation
 	m.Backfilled = old.backfilled(commits)
-	for _, partitions := range commits { // they can outlast the manifest, in a reset or a restore
+	for _, partitions := range commits { // checkpoints can outlive the manifest, in a reset or a restore
 		for _, c := range partitions {
 			m.Generation = max(m.Generation, c.Checkpoint.Work.Deployed.Backfilled)
 		}
@@ -254,7 +260,7 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	}
 	cutsOver := m.cutOver(old, commits)
 	if len(old.Stores) == 0 && !cutsOver && !slices.ContainsFunc(added, func(s Start) bool { return s.Time != plan.NoTime }) {
-		added = nil // the app begins as a whole
+		added = nil // the whole app is new, so nothing has been missed
 	}
 	for i := 0; i < len(m.Starts) && len(added) > 0; i++ {
 		m.Starts[i].Offsets = nil
@@ -270,7 +276,7 @@ func (m *Manifest) startOf(o *ManifestOperator, old *Manifest, commits Commits) 
 	before := m.topicsBefore(o)
 	s := Start{Place: m.place(o), Generation: m.Generation + 1, Time: commits.reached(before), Offsets: map[string][]int64{}}
 	if !slices.ContainsFunc(m.inputsFeeding(o), commits.HasRead) {
-		s.Time = plan.NoTime // it misses nothing, however far a repartition topic on its way has got with earlier inputs
+		s.Time = plan.NoTime // its inputs are unread, even if other inputs have advanced a shared repartition topic
 	}
 	s.Time = m.missedUntil(o, old, s.Time)
 	for _, topic := range before {
@@ -281,7 +287,8 @@ func (m *Manifest) startOf(o *ManifestOperator, old *Manifest, commits Commits) 
 	return s
 }
 
-// missedUntil returns the [Start.Time] of an added operator whose inputs had already been processed up to a time.
+// missedUntil returns the latest event time at which an added operator may miss a record, given that its inputs were
+// already processed up to time.
 func (m *Manifest) missedUntil(o *ManifestOperator, old *Manifest, time int64) int64 {
 	for _, first := range m.addedBefore(o, old) { // a new join lacks the pairs whose first record it has missed
 		if first.Windows != nil && time != plan.NoTime {
@@ -291,7 +298,7 @@ func (m *Manifest) missedUntil(o *ManifestOperator, old *Manifest, time int64) i
 	return time
 }
 
-// retire adds the stores and repartition topics of an earlier manifest that m does not use, as retired.
+// retire marks as retired the stores and repartition topics in old that m no longer uses.
 func (m *Manifest) retire(old *Manifest, commits Commits) {
 	for _, s := range slices.Concat(old.Stores, old.RetiredStores) {
 		if find(m.Stores, s.Name) != nil || find(m.RetiredStores, s.Name) != nil {
@@ -345,11 +352,11 @@ func (m *Manifest) backfilledIn(s *ManifestStore, commits Commits) int64 {
 	return least
 }
 
-// Deployment returns the deployment for a manifest after [Manifest.Succeed].
+// Deployment returns the deploy history in the form that tasks need. Call it after [Manifest.Succeed].
 func (m *Manifest) Deployment() *plan.Deployment {
 	d := &plan.Deployment{Generation: m.Generation, Began: map[string]int64{}, Ranks: m.Ranks, Rebuilt: m.RebuiltTurns}
 	d.HeadStart = m.headStartForTasks()
-	for _, c := range m.Corrections { // first, because they read past the caches that a backfill can fill
+	for _, c := range m.Corrections { // corrections run first, because they bypass the caches that a backfill can fill
 		if b, needed := c.backfill(m); needed {
 			d.Backfills = append(d.Backfills, b)
 		}
@@ -382,7 +389,8 @@ func (m *Manifest) hasWindows(s *ManifestStore) bool {
 	return windowed && (o.Emits == prop.Rows || s.Windows.OnClose)
 }
 
-// backfills returns those of one generation. added returns the generation of an operator with a store or an output.
+// backfills returns the backfills that one generation needs. added returns the generation in which an operator's
+// store or output was added.
 func (m *Manifest) backfills(generation int64, added func(*ManifestOperator) int64) (list []plan.Backfill) {
 	for _, s := range m.Stores {
 		table := find(m.Operators, s.Operator)
@@ -396,8 +404,9 @@ func (m *Manifest) backfills(generation int64, added func(*ManifestOperator) int
 				if o.Role == prop.LateOutput { // it gets the table's late input, and never its rows
 					continue
 				}
-				// The operators of a stream cannot tell a row from a record. So they get one only if nothing behind them has had it. What
-				// lies behind a new store gets the results of that, which are new in any case, unless that store only holds them for a while.
+				// Stream operators can't distinguish a backfilled row from a new record, so they receive rows only if everything
+				// downstream is new. The search stops at a new store, whose results are new anyway, unless that store merely delays
+				// records.
 				isNew, isOld := false, false
 				for _, later := range m.reached(o.Name, func(o *ManifestOperator) bool { return o.Store != "" && !o.onlyHolds() && added(o) >= generation }) {
 					if m.place(later) != "" {
@@ -426,7 +435,8 @@ func (m *Manifest) backfills(generation int64, added func(*ManifestOperator) int
 	return list
 }
 
-// newBehindRows returns the first operators with a store or an output that the rows of a table reach, if they are new.
+// newBehindRows follows a table's rows downstream to the nearest stores and outputs, and returns the operators of the
+// new ones.
 func (m *Manifest) newBehindRows(table string, isNew func(*ManifestOperator) bool) (names []string) {
 	for _, o := range m.receivers(table) {
 		if o.passesRows() || o.Role == prop.Repartition {
@@ -438,7 +448,7 @@ func (m *Manifest) newBehindRows(table string, isNew func(*ManifestOperator) boo
 	return names
 }
 
-// backfilledFrom returns the tables whose rows a new operator gets.
+// backfilledFrom returns the tables from which a new operator will be backfilled.
 func (c *comparison) backfilledFrom(operator string) (stores []string) {
 	for _, b := range c.backfills {
 		if b.Receivers[operator] {
@@ -448,7 +458,7 @@ func (c *comparison) backfilledFrom(operator string) (stores []string) {
 	return stores
 }
 
-// findBackfills sets c.backfills, and refuses the operators that cannot get the rows of their tables.
+// findBackfills sets c.backfills, and refuses any new operator that can't be backfilled.
 func (c *comparison) findBackfills() {
 	c.backfills = c.new.backfills(1, func(o *ManifestOperator) int64 {
 		if c.new.isAdded(o, c.old) {

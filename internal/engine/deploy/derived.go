@@ -9,14 +9,15 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// Some stores are derived from the rows of others. A count of customers by city, for example, has three: the table of customers, the city
-// for which each customer has been counted, and the counts. They are right only together.
+// Some stores are derived from other stores' rows. Counting customers by city takes three stores: the customer table,
+// the city under which each customer was last counted, and the counts. They must stay consistent with each other.
 //
-// If the table begins empty and the counts stay, these include customers that no longer exist. If the counts begin empty and the cities stay,
-// the counts get only the moves, and become negative. So a store that starts over takes two kinds of others with it: those that are derived
-// from it, and those in front of it that emit only changes. A plain table in front of it can stay, because a backfill passes its rows on again.
+// If only the table is emptied, the counts include customers that no longer exist. If only the counts are emptied,
+// they see nothing but moves between cities, and can go negative. So when a store starts over, so must the stores
+// derived from it, and the upstream stores that emit only changes. A plain upstream table can stay, because a
+// backfill resends its rows.
 
-// keepsRows reports whether the store of an operator has something for each row of a table.
+// keepsRows reports whether the operator's store holds an entry for each row of a table.
 func (o *ManifestOperator) keepsRows() bool {
 	return (o.hasRows() && !o.Final()) || o.Emits == prop.Changes
 }
@@ -36,7 +37,7 @@ func (m *Manifest) derivedFrom(o *ManifestOperator) []*ManifestOperator {
 	return slices.DeleteFunc(upstream, func(in *ManifestOperator) bool { return !in.keepsRows() })
 }
 
-// beginTogether returns an operator, followed by those whose stores must start over with its own.
+// beginTogether returns first, followed by the operators whose stores must start over whenever its store does.
 func (m *Manifest) beginTogether(first *ManifestOperator) []*ManifestOperator {
 	return m.walk([]string{first.Name}, func(o *ManifestOperator) (partners []string) {
 		for _, from := range m.derivedFrom(o) {
@@ -54,13 +55,14 @@ func (m *Manifest) beginTogether(first *ManifestOperator) []*ManifestOperator {
 	})
 }
 
-// Leftovers returns the places because of which a difference is incompatible, if it does not matter while they have no records. The
-// records of a repartition topic count only until they are read.
+// Leftovers returns the topics and stores whose records make the difference incompatible. If they are all empty, the
+// difference is harmless. In a repartition topic, only unread records count. The result is nil if the difference
+// doesn't depend on any records.
 func (d *Difference) Leftovers() []Place { return d.leftovers }
 
-// RetiredOutput is a topic or a sink to which an earlier plan has written.
+// RetiredOutput is a topic or sink that an earlier plan wrote to.
 type RetiredOutput struct {
-	// Place is that of a [Start].
+	// Place identifies the output, in the form "topic NAME".
 	Place string `json:"place"`
 	// Table is set if the output received a table's rows. Store names the table's store if there was only one.
 	Table bool   `json:"table,omitempty"`
@@ -70,7 +72,7 @@ type RetiredOutput struct {
 
 func (o RetiredOutput) name() string { return o.Place }
 
-// retireOutputs sets RetiredOutputs.
+// retireOutputs records the earlier outputs that m no longer writes.
 func (m *Manifest) retireOutputs(old *Manifest, commits Commits) {
 	all := slices.Clone(old.RetiredOutputs)
 	for i := range old.Operators {
@@ -87,13 +89,14 @@ func (m *Manifest) retireOutputs(old *Manifest, commits Commits) {
 	m.RetiredOutputs = slices.DeleteFunc(all, func(retired RetiredOutput) bool { return m.hasPlace(retired.Place) })
 }
 
-// Replace notes the outputs of a later plan in the manifest of a savepoint that takes its place. They keep what they have got meanwhile.
+// Replace prepares a savepoint's manifest, m, to replace a later manifest. Outputs added since the savepoint still
+// hold their records, so it records them as retired.
 func (m *Manifest) Replace(later *Manifest) {
 	m.Renewed = PastSinks(m, nil).Union(PastSinks(later, nil))
 	saved := m.RetiredOutputs
 	m.retireOutputs(later, nil)
 	for i := range m.RetiredOutputs {
-		m.RetiredOutputs[i].Retirement = Retirement{Sum: 1} // no offsets have this sum
+		m.RetiredOutputs[i].Retirement = Retirement{Sum: 1} // never matches, so the output always counts as outdated
 	}
 	for _, o := range saved {
 		if find(m.RetiredOutputs, o.Place) == nil {
@@ -102,7 +105,7 @@ func (m *Manifest) Replace(later *Manifest) {
 	}
 }
 
-// TableOutputs returns those results of [Manifest.Outputs] that get the rows of a table.
+// TableOutputs lists the outputs that receive a table's rows, such as "topic totals" and "sink orders".
 func (m *Manifest) TableOutputs() (outputs []string) {
 	for i := range m.Operators {
 		switch o := &m.Operators[i]; {
@@ -116,8 +119,9 @@ func (m *Manifest) TableOutputs() (outputs []string) {
 	return outputs
 }
 
-// staleOutputs refuses an output that is to get all rows of a table, although it has some from an earlier plan. The output is back and
-// has missed updates, or had another table, or its table starts over. A backfill brings the rows that the table has now, but nothing would delete the others.
+// staleOutputs refuses to backfill an output that may still hold rows from an earlier plan. A backfill sends the
+// table's current rows, but wouldn't delete the stale ones. This applies if the output was re-added after missing
+// updates, if it used to receive a different table, or if its table starts over.
 func (c *comparison) staleOutputs() {
 	for i := range c.new.Operators {
 		o := &c.new.Operators[i]
@@ -144,7 +148,7 @@ func (c *comparison) staleOutputs() {
 		case lacks(c.new.tablesIn(place), c.old.tablesIn(place)):
 			d.What = fmt.Sprintf("its output had the rows of %s, and now gets all of %s",
 				strings.Join(c.old.tablesIn(place), " and "), cmp.Or(strings.Join(c.new.tablesIn(place), " and "), "another table"))
-		case !slices.ContainsFunc(c.new.addedBefore(o, c.old), isNew): // it gets a further table
+		case !slices.ContainsFunc(c.new.addedBefore(o, c.old), isNew): // the output only gains an additional table
 			continue
 		default:
 			d.What = "its output gets all rows of a table that starts over"
@@ -161,8 +165,7 @@ const newOutputAdvice = "write the table to a new topic, or to a sink with a new
 
 const missedRecords = ", but has missed the records since then"
 
-// Resumes accepts an output that is back, if the app has processed no record for it since it was removed. The app must
-// not be running.
+// Resumes accepts a re-added output if it has missed no records since it was removed. The app must not be running.
 func (d *Difference) Resumes(commits Commits) {
 	if d.retired != nil && !d.retired.isOutdated(commits) {
 		d.Class = New
@@ -172,5 +175,6 @@ func (d *Difference) Resumes(commits Commits) {
 	}
 }
 
-// NeedsCommits reports whether [Difference.Resumes] applies.
+// NeedsCommits reports whether the verdict depends on the app's committed offsets. If so, pass them to
+// [Difference.Resumes].
 func (d Difference) NeedsCommits() bool { return d.retired != nil }

@@ -158,8 +158,7 @@ func (c *comparison) started(d *Decision, o *ManifestOperator) {
 	}
 }
 
-// newDelay returns a new operator upstream of another one that passes records on at times which only its function
-// knows, or nil.
+// newDelay returns a new operator upstream of o that delays records by an unpredictable time, or nil.
 func (c *comparison) newDelay(o *ManifestOperator) *ManifestOperator {
 	for _, first := range c.new.addedBefore(o, c.old) {
 		if (first.Holds == prop.HoldsRecords || first.Holds == prop.HoldsTimers) && c.hasMissedInput(first) {

@@ -11,10 +11,12 @@ import (
 // drops reports whether the program declares a store of an earlier program as dropped.
 func (m *Manifest) drops(s *ManifestStore) bool { return slices.Contains(m.Dropped, s.durableName()) }
 
-// durableName returns the name that the program has given to the operator of a store, or to its Formerly.
+// durableName returns the name by which the program refers to a store: its operator's name, or the name given to
+// Formerly.
 func (s *ManifestStore) durableName() string { return strings.TrimSuffix(s.Name, s.Suffix) }
 
-// removed describes a store that the new program lacks, and refuses to leave it behind by accident.
+// removed describes a store that the new program lacks. If the state is irreplaceable, it refuses the deploy unless
+// the program declares the store as dropped.
 func (c *comparison) removed(was *ManifestStore) {
 	var leftover string
 	if was.Permanent {
@@ -41,8 +43,8 @@ func (c *comparison) removed(was *ManifestStore) {
 	}
 }
 
-// whyIrreplaceable says why the previous program couldn't get an operator's store back, or returns "". For records that
-// wait in the store, see [Difference.Loses].
+// whyIrreplaceable explains why a rollback couldn't rebuild a removed store, or returns "" if it could.
+// [Difference.Loses] handles the records waiting in the store.
 func (c *comparison) whyIrreplaceable(o *ManifestOperator) string {
 	// An entity's stores come back with the entity, because nothing deletes their topics.
 	isEntity := slices.ContainsFunc(c.old.Entities, func(e entityinfo.Entity) bool { return c.old.isUsedBy(o, e.Name) })
@@ -53,7 +55,7 @@ func (c *comparison) whyIrreplaceable(o *ManifestOperator) string {
 	return previous.obstacleFor([]*ManifestOperator{o}).why
 }
 
-// isUsedBy reports whether a store belongs to the operator with a name.
+// isUsedBy reports whether a store belongs to the named operator.
 func (m *Manifest) isUsedBy(store *ManifestOperator, operator string) bool {
 	user := find(m.Operators, operator)
 	return user != nil && m.owns(user, store)

@@ -7,7 +7,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 )
 
-// entities compares the types of the entities. Only what is stored can tell whether a change is incompatible.
+// entities compares the entities' message types. It rates every change as safe, because only the stored messages can
+// show whether a change is incompatible.
 func (c *comparison) entities() {
 	for _, now := range c.new.Entities {
 		for _, was := range c.old.Entities {

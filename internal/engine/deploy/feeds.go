@@ -128,7 +128,7 @@ func (c *comparison) formerFeed(now *ManifestTopic) string {
 	return ""
 }
 
-// feedsBefore returns the inputs that feeds write, and on which an operator depends.
+// feedsBefore returns the feed topics that an operator depends on.
 func (m *Manifest) feedsBefore(o *ManifestOperator) (inputs []*ManifestTopic) {
 	upstream := m.walk([]string{o.Name}, m.dependencies)
 	for i := range m.Topics {
@@ -139,7 +139,7 @@ func (m *Manifest) feedsBefore(o *ManifestOperator) (inputs []*ManifestTopic) {
 	return inputs
 }
 
-// followsRenamedFeed reports whether an operator depends on a feed that [comparison.feeds] refuses.
+// followsRenamedFeed reports whether an operator depends on a feed that appears to have been renamed.
 func (c *comparison) followsRenamedFeed(o *ManifestOperator) bool {
 	return slices.ContainsFunc(c.new.feedsBefore(o), func(input *ManifestTopic) bool { return c.formerFeed(input) != "" })
 }
@@ -156,8 +156,9 @@ func (c *comparison) checkFeedFields(o *ManifestOperator) obstacle {
 	return obstacle{}
 }
 
-// computesAsBefore reports whether a store is rebuilt only because another one is, or because it holds a feed's records, whose
-// type has changed. Adding a field for future records causes such rebuilds, and they lose nothing.
+// computesAsBefore reports whether a rebuilt store's logic is unchanged. Such a store is rebuilt only along with
+// another store, or because it holds a feed's records and their type has changed. Adding a field for future records
+// causes this kind of rebuild, which loses nothing.
 func (c *comparison) computesAsBefore(o *ManifestOperator, input *ManifestTopic) bool {
 	was := find(c.old.Stores, o.Store)
 	if was == nil {
@@ -168,7 +169,7 @@ func (c *comparison) computesAsBefore(o *ManifestOperator, input *ManifestTopic)
 	return c.whyOutdated(o) == "" || (holdsRecords && !c.hasNewVersion(was, now))
 }
 
-// contains reports whether one type has all structs of another, as []Order does for Order.
+// contains reports whether outer includes every struct in inner, as []Order does for Order.
 func contains(outer, inner plan.StoredType) bool {
 	for name := range inner.Current().Shape.Structs {
 		if _, found := outer.Current().Shape.Structs[name]; !found {

@@ -8,12 +8,12 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// Flow describes how records move between the topics of an app. Its keys are the full names of all topics that tasks and sinks
-// read. The value has those of them that get results of the records of the key, without a topic in between.
+// Flow is the graph of how records move between an app's topics. Its nodes are the topics that tasks and sinks read,
+// by full name. Each maps to the topics directly downstream of it.
 type Flow map[string][]string
 
-// Flow returns the flow of the app. It follows operators and not sub-topologies, because these can form a loop where no record
-// does, as in a foreign-key join.
+// Flow returns the app's topic graph. It follows operators rather than sub-topologies, because sub-topologies can
+// form a cycle even though no record ever loops, as in a foreign-key join.
 func (m *Manifest) Flow() Flow {
 	flow := Flow{}
 	readers := map[string][]ManifestOperator{}
@@ -62,11 +62,11 @@ func (m *Manifest) topicOf(o ManifestOperator) string {
 	return ""
 }
 
-// Stages returns the topics that the results of a record in topic from pass on their way to some topics, or to any topic if to is
-// nil. The first stage is from itself, and stage n has the topics that they reach in n steps. There is no stage if there is no way.
+// Stages returns the topics on the paths from one topic to the topics in to, or to any topic if to is nil. Stage 0 is
+// from itself, and stage n holds the topics that are n hops away. The result is empty if there is no path.
 //
-// An app can read a topic that it writes, so results can circle for ever. They are not followed back into from. In other loops
-// they are followed for as many steps as the longest way without a loop can have.
+// An app can read a topic that it writes, so the graph may have cycles. Stages never follows an edge back into from.
+// It follows other cycles only up to the maximum length of an acyclic path.
 func (f Flow) Stages(from string, to []string) (stages [][]string) {
 	steps := []map[string]bool{{from: true}}
 	reached := map[string]bool{from: true}

@@ -115,10 +115,10 @@ func (m *Manifest) headStartForTasks() plan.HeadStart {
 	return h
 }
 
-// allowsHeadStart reports whether a rebuild may process records before the app does. That takes two things:
+// allowsHeadStart reports whether a rebuild may process records before the app does. Two conditions must hold:
 //
 //   - The app can tell which records the rebuilt stores already include.
-//   - Nothing is lost although these stores emit no results for those records.
+//   - Nothing downstream needs the results of those records, which the rebuilt stores won't emit.
 func (c *comparison) allowsHeadStart(r *Rebuild) bool {
 	if len(r.Outputs) > 0 || slices.ContainsFunc(r.Inputs, c.isReadOutOfOffsetOrder) {
 		return false
@@ -138,7 +138,8 @@ func (c *comparison) allowsHeadStart(r *Rebuild) bool {
 	return true
 }
 
-// isReadOutOfOffsetOrder reports whether one offset per partition can't describe the records that the app has processed.
+// isReadOutOfOffsetOrder reports whether the app sorts a topic or shares its partitions after a rescale. The
+// committed offsets alone then don't identify the processed records.
 func (c *comparison) isReadOutOfOffsetOrder(topic string) bool {
 	isSortedOrSplit := func(commit checkpoint.Commit) bool {
 		return commit.Checkpoint.Input.Unsorted != nil || commit.Checkpoint.Input.Split.From > 0
@@ -155,8 +156,9 @@ func (m *Manifest) isFedByKeptStore(o *ManifestOperator) bool {
 	})
 }
 
-// pinHolds reports whether an operator in a rebuild can take further records while its event time stays pinned to the
-// serving program's. Only fixed windows can, and only if no other part of the rebuild waits for them to close.
+// pinHolds reports whether a rebuilt operator can accept extra records while closing only the windows that the
+// serving program has closed. That works only for fixed windows, and only if nothing else in the rebuild waits for
+// them to close.
 func (c *comparison) pinHolds(o *ManifestOperator, r *Rebuild) bool {
 	if c.old.Pins(c.new, o.Store) == nil {
 		return true
@@ -179,7 +181,7 @@ func (c *comparison) needsEveryResult(o *ManifestOperator) bool {
 	switch {
 	case o.Role == prop.Sink:
 		return c.existedBefore(o) && c.missesResults(o)
-	case o.HasDeadLetters: // a rebuild writes none
+	case o.HasDeadLetters: // a rebuild writes no dead letters
 		return true
 	case m.isRebuilt(o.Store):
 		return false

@@ -25,11 +25,11 @@ type Gap struct {
 	Topic, Why string
 }
 
-// Gaps returns the stores and outputs that would be wrong if they were recomputed from what the inputs still have.
-// They are sorted by topic and then by operator.
+// Gaps returns the stores and outputs that would be wrong if they were recomputed from the retained input. They are
+// sorted by topic and then by operator.
 //
-// Results that are merely absent are no gap. So an hourly count can be recomputed from a topic that has lost its
-// beginning, as long as the caller makes it leave out the first windows.
+// Missing results don't count as wrong. So an hourly count can be recomputed from a topic that has lost its oldest
+// records, as long as the caller makes it skip the first windows.
 func (m *Manifest) Gaps(losses map[string]Loss) (gaps []Gap) {
 	for _, topic := range slices.Sorted(maps.Keys(losses)) {
 		var truncated, compacted map[string]bool

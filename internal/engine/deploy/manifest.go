@@ -15,11 +15,11 @@ import (
 	"github.com/leatlog/leat/internal/engine/rollupinfo"
 )
 
-// ManifestFormat is the format of the manifests that this package writes. It changes only if older
-// programs would misread a manifest. New fields that they can ignore do not change it.
+// ManifestFormat is the version of the manifest format. It changes only if older programs would misread a manifest,
+// and not for new fields that they can ignore.
 const ManifestFormat = 2
 
-// ErrManifest is the error for bytes that are not a manifest or have another format.
+// ErrManifest means that a manifest is malformed, or has an unsupported format version.
 var ErrManifest = errors.New("plan: this program cannot read the manifest")
 
 // Manifest describes the durable state of an app. [Compare] uses it to decide whether another plan of
@@ -46,7 +46,7 @@ type Manifest struct {
 	Globals   []string           `json:"globals,omitempty"`
 	Operators []ManifestOperator `json:"operators"`
 	Stores    []ManifestStore    `json:"stores"`
-	// Repartitions are the topics between sub-topologies, and those in which records wait for a [plan.Target].
+	// Repartitions lists the topics between sub-topologies, and the topics that buffer records for external sinks.
 	Repartitions []ManifestTopic `json:"repartitions"`
 	// Entities are the event-sourced entities that the app runs.
 	Entities []entityinfo.Entity `json:"entities,omitempty"`
@@ -54,17 +54,17 @@ type Manifest struct {
 	Dropped []string `json:"dropped,omitempty"`
 	// Redrives are the topics whose tasks also process redriven dead letters. Compare ignores them.
 	Redrives []string `json:"redrives,omitempty"`
-	// RetiredStores and RetiredRepartitions are those of earlier plans that this plan does not use.
-	// Their topics still exist, so a later plan that uses the same name gets their contents.
+	// RetiredStores and RetiredRepartitions list what earlier plans used and this plan doesn't. Their topics still exist,
+	// so a later plan that reuses a name will find the old contents.
 	RetiredStores       []ManifestStore `json:"retired_stores,omitempty"`
 	RetiredRepartitions []ManifestTopic `json:"retired_repartitions,omitempty"`
 	// RetiredOutputs are the outputs of earlier plans that this plan lacks.
 	RetiredOutputs []RetiredOutput `json:"retired_outputs,omitempty"`
-	// Renewed lists the sink topics that were deleted on purpose, as in a reset. That explains why their targets have
-	// records of which the cluster knows nothing.
+	// Renewed lists the sink topics that were deleted on purpose, as in a reset. Their targets are expected to hold
+	// records that are no longer in the cluster.
 	Renewed checkpoint.NameSet `json:"renewed,omitempty"`
-	// Generation counts the deploys that have added or replaced a store or an output. Starts has the points at which these stores and
-	// outputs have begun, and Backfilled is the generation up to which all tasks have got the rows for them. See deploy.go.
+	// Generation counts the deploys that have added or replaced a store or an output. Starts records when each was added.
+	// Backfilled is the last generation whose backfills all tasks have finished. See deploy.go.
 	Generation int64   `json:"generation,omitempty"`
 	Starts     []Start `json:"starts,omitempty"`
 	Backfilled int64   `json:"backfilled,omitempty"`
@@ -76,17 +76,18 @@ type Manifest struct {
 	RebuiltTurns plan.Turns `json:"rebuilt_turns,omitempty"`
 	// Ranks order records with the same time, see ranks.go. Compare ignores them.
 	Ranks []plan.Rank `json:"ranks,omitempty"`
-	// EndsAtRecreation is set if the committed offsets of the app were deleted together with an input. It has the ends that the
-	// partitions of each changelog had then. The state before them does not come from the present input. Compare ignores it.
+	// EndsAtRecreation is set if deleting an input topic also deleted the app's committed offsets. It holds each
+	// changelog's end offsets at that time, so state below those offsets came from the deleted topic. Compare ignores it.
 	EndsAtRecreation map[string][]int64 `json:"ends_at_recreation,omitempty"`
 	// Resetting is set while the app is being reset. Parts of its state may be deleted already, so the
 	// app must not start.
 	Resetting bool `json:"resetting,omitempty"`
-	// ResetFeeds is the result of [Manifest.StateByInput] at the beginning of that reset, which then deletes the evidence.
+	// ResetFeeds maps each input to the operators whose state came from it. A reset saves this first, because it can't be
+	// worked out once the state is deleted.
 	ResetFeeds map[string][]string `json:"reset_feeds,omitempty"`
-	// ResetFrom is the result of [Manifest.Rewound] then.
+	// ResetFrom is the event time that the app's rollups had reached when the reset began, see [Manifest.Rewound].
 	ResetFrom int64 `json:"reset_from,omitempty"`
-	// Rescaling is the number of partitions of a rescale that is not complete, or 0. The app must not start then either.
+	// Rescaling is the target partition count of an unfinished rescale, or 0. The app must not start while it is set.
 	Rescaling int32 `json:"rescaling,omitempty"`
 }
 
@@ -99,20 +100,19 @@ type ManifestTopic struct {
 	// Key and Value are the names of the serdes.
 	Key   string `json:"key,omitempty"`
 	Value string `json:"value,omitempty"`
-	// Partitions is 0 if it is not known. It can depend on the topics that the app reads, which a program
-	// knows only when it is connected.
+	// Partitions is the partition count, or 0 if unknown. It may not be known until the program connects to the cluster.
 	Partitions int32 `json:"partitions,omitempty"`
-	// Partials and Combined are those of [plan.Topic].
+	// Partials names the aggregation that merges the topic's partial aggregates. Combined is set if this plan writes any.
 	Partials string `json:"partials,omitempty"`
 	Combined bool   `json:"combined,omitempty"`
 	// Types are the user's types in the records of an internal topic or a feed's topic.
 	Types []plan.StoredType `json:"types,omitempty"`
-	// ID is the id of the topic of a source, or "" if it is not known. It changes when the topic is
-	// deleted and created again. Compare ignores it.
+	// ID is an input topic's ID, or "" if unknown. It changes when the topic is recreated. Compare ignores it.
 	ID string `json:"id,omitempty"`
-	// Partitioner is the partitioner of the producers of a source.
+	// Partitioner is the partitioner that an input topic's producers use.
 	Partitioner plan.Partitioner `json:"partitioner,omitempty"`
-	// SkipsByClock is set if the time at which a source runs decides which records it takes.
+	// SkipsByClock is set if the source uses StartLatest or MaxAhead, so that the records it accepts depend on when it
+	// runs.
 	SkipsByClock bool `json:"skips_by_clock,omitempty"`
 	// DisorderMS is a source's disorder bound.
 	DisorderMS int64 `json:"disorder_ms,omitempty"`
@@ -124,7 +124,7 @@ type ManifestTopic struct {
 	Formats []FeedFormat `json:"-"`
 }
 
-// ManifestOperator is an operator.
+// ManifestOperator is the stored description of an operator.
 type ManifestOperator struct {
 	Name            string `json:"name"`
 	KindLabel       string `json:"kind"`
@@ -135,7 +135,7 @@ type ManifestOperator struct {
 	Formerly        string        `json:"formerly,omitempty"`
 	Windows         *plan.Windows `json:"windows,omitempty"`
 	Detail          string        `json:"detail,omitempty"`
-	// The remaining fields are those of [plan.Operator].
+	// [plan.Operator] documents the remaining fields.
 	VersionPast    plan.Past         `json:"version_past,omitempty"`
 	WithHistory    bool              `json:"with_history,omitempty"`
 	AppendOnly     bool              `json:"append_only,omitempty"`
@@ -146,11 +146,12 @@ type ManifestOperator struct {
 	HasDeadLetters bool              `json:"-"`
 }
 
-// ManifestStore is a store. Its name is unique in the app.
+// ManifestStore is the stored description of a state store. Its name is unique in the app.
 type ManifestStore struct {
 	Name     string `json:"name"`
 	Operator string `json:"operator"`
-	// KindLabel, Layout, Holds and Suffix are those of its [plan.Operator]. An index has the layout [plan.IndexFormat] and holds nothing.
+	// KindLabel, Layout, Holds and Suffix are copied from the store's [plan.Operator]. An index has the layout
+	// [plan.IndexFormat] and holds nothing.
 	KindLabel    string        `json:"operator_kind"`
 	Layout       string        `json:"layout"`
 	Holds        prop.Holds    `json:"holds"`
@@ -169,19 +170,19 @@ type ManifestStore struct {
 	Partitions int32 `json:"partitions,omitempty"`
 	// Immovable is set if a rescale refuses the store, see [plan.Routing].
 	Immovable bool `json:"immovable,omitempty"`
-	// Sources are the topics that the tasks of the store read, including repartition topics. Partition n
-	// of the store belongs to partition n of each of them.
+	// Sources lists the topics that the store's tasks read, including repartition topics. The store is co-partitioned
+	// with all of them.
 	Sources []string `json:"sources,omitempty"`
 	// Types are the user's types in its rows. It is empty if a library lays out the rows itself.
 	Types []plan.StoredType `json:"types,omitempty"`
-	// Fold is that of its [plan.Operator].
+	// Fold names the built-in aggregate in the store, such as "count". It is "" for a user-defined function.
 	Fold string `json:"fold,omitempty"`
-	// Versions has the versions above 1 of its operator and of the operators that feed it.
+	// Versions lists the versions declared on the store's operator and upstream of it. The default, version 1, is omitted.
 	Versions []Version `json:"versions,omitempty"`
-	// FormerInputs are the topics that have fed it, and have since been removed from its inputs or recreated. A rebuild
-	// would lose their records.
+	// FormerInputs lists topics that once fed the store, but have since been removed from its inputs or recreated. A
+	// rebuild would lose their records.
 	FormerInputs []string `json:"former_inputs,omitempty"`
-	// Rebuild identifies its changelog if a deploy has replaced the original one, and is otherwise "".
+	// Rebuild is the ID in the changelog's name if a deploy has replaced the original changelog, and otherwise "".
 	Rebuild string `json:"rebuild,omitempty"`
 	// Retired is set for a store that a deploy has removed.
 	Retired *Retirement `json:"retired,omitempty"`
@@ -191,8 +192,8 @@ type ManifestStore struct {
 	replacement *replacement
 }
 
-// NewManifest returns the manifest of a plan for an app. partitions has the numbers of partitions of its
-// topics by full name. If it is nil, the manifest has only those that the program sets.
+// NewManifest returns an app's manifest for a plan. partitions maps full topic names to partition counts. If it is
+// nil, the manifest includes only the counts that the program sets.
 func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Manifest {
 	m := &Manifest{
 		Format: ManifestFormat, App: app, Topics: []ManifestTopic{}, Operators: []ManifestOperator{},
@@ -262,7 +263,7 @@ func (m *Manifest) addTopic(t plan.Topic, operator, role string, partitions map[
 	}
 }
 
-// repartitionSuffix is the suffix of the repartition that the compiler inserts behind a grouping.
+// repartitionSuffix ends the name of the repartition that the compiler inserts after a grouping.
 const repartitionSuffix = ".repartition"
 
 func (m *Manifest) addOperators(s *plan.SubTopology) {
@@ -358,7 +359,7 @@ func (m *Manifest) Forget(exists func(topic string) bool) {
 	m.RetiredRepartitions = slices.DeleteFunc(m.RetiredRepartitions, goneTopic)
 }
 
-// Renew adds topics to Renewed.
+// Renew records that sink topics were deleted on purpose.
 func (m *Manifest) Renew(topics ...string) {
 	m.Renewed = m.Renewed.Union(checkpoint.SetOf(topics))
 }
@@ -381,7 +382,8 @@ func (m *Manifest) SinkTopics() (names []string) {
 	return names
 }
 
-// OwnTopics returns the names of the internal topics, including the retired ones, in order. Those of permanent stores are not among them.
+// OwnTopics returns the sorted names of the internal topics, including retired ones but excluding permanent stores'
+// topics.
 func (m *Manifest) OwnTopics() []string {
 	var names []string
 	for _, s := range slices.Concat(m.Stores, m.RetiredStores) {
@@ -501,7 +503,7 @@ func (s ManifestStore) name() string    { return s.Name }
 func (t ManifestTopic) name() string    { return t.Topic }
 func (o ManifestOperator) name() string { return o.Name }
 
-// topic returns the topic with the same name and role, or nil.
+// topic returns the topic with the same name and role as t, or nil.
 func (m *Manifest) topic(t ManifestTopic) *ManifestTopic {
 	for i := range m.Topics {
 		if m.Topics[i].Topic == t.Topic && m.Topics[i].Role == t.Role {
@@ -511,7 +513,7 @@ func (m *Manifest) topic(t ManifestTopic) *ManifestTopic {
 	return nil
 }
 
-// find returns the item with a name, or nil.
+// find returns the named item, or nil.
 func find[T named](list []T, name string) *T {
 	for i := range list {
 		if list[i].name() == name {

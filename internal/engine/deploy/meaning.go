@@ -10,19 +10,21 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// Two programs can have a store with the same name and the same types, and still mean different things by it. If a deploy swaps the
-// two sides of a join of streams, each stored order is read as a payment. If it groups by country instead of city, the counts of
-// Oslo and of Norway end up in one table. This file finds out from the operators of a manifest what feeds each part of a store.
+// A store can keep its name and types across a deploy and still change its meaning. If the deploy swaps the two sides
+// of a stream join, each stored order is read as a payment. If it groups by country instead of city, the counts for
+// Oslo and Norway end up in one table. To detect such changes, this file works out what feeds each of a store's
+// inputs.
 
 // feed describes the records that reach one input of an operator.
 type feed struct {
-	// topics are the input topics from which they come.
+	// topics lists the input topics in which the records originate.
 	topics []string
-	// tables are the stores from whose rows they are computed, or nil for a stream.
+	// tables lists the upstream stores whose rows the records represent. It is nil for a stream.
 	tables []string
-	// rows describes how these rows are filtered, mapped and joined on their way, see rowsOf.
+	// rows describes how the tables' rows are filtered, mapped and joined on the way, see rowsOf.
 	rows string
-	// keys names the GroupBy that has chosen their keys, or is inputKeys or otherKeys. It is "" if they have several origins.
+	// keys describes where the records' keys come from: a named GroupBy, inputKeys or otherKeys. It is "" if there are
+	// several origins.
 	keys string
 }
 
@@ -31,7 +33,7 @@ const (
 	otherKeys = "the keys that an operator such as SelectKey has chosen"
 )
 
-// senders returns the inputs whose records reach the operator. It only looks the others up.
+// senders returns the inputs whose records the operator receives, as opposed to the tables that it only looks up.
 func (o *ManifestOperator) senders() []string {
 	if o.Lookups <= 0 || o.Lookups >= len(o.Inputs) { // a side output gets its records in another way
 		return o.Inputs
@@ -39,7 +41,7 @@ func (o *ManifestOperator) senders() []string {
 	return o.Inputs[:len(o.Inputs)-o.Lookups]
 }
 
-// receivers returns the operators that get the records of one.
+// receivers returns the operators directly downstream of the named one.
 func (m *Manifest) receivers(name string) (list []*ManifestOperator) {
 	for i := range m.Operators {
 		if o := &m.Operators[i]; slices.Contains(o.senders(), name) {
@@ -49,7 +51,8 @@ func (m *Manifest) receivers(name string) (list []*ManifestOperator) {
 	return list
 }
 
-// walk returns the operators that it reaches from some first ones, including these. next returns the neighbors of an operator.
+// walk returns the operators reachable from first, including those in first, in breadth-first order. next returns an
+// operator's neighbors.
 func (m *Manifest) walk(first []string, next func(*ManifestOperator) []string) (reached []*ManifestOperator) {
 	for names := slices.Clone(first); len(names) > 0; names = names[1:] {
 		if o := find(m.Operators, names[0]); o != nil && !slices.Contains(reached, o) {
@@ -59,12 +62,13 @@ func (m *Manifest) walk(first []string, next func(*ManifestOperator) []string) (
 	return reached
 }
 
-// behind returns an operator and all that its records reach.
+// behind returns the named operator and everything downstream of it.
 func (m *Manifest) behind(name string) []*ManifestOperator {
 	return m.reached(name, func(*ManifestOperator) bool { return false })
 }
 
-// reached is behind, without what lies behind the operators for which isLast is true.
+// reached returns the named operator and those downstream of it, but doesn't continue past an operator for which
+// isLast is true.
 func (m *Manifest) reached(name string, isLast func(*ManifestOperator) bool) []*ManifestOperator {
 	return m.walk([]string{name}, func(o *ManifestOperator) (names []string) {
 		if isLast(o) {
@@ -77,17 +81,17 @@ func (m *Manifest) reached(name string, isLast func(*ManifestOperator) bool) []*
 	})
 }
 
-// hasRows reports whether the store of the operator has the rows of the table that it emits.
+// hasRows reports whether the operator materializes its output table in its store.
 func (o *ManifestOperator) hasRows() bool {
 	return o.Emits == prop.Rows && o.Store != "" && o.Holds != prop.HoldsUpdates
 }
 
-// passesRows reports whether the operator emits a table that it computes from others, or their updates.
+// passesRows reports whether the operator transforms a table's rows or updates without materializing them.
 func (o *ManifestOperator) passesRows() bool {
 	return !o.hasRows() && (o.Emits == prop.Rows || o.Emits == prop.MappedRows || o.Emits == prop.Updates)
 }
 
-// feedOf describes the results of some operators together.
+// feedOf describes the combined output of the named operators.
 func (m *Manifest) feedOf(names ...string) (f feed) {
 	for _, o := range m.walk(names, (*ManifestOperator).senders) {
 		if o.Role == prop.Source {
@@ -132,8 +136,8 @@ func (m *Manifest) feedOf(names ...string) (f feed) {
 	return f
 }
 
-// rowsOf describes the tables that some operators emit, as in "left-join-tables(customers, filter-table(cities))". It leaves out the
-// operators that do not change rows, and has "" for a stream and for windows.
+// rowsOf describes the tables that the named operators emit, as in "left-join-tables(customers,
+// filter-table(cities))". It omits operators that don't change rows, and returns "" for streams and windowed tables.
 func (m *Manifest) rowsOf(names []string) string {
 	var parts []string
 	for _, name := range names {
@@ -150,7 +154,7 @@ func (m *Manifest) rowsOf(names []string) string {
 	return strings.Join(parts, ", ")
 }
 
-// tablesIn returns the result of rowsOf for each table that the plan writes to an output.
+// tablesIn describes each table that the plan writes directly to an output.
 func (m *Manifest) tablesIn(place string) (tables []string) {
 	for i := range m.Operators {
 		if o := &m.Operators[i]; o.Role == prop.Sink && m.place(o) == place && len(o.Inputs) > 0 {
@@ -162,7 +166,7 @@ func (m *Manifest) tablesIn(place string) (tables []string) {
 	return tables
 }
 
-// tablesBefore is tablesIn, but also has the tables whose updates pass operators of a stream on their way to the output.
+// tablesBefore describes each table whose updates reach an output, either directly or through stream operators.
 func (m *Manifest) tablesBefore(place string) (tables []string) {
 	for i := range m.Operators {
 		if sink := &m.Operators[i]; sink.Role == prop.Sink && m.place(sink) == place {
@@ -181,13 +185,13 @@ func (m *Manifest) tablesBefore(place string) (tables []string) {
 	return tables
 }
 
-// lacks reports whether a list lacks an item of another one.
+// lacks reports whether other contains an item that list doesn't.
 func lacks(list, other []string) bool {
 	return slices.ContainsFunc(other, func(item string) bool { return !slices.Contains(list, item) })
 }
 
-// writersOf returns the operators whose records change the store of one, for each part of the store. The store of processors has one
-// part, which they all write.
+// writersOf returns the operators whose records change o's store, grouped by input. For a store that processors
+// share, the result is a single group.
 func (m *Manifest) writersOf(o *ManifestOperator) (parts [][]string) {
 	if o.Role != prop.Store {
 		for _, sender := range o.senders() {
@@ -204,7 +208,7 @@ func (m *Manifest) writersOf(o *ManifestOperator) (parts [][]string) {
 	return [][]string{all}
 }
 
-// feedsOf returns the feed of each part of a store.
+// feedsOf describes each of a store's inputs.
 func (m *Manifest) feedsOf(store *ManifestStore) (feeds []feed) {
 	if o := find(m.Operators, store.Operator); o != nil && o.Store == store.Name {
 		for _, writers := range m.writersOf(o) {

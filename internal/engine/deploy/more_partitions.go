@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// MorePartitions has the ways out for the state that is partitioned by a topic, if the topic gets another number of partitions. Several
-// messages give that advice, and none may name a step that is then refused.
+// MorePartitions lists a user's options when a topic's partition count changes and state depends on it. All messages
+// on the subject use this type, so that none recommends a step that would then be refused.
 type MorePartitions struct {
 	app      string
 	from, to int32
@@ -21,15 +21,16 @@ type MorePartitions struct {
 	hasEvents bool
 	// Entity names the app's entity to which the topic belongs, or is "". Only a rescale works then.
 	Entity string
-	// Permanent is set if some of the state cannot be computed again, so that nothing works.
+	// Permanent is set if the topic feeds a permanent store, which rules out both a rescale and a reset.
 	Permanent bool
 	// NoRescale is the reason why a rescale cannot move the state, or "".
 	NoRescale string
-	// Repartition is set if a Repartition in front of the state keeps it where it is.
+	// Repartition is set if adding a Repartition upstream would keep the state in place.
 	Repartition bool
 }
 
-// MorePartitions returns what works if a topic of the plan gets to partitions instead of from.
+// MorePartitions returns the user's options when a topic's partition count changes. from is the old count, and to is
+// the new one.
 func (m *Manifest) MorePartitions(topic string, from, to int32) MorePartitions {
 	more := MorePartitions{app: m.App, from: from, to: to, Repartition: true}
 	for _, e := range m.Entities {
@@ -47,7 +48,7 @@ func (m *Manifest) MorePartitions(topic string, from, to int32) MorePartitions {
 			continue
 		}
 		more.Permanent = more.Permanent || s.Permanent
-		more.Repartition = more.Repartition && s.Holds != prop.HoldsSamples // its batches are made for the partitions of their topic
+		more.Repartition = more.Repartition && s.Holds != prop.HoldsSamples // a rollup's input is batched for specific partitions
 		if s.Immovable {
 			more.NoRescale = fmt.Sprintf("store %q does not tell to which partitions its rows belong", s.Name)
 		}
@@ -66,7 +67,7 @@ func (m *Manifest) ReadsEvents(topic string) bool {
 	return input != nil && entityinfo.IsEventTopic(topic, input.Value)
 }
 
-// Rescale returns the steps of a rescale, which NoRescale must allow.
+// Rescale returns the instructions for a rescale. Call it only if NoRescale is "".
 func (more MorePartitions) Rescale() string {
 	others := ""
 	if len(more.others) > 0 {
@@ -75,7 +76,7 @@ func (more MorePartitions) Rescale() string {
 	return fmt.Sprintf("stop all processes,%s and run the program with --rescale %d, which moves the state", others, more.to)
 }
 
-// Afterwards returns the ways out for an app whose input already has the new number.
+// Afterwards returns the advice for an app whose input has already been resized.
 func (more MorePartitions) Afterwards() string {
 	reset := fmt.Sprintf("start the app over with `leat app reset %s`", more.app)
 	keep := fmt.Sprintf("a Repartition behind the source and start again. That keeps the state in its %d partitions, "+
@@ -97,7 +98,7 @@ func (more MorePartitions) Afterwards() string {
 	return "a rescale cannot move the state, because " + more.NoRescale + ": " + reset
 }
 
-// grownInput returns the advice for a store whose tasks have become more or fewer.
+// grownInput returns the advice for a store whose partition count has changed.
 func (c *comparison) grownInput(was, now *ManifestStore) string {
 	for _, t := range c.new.Topics {
 		if t.Role == "source" && slices.Contains(now.Sources, t.Topic) && t.Partitions == now.Partitions {
@@ -113,7 +114,7 @@ func (c *comparison) grownInput(was, now *ManifestStore) string {
 	return fmt.Sprintf("start the app over with `leat app reset %s`", c.new.App)
 }
 
-// resizedRepartition returns the advice for a repartition topic that is to get another number of partitions.
+// resizedRepartition returns the advice for a repartition topic whose partition count would change.
 func (c *comparison) resizedRepartition(topic string, from, to int32) string {
 	do := fmt.Sprintf("give the repartition the option Partitions(%d)", from)
 	more := c.new.MorePartitions(topic, from, to)

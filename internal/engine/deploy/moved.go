@@ -9,20 +9,22 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// A record that waits for a time, as in a Delay, has passed the operators upstream and has yet to pass those downstream.
-// Suppose that a deploy moves an output from before the Delay to after it. The waiting records are then written a second
-// time. If it moves the output the other way, they are never written.
+// A record waiting in a store, such as a Delay's, has passed the upstream operators but not the downstream ones. If a
+// deploy moves an output from before the Delay to after it, the waiting records are written twice. If it moves the
+// output the other way, they are never written.
 //
-// No drain empties such a store, so this file looks for operators that change sides. Adding or removing an operator needs
-// no such care: that applies to the records which have not passed it yet.
+// A drain doesn't empty such a store, so this file detects operators that change sides. Adding or removing an
+// operator is safe: the change simply applies to the records that haven't reached that point yet.
 
-// passage is a place of a plan with the operators that pass on its records. Only timers can have several of them.
+// passage is a [Place] as one plan sees it, represented by the operators that release its waiting records. There can
+// be several only if processors share a store of timers.
 type passage struct {
 	*Manifest
 	operators []*ManifestOperator
 }
 
-// passageOf finds a place, which can be from another plan. The result has no operators if this plan lacks it.
+// passageOf looks up a place in m. The place may come from another manifest. If m lacks it, the result has no
+// operators.
 func (m *Manifest) passageOf(p Place) passage {
 	found := passage{Manifest: m}
 	for i := range m.Operators {
@@ -50,12 +52,13 @@ func (p passage) names() (names []string) {
 // inputs returns the input topics whose records can wait in the place.
 func (p passage) inputs() []string { return p.feedOf(p.names()...).topics }
 
-// aggregates reports whether the place has results of its own, and not the records that it got.
+// aggregates reports whether the place holds aggregates rather than the original records.
 func (p passage) aggregates() bool {
 	return (p.operators[0].Final() && p.operators[0].Emits == prop.Rows) || p.operators[0].Holds == prop.HoldsSamples
 }
 
-// movedOperators finds the places of both plans whose records would skip an operator, pass it twice, or reach the wrong one.
+// movedOperators detects changes that would make waiting records skip an operator, pass it twice, or reach the wrong
+// one.
 func (c *comparison) movedOperators() {
 	if reflect.DeepEqual(c.old.Operators, c.new.Operators) {
 		return
@@ -78,7 +81,8 @@ func (c *comparison) movedOperators() {
 	}
 }
 
-// needsEmpty adds a difference that is safe only if no record waits in a place. instead is the way out without a drain.
+// needsEmpty adds a difference that is safe only if no records are waiting in p. instead suggests an alternative to
+// emptying p.
 func (c *comparison) needsEmpty(p Place, operator, why, instead string) {
 	c.found = append(c.found, Difference{
 		Class: Safe, Operator: operator, Topics: []string{p.Topic}, forgetsWaiting: true, instead: instead,
@@ -86,7 +90,7 @@ func (c *comparison) needsEmpty(p Place, operator, why, instead string) {
 	})
 }
 
-// divertedInput finds an input topic whose records have waited in the place, and now go somewhere else.
+// divertedInput detects an input topic that used to feed the place, and is now routed elsewhere.
 func divertedInput(was, now passage) (why, instead string) {
 	for _, topic := range was.inputs() {
 		if !now.aggregates() && !slices.Contains(now.inputs(), topic) && lacks(was.placesFedBy(topic), now.placesFedBy(topic)) {
@@ -123,7 +127,7 @@ func (m *Manifest) placesBehind(operator string) (places []string) {
 	return places
 }
 
-// durablePlace is [Manifest.place], but also names repartition topics.
+// durablePlace identifies an operator's store, output or repartition topic, or returns "" if it has none.
 func (m *Manifest) durablePlace(o *ManifestOperator) string {
 	if o.Role == prop.Repartition {
 		return "topic " + m.topicOf(*o)
@@ -131,8 +135,9 @@ func (m *Manifest) durablePlace(o *ManifestOperator) string {
 	return m.place(o)
 }
 
-// movedPlace finds a store, an output or a repartition that has changed sides. A branch that is only added to an output, or only
-// removed, changes one of its two numbers of paths. A move changes both.
+// movedPlace detects a store, output or repartition that has moved to the other side of a passage. It counts the
+// paths through the passage and the paths around it. Adding or removing a branch changes only one count, while a move
+// changes both.
 func movedPlace(was, now passage) (why, instead string) {
 	before, after := was.paths(was.inputs()), now.paths(was.inputs())
 	for _, place := range slices.Sorted(maps.Keys(after)) {
@@ -146,14 +151,14 @@ func movedPlace(was, now passage) (why, instead string) {
 	return "", ""
 }
 
-// pathCount counts the paths on which records reach an operator: those through a passage, and the others.
+// pathCount counts the paths to an operator that lead through a passage, and those that bypass it.
 type pathCount struct{ through, around int }
 
 func (a pathCount) plus(b pathCount) pathCount {
 	return pathCount{a.through + b.through, a.around + b.around}
 }
 
-// paths counts the paths from some input topics to each other store and topic.
+// paths counts the paths from the given input topics to every store and topic outside the passage.
 func (p passage) paths(topics []string) map[string]pathCount {
 	known := map[string]pathCount{}
 	var pathsTo func(o *ManifestOperator) pathCount
@@ -186,9 +191,11 @@ func (p passage) paths(topics []string) map[string]pathCount {
 	return byPlace
 }
 
-// movedFunction finds an operator without a store that has changed sides. Most of them have no name of their own, and get another one when
-// they move. They can also be split or change their kind on the way. So any loss on one side with a gain on the other may be a move. That
-// does not hold for an aggregation, whose two sides have different records.
+// movedFunction detects a stateless operator that has moved to the other side of a passage.
+//
+// Names aren't enough to tell, because most such operators have default names that change when they move. So if one
+// side loses an operator and the other gains one, that counts as a possible move. Aggregations are exempt, because
+// their two sides carry different records.
 func movedFunction(was, now passage) (why, instead string) {
 	type side struct{ was, now []function }
 	var front, behind side
@@ -217,7 +224,7 @@ type function struct {
 	tables          string // the stores that it looks up
 }
 
-// without returns the functions of a list that have no counterpart in another one. It ignores names, because a default name
+// without returns the functions in list that have no counterpart in other. It ignores names, because a default name
 // can change when another operator is added.
 func without(list, other []function) []function {
 	list = slices.Clone(list)
@@ -229,8 +236,8 @@ func without(list, other []function) []function {
 	return list
 }
 
-// functions returns those on each side of the passage, up to the next table, aggregation or join of streams. It leaves out the
-// ones that only peek, and those that lead to no store or topic which another plan has too.
+// functions returns the stateless operators upstream and downstream of the passage, as far as the nearest table,
+// aggregation or stream join. It omits Peek, and operators that feed no store or topic common to both plans.
 func (p passage) functions(other *Manifest) (front, behind []function) {
 	computes := func(o *ManifestOperator) bool {
 		return o.Store != "" && !o.onlyHolds() && !slices.Contains(p.operators, o)
@@ -256,7 +263,7 @@ func (p passage) functions(other *Manifest) (front, behind []function) {
 	})), behind
 }
 
-// leadingTo returns the operators whose records reach a store or a topic that another plan has too.
+// leadingTo returns the operators that feed a store or topic common to m and other.
 func (m *Manifest) leadingTo(other *Manifest) []*ManifestOperator {
 	shared := map[string]bool{}
 	for i := range other.Operators {
@@ -271,7 +278,7 @@ func (m *Manifest) leadingTo(other *Manifest) []*ManifestOperator {
 	return m.walk(writers, (*ManifestOperator).senders)
 }
 
-// onlyHolds reports whether the store of an operator has nothing but records or updates that it is going to pass on.
+// onlyHolds reports whether the operator's store merely buffers records or updates to be emitted later.
 func (o *ManifestOperator) onlyHolds() bool {
 	return o.State == prop.Queue || o.Holds == prop.HoldsUpdates
 }

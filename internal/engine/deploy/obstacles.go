@@ -10,9 +10,9 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// obstacle is a reason why some stores can't be rebuilt exactly. The zero value stands for none.
+// obstacle is a reason why some stores can't be rebuilt exactly. The zero value means that there is no obstacle.
 type obstacle struct {
-	// why is a clause, and remedy says how to remove the obstacle, or is "".
+	// why is a clause that can follow "because". remedy says how to remove the obstacle, or is "".
 	why, remedy string
 	// isLoss is set if records or their fields are missing and nothing else is wrong, so that FromRetained would help.
 	isLoss bool
@@ -87,8 +87,9 @@ func (m *Manifest) checkReplayable(o *ManifestOperator) obstacle {
 	return obstacle{}
 }
 
-// checkExpiry checks that nothing but a table output sees a table's rows expire. A row can expire in the rebuild shortly
-// before or after it does in the app. A table output is corrected anyway, but anything else would see that twice or never.
+// checkExpiry checks that only table outputs can observe a table's rows expiring. A row may expire slightly earlier
+// or later in the rebuild than in the app. A table output is corrected afterwards, but any other consumer could see
+// the expiry twice or not at all.
 func (m *Manifest) checkExpiry(o *ManifestOperator) obstacle {
 	if o.Time != prop.TaskTime || o.Role == prop.Store {
 		return obstacle{}
@@ -183,7 +184,8 @@ func (c *comparison) closedUntil(was *ManifestStore) int64 {
 	return min(slowest, furthest)
 }
 
-// formerInputs returns [ManifestStore.FormerInputs] for an operator's store after a deploy from old to m.
+// formerInputs returns the topics that once fed an operator's store, but are no longer its inputs in m or have been
+// recreated.
 func (m *Manifest) formerInputs(o *ManifestOperator, old *Manifest) []string {
 	was := old.anyStore(o.Store)
 	if was == nil || m.isReplaced(o.Store) {
@@ -229,7 +231,8 @@ func (c *comparison) checkRereadable(topic string) obstacle {
 	}
 	for _, commit := range c.history.Commits[topic] {
 		input := commit.Checkpoint.Input
-		// A rebuild finds events in their previous partitions. If a source can't, the check of its keys refuses the start.
+		// A rebuild can read an entity's events from their previous partitions. If the source can't do that, the partitioning
+		// check refuses to start it.
 		if input.Split.From > 0 && !isEvents {
 			return because("a rescale has left the older records of topic %s in other partitions than their keys", topic)
 		}
@@ -261,7 +264,8 @@ func (c *comparison) isCrossingSplit(events *ManifestTopic) bool {
 	return hasMissedRescale || (knowsAnyRescale && tasksUpToDate < events.Partitions)
 }
 
-// checkAdoptable checks that the rebuild's partitions are the app's.
+// checkAdoptable checks that the app could take over the rebuilt changelog: the partition counts must match, and the
+// store must not have been Permanent.
 func (c *comparison) checkAdoptable(o *ManifestOperator) obstacle {
 	now := find(c.new.Stores, o.Store)
 	upstream := c.new.walk([]string{o.Name}, c.new.dependencies)
@@ -313,7 +317,7 @@ func closesEarlier(was, now *plan.Windows) bool {
 	return now.GapMS < was.GapMS
 }
 
-// hasOtherKeys reports whether a store's keys have another type than before, which includes their windows.
+// hasOtherKeys reports whether a store's key type or windows have changed.
 func (c *comparison) hasOtherKeys(was, now *ManifestStore) bool {
 	keysOf := func(s *ManifestStore) contents {
 		keys := contents{key: s.Key}

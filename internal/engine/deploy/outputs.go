@@ -12,7 +12,7 @@ import (
 
 // This file decides what a deploy sends to the outputs that already have a table's rows.
 
-// storeOutputs are the sinks that a store's results reach without going into another store's state.
+// storeOutputs lists the sinks that a store's results reach without passing through another stateful operator.
 type storeOutputs struct {
 	// tables receive rows, perhaps filtered, mapped or joined with other tables. streams receive events, which must
 	// not be repeated.
@@ -40,8 +40,8 @@ func (m *Manifest) outputsOf(store *ManifestOperator) (outputs storeOutputs) {
 	return outputs
 }
 
-// correctableOutputs returns the sinks that can receive a [Correction]. For an outer join of streams, that consists of
-// the results which the previous store still owed.
+// correctableOutputs returns the sinks that can receive a [Correction]. For an outer stream join, the correction
+// consists of the results that the previous store hadn't emitted yet.
 func (m *Manifest) correctableOutputs(store *ManifestOperator) []*ManifestOperator {
 	if areOfJoin(store.Windows) && store.Final() {
 		return m.outputsOf(store).streams
@@ -49,7 +49,7 @@ func (m *Manifest) correctableOutputs(store *ManifestOperator) []*ManifestOperat
 	return m.outputsOf(store).tables
 }
 
-// existingOutputs returns the outputs of an operator's table that the previous program has written too.
+// existingOutputs returns those of a table's outputs that the previous program also wrote.
 func (c *comparison) existingOutputs(table *ManifestOperator) []*ManifestOperator {
 	return slices.DeleteFunc(c.new.outputsOf(table).tables, func(sink *ManifestOperator) bool { return !c.old.hasPlace(c.new.place(sink)) })
 }
@@ -64,7 +64,7 @@ func (m *Manifest) pathTo(sink *ManifestOperator) []*ManifestOperator {
 	}), (*ManifestOperator).hasState)
 }
 
-// pathsTo is pathTo for all sinks that write an output.
+// pathsTo returns all sinks that write an output, and the operators between them and the nearest state upstream.
 func (m *Manifest) pathsTo(place string) (operators []*ManifestOperator) {
 	for i := range m.Operators {
 		if o := &m.Operators[i]; o.Role == prop.Sink && m.place(o) == place {
@@ -97,8 +97,8 @@ func (m *Manifest) soleTable(place string) string {
 	return tables[0].Store
 }
 
-// previousTable returns an earlier program's store from which all of an output's rows have come, if the output's table
-// now succeeds that store. Otherwise it returns nil.
+// previousTable returns the store in old that produced all of an output's rows, provided that the output's table in m
+// is that store's successor. Otherwise it returns nil.
 func (m *Manifest) previousTable(place string, old *Manifest) *ManifestStore {
 	table := m.soleTable(place)
 	if output := find(old.RetiredOutputs, place); output != nil { // a rollback re-adds the table and its output
@@ -198,7 +198,8 @@ func (c *comparison) correctedOutputs() {
 	}
 }
 
-// checkOpenWindows refuses the existing outputs for which a rebuilt store can't take over the previous open windows.
+// checkOpenWindows refuses a rebuild that would leave an existing output with wrong results for the currently open
+// windows.
 func (c *comparison) checkOpenWindows(o *ManifestOperator) {
 	was := find(c.old.Stores, o.Store)
 	if was == nil || !c.new.isRebuilt(o.Store) {
@@ -209,8 +210,8 @@ func (c *comparison) checkOpenWindows(o *ManifestOperator) {
 	var why string
 	switch {
 	case areSessions(was.Windows) && c.mayGetOtherRecords(was, o):
-		// If a new filter splits a session that has been open for a day, the rebuild closes the earlier parts. No pin
-		// can prevent that without also reopening other keys' sessions.
+		// If a new filter splits a session that has been open for a day, the rebuild closes the earlier parts. Holding back
+		// its event time would prevent that, but would also reopen other keys' sessions.
 		why = "the change upstream can split open sessions, whose earlier parts would be lost"
 		affected = append(affected, outputs.streams...)
 	case o.Final():
@@ -247,7 +248,8 @@ func (c *comparison) mayGetOtherRecords(was *ManifestStore, o *ManifestOperator)
 // whyNotCorrectable says why an output can't receive a correction, or returns "". previous may be nil.
 func (c *comparison) whyNotCorrectable(table, sink *ManifestOperator, previous *ManifestStore) string {
 	now := find(c.new.Stores, table.Store)
-	// What leaves a repartition topic or a queue goes to all readers, whether or not it is a correction.
+	// A repartition topic or a queue delivers every record to all of its readers, including corrections meant for only
+	// one.
 	isShared := func(o *ManifestOperator) bool {
 		isOtherReader := func(later *ManifestOperator) bool {
 			return later != sink && (later.hasState() || later.Role == prop.Sink)

@@ -8,14 +8,14 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// This file keeps the order of records with the same time across deploys.
+// This file keeps the order of records with equal times stable across deploys.
 //
-// The compiler numbers the sources and timers of a program from 0. Suppose that a deploy adds a source in front of the others, so that each of
-// them gets the next number. The records in repartition topics still have their former numbers in their turns. An order that is under way
-// would then have the number that the prices have now, and could come before the price of its own millisecond.
+// The compiler numbers a program's sources and timers from 0, and ties are broken in that order. Suppose that prices
+// are 0 and orders are 1, and a deploy adds a source that shifts them to 1 and 2. An order in a repartition topic
+// would still carry the number 1, and could be processed before the price from the same millisecond.
 //
-// So turns do not have the numbers of the program, but ranks that the manifest records. These have gaps. A deploy leaves each source
-// and timer its rank, and puts new ones in between.
+// So records carry ranks instead, which are stored in the manifest and have gaps between them. Existing sources and
+// timers keep their ranks, and new ones go into the gaps.
 
 // firstRanks returns the ranks of a new app, in order.
 func firstRanks(p *plan.Physical) (ranks []plan.Rank) {
@@ -34,12 +34,12 @@ func firstRanks(p *plan.Physical) (ranks []plan.Rank) {
 	return slices.CompactFunc(ranks, func(a, b plan.Rank) bool { return a.Number == b.Number })
 }
 
-// keepRanks returns the ranks of a program, with those of an earlier one as far as they are in the same order.
+// keepRanks assigns a program's ranks, reusing the earlier ranks wherever the order allows.
 func keepRanks(program, earlier []plan.Rank) []plan.Rank {
 	if len(earlier) == 0 {
 		return program
 	}
-	// those from open on have no rank yet
+	// The entries in ranks[open:] haven't been assigned yet.
 	ranks := slices.Clone(program)
 	last := int32(0)
 	open := 0
@@ -60,7 +60,7 @@ func keepRanks(program, earlier []plan.Rank) []plan.Rank {
 	return ranks
 }
 
-// findRank returns the rank with a name, or nil.
+// findRank returns the named rank, or nil.
 func findRank(ranks []plan.Rank, name string) *plan.Rank {
 	for i := range ranks {
 		if ranks[i].Name == name {

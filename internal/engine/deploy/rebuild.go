@@ -18,7 +18,7 @@ type Rebuild struct {
 	ID string `json:"id"`
 	// Stores are the stores that the app will adopt.
 	Stores []string `json:"stores"`
-	// Outputs are the new topics that ask for their history. The rebuild writes no others.
+	// Outputs lists the new output topics that use WithHistory. The rebuild writes no other outputs.
 	Outputs []string `json:"outputs,omitempty"`
 	// Operators are the operators of the stores and outputs, and everything upstream of them.
 	Operators []string `json:"operators"`
@@ -142,8 +142,9 @@ func (c *comparison) rebuiltWith(first *ManifestOperator) []*ManifestOperator {
 	return together
 }
 
-// followsRebuilds reports whether an operator has a store that is outdated once a store upstream is rebuilt. Queues and
-// Permanent stores hold effects, which aren't repeated. With a migration or FromNow, the user has chosen otherwise.
+// followsRebuilds reports whether an operator's store must be rebuilt when an upstream store is. Queues and Permanent
+// stores are exempt, because rebuilding them would repeat side effects. So are stores for which the user has chosen a
+// migration or FromNow.
 func (c *comparison) followsRebuilds(o *ManifestOperator) bool {
 	was := find(c.old.Stores, o.Store)
 	now := find(c.new.Stores, o.Store)
@@ -168,9 +169,9 @@ func (m *Manifest) dependencies(o *ManifestOperator) []string {
 	return users
 }
 
-// feeders returns an operator's dependencies, except for the tables that it only looks up. Rebuilding the customers
-// doesn't rebuild what the orders have computed by looking them up.
-// Neither does a rebuild reach past a Permanent store, whose contents stay as they are.
+// feeders returns the dependencies whose changes make an operator outdated. Lookup tables are excluded: rebuilding
+// the customers doesn't recompute the orders that were joined with them. A Permanent store has no feeders, because it
+// is never recomputed.
 func (m *Manifest) feeders(o *ManifestOperator) []string {
 	if s := find(m.Stores, o.Store); s != nil && s.Permanent {
 		return nil
@@ -182,7 +183,7 @@ func (m *Manifest) feeders(o *ManifestOperator) []string {
 	})
 }
 
-// anyStore returns the store with a name, whether it is in use or retired, or nil.
+// anyStore returns the named store, whether active or retired, or nil.
 func (m *Manifest) anyStore(name string) *ManifestStore {
 	return cmp.Or(find(m.Stores, name), find(m.RetiredStores, name))
 }
@@ -238,7 +239,7 @@ func (m *Manifest) isReplaced(store string) bool {
 	return s != nil && s.replacement != nil
 }
 
-// ReplacedChangelogs returns the changelogs that this deploy puts in the place of earlier ones.
+// ReplacedChangelogs returns the new changelog topics of the stores that this deploy replaces.
 func (m *Manifest) ReplacedChangelogs() (topics []string) {
 	for _, s := range m.Stores {
 		if s.replacement != nil {
@@ -248,8 +249,9 @@ func (m *Manifest) ReplacedChangelogs() (topics []string) {
 	return topics
 }
 
-// Pins returns the serving program's store to which a rebuild ties a store's event time, or nil. m is the serving
-// program's manifest, and program has the store.
+// Pins returns the serving program's version of a windowed store, or nil if it has no comparable store. A rebuild
+// must not close windows that are still open in the returned store. m is the serving program's manifest, and program
+// is the new one.
 func (m *Manifest) Pins(program *Manifest, store string) *ManifestStore {
 	was := find(m.Stores, store)
 	now := find(program.Stores, store)

@@ -56,7 +56,7 @@ func compareRule(r, was *rollupinfo.Rule, tell func(class Class, rule, format st
 	}
 }
 
-// namesBeyond lists the results that another rule lacks.
+// namesBeyond lists the results that r has and other lacks.
 func namesBeyond(r, other *rollupinfo.Rule) string {
 	var names []string
 	for _, result := range r.Results {
@@ -67,7 +67,8 @@ func namesBeyond(r, other *rollupinfo.Rule) string {
 	return strings.Join(names, ", ")
 }
 
-// Rewound returns [checkpoint.Task.Rewound] for an app that is taken back from some commits. It is 0 unless the app has a rollup.
+// Rewound returns the event time up to which an app's rollups have written results, given its commits before a reset
+// or restore. It returns 0 if the app has no rollup.
 func (m *Manifest) Rewound(from Commits) (time int64) {
 	if !slices.ContainsFunc(m.Operators, func(o ManifestOperator) bool { return len(o.Rules) > 0 }) {
 		return 0
@@ -75,7 +76,7 @@ func (m *Manifest) Rewound(from Commits) (time int64) {
 	for topic, partitions := range from {
 		for _, c := range partitions {
 			time = max(time, c.Checkpoint.Task.Rewound)
-			if find(m.Repartitions, topic) != nil { // inputs are further than the results
+			if find(m.Repartitions, topic) != nil { // skip input topics, which are ahead of the results
 				time = max(time, c.Checkpoint.Task.StreamTime)
 			}
 		}
@@ -83,7 +84,7 @@ func (m *Manifest) Rewound(from Commits) (time int64) {
 	return max(time, m.ResetFrom, 1)
 }
 
-// findRule returns the rule with a name, or nil.
+// findRule returns the named rule, or nil.
 func findRule(rules []rollupinfo.Rule, name string) *rollupinfo.Rule {
 	for i := range rules {
 		if rules[i].Name == name {

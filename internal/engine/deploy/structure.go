@@ -14,9 +14,9 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// Structure returns a number that is the same for two programs only if they can share an app's tasks. Otherwise the new
-// program waits until the previous one has left. For example, an output that only one of them has would get records only
-// while its task is in the right process, and a program that lacks a field would erase it.
+// Structure returns a hash that two programs must share in order to run side by side. If the hashes differ, the new
+// program waits until the previous one has left. Otherwise an output that only one program has would receive records
+// from only some tasks, and a program that lacks a stored field would erase it.
 func (m *Manifest) Structure() uint64 {
 	lines := slices.Concat(m.wiring(m), m.storedTypes(), m.eventTypes())
 	for _, f := range m.functionsBy(m.inFlight(m)) {
@@ -30,8 +30,8 @@ func (m *Manifest) Structure() uint64 {
 	return h.Sum64()
 }
 
-// wiring describes the inputs, stores and outputs, and how records get from one to the other. Of the places in which
-// records wait, it has only those that another program has too.
+// wiring describes the inputs, stores and outputs, and how they are connected. It describes the routes of waiting
+// records only for places that other has too.
 func (m *Manifest) wiring(other *Manifest) (lines []string) {
 	for i := range m.Stores {
 		s := &m.Stores[i]
@@ -44,7 +44,7 @@ func (m *Manifest) wiring(other *Manifest) (lines []string) {
 		}
 	}
 	for _, p := range m.Places() {
-		// An entity's store is a place only while the entity has a timeout or a call, which a rolling deploy may add.
+		// An entity's store holds waiting work only if the entity has timeouts or calls, and a rolling deploy may add those.
 		if p.isPermanent() || other.passageOf(p).operators == nil {
 			continue
 		}
@@ -118,7 +118,7 @@ func (m *Manifest) inFlight(other *Manifest) []Place {
 	return slices.DeleteFunc(m.DrainablePlaces(), func(p Place) bool { return p.isPermanent() || other.passageOf(p).operators == nil })
 }
 
-// placedFunction is an operator without a store. after names the places whose records have yet to pass it.
+// placedFunction is a stateless operator and its position. after names the places upstream of it.
 type placedFunction struct{ KindLabel, name, after string }
 
 func (m *Manifest) functionsBy(places []Place) (functions []placedFunction) {
@@ -147,11 +147,12 @@ func (o *ManifestOperator) isFunction() bool {
 	return (o.Role == prop.Step || o.Role == prop.Grouping) && o.Store == "" && o.Calls != prop.ForEffects
 }
 
-// recordsInFlight demands that a changed structure cuts over with nothing in flight. A record in a repartition topic has
-// passed the previous program's operators upstream, so it could miss an operator, or be part of a rebuilt store already.
+// recordsInFlight requires a drain before a deploy that changes the structure. A record in a repartition topic has
+// passed the previous program's upstream operators, so it could miss a new operator, or already be included in a
+// rebuilt store.
 //
-// A migration needs no drain, and neither does a deploy that only adds or only removes functions. So you can still
-// filter out a record on which the app is stuck.
+// A migration needs no drain, and neither does a deploy that only adds or only removes stateless operators. So you
+// can still filter out a record on which the app is stuck.
 func (c *comparison) recordsInFlight() {
 	places := c.old.inFlight(c.new)
 	gained := map[placedFunction]int{}

@@ -15,7 +15,7 @@ import (
 
 // Truncation is what is known about the event times of the records that a partition has lost.
 type Truncation struct {
-	// LostUntil is a time that no lost record exceeds, or plan.NoTime.
+	// LostUntil is an upper bound for the lost records' event times, or plan.NoTime.
 	LostUntil int64
 	// Retained is the time of a retained record that wasn't late, or plan.NoTime.
 	Retained int64
@@ -43,7 +43,8 @@ func (m *Manifest) addedWindows(old *Manifest) (added []*ManifestOperator) {
 	return added
 }
 
-// FeedsAddedWindows reports whether [Manifest.LeaveOutTruncated] needs to know about a topic.
+// FeedsAddedWindows reports whether a topic feeds a windowed store that starts empty. [Manifest.LeaveOutTruncated]
+// needs to know whether such topics have lost records.
 func (m *Manifest) FeedsAddedWindows(old *Manifest, topic string) bool {
 	return slices.ContainsFunc(m.addedWindows(old), func(o *ManifestOperator) bool {
 		return slices.Contains(m.topicsBefore(o), topic)

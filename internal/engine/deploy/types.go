@@ -12,11 +12,11 @@ import (
 
 var goTypeName = regexp.MustCompile(`\b(json|proto)\([^()]*\)`)
 
-// encoding returns the name of a serde without the names of Go types. They do not matter if the shapes are known.
+// encoding strips the Go type names from a serde's name. Types are compared by shape instead.
 func encoding(serde string) string { return goTypeName.ReplaceAllString(serde, "$1") }
 
-// layout returns how an operator arranges the stored types in a value, such as "change" for "change(int64)". It is "" if a value
-// is one of these types and nothing else.
+// layout returns the wrapper in which an operator stores the user's types, such as "change" for "change(int64)". It
+// returns "" if there is no wrapper.
 func layout(serde string, types []plan.StoredType) string {
 	if slices.ContainsFunc(types, func(t plan.StoredType) bool {
 		return !t.Key && (serde == t.Current().Serde || serde == plan.MigratedFormat(t.Current().Serde))
@@ -33,8 +33,8 @@ type contents struct {
 	types      []plan.StoredType
 }
 
-// contents returns what the topic can have for a later plan of it. Partial aggregates of another aggregation are left out, because
-// their types do not matter: no such record may be left.
+// contents returns the formats that a later plan may find in the topic. It omits partial aggregates if the
+// aggregation has changed, because those must be drained before the deploy anyway.
 func (t *ManifestTopic) contents(later *ManifestTopic) contents {
 	return contents{t.Key, t.Value, slices.DeleteFunc(slices.Clone(t.Types), func(stored plan.StoredType) bool {
 		return stored.Role == plan.PartialsRole && (!t.Combined || t.Partials != later.Partials)
@@ -44,11 +44,11 @@ func (t *ManifestTopic) contents(later *ManifestTopic) contents {
 // typeComparison compares the contents of one store or internal topic.
 type typeComparison struct {
 	*comparison
-	// prefix begins the messages about the place.
+	// prefix is prepended to each message.
 	operator, topic, prefix string
-	// drains is set for a topic, in which no record is read twice.
+	// drains is set for a topic, where records in an old format stop mattering once they have been read.
 	drains bool
-	// takesNewFields is set if an added field may be zero in what is stored.
+	// takesNewFields is set if it is acceptable for existing values to have zero in a newly added field.
 	takesNewFields bool
 }
 
@@ -75,7 +75,7 @@ func (c typeComparison) compare(was, now contents) {
 	otherKeys := len(c.found) > before
 	for _, t := range now.types {
 		switch i := slices.IndexFunc(was.types, func(old plan.StoredType) bool { return old.Role == t.Role }); {
-		case i < 0: // the store or topic has none of them
+		case i < 0: // nothing with this role is stored yet
 		case !t.Key:
 			c.values(was.types[i], t)
 		case !otherKeys:
@@ -84,8 +84,8 @@ func (c typeComparison) compare(was, now contents) {
 	}
 }
 
-// misreads adds a difference after which the program cannot read what is stored. A topic is no obstacle if it has no unread
-// records, which package plantopic finds out.
+// misreads reports that the new program can't read the stored data. For a topic, that matters only if it has unread
+// records, which package plantopic checks.
 func (c typeComparison) misreads(what, do string) {
 	if !c.drains {
 		c.add(Incompatible, c.operator, c.topic, c.prefix+what, do)
@@ -131,8 +131,8 @@ func (c typeComparison) values(was, now plan.StoredType) {
 	}
 }
 
-// version compares the type that has written a version with the one that is to read it. current is the version that the program
-// writes.
+// version compares the type that wrote one version of the values with the type that will read it. current is the
+// version that the new program writes.
 func (c typeComparison) version(role string, was, now plan.TypeVersion, current int) {
 	migrated := now.Number < current
 	changes := shape.Compare(was.Shape, now.Shape, migrated)

@@ -8,7 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// Version is a topology.Version above 1 that has gone into a store or an output.
+// Version records a topology.Version declaration that affects a store or an output. The default, version 1, isn't
+// recorded.
 type Version struct {
 	// Of is the operator's store. For a stateless operator it is the kind, such as "filter", because default names change
 	// when another operator is added.
@@ -20,7 +21,7 @@ func (o *ManifestOperator) version() Version {
 	return Version{cmp.Or(o.Store, o.KindLabel), max(1, o.Version)}
 }
 
-// versionsOf returns the versions above 1 that some operators have, in sorted order.
+// versionsOf returns the operators' versions in sorted order, omitting the default of 1.
 func versionsOf(operators []*ManifestOperator) (versions []Version) {
 	for _, o := range operators {
 		if o.Version > 1 && o.CopyOf == "" {
@@ -31,12 +32,13 @@ func versionsOf(operators []*ManifestOperator) (versions []Version) {
 	return versions
 }
 
-// ownVersions returns those of a store's versions that aren't from upstream.
+// ownVersions returns the versions declared on the store's own operator, as opposed to upstream.
 func (s *ManifestStore) ownVersions() []Version {
 	return slices.DeleteFunc(slices.Clone(s.Versions), func(v Version) bool { return v.Of != s.Name })
 }
 
-// minus removes one occurrence of each of some versions from a list. Two filters can both have version 2.
+// minus returns list without one occurrence of each removed version. Duplicates matter, because two filters can both
+// have version 2.
 func minus(list []Version, removed ...Version) []Version {
 	list = slices.Clone(list)
 	for _, v := range removed {
@@ -47,8 +49,9 @@ func minus(list []Version, removed ...Version) []Version {
 	return list
 }
 
-// choosers returns the operators that have made a choice for an operator's store or output in this deploy. A choice
-// counts only along with a raised version or a new store, so a line that stays in the program has no further effect.
+// choosers returns the operators whose FromNow or FromRetained option, as selected by past, applies to o in this
+// deploy. The option counts only together with a raised version or a new store, so leaving it in the program has no
+// effect on later deploys.
 func (c *comparison) choosers(o *ManifestOperator, past plan.Past) []*ManifestOperator {
 	was := find(c.old.Stores, o.Store)
 	return slices.DeleteFunc(c.new.walk([]string{o.Name}, c.new.feeders), func(chooser *ManifestOperator) bool {
@@ -65,7 +68,8 @@ func (c *comparison) choosers(o *ManifestOperator, past plan.Past) []*ManifestOp
 	})
 }
 
-// isLeftover reports whether the previous program already had an operator's choice, although perhaps under another name.
+// isLeftover reports whether an operator's FromNow or FromRetained option was already in the previous program,
+// perhaps under another operator name.
 func (c *comparison) isLeftover(chooser *ManifestOperator) bool {
 	if was := find(c.old.Stores, chooser.Store); was != nil {
 		return slices.Contains(was.Versions, chooser.version())
@@ -94,8 +98,8 @@ func (c *comparison) startsFromNow(o *ManifestOperator) bool {
 	return slices.ContainsFunc(c.choosers(o, plan.FromNow), func(chooser *ManifestOperator) bool { return c.new.owns(chooser, o) })
 }
 
-// hasNewVersion reports whether a version of a store's operator, or of one upstream, has changed. A migration makes up
-// for the changes upstream, and so does FromNow on the changed operator.
+// hasNewVersion reports whether the version of a store's operator, or of an upstream operator, has changed. An
+// upstream change is ignored if the store has a migration, or if the changed operator uses FromNow.
 func (c *comparison) hasNewVersion(was, now *ManifestStore) bool {
 	if migrates(was.Types, now.Types) {
 		return !slices.Equal(was.ownVersions(), now.ownVersions())
@@ -116,8 +120,8 @@ func (c *comparison) hasNewVersion(was, now *ManifestStore) bool {
 	return len(added) > 0 || len(removed) > 0
 }
 
-// needingAllInput returns those of the rebuilt operators that no FromRetained covers. The choice covers the stores
-// downstream, the helper stores that begin together with those, and the new stores, which have nothing to lose.
+// needingAllInput returns the rebuilt operators that need the complete input, because no FromRetained option covers
+// them. The option covers downstream stores, their helper stores, and new stores, which have nothing to lose.
 func (c *comparison) needingAllInput(rebuilt []*ManifestOperator) []*ManifestOperator {
 	var covered []*ManifestOperator
 	for _, o := range rebuilt {
@@ -139,7 +143,7 @@ func (c *comparison) followsKeptTable(o *ManifestOperator, rebuilt []*ManifestOp
 	return c.new.canBeFilled(o) && slices.ContainsFunc(c.new.derivedFrom(o), isKept)
 }
 
-// nextVersion returns the number that an operator needs in order to make a choice.
+// nextVersion returns the version number that an operator needs for FromNow or FromRetained to take effect.
 func (c *comparison) nextVersion(o *ManifestOperator) int {
 	number := o.version().Number
 	was := find(c.old.Stores, o.Store)

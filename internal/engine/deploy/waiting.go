@@ -7,8 +7,9 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// An app commits the offset of a record as soon as the record is safe in an internal topic or a store. Its results come later. If a
-// new plan drops that topic or store, nothing reads the record again. So a deploy and a reset first look for such records.
+// An app commits a record's offset as soon as the record is safe in an internal topic or a store, even if its results
+// come later. If a new plan dropped that topic or store, the record would be lost. So deploys and resets first check
+// for such records.
 
 // Place is an internal topic or a store in which records can wait.
 type Place struct {
@@ -19,7 +20,7 @@ type Place struct {
 	Store *ManifestStore
 }
 
-// TopicsOf returns the topics of those places that have one.
+// TopicsOf returns the places' topics, skipping stores without a changelog.
 func TopicsOf(places []Place) (topics []string) {
 	for _, p := range places {
 		if p.Topic != "" {
@@ -37,12 +38,12 @@ func (p Place) String() string {
 	return "topic " + p.Topic
 }
 
-// Drains reports whether the place becomes empty without further input and without waiting for a time.
+// Drains reports whether the place empties by itself, without further input and without time having to advance.
 func (p Place) Drains() bool { return p.Store == nil || p.Store.Holds == prop.HoldsCalls }
 
 func (p Place) isPermanent() bool { return p.Store != nil && p.Store.Permanent }
 
-// Places returns the places of the plan in which records can wait.
+// Places returns the plan's internal topics and stores in which records can wait.
 func (m *Manifest) Places() (places []Place) {
 	for _, t := range m.Repartitions {
 		places = append(places, Place{Operator: t.Operator, Topic: t.Topic})
@@ -61,13 +62,13 @@ func (m *Manifest) DrainablePlaces() []Place {
 	return slices.DeleteFunc(m.Places(), func(p Place) bool { return !p.Drains() })
 }
 
-// Abandons reports whether the new plan does not continue with the contents of a place.
+// Abandons reports whether the change would lose the records waiting in p.
 func (d Difference) Abandons(p Place) bool {
 	dropsContents := d.Class == Orphaned || d.Class == Incompatible || d.forgetsWaiting
 	return dropsContents && !d.movesWaiting && slices.Contains(d.Topics, p.Topic)
 }
 
-// CanAwaitDrain reports whether a drain of the old program is all that a difference needs to abandon a place safely.
+// CanAwaitDrain reports whether the change becomes safe for p once the previous program has drained on shutdown.
 func (d Difference) CanAwaitDrain(p Place) bool {
 	return p.Drains() && d.Class != Incompatible && !d.needsManualDrain && !d.Dropped
 }
@@ -90,8 +91,8 @@ func (s *ManifestStore) neverEmpties() bool {
 	return s.Holds != prop.HoldsNothing && s.Holds != prop.HoldsCalls && s.Holds != prop.HoldsUpdates
 }
 
-// Loses turns a difference that abandons a place into a refusal, or into a warning if the store is declared as dropped.
-// why is the reason: records wait there, or soon may.
+// Loses records that the change would lose the records in p. The difference becomes a refusal, or a warning if the
+// store is declared as dropped. why describes the records at risk.
 func (d *Difference) Loses(p Place, why string) {
 	if d.Dropped {
 		d.store = "" // the decision doesn't include the warning
@@ -107,7 +108,7 @@ func (d *Difference) Loses(p Place, why string) {
 	d.What += ", but " + why
 }
 
-// finishAdvice says how to get the results of the records that wait in a place.
+// finishAdvice explains how to finish processing the records waiting in p.
 func (p Place) finishAdvice() string {
 	switch {
 	case p.Drains():
@@ -145,8 +146,8 @@ func (d *Difference) changeAdvice(p Place) string {
 	return p.finishAdvice()
 }
 
-// StateByInput returns, for each input topic, the operators whose state is computed from it. Records that wait in a queue or an
-// internal topic count as state only if their place is among waiting.
+// StateByInput maps each input topic to the operators whose state is computed from it. A queue or an internal topic
+// counts as state only if it is listed in waiting.
 func (m *Manifest) StateByInput(waiting []Place) map[string][]string {
 	state := map[string][]string{}
 	for _, o := range m.Operators {
@@ -161,7 +162,7 @@ func (m *Manifest) StateByInput(waiting []Place) map[string][]string {
 	return state
 }
 
-// inputsReadAgain returns the input topics whose records reach an operator, except those that continue after a reset.
+// inputsReadAgain returns the input topics upstream of an operator, except those whose offsets a reset preserves.
 func (m *Manifest) inputsReadAgain(operator string) (topics []string) {
 	seen := map[string]bool{}
 	for next := []string{operator}; len(next) > 0; next = next[1:] {
@@ -176,7 +177,7 @@ func (m *Manifest) inputsReadAgain(operator string) (topics []string) {
 	return topics
 }
 
-// Outputs describes what the app writes for others again after a reset, such as "topic totals" and "sink orders".
+// Outputs lists the outputs that the app will write again after a reset, such as "topic totals" and "sink orders".
 func (m *Manifest) Outputs() (outputs []string) {
 	for _, t := range m.Topics {
 		writesAgain := func(o ManifestOperator) bool { // t names only one of its writers

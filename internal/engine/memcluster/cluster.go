@@ -1,6 +1,6 @@
-// Package memcluster lets workers run without a broker, on one goroutine: topics are slices, a transaction is a list of
-// records that waits for its commit, and jobs run at once. Packages streamtest and schedule use it, and the scripted tests
-// of the worker.
+// Package memcluster runs workers without a broker, on one goroutine. Topics are slices, a transaction is a list of
+// pending records, and background jobs run synchronously. It is used by packages streamtest and schedule, and by the
+// worker's scripted tests.
 package memcluster
 
 import (
@@ -23,7 +23,7 @@ import (
 // Cluster has the topics and the committed offsets of one app. It implements [worker.Topics].
 type Cluster struct {
 	Log Topics
-	// Manifest is the one that the app would have recorded. It is nil for the result of [New].
+	// Manifest is the manifest that a real app would have recorded. [New] leaves it nil.
 	Manifest *deploy.Manifest
 	// Rebuild is nil unless the app is a rebuild.
 	Rebuild *Rebuild
@@ -33,7 +33,7 @@ type Cluster struct {
 	Backlog bool
 	// Ended is set while the input counts as ended, see [progress.Tracker].
 	Ended bool
-	// Drain and Deployment are what the workers must get as their own.
+	// Drain and Deployment are passed to the workers by [Cluster.Configure].
 	Drain      bool
 	Deployment *plan.Deployment
 
@@ -42,7 +42,7 @@ type Cluster struct {
 	layout    *assign.Layout
 	committed map[client.Partition]checkpoint.Commit
 	limits    progress.Limits
-	// trackers and progress are by sub-topology.
+	// trackers and progress are keyed by sub-topology ID.
 	trackers map[int]*progress.Tracker
 	progress map[int]plan.Progress
 	follower follower
@@ -50,7 +50,8 @@ type Cluster struct {
 	newPartitions func(topic string) int32
 }
 
-// New returns a cluster with empty topics: those in partitions, which has their sizes, and the changelogs of the plan.
+// New returns a cluster with the plan's changelogs and the topics in partitions, all empty. partitions maps topic
+// names to partition counts.
 func New(p *plan.Physical, app string, layout *assign.Layout, partitions map[string]int32) *Cluster {
 	c := &Cluster{Log: make(map[string][][]plan.Record), plan: p, app: app, layout: layout, committed: make(map[client.Partition]checkpoint.Commit)}
 	c = c.View(progress.Limits{Idle: progress.DefaultLimits.Idle}) // producers have no delay here, so ordered tasks need not wait for them
@@ -66,8 +67,8 @@ func New(p *plan.Physical, app string, layout *assign.Layout, partitions map[str
 	return c
 }
 
-// View returns the cluster as a process sees it that starts now: it shares the topics and offsets, but has measured no progress
-// yet, and counts its own commits.
+// View returns the cluster as seen by a newly started process. The view shares the topics and offsets, but has its
+// own progress trackers and commit count.
 func (c *Cluster) View(limits progress.Limits) *Cluster {
 	view := *c
 	view.limits = limits
@@ -83,7 +84,7 @@ func (c *Cluster) View(limits progress.Limits) *Cluster {
 	return &view
 }
 
-// Plan returns the app's plan, with the changelogs that rebuilds have left to it.
+// Plan returns the app's plan, in which rebuilt stores use their new changelogs.
 func (c *Cluster) Plan() *plan.Physical { return c.plan }
 
 // Configure fills in the parts of a worker's configuration that describe the app, and returns cfg.
@@ -104,7 +105,7 @@ func (c *Cluster) Configure(cfg *worker.Config) *worker.Config {
 // Committed returns the last commit for a partition, or a zero value.
 func (c *Cluster) Committed(p client.Partition) checkpoint.Commit { return c.committed[p] }
 
-// Append adds a record, which the cluster keeps.
+// Append adds a record to a partition, without copying its key or value.
 func (c *Cluster) Append(to client.Partition, r plan.Record) {
 	r.Offset = c.end(to)
 	c.Log[to.Topic][to.Partition] = append(c.Log[to.Topic][to.Partition], r)

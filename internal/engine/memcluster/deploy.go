@@ -57,7 +57,7 @@ func layOut(p *plan.Physical, app string, log Topics, partitions func(string) in
 	return layout, sizes, nil
 }
 
-// share adds the cluster's topics to log unless they exist, and continues with log.
+// share makes the cluster use log, after adding any of the cluster's topics that log lacks.
 func (c *Cluster) share(log Topics) {
 	for topic, partitions := range c.Log {
 		if log[topic] == nil {
@@ -106,7 +106,7 @@ func (c *Cluster) Compare(p *plan.Physical) (*Deploy, error) {
 	return d, nil
 }
 
-// settleDifferences decides about the differences that depend on the app's records, as plantopic.Compare does.
+// settleDifferences resolves the differences that depend on the app's records, as plantopic.Compare does.
 func (d *Deploy) settleDifferences(commits deploy.Commits) {
 	c := d.serving
 	d.Differences = slices.DeleteFunc(d.Differences, func(difference deploy.Difference) bool {

@@ -12,7 +12,7 @@ import (
 
 // Globals are the global tables of a process.
 type Globals struct {
-	// Readers is for worker.Config.Globals.
+	// Readers holds the tables by topic, for use as worker.Config.Globals.
 	Readers map[string]state.Reader
 
 	cluster *Cluster
@@ -39,7 +39,7 @@ func (c *Cluster) OpenGlobals(p *plan.Physical, backend state.Backend) (*Globals
 	return all, all.Follow()
 }
 
-// Follow applies the new records of their topics to the tables.
+// Follow brings the tables up to date with their topics.
 func (all *Globals) Follow() error {
 	for topic, g := range all.tables {
 		for p := range g.next {

@@ -28,7 +28,7 @@ type Host struct {
 	calls        []dueCall
 }
 
-// dueCall is a call of an operator, and the time at which it runs.
+// dueCall is an operator's call, scheduled for a certain time.
 type dueCall struct {
 	plan.Call
 	ctx  context.Context
@@ -78,7 +78,7 @@ func (h *Host) Calls() int {
 	return len(h.calls)
 }
 
-// RunCall runs one of the [Host.Calls], if it is due. Otherwise it returns how long it has yet to wait.
+// RunCall runs the ith pending call if it is due. Otherwise it returns the remaining delay.
 func (h *Host) RunCall(i int) (wait time.Duration) {
 	call := h.calls[i]
 	wait = call.at.Sub(h.now())

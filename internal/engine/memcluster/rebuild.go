@@ -11,7 +11,7 @@ import (
 
 // Rebuild ties a rebuild's cluster to the serving program's. All views of the rebuild's cluster share it.
 type Rebuild struct {
-	// Over must be set when the app adopts the rebuild. Its processes then keep the cuts that they have.
+	// Over must be set when the app adopts the rebuild. The rebuild's processes then stop following the serving program.
 	Over bool
 	// Written counts the records that the rebuild has committed.
 	Written int
@@ -58,21 +58,23 @@ func (r *Rebuild) Discard() {
 	}
 }
 
-// ReadCut is [Cluster.Poll] for a process that gets its progress from another one.
+// ReadCut refreshes a rebuild's target position without measuring progress. A process that receives its progress from
+// another process calls it instead of [Cluster.Poll].
 func (c *Cluster) ReadCut(now time.Time) {
 	if c.Rebuild != nil && !c.Rebuild.Over {
 		c.follower.cut = c.Rebuild.Position(now).Cut
 	}
 }
 
-// followCut reads the cut, and returns a snapshot as the rebuild's trackers have to see it.
+// followCut refreshes the rebuild's target position. If the serving program has drained, it returns a snapshot whose
+// inputs end at that position.
 func (c *Cluster) followCut(s *progress.Snapshot, now time.Time) *progress.Snapshot {
 	if c.Rebuild.Over {
 		return s
 	}
 	position := c.Rebuild.Position(now)
 	endsAtCut := position.Cut.Drained
-	if endsAtCut && !c.follower.endedAtCut { // the proofs in progress are about records up to the real ends
+	if endsAtCut && !c.follower.endedAtCut { // running proofs would wait for records beyond the cut
 		for _, tracker := range c.trackers {
 			tracker.Fail()
 		}

@@ -56,8 +56,8 @@ func (c *Calendar) Window(timestamp int64) serde.Window {
 	return w
 }
 
-// startOf returns the first moment at which the clocks of the zone reach a date, which is given in UTC.
-// time.Date does not define its result if midnight is skipped or repeated.
+// startOf returns the first instant of a date in the calendar's zone. date is given as midnight UTC. time.Date can't
+// be used, because its result is unspecified if midnight is skipped or repeated.
 func (c *Calendar) startOf(date time.Time) int64 {
 	for from := date.Add(-24 * time.Hour).In(c.Zone); ; {
 		_, offset := from.Zone()

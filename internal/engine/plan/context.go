@@ -125,11 +125,11 @@ func CloneHeaders(headers []Header) []Header {
 // and a nil value deletes the key.
 type Store interface {
 	state.Reader
-	// Put sets key to value. timestamp, in ms since the epoch, is that of the changelog record.
+	// Put sets key to value. timestamp is the changelog record's timestamp, in Unix milliseconds.
 	Put(key, value []byte, timestamp int64) error
 	// Delete removes key.
 	Delete(key []byte, timestamp int64) error
-	// DeleteBefore removes every key less than bound. It writes no changelog records, because the retention of the changelog
-	// deletes them. Windows expire in this way.
+	// DeleteBefore removes every key less than bound, which is how windows expire. It writes no tombstones, because
+	// expired records are deleted from the changelog separately.
 	DeleteBefore(bound []byte) error
 }

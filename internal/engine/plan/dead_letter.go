@@ -67,7 +67,7 @@ func CutRedrives(headers []Header) (own []Header, redrives int) {
 	if last < 0 || headers[last].Key != HeaderRedrives {
 		return headers, 0
 	}
-	redrives, _ = strconv.Atoi(string(headers[last].Value)) // the count is only for people
+	redrives, _ = strconv.Atoi(string(headers[last].Value)) // the count is only informational
 	return headers[:last:last], redrives
 }
 
@@ -91,8 +91,8 @@ func SplitDeadLetter(headers []Header) (own []Header, added map[string][]byte) {
 // RedriveTopic returns the topic from which an app reprocesses dead letters. source is the full name of the topic that
 // the failed records came from.
 func RedriveTopic(app, source string) string {
-	// A repartition topic already begins with the id of the app. An input can do so too, but other apps may read it as
-	// well: "shop" and "shop-eu" must not share a topic because both read "shop-eu-orders".
+	// A repartition topic's name already starts with the app ID. An input's name may too, but it still needs the prefix:
+	// if apps "shop" and "shop-eu" both read "shop-eu-orders", they must not share a redrive topic.
 	if strings.HasPrefix(source, app+"-") && strings.HasSuffix(source, "-repartition") {
 		return source + "-redrive"
 	}

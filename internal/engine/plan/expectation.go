@@ -33,7 +33,7 @@ type Expectation struct {
 	AtInput bool
 }
 
-// String returns the expectation about as the user has written it.
+// String returns the expectation roughly as the user wrote it.
 func (e Expectation) String() string {
 	text := fmt.Sprintf("%s(%v)", e.Measure, e.Period)
 	if e.IsShare() {
@@ -56,11 +56,11 @@ func (e Expectation) GoodShare() float64 {
 	return e.Share
 }
 
-// FewestRecords is the number of records below which no share is judged.
+// FewestRecords is the minimum number of records needed to judge a share.
 const FewestRecords = 20
 
-// WantedRecords returns how many records a measured share should cover, even if they span more than the period.
-// A small share needs more than [FewestRecords], because several good records must be due before their absence means anything.
+// WantedRecords returns the sample size needed to judge a share, even if the sample spans more than the period. A
+// small share needs a large sample: if 1% of records should pass, seeing none among 20 means nothing.
 func (e Expectation) WantedRecords() float64 { return max(FewestRecords, math.Ceil(5/e.GoodShare())) }
 
 // Count is the number of records that an [Expectation] applies to. The good ones have passed, have matched, or were on time.

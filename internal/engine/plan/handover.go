@@ -45,8 +45,8 @@ const (
 // longestOrder limits the size of a turn, which grows with each app that a record passes.
 const longestOrder = 512
 
-// HandedOver is the [Turn.Partition] of a record with a handover. The record's position in the writer's input is in
-// [Turn.Path].
+// HandedOver is a special [Turn.Partition] for records from another Leat app. [Turn.Path] then holds the record's
+// position in that app's input.
 const HandedOver = -1
 
 func checkOf(timestamp int64) uint16 { return uint16(timestamp % 65521) }

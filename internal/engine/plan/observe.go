@@ -14,8 +14,8 @@ type Observable interface {
 	Observe(Observation)
 	// Operators calls f with the figures of each operator since the last call.
 	Operators(f func(OperatorFigures))
-	// Watermarks calls f with the watermark at the input of each operator, as of the last Punctuate or Flush. It can
-	// call f for each input of an operator that merges several.
+	// Watermarks calls f with each operator's input watermark, as of the last Punctuate or Flush. For an operator with
+	// several inputs, it may call f once per input.
 	Watermarks(f func(OperatorWatermark))
 }
 
@@ -52,14 +52,14 @@ type OperatorWatermark struct {
 type Observation struct {
 	// Elapsed reads a monotonic clock.
 	Elapsed func() time.Duration
-	// Sampled has the names of the operators that copy some of their results.
+	// Sampled names the operators whose output should be sampled.
 	Sampled []string
 }
 
 // OperatorFigures are an operator's statistics in one task since the previous report.
 type OperatorFigures struct {
 	Operator string
-	// In and Out are exact numbers of records. A repartition has In where it is written, and Out where it is read.
+	// In and Out are exact record counts. For a repartition, the writing task reports In and the reading task reports Out.
 	In, Out uint64
 	// Unmatched is the part of Out that a left or outer join has emitted without a match.
 	Unmatched uint64
@@ -68,7 +68,7 @@ type OperatorFigures struct {
 	Spent time.Duration
 	// Keys has the key of each examined record if the operator works by key.
 	Keys []string
-	// Samples are results, see Observation.Sampled.
+	// Samples holds some of the operator's results, if Observation.Sampled requests them.
 	Samples []Sample
 	// Rollup is an immutable snapshot of a metrics rollup, or nil for other operators.
 	Rollup *rollupinfo.Figures
@@ -76,7 +76,7 @@ type OperatorFigures struct {
 	Decisions entityinfo.Decisions
 }
 
-// Sample is a record as [Text].
+// Sample is a record formatted for display, see [Text].
 type Sample struct {
 	// Key and Value are nil for null.
 	Key   *string `json:"key"`

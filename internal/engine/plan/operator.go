@@ -9,27 +9,27 @@ import (
 type Operator struct {
 	// Name is unique in the topology.
 	Name string `json:"name"`
-	// KindLabel is named like the function of the DSL, such as "filter" or "aggregate". It is only for display.
+	// KindLabel names the DSL function, such as "filter" or "aggregate". It is only for display.
 	KindLabel       string `json:"kind"`
 	prop.Properties `json:"properties"`
 	// Inputs are the names of the operators that it reads.
 	Inputs []string `json:"inputs"`
 	// Lookups is the number of trailing Inputs that the operator only looks up, without receiving their records.
 	Lookups int `json:"-"`
-	// Joins is set if it looks for a match for each record of a stream.
+	// Joins is set if the operator looks for a match for each stream record.
 	Joins bool `json:"-"`
 	// Topic is the topic that a source reads or a sink writes, or "".
 	Topic string `json:"topic,omitempty"`
 	// Store is the name of its store, or "".
 	Store string `json:"store,omitempty"`
-	// Layout names the layout of the rows in its store. Operators with the same layout can continue with each other's
-	// rows.
+	// Layout names the row layout in the operator's store. A deploy can reuse a store only for an operator with the same
+	// layout.
 	Layout string `json:"-"`
 	// Fold names the built-in aggregate in the store, such as "count" or "max". It is "" for a user-defined function.
 	Fold string `json:"-"`
 	// CopyOf names the original table's store if this operator is a copy of that table in a later stage.
 	CopyOf string `json:"-"`
-	// HasDeadLetters is set if records on which it fails go to a dead-letter topic.
+	// HasDeadLetters is set if the operator sends failed records to a dead-letter topic.
 	HasDeadLetters bool `json:"-"`
 	// StoreSuffix is what Leat appends to the user's name to form the store name, or "".
 	StoreSuffix string `json:"-"`

@@ -61,7 +61,7 @@ func Open[P interface{ content() *Physical }](p *P) *Physical {
 type SubTopology struct {
 	// ID is its index in Physical.SubTopologies.
 	ID int
-	// Sources are the topics that it reads. It has as many tasks as the largest of them has partitions.
+	// Sources lists the topics that the sub-topology reads. Their largest partition count determines the number of tasks.
 	Sources []Source
 	// Copartitioned holds groups of indexes into Sources. One keyed operator reads all sources in a group, so they must
 	// have the same partition count. The app checks this at startup, and sizes internal topics to match.
@@ -78,7 +78,7 @@ type SubTopology struct {
 	Routings map[string]Routing
 	// Operators lists the operators from upstream to downstream.
 	Operators []Operator
-	// Expectations are those that the user has declared for its operators. If there are any, its processor must be a [Counter].
+	// Expectations lists the expectations declared on the operators. If there are any, the processor must be a [Counter].
 	Expectations []Expectation
 	// Graces is a checksum of all grace periods in the plan. See [GracesOf].
 	Graces uint32

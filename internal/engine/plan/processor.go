@@ -18,7 +18,7 @@ type Processor interface {
 	// After a temporary failure it returns NoTime and false. The next call of Process for that source will then return
 	// the error without processing anything.
 	EventTime(source int, r *Record) (time int64, ok bool)
-	// Watermark returns the watermark of a sink with Feeds after the last Flush or Punctuate.
+	// Watermark returns a sink's watermark as of the last Flush or Punctuate. It is valid only if [Sink.Feeds] is set.
 	Watermark(sink int) Watermark
 	// SkipIdle advances the operators' watermarks past their idle sources, and reports whether any watermark moved.
 	// idle must describe a moment after the previous call.

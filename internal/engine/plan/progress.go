@@ -23,7 +23,7 @@ type Progress struct {
 	// time, so ordered tasks wait for neither.
 	ReplayEnded bool
 	// Horizon limits a drain: the app processes only turns before this time. If it is 0, a draining app processes no
-	// input. See progress.Snapshot.Horizon.
+	// input. See progress.Snapshot.Draining.
 	Horizon int64
 	// Ended is set once the input has ended. Partitions then become idle without waiting for the idle timeout.
 	Ended bool
@@ -74,7 +74,8 @@ type OutputProgress struct {
 	// Watermark is the minimum committed watermark over the writers that aren't idle. Every earlier record is already
 	// in the topic, so the watermark holds for any record appended from now on.
 	Watermark int64
-	// Complete is [Progress.Complete] across all writers. It is known only for a sink with [Sink.HandsOver].
+	// Complete is the wall time before which all writers have processed their input. It is known only for a sink with
+	// [Sink.HandsOver].
 	Complete int64
 }
 

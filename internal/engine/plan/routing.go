@@ -25,7 +25,7 @@ type Owner struct {
 // A store key must always map to the same owner. If a tombstone's key doesn't reveal the owner, set [Owner.All].
 type RowOwner func(key, row []byte) (Owner, error)
 
-// ErrRowLayout is the error of a [RowOwner] for a row that its operator cannot have written.
+// ErrRowLayout means that a row doesn't match the layout that its operator writes.
 var ErrRowLayout = errors.New("the row does not have the layout of its store")
 
 // Routing is what a rescale knows about a store.
@@ -41,10 +41,10 @@ type Routing struct {
 	SharesInput bool
 }
 
-// Refuses reports whether a rescale refuses the store, whatever is in it.
+// Refuses reports whether the store prevents a rescale even if it is empty.
 func (r Routing) Refuses() bool { return r.Owner == nil && !r.IfWaiting }
 
-// NoOwner is the [Routing.Refusal] of a store whose rows belong to no known key.
+// NoOwner explains why a store can't be rescaled if its rows belong to no known key.
 const NoOwner = "its operator does not tell to which key a row belongs: start the app over with a reset instead"
 
 // RoutingOf returns the routing of a store. A store whose operator has declared none cannot be redistributed.
@@ -82,5 +82,5 @@ func (s *Source) ReadsEvents() bool {
 // has left in other partitions. Tasks can share a partition only if they take its records in offset order.
 func (s *Source) FollowsLineage() bool { return s.ReadsEvents() && s.DisorderMS == 0 && !s.LoadFirst }
 
-// RoundUpPartitions returns the least count to which a rescale can grow from, and that is at least wanted.
+// RoundUpPartitions rounds wanted up to a multiple of from, as a rescale requires.
 func RoundUpPartitions(from, wanted int32) int32 { return (wanted + from - 1) / from * from }

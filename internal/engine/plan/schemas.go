@@ -37,14 +37,14 @@ type TopicSchema struct {
 	Schema  serde.Schema
 }
 
-// NeedsRegistry reports whether all records need the registry. A serde that also reads a format without schema ids has
-// the method RegistryIsOptional.
+// NeedsRegistry reports whether the serde can't work without a registry. A serde that can also read records without
+// schema IDs signals this with a RegistryIsOptional method.
 func (s TopicSchema) NeedsRegistry() bool {
 	_, optional := s.Schema.(interface{ RegistryIsOptional() })
 	return !optional
 }
 
-// ErrNoRegistry is the error of a serde with a schema that has no registry.
+// ErrNoRegistry means that a serde needs a Schema Registry, but none is configured.
 var ErrNoRegistry = errors.New("the address of the Schema Registry is missing: " +
 	"set schema.registry.url in client.properties, SCHEMA_REGISTRY_URL for a command or package program, or stream.Config.SchemaRegistry")
 
@@ -101,8 +101,8 @@ func (s *SchemaIDs) selects(h Header) bool {
 	return (s.Key && h.Key == HeaderKeySchemaID) || (s.Value && h.Key == HeaderValueSchemaID)
 }
 
-// Prefixed returns the record with the ids in front of its key and value, and not in headers. It does not change r. The
-// result is valid until the next call. s can be nil.
+// Prefixed returns the record with its schema IDs moved from the headers to the start of its key and value. It
+// doesn't modify r. The result is valid until the next call. s may be nil.
 func (s *SchemaIDs) Prefixed(r *Record) *Record {
 	if s == nil || !slices.ContainsFunc(r.Headers, s.selects) {
 		return r
@@ -200,12 +200,12 @@ type SchemaDecoder func(data []byte) (json []byte, err error)
 // SchemaConverter converts between records and JSON with a registry. Without one, its functions are nil.
 type SchemaConverter struct {
 	Decode SchemaDecoder
-	// Encode returns the key or value for JSON, with the first type in the latest schema of a subject.
+	// Encode converts JSON into an encoded key or value, using the first type in the subject's latest schema.
 	Encode func(ctx context.Context, subject string, json []byte) ([]byte, error)
 }
 
-// SchemaConverter returns the converter for a registry if the plan has schemas. It comes from a serde, so that the
-// console links the libraries of the formats only in programs that use them anyway.
+// SchemaConverter returns a converter for a registry if the plan uses schemas. One of the plan's serdes supplies the
+// converter, so the console doesn't link schema libraries into programs that don't already use them.
 func (p *Physical) SchemaConverter(registry *serde.Registry) SchemaConverter {
 	type converts interface {
 		Converter(*serde.Registry) SchemaConverter

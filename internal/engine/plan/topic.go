@@ -31,7 +31,7 @@ type Topic struct {
 	NewCodec func(*serde.Registry) *Codec
 }
 
-// FullName returns the name of the topic in the cluster. app is the id of the app.
+// FullName returns the topic's name in the cluster, given the app ID.
 func (t Topic) FullName(app string) string {
 	if t.Target != nil {
 		return SinkTopic(app, t.Name)
@@ -47,10 +47,9 @@ type Source struct {
 	Topic
 	// Operator is the name of the operator.
 	Operator string
-	// Start is the position at which it starts without a committed offset.
+	// Start is where the source starts reading if it has no committed offset.
 	Start Offset
-	// IdleTimeout is the time without unread records after which a partition stops holding back watermarks. 0 is the
-	// default of the app.
+	// IdleTimeout is how long a partition without unread records holds back watermarks. 0 selects the app's default.
 	IdleTimeout time.Duration
 	// Guards protect partition time from producers with wrong clocks.
 	Guards Guards
@@ -90,7 +89,7 @@ type Source struct {
 	// Rank is the compiler's number for an input topic, which [Deployment.Rank] translates into a [Turn.Rank]. For a
 	// repartition topic, it is the lowest number that its records can have.
 	Rank int32
-	// Partitioner is the partitioner of the producers.
+	// Partitioner is the partitioner that the topic's producers use.
 	Partitioner Partitioner
 	// Keyed is set if a keyed operator reads the topic without a repartition, and so relies on the producers'
 	// partitioning.

@@ -96,7 +96,7 @@ func (p *Physical) SettingsOf(topic string, existing map[string]int32) TopicSett
 	settings := p.Declared[topic]
 	for _, e := range p.Entities {
 		if imported := existing[e.Name+entityinfo.EventsSuffix]; imported > 0 && e.IsPartitionedLike(topic) {
-			settings.Partitions = imported // commands must meet the events of their keys
+			settings.Partitions = imported // commands must be co-partitioned with the events
 		}
 	}
 	if settings.Partitions > 0 {

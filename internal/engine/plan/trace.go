@@ -14,7 +14,7 @@ const (
 	HeaderTraceState  = "tracestate"
 )
 
-// maxTraceState is the length up to which a trace state is passed on. The standard asks for at least this.
+// maxTraceState is the longest tracestate header that is propagated. The W3C standard recommends at least this length.
 const maxTraceState = 512
 
 // TracerOf returns the app's tracer, or nil. task is a [Context] or one of its extensions.
@@ -31,7 +31,7 @@ type TraceCarrier interface {
 	Trace() report.TraceContext
 }
 
-// IsSampled reports whether the value of a header traceparent says that its trace is being recorded.
+// IsSampled reports whether a traceparent header value has the sampled flag set.
 func IsSampled(parent string) bool {
 	return len(parent) > lastFlagDigit && isOdd(parent[lastFlagDigit])
 }

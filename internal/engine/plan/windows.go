@@ -98,7 +98,7 @@ func (w *Windows) LastEnd(time int64) int64 {
 	return time - (time-w.SizeMS)%w.AdvanceMS
 }
 
-// NextEnd returns the least window end after a time.
+// NextEnd returns the first window end after time.
 func (w *Windows) NextEnd(time int64) int64 {
 	switch {
 	case w.Calendar != nil:
@@ -109,12 +109,12 @@ func (w *Windows) NextEnd(time int64) int64 {
 	return max(w.SizeMS, w.LastEnd(time)+w.AdvanceMS)
 }
 
-// GracesOf returns a checksum of what decides when a plan's windows close, or 0 for a plan without grace periods and
-// rebuilt windows. Tasks ignore watermarks that were committed with a different checksum.
+// GracesOf returns a checksum of the settings that decide when a plan's windows close. It is 0 if the plan has
+// neither grace periods nor rebuilt windows. Tasks ignore watermarks that were committed with a different checksum.
 //
-// Suppose that minutes with a grace of 30 minutes are added up to hours in another task. At the watermark 13:10, only the
-// minutes until 12:40 have been emitted. To a program without grace, that watermark would mean that the hour is complete.
-// Likewise, a rebuilt store can have open windows that the app's watermark has already passed.
+// Suppose that one-minute windows with 30 minutes of grace are summed into hours in another task. At watermark 13:10,
+// only the minutes up to 12:40 have been emitted. A program without grace would take that watermark to mean that the
+// hour is complete. Likewise, a rebuilt store can have open windows that the app's watermark has already passed.
 func GracesOf(subs []SubTopology) (sum uint32) {
 	for _, sub := range subs {
 		rebuilds := map[string]string{}

@@ -9,12 +9,12 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// Waiting returns those of the places in which records wait. If it returns none of all places, the app has finished the
-// records whose offsets it had committed in the snapshot.
+// Waiting filters places down to the topics and stores that hold unfinished records. If none of an app's places do,
+// the app has fully processed every record below its committed offsets.
 func (s *Snapshot) Waiting(places []deploy.Place) []deploy.Place {
 	return slices.DeleteFunc(slices.Clone(places), func(place deploy.Place) bool {
 		switch {
-		case !s.Exists(place.Topic): // the user has deleted it
+		case !s.Exists(place.Topic): // the user has deleted the topic
 			return true
 		case place.Store == nil:
 			return !s.HasRecords(place.Topic)
@@ -24,22 +24,25 @@ func (s *Snapshot) Waiting(places []deploy.Place) []deploy.Place {
 	})
 }
 
-// HasRecords is [Partition.HasRecords] for any partition of a topic.
+// HasRecords reports whether any of a topic's partitions may have unprocessed records.
 func (s *Snapshot) HasRecords(topic string) bool {
 	return slices.ContainsFunc(s.Topics[topic], func(p Partition) bool { return p.HasRecords() })
 }
 
-// Draining returns the snapshot as an app that drains has to see it, and the horizon of that app.
+// Draining returns a draining app's horizon, and a copy of the snapshot in which input beyond the horizon is marked
+// as postponed.
 //
-// A drain is to finish the records that are under way, and to read no more input than that needs. It cannot simply read none. An order of
-// 12:00 may wait in a repartition topic while the price of 11:59 is still unread, and the join must not run without that. So the
-// app processes all that has its turn before a horizon, exactly as it always would, and postpones the rest to its next run:
+// A drain finishes the records in flight while reading as little input as possible. It may still need some: an order
+// from 12:00 can be waiting in a repartition topic while the price from 11:59 is unread. So the app picks an event
+// time, the horizon. It processes everything before the horizon as usual, and postpones the rest until its next run:
 //
-//  1. The horizon is 0 at first, and no input is read. A task with a record that needs order says so in its commit.
-//  2. The horizon is then after that record, and after the latest one that any task has processed. Input before it cannot raise it
-//     further, and neither can watermarks, because these stop there too.
-//  3. A task whose next input is beyond the horizon commits that. Its watermark is the horizon, and proofs of order do not wait for the
-//     rest of its partition. But that never becomes idle: a window that closed now would miss the postponed records.
+//  1. The horizon starts at 0, so no input is read. If an ordered operator has a record waiting, its task requests a
+//     later horizon in its next commit.
+//  2. The horizon moves past that record, and past the latest record that any task has processed. Neither earlier
+//     input nor watermarks can push it further, because both stop at the horizon.
+//  3. A task whose next input record is beyond the horizon notes this in its commit. Its watermark becomes the
+//     horizon, and ordered operators stop waiting for the rest of its partition. The partition never counts as idle,
+//     though, because a window that closed now would miss the postponed records.
 func (s *Snapshot) Draining(p *plan.Physical, app string) (_ *Snapshot, horizon int64) {
 	var inputs []string
 	wanted := int64(0)
@@ -75,14 +78,15 @@ func (s *Snapshot) Draining(p *plan.Physical, app string) (_ *Snapshot, horizon 
 	}), horizon
 }
 
-// Drained reports whether an app has done all that a drain can do. s is a result of [Snapshot.Draining] with the ends of all topics that
-// the app reads. It also returns the places in which records still wait.
+// Drained reports whether a drain is complete, and returns the places that still hold unfinished records. s must come
+// from [Snapshot.Draining], and include the end offsets of every topic that the app reads.
 func (s *Snapshot) Drained(m *deploy.Manifest) (waiting []deploy.Place, drained bool) {
 	waiting = s.Waiting(m.Places())
 	return waiting, s.readsNoMore(m) && !slices.ContainsFunc(waiting, deploy.Place.Drains)
 }
 
-// readsNoMore reports whether such a snapshot has no input before the horizon, and no task with unfinished work.
+// readsNoMore reports whether a draining app has processed all input before its horizon, and no task has unfinished
+// work.
 func (s *Snapshot) readsNoMore(m *deploy.Manifest) bool {
 	return !slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t deploy.ManifestTopic) bool {
 		return t.Role != "sink" && slices.ContainsFunc(s.Topics[t.Topic], func(p Partition) bool {
@@ -91,20 +95,20 @@ func (s *Snapshot) readsNoMore(m *deploy.Manifest) bool {
 	})
 }
 
-// ObserveDraining is [Tracker.Observe] for the results of [Snapshot.Draining].
+// ObserveDraining replaces [Tracker.Observe] during a drain. Its arguments come from [Snapshot.Draining].
 func (t *Tracker) ObserveDraining(s *Snapshot, horizon int64) plan.Progress {
-	if horizon != t.progress.Horizon { // the proofs so far have left out records that count now
+	if horizon != t.progress.Horizon { // earlier proofs ignored records that are now within the horizon
 		t.progress.Horizon = horizon
 		t.progress.Inputs = nil
 		t.rounds = nil
 	}
 	p := t.Observe(s)
-	p.Complete = 0 // the clock must not stand in for postponed records
+	p.Complete = 0 // wall time must not close windows while records are postponed
 	return p
 }
 
-// Backfilling returns the snapshot with the work that tasks have from deploys. A task that has not started yet has committed
-// nothing about that, but others must not take it for idle.
+// Backfilling returns a snapshot in which tasks with pending backfills are marked as busy. Otherwise a task that
+// hasn't started since the deploy would look idle to the other tasks.
 func (s *Snapshot) Backfilling(p *plan.Physical, app string, d *plan.Deployment) *Snapshot {
 	for i := 0; d != nil && len(d.Backfills) > 0 && i < len(p.SubTopologies); i++ {
 		backfills := d.BackfillsOf(&p.SubTopologies[i])

@@ -6,34 +6,36 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// EndOfInput finds out when an app has processed the records that its input topics have now, and has written the results.
+// EndOfInput detects when an app has processed the current contents of its input topics and written the results.
 //
-// It works in rounds. A round takes the ends of all topics that the app reads, and waits until the app has committed them.
-// Then the results of these records are before the ends of the next round. If the ends have not moved, nothing is left.
-// If other programs keep writing to the input, the ends always move. Then the wait is over after enough rounds for a record to
-// pass each sub-topology twice, as in a cycle, and a sink.
+// It works in rounds. Each round notes the end offsets of all topics that the app reads, and waits until the app has
+// committed them. If the end offsets haven't moved by then, no work is left. They never stop moving if other programs
+// keep writing input. In that case the wait ends after enough rounds for a record to pass through every sub-topology
+// twice, as it might in a cycle, and then through a sink.
 //
-// Watermarks still move after the last record, when they pass idle partitions. That closes windows, whose results can be input
-// of later tasks. So the tasks must also be at rest, and neither the ends nor the committed watermarks may have moved meanwhile.
+// Watermarks can still advance after the last record, as partitions become idle. That closes windows, whose results
+// may feed downstream tasks. So the last round also requires that all tasks are at rest, and that no committed
+// watermark has moved.
 type EndOfInput struct {
-	// Topics are those that tasks and sinks read. Each snapshot must have their ends.
+	// Topics lists the topics that tasks and sinks read. Every snapshot must include their end offsets.
 	Topics []string
-	// Inputs are those that only other programs write.
+	// Inputs is the subset of Topics that the app itself doesn't write.
 	Inputs []string
 
 	redrives   []string // the topics that exist only after a redrive
 	round      *round
 	committed  bool // an earlier snapshot has finished the round
-	roundsLeft int  // with new input
-	// left is the number of offsets that the round lacked at the last snapshot, or -1. inspectAt is the wall time of the next inspection.
+	roundsLeft int  // counts only rounds with new input
+	// left is the number of offsets remaining in this round as of the last snapshot, or -1. inspectAt is the wall time of
+	// the next inspection.
 	left, inspectAt int64
 }
 
-// restMS is how long a round waits for tasks to come to rest while new input arrives. They never do then, but their watermarks
-// pass the partitions that are idle.
+// restMS limits how long a round waits for tasks to come to rest while input keeps arriving. They never will, but the
+// delay lets their watermarks advance past idle partitions.
 const restMS = 1000
 
-// NewEndOfInput begins to wait for an app.
+// NewEndOfInput returns a detector that hasn't seen a snapshot yet.
 func NewEndOfInput(p *plan.Physical, app string) *EndOfInput {
 	e := &EndOfInput{roundsLeft: 2*len(p.SubTopologies) + 2}
 	var written []string
@@ -55,9 +57,9 @@ func NewEndOfInput(p *plan.Physical, app string) *EndOfInput {
 	return e
 }
 
-// Observe takes the next snapshot, and reports whether the wait is over. atRest says whether all tasks were at rest between the
-// previous snapshot and this one. inspect returns its argument with [Partition.Unread] set.
-// That saves waiting for a commit that would only pass transaction markers.
+// Observe processes the next snapshot, and reports whether the wait is over. atRest says whether all tasks have been
+// at rest since the previous snapshot. inspect must return its argument with [Partition.Unread] set, so that Observe
+// needn't wait for a commit that would only skip transaction markers.
 func (e *EndOfInput) Observe(s *Snapshot, atRest bool, inspect func(*Snapshot) (*Snapshot, error)) (bool, error) {
 	unknown := func(topic string) bool {
 		return (!s.Exists(topic) && !slices.Contains(e.redrives, topic)) || s.Offline(topic)
@@ -99,8 +101,9 @@ func (e *EndOfInput) Observe(s *Snapshot, atRest bool, inspect func(*Snapshot) (
 	}
 }
 
-// inspectSometimes inspects a snapshot if only a marker can be left in each partition, or if the app has stood still for a second. An
-// inspection fetches a whole batch, so one for each snapshot would read a backlog several times.
+// inspectSometimes inspects a snapshot only if each partition has at most one offset left, which may be a marker, or
+// if the app has stalled for a second. An inspection fetches a whole batch, so inspecting every snapshot would read a
+// backlog several times.
 func (e *EndOfInput) inspectSometimes(inspect func(*Snapshot) (*Snapshot, error), s *Snapshot) (*Snapshot, error) {
 	const pauseMS = 1000
 	left, most := int64(0), int64(0)

@@ -12,7 +12,8 @@ const FeedEnded = math.MaxInt64
 // decides how long a partition that is already idle stays idle when its feed hangs.
 const behindAfterMS = 2000
 
-// fedUntil returns the wall time before which all input for some stages of topics has been written to them.
+// fedUntil returns the wall time up to which the feeds have copied all of their input to the given topics. If none of
+// the topics has a feed, it returns the snapshot's start time.
 func (s *Snapshot) fedUntil(stages ...[]string) int64 {
 	until := s.Began
 	for _, topics := range stages {
@@ -31,5 +32,6 @@ func (s *Snapshot) feedIsBehind(topic string) bool {
 	return hasFeed && IsBehind(fed, s.Began)
 }
 
-// IsBehind reports whether a feed with this value in [Snapshot.Fed] is down or has a backlog at a wall time.
+// IsBehind reports whether a feed is down or has a backlog. fed is its entry in [Snapshot.Fed], and now is the wall
+// time in milliseconds.
 func IsBehind(fed, now int64) bool { return fed == 0 || fed < now-behindAfterMS }

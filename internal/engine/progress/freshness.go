@@ -2,17 +2,18 @@ package progress
 
 import "time"
 
-// Freshness finds the time up to which a task has committed all records of a partition. The zero value knows nothing yet.
+// Freshness tracks the wall time up to which a task has committed all of a partition's records. The zero value is
+// ready to use.
 //
-// The end of the partition at some time is the goal. The next goal is set only when the task has reached this one. If the goal
-// always were the latest end, a task with constant input would never reach it.
+// It takes the partition's end offset as a goal, and sets a new goal only once the task has reached the previous one.
+// If it always compared against the latest end offset, a task with continuous input would never appear to catch up.
 type Freshness struct {
 	goal            int64
 	goalAt, reached time.Time
 }
 
-// Observe takes the offsets of a partition whose end was seen at a time, which is zero if it never was. It returns the
-// time up to which all records are committed, or zero.
+// Observe returns the time up to which all records are committed, or zero if that is unknown. seen is when p's end
+// offset was read, or zero if it never was.
 func (f *Freshness) Observe(p Partition, seen time.Time) time.Time {
 	if !p.Behind(f.goal) && seen.After(f.goalAt) {
 		f.reached = f.goalAt

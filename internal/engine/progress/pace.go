@@ -12,34 +12,36 @@ import (
 
 // Pace decides when an app reads its next snapshot.
 //
-// Windows close and ordered records run only after a snapshot. But a complete snapshot costs about 200 bytes for each partition,
-// and even an incremental one makes every task check its watermarks. So the pause follows what happens in the app:
+// Windows and ordered operators often need a snapshot before they can proceed. But a complete snapshot costs about
+// 200 bytes per partition, and even an incremental one makes every task check its watermarks. So the pause between
+// snapshots adapts to the app's activity:
 //
-//	records wait for their turn   as soon as a task has committed, and otherwise after 50 ms
-//	offsets change                50 ms if all do, and longer the fewer do
-//	the app is stuck              as if few did
-//	the app rests                 seconds, and only the ends of the input topics are read, see [Step.Probe]
+//	ordered records are waiting   until a task commits, or else 50 ms
+//	offsets are changing          50 ms if all partitions change, and longer if only a few do
+//	the app is stuck              the same as if only a few partitions changed
+//	the app is at rest            seconds, and only the inputs' end offsets are read, see [Step.Probe]
 //
-// No pause is shorter than 0.1 ms for each partition, which bounds the traffic at about 2 MB a second.
+// The pause is at least 0.1 ms per partition, which caps the traffic at about 2 MB per second.
 type Pace struct {
 	// Inputs are the topics that the app reads and does not own.
 	Inputs []string
-	// Ended is set while the input counts as ended. Tasks then need a few snapshots to come to rest.
+	// Ended is set once the input has ended. Tasks then need a few more snapshots to come to rest.
 	Ended bool
 
 	ordered []string
-	// shortest is the pause if all offsets change, and longestRest what the idle times and the clock allow
-	// for a resting app. allowance is Limits.Order.
+	// shortest is the pause while all offsets are changing. longestRest caps the pause at rest, so that idle timeouts and
+	// wall-time operators aren't delayed. allowance is Limits.Order.
 	shortest, longestRest, allowance time.Duration
 
 	last   *Snapshot
 	failed bool
-	// partitions and inputs count those of the last snapshot. changes is the number of partitions that had changed, for each second since
-	// the one before it. changedAt is the wall time of the last snapshot in which any had.
+	// partitions counts all partitions in the last snapshot, and inputs counts only the input partitions. changes is the
+	// rate of changed partitions per second between the last two snapshots. changedAt is the wall time of the last
+	// snapshot that showed a change.
 	partitions, inputs int
 	changes            float64
 	changedAt          int64
-	// waits is set if an ordered source had unprocessed records, and behind if any source had.
+	// waits is set if an ordered source had unprocessed records. behind is set if any source did.
 	waits, behind bool
 }
 
@@ -48,7 +50,7 @@ const (
 	hurriedPause, calmPause       = 50 * time.Millisecond, 500 * time.Millisecond
 	activePerPartition            = 4 * time.Millisecond
 	restPerInput, longestRest     = 20 * time.Millisecond, 5 * time.Second
-	// LagInterval is the time between two measurements of the lag, and the longest pause of an app that does not rest.
+	// LagInterval is the time between lag measurements. It also caps the pause between an active app's snapshots.
 	LagInterval = 2 * time.Second
 )
 
@@ -79,7 +81,8 @@ func NewPace(p *plan.Physical, app string, limits Limits) *Pace {
 	return pace
 }
 
-// Fail records that a snapshot could not be read, and Forget that none is read for a while.
+// Fail records that a snapshot could not be read. Call Forget instead when the process deliberately stops reading
+// snapshots.
 func (p *Pace) Fail() {
 	p.last = nil
 	p.failed = true
@@ -89,7 +92,7 @@ func (p *Pace) Forget() {
 	p.failed = false
 }
 
-// Observe takes the next snapshot, which must have the ends of all topics that tasks read.
+// Observe records the next snapshot, which must include the end offsets of all topics that tasks read.
 func (p *Pace) Observe(s *Snapshot) {
 	before := cmp.Or(p.last, &Snapshot{Began: s.Began})
 	changed := 0
@@ -119,23 +122,24 @@ func (p *Pace) Observe(s *Snapshot) {
 	p.changes = float64(changed) * 1000 / float64(max(1, s.Began-before.Began))
 }
 
-// Signs is what tasks have done since the last snapshot began.
+// Signs summarizes task activity since the last snapshot began.
 type Signs struct {
-	// Committed is set if one has committed, and Hurried if one waits for a proof of order.
+	// Committed is set if a task has committed. Hurried is set if a task is waiting for a proof of order.
 	Committed, Hurried bool
 }
 
 // Step describes the next snapshot.
 type Step struct {
-	// Pause is the time from the end of the last one.
+	// Pause is how long to wait after the previous snapshot has finished.
 	Pause time.Duration
-	// Probe is set if no task has anything to do. The ends of the inputs are then enough. If they are the same, so is everything else.
+	// Probe is set if no task has any work. It is then enough to read the inputs' end offsets: if they haven't changed,
+	// nothing else has.
 	Probe bool
-	// Heeds has the signs that would shorten the pause.
+	// Heeds marks the kinds of task activity that would shorten the pause.
 	Heeds Signs
 }
 
-// Next describes the next snapshot. Call it again when there is another sign.
+// Next decides when and how to read the next snapshot. Call it again whenever signs changes.
 func (p *Pace) Next(signs Signs) Step {
 	if p.last == nil && p.failed {
 		return Step{Pause: calmPause}
@@ -153,7 +157,7 @@ func (p *Pace) Next(signs Signs) Step {
 	case p.Ended, p.waits && !stalled, signs.Hurried && !p.waits:
 		return Step{Pause: hurried}
 	case p.changes > 0:
-		// At this pause, the share of the partitions that have changed is the shortest pause divided by it.
+		// Solve for pause = shortest / f, where f is the fraction of partitions that change during the pause.
 		balanced := time.Duration(math.Sqrt(p.shortest.Seconds()*float64(p.partitions)/p.changes) * float64(time.Second))
 		return Step{Pause: min(max(balanced, p.shortest, least), longest), Heeds: Signs{Hurried: true}}
 	case signs.Committed:

@@ -11,16 +11,18 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// Report is what a process has concluded from a snapshot. If each of 100 processes read the offsets of all partitions, the cluster would
-// answer the same question 100 times. So one of them does, and passes this on to the others as JSON.
+// Report holds the conclusions that a process has drawn from a snapshot. If each of 100 processes read all offsets,
+// the cluster would answer the same question 100 times. So one process reads them, and sends the others a Report as
+// JSON.
 //
-// A report needs no trust in its sender or its age. Each statement in it is about offsets, and stays true when they have moved on.
+// A stale report is harmless, whichever process sent it. Its statements refer to specific offsets, so they remain
+// true as the app advances.
 type Report struct {
-	// Program is the [Fingerprint] of the sender, and From a number that is different for each of its runs.
+	// Program is the sender's [Fingerprint]. From identifies the sender, and changes when it restarts.
 	Program, From uint64
-	// Topics is a checksum of the ids and sizes of the topics as the sender has last seen them, or 0.
+	// Topics is a checksum of the topic IDs and partition counts that the sender last saw, or 0.
 	Topics uint64
-	// Progress is by sub-topology. It lacks those for which the snapshot was incomplete.
+	// Progress is keyed by sub-topology ID. It omits sub-topologies for which the snapshot was incomplete.
 	Progress map[int]plan.Progress
 	Offsets
 	// Next describes the next snapshot.
@@ -31,13 +33,14 @@ type Report struct {
 	Allowance time.Duration
 }
 
-// Offsets has a value for each partition of the topics that tasks read. The fields are all nil if the lag was not measured.
+// Offsets holds end offsets, last stable offsets and lag, by source topic and partition. All fields are nil if lag
+// wasn't measured.
 type Offsets struct {
 	Ends, Stable, Lag map[string][]int64 `json:",omitempty"`
 }
 
-// Fingerprint returns a number that is the same for two processes only if their trackers draw the same conclusions. During a deploy they
-// may not.
+// Fingerprint hashes the parts of a program that affect its trackers. Processes can share reports only if their
+// fingerprints match, which may not be the case during a deploy.
 func Fingerprint(p *plan.Physical, limits Limits) uint64 {
 	h := fnv.New64a()
 	fmt.Fprintln(h, limits)
@@ -53,7 +56,7 @@ func Fingerprint(p *plan.Physical, limits Limits) uint64 {
 	return h.Sum64()
 }
 
-// SetLag adds the lag of the topics in a snapshot.
+// SetLag fills in r.Offsets from a snapshot.
 func (r *Report) SetLag(s *Snapshot) {
 	r.Ends = map[string][]int64{}
 	r.Stable = map[string][]int64{}
@@ -67,16 +70,16 @@ func (r *Report) SetLag(s *Snapshot) {
 	}
 }
 
-// Encode returns the report as it is sent.
+// Encode returns the report as JSON.
 func (r *Report) Encode() []byte {
-	text, _ := json.Marshal(r) // it has only numbers and booleans
+	text, _ := json.Marshal(r) // can't fail on plain data
 	return text
 }
 
 // ErrOtherProgram means that a report comes from a program with another fingerprint, which is normal during a deploy.
 var ErrOtherProgram = errors.New("the report comes from another program")
 
-// DecodeReport returns a report. It fails if the report is damaged, or with [ErrOtherProgram].
+// DecodeReport decodes and validates a report. It returns [ErrOtherProgram] if the sender's fingerprint differs.
 func DecodeReport(text []byte, p *plan.Physical, fingerprint uint64) (*Report, error) {
 	r := &Report{}
 	switch err := json.Unmarshal(text, r); {
@@ -100,18 +103,18 @@ func DecodeReport(text []byte, p *plan.Physical, fingerprint uint64) (*Report, e
 	return r, nil
 }
 
-// Receiver turns the reports that a process gets, its own and those of others, into the progress for its tasks.
+// Receiver converts reports, whether from this process or another, into progress updates for the local tasks.
 type Receiver struct {
 	from  uint64
 	count int64
-	// last is by sub-topology.
+	// last holds each sub-topology's latest progress.
 	last map[int]plan.Progress
 }
 
-// Take calls set for the sub-topologies of the next report.
+// Take calls set for each sub-topology in a report.
 //
-// A task passes an idle partition only with a snapshot that has begun after the previous one. That is not known of the first report from
-// another sender, so it finds no partition idle.
+// A task may skip an idle partition only if the snapshot began after the previous one finished. There is no such
+// guarantee when the sender changes, so Take ignores the idle partitions in a new sender's first report.
 func (c *Receiver) Take(r *Report, set func(sub int, p plan.Progress)) {
 	c.count++
 	if c.last == nil {
@@ -126,7 +129,7 @@ func (c *Receiver) Take(r *Report, set func(sub int, p plan.Progress)) {
 				p.Inputs[i].Idle = nil
 			}
 		}
-		if p.Complete == 0 { // a new sender has yet to prove that
+		if p.Complete == 0 { // a new sender hasn't determined these yet
 			p.Complete = c.last[sub].Complete
 			p.Available = c.last[sub].Available
 		}

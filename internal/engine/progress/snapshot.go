@@ -9,43 +9,46 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// Snapshot is what a cluster has said about the offsets of an app. It does not change once it is complete, so goroutines can
-// share it.
+// Snapshot holds an app's committed offsets and the end offsets of its topics. It is immutable once complete, so
+// goroutines can share it.
 //
-// The committed offsets must be read before the ends. Then the results of all committed records lie before the ends of
-// the next topics, and a record that is still under way lies between a committed offset and an end. The ends must not come from
-// a leader that was replaced before those commits, see client.Client.Standing.
+// The committed offsets must be read before the end offsets. This guarantees that the results of all committed
+// records lie below the downstream topics' end offsets, so every record in flight lies between some committed offset
+// and some end offset. For the same reason, end offsets must not come from a stale leader, see client.Client.Standing.
 //
-// The ends must be current, but a [Tracker] accepts an earlier commit for a task, provided that all of the task's partitions show
-// that commit. The task then looks slow, and its newer output looks like an open transaction. Every proof has to allow for both
-// anyway, so an outdated commit can delay results but can't change them.
+// End offsets must be current, but a [Tracker] tolerates a stale commit, provided that all of the task's partitions
+// show the same commit. The task then looks slow, and its newer output looks like an open transaction. The tracker
+// has to handle both cases anyway, so a stale commit can delay results but can't change them.
 type Snapshot struct {
-	// Began is the wall time before the first request and Ended that after the last response, in milliseconds since the Unix epoch.
+	// Began and Ended are the wall times before the first request and after the last response, in Unix milliseconds.
 	Began, Ended int64
-	// Topics has the partitions of each topic, by its full name.
+	// Topics maps each topic's full name to its partitions.
 	Topics map[string][]Partition
-	// IDs has the topics that were asked for and exist. An id is zero if the brokers have none.
+	// IDs holds the ID of each requested topic that exists. The IDs are zero if the brokers don't support them.
 	IDs map[string][16]byte
-	// Fed has an entry for each topic that a [plan.Feed] writes. All input that the other system had at this wall time is below
-	// the topic's ends. The time is 0 if the feed is down or has never caught up, and it can be [FeedEnded].
+	// Fed holds a wall time for each topic that a [plan.Feed] writes. Everything that the external system contained at
+	// that time has been written to the topic. The value is 0 if the feed is down or has never caught up, and [FeedEnded]
+	// once its input has ended.
 	Fed map[string]int64
 }
 
-// Unknown is an offset that was not asked for, or whose partition has no leader or does not exist.
+// Unknown stands for an offset that wasn't requested, or whose partition is leaderless or missing.
 const Unknown = -1
 
-// Partition is a partition in a [Snapshot].
+// Partition holds one partition's offsets in a [Snapshot].
 type Partition struct {
 	// Committed is the offset that the app has committed, or 0. Checkpoint was committed with it.
 	Committed  int64
 	Checkpoint checkpoint.Checkpoint
 	// Unclaimed is set if the app has committed no offset at all, so that no task has begun to read the partition.
 	Unclaimed bool
-	// Processed is lower than Committed after a rescale, while new tasks still read their keys from this partition. See [checkpoint.Split].
+	// Processed is the offset below which all records are processed. It equals Committed, except after a rescale, while
+	// new tasks are still reading their keys from this partition. See [checkpoint.Split].
 	Processed int64
-	// Calling is [checkpoint.Checkpoint.UnfinishedSince].
+	// Calling is the wall time since which the task has had unfinished work, such as calls in flight, or 0.
 	Calling int64
-	// Start is the first offset that the app would read without a commit. It is 0 unless the lag or an inspection needs it.
+	// Start is the offset at which the app would start without a committed offset. It is looked up only for lag
+	// measurements and inspections, and is otherwise 0.
 	Start int64
 	// End is the end of the log, including the records of open transactions. Stable is the last stable offset, at which
 	// the first open transaction begins. Both can be Unknown.
@@ -56,15 +59,15 @@ type Partition struct {
 	Horizon int64
 }
 
-// Content says what a range of offsets has.
+// Content classifies a range of unread offsets.
 type Content uint8
 
 const (
 	// Records means that there are records to process, or that the range was not inspected.
 	Records Content = iota
-	// OnlyMarkers means that there are at most transaction markers and aborted records.
+	// OnlyMarkers means that the range holds nothing but transaction markers and aborted records.
 	OnlyMarkers
-	// Postponed means that there are records, which an app that drains leaves for its next run.
+	// Postponed means that the range holds records that a draining app leaves for its next run.
 	Postponed
 )
 
@@ -76,16 +79,17 @@ func (p *Partition) HasRecords() bool {
 	return p.End == Unknown || (p.Committed < p.End && p.Unread == Records)
 }
 
-// Lag returns the number of offsets that the app has not committed. It includes those behind an open transaction, which it cannot read
-// yet: their producers have been told that they are written.
+// Lag returns the number of offsets that the app has yet to commit. It includes records that are blocked by an open
+// transaction: the app can't read them yet, but their producers consider them written.
 func (p *Partition) Lag() int64 { return max(0, max(p.End, p.Stable)-max(p.Committed, p.Start)) }
 
-// NewSnapshot returns a snapshot without partitions that begins and ends at a wall time.
+// NewSnapshot returns an empty snapshot taken at the wall time now.
 func NewSnapshot(now int64) *Snapshot {
 	return &Snapshot{Began: now, Ended: now, Topics: map[string][]Partition{}, IDs: map[string][16]byte{}}
 }
 
-// Add adds the next partition of a topic, and returns it for further offsets. Set the id of the topic first, if it is known.
+// Add appends a topic's next partition, and returns it so that the caller can fill in more fields. If the topic's ID
+// is known, set it in s.IDs first.
 func (s *Snapshot) Add(topic string, committed int64, saved checkpoint.Checkpoint, end int64) *Partition {
 	partitions := s.Topics[topic]
 	if id := s.IDs[topic]; id != [16]byte{} && saved.IsForOtherTopic(id) { // the topic was deleted and recreated
@@ -104,8 +108,9 @@ func (s *Snapshot) Add(topic string, committed int64, saved checkpoint.Checkpoin
 	return &s.Topics[topic][n]
 }
 
-// Promised returns the watermarks that the writers of a topic have committed for it. Each task has committed them with an offset of one of
-// the sources. A commit has only the offsets that have changed, so the newest one counts.
+// Promised returns the watermark that each of a topic's writers has committed for it. sources are the topics that the
+// writers read, whose checkpoints hold the watermarks. A commit skips unchanged partitions, so Promised uses each
+// task's newest checkpoint.
 func (s *Snapshot) Promised(topic string, sources []string, writers int) []plan.Watermark {
 	promised := slices.Repeat([]plan.Watermark{{Time: plan.NoTime}}, writers)
 	commits := make([]int64, writers)
@@ -122,7 +127,7 @@ func (s *Snapshot) Promised(topic string, sources []string, writers int) []plan.
 	return promised
 }
 
-// Ends returns the ends of the partitions of a topic.
+// Ends returns a topic's end offsets, by partition.
 func (s *Snapshot) Ends(topic string) []int64 {
 	ends := make([]int64, len(s.Topics[topic]))
 	for i, p := range s.Topics[topic] {
@@ -131,7 +136,7 @@ func (s *Snapshot) Ends(topic string) []int64 {
 	return ends
 }
 
-// Exists reports whether a topic that was asked for exists.
+// Exists reports whether a topic exists. It returns false for topics that weren't requested.
 func (s *Snapshot) Exists(topic string) bool {
 	_, exists := s.IDs[topic]
 	return exists
@@ -142,8 +147,9 @@ func (s *Snapshot) Offline(topic string) bool {
 	return s.Exists(topic) && slices.ContainsFunc(s.Topics[topic], func(p Partition) bool { return p.End == Unknown })
 }
 
-// Select returns the part of the snapshot with some topics, each with at least the given number of partitions. It keeps partitions of which
-// the caller does not know yet, and returns an error if it lacks the end of one, because a proof that overlooks a partition is wrong.
+// Select returns a snapshot with only the given topics, each of which must have at least the given partition count.
+// Overlooking a partition would lead to wrong conclusions, so Select keeps partitions that the caller doesn't know
+// about yet, and fails if any end offset is unknown.
 func (s *Snapshot) Select(topics []string, partitions map[string]int32) (*Snapshot, error) {
 	part := &Snapshot{Began: s.Began, Ended: s.Ended, Topics: make(map[string][]Partition, len(topics)), IDs: s.IDs, Fed: s.Fed}
 	for _, topic := range topics {
@@ -162,7 +168,7 @@ func (s *Snapshot) Select(topics []string, partitions map[string]int32) (*Snapsh
 	return part, nil
 }
 
-// Edit returns a copy of the snapshot, after change has been called for each partition of some topics.
+// Edit returns a copy of the snapshot, with change applied to every partition of the given topics.
 func (s *Snapshot) Edit(topics []string, change func(topic string, partition int, p *Partition)) *Snapshot {
 	edited := *s
 	edited.Topics = maps.Clone(s.Topics)

@@ -9,68 +9,72 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// Limits are the times for which tasks wait for input without records.
+// Limits specifies how long tasks wait for a quiet input.
 type Limits struct {
 	// Order is how long an ordered task waits for earlier records that are not written yet.
 	Order time.Duration
-	// Idle is the time after which a partition stops holding back watermarks, unless its source has a time of its own.
+	// Idle is how long a quiet partition holds back watermarks, unless its source sets its own idle timeout.
 	Idle time.Duration
 }
 
-// DefaultLimits are those of an app that sets none.
+// DefaultLimits apply unless the app configures its own.
 var DefaultLimits = Limits{Order: 100 * time.Millisecond, Idle: 30 * time.Second}
 
-// maxRounds limits the proofs of order that are in progress. They overlap, so that a record does not wait for the end of a
-// proof that began just before it arrived.
+// maxRounds limits the number of concurrent proofs of order. Proofs overlap so that a new record's proof can start
+// without waiting for the previous one to finish.
 const maxRounds = 16
 
 // Tracker turns snapshots into the [plan.Progress] of one sub-topology. Package watermark explains its proofs. It is not
 // safe for concurrent use.
 type Tracker struct {
-	// Ended is set while the input counts as ended. A partition without unread records is then idle after the time of Limits.Order.
+	// Ended is set once the input has ended. A fully read partition then becomes idle after only Limits.Order.
 	Ended bool
 
 	plan   *plan.Physical
 	app    string
 	sub    *plan.SubTopology
 	limits Limits
-	// all has the stages of topics up to and including the sources. ordered has those in front of the ordered sources.
+	// all lists the sub-topology's sources and every topic upstream of them, grouped into stages. ordered lists only the
+	// stages upstream of the ordered sources.
 	all, ordered [][]string
-	// merged is ordered with the ordered sources themselves.
+	// merged lists the stages upstream of the ordered sources, followed by those sources themselves.
 	merged [][]string
-	// complete is the proof for Progress.Complete that is in progress, or nil. rounds are the proofs of order, oldest first.
+	// complete is the running round that will advance Progress.Complete, or nil. rounds holds the running proofs of
+	// order, oldest first.
 	complete *round
 	rounds   []*round
 	quiet    map[string][]quiet
-	// written has the repartition topics in front of the sub-topology and the topics that it writes, by their full names.
+	// written tracks the upstream repartition topics and the sub-topology's own outputs, by full name.
 	written map[string]*written
-	// available is Progress.Available for the next proof, or 0 during an outage.
+	// available is the wall time since which the cluster has been reachable, or 0 during an outage.
 	available int64
-	last      int64 // the end of the last snapshot
+	last      int64 // when the last snapshot finished
 	progress  plan.Progress
 	// idleAt is the wall time at which the next input partition becomes idle if nothing changes, or 0.
 	idleAt int64
 }
 
-// quiet is what the tracker remembers of a partition.
+// quiet tracks how long a partition has been without new records.
 type quiet struct {
 	end int64
-	// drained is set if the app has processed all records. It has been so, without a new record, from the wall time since.
+	// drained is set if the app has processed all of the partition's records. since is the wall time at which this quiet
+	// period began.
 	drained bool
 	since   int64
 	idle    bool
 }
 
-// round follows the records of one moment through stages of topics. When a stage has committed them, their results are
-// before the ends of the next stage.
+// round follows the records that existed at one moment through the app, stage by stage. Once a stage has committed
+// its records, their results must lie below the next stage's end offsets, which become the new targets.
 type round struct {
 	first  *Snapshot
 	stages [][]string
-	// targets has the ends that the first of the stages must commit. It is nil before the round has started.
+	// targets holds the end offsets that stages[0] must commit. It is nil until the round starts.
 	targets *Snapshot
-	// reached is the wall time at which it had committed them, or 0.
+	// reached is the wall time at which stages[0] reached its targets, or 0.
 	reached int64
-	// withheld has the watermarks of the repartition topics at all snapshots that were targets, merged. Only a proof of order has it.
+	// withheld holds each repartition topic's watermark, merged over all snapshots that have served as targets. Only
+	// proofs of order use it.
 	withheld map[string]plan.Watermark
 	// horizon is the least [Partition.Horizon] that applied when a stage finished, or 0.
 	horizon int64
@@ -109,7 +113,8 @@ func (t *Tracker) Topics() []string {
 	return slices.Compact(topics)
 }
 
-// Fail records that a snapshot could not be read. Producers may have been unable to write, so the idle time begins again.
+// Fail records that a snapshot could not be read. Producers may have been unable to write too, so all idle timeouts
+// restart.
 func (t *Tracker) Fail() {
 	clear(t.quiet)
 	t.complete = nil
@@ -117,14 +122,14 @@ func (t *Tracker) Fail() {
 	t.available = 0
 }
 
-// FindsIdle reports whether a snapshot in which nothing has changed would make a further partition idle. That moves watermarks, so it
-// must be more than a probe, which would overlook the records in added partitions.
+// FindsIdle reports whether another partition's idle timeout has expired by the time of s. That would advance
+// watermarks, so the caller must take a full snapshot. A probe could miss records in newly added partitions.
 func (t *Tracker) FindsIdle(s *Snapshot) bool { return t.idleAt != 0 && s.Began >= t.idleAt }
 
-// Observe takes the next snapshot, which it keeps, and returns the progress. The result never changes, so other goroutines can
-// read it.
+// Observe processes the next snapshot, which it retains, and returns the updated progress. The result is immutable,
+// so other goroutines can read it.
 func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
-	if snapshot.Began < t.last { // the clock was set back, and proofs must not wait until it has caught up
+	if snapshot.Began < t.last { // the clock was set back: start over rather than wait for it to catch up
 		t.Fail()
 	}
 	t.last = snapshot.Ended
@@ -152,7 +157,7 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 		in.Ends = nil
 		in.Idle = nil
 		in.Reached = idle.reached(s)
-		for n, p := range snapshot.Topics[topic] { // a log that has lost offsets ends before the committed one
+		for n, p := range snapshot.Topics[topic] { // a truncated log can end below the committed offset
 			in.Ends = append(in.Ends, max(p.End, p.Committed))
 			in.Idle = append(in.Idle, t.quiet[topic][n].idle)
 		}
@@ -236,10 +241,10 @@ func (t *Tracker) advanceOrder(r *round, snapshot *Snapshot) bool {
 	return passed
 }
 
-// withheld returns [plan.InputProgress.Withheld] for a proof that the last snapshot has completed.
+// withheld describes the results that upstream operators were still holding during a completed proof.
 //
-// The proof has followed the records that were in the topics. But an open window two repartitions earlier is in no topic, and the tasks in
-// between may not have passed on the news of it yet. So this looks at the writers of all earlier topics, too.
+// A proof follows only the records in topics. An open window two repartitions upstream isn't in any topic, and the
+// tasks in between may not have reported it yet. So withheld examines the writers of every upstream topic.
 func (t *Tracker) withheld(r *round, source plan.Source) (w plan.Watermark) {
 	if !source.Internal {
 		return w
@@ -265,7 +270,7 @@ func (r *round) advance(snapshot *Snapshot) bool {
 		for _, topic := range r.stages[0] {
 			now, then := snapshot.Topics[topic], r.targets.Topics[topic]
 			for i, p := range now[:min(len(now), len(then))] {
-				if p.Behind(min(then[i].End, p.End)) { // the end goes back if the topic is created again
+				if p.Behind(min(then[i].End, p.End)) { // the end offset drops if the topic is recreated
 					return false
 				}
 				horizon = plan.EarlierDue(horizon, p.Horizon)
@@ -291,14 +296,14 @@ func (r *round) advance(snapshot *Snapshot) bool {
 type idleness struct {
 	*Tracker
 	snapshot *Snapshot
-	// done has the topics whose partitions are up to date.
+	// done marks the topics that have already been updated.
 	done map[string]bool
 }
 
-// update updates the partitions of a source and of all sources that feed it.
+// update determines which partitions are idle, in a source and everything upstream of it.
 //
-// A partition of an input topic is idle if it has been drained for the idle time, unless its feed is behind. A partition of a
-// repartition topic is idle if it is drained and all writers are idle.
+// An input partition is idle once it has had no unprocessed records for the idle time, unless its feed is behind. A
+// repartition topic's partition is idle if it has no unprocessed records and all writers are idle.
 func (d idleness) update(s plan.Source) {
 	topic := s.FullName(d.app)
 	if d.done[topic] {
@@ -323,7 +328,7 @@ func (d idleness) update(s plan.Source) {
 	copy(partitions, d.quiet[topic])
 	for i, p := range d.snapshot.Topics[topic] {
 		in := &p.Checkpoint.Input
-		sorted := in.Unsorted != nil && in.ReadUntil() > p.Committed && in.ReadUntil() == p.End // the remaining records wait for this idleness
+		sorted := in.Unsorted != nil && in.ReadUntil() > p.Committed && in.ReadUntil() == p.End // the sorter releases its last records only once the partition is idle
 		q := &partitions[i]
 		drained := (sorted || (!p.Behind(p.End) && p.Unread != Postponed)) && p.Calling == 0
 		if !drained || !q.drained || q.end != p.End {
@@ -337,7 +342,7 @@ func (d idleness) update(s plan.Source) {
 	d.quiet[topic] = partitions
 }
 
-// lead returns [plan.InputProgress.Lead] and Rising.
+// lead returns the greatest event time seen in the given topics, and whether they have unprocessed records.
 func (s *Snapshot) lead(leaders []string) (time int64, rising bool) {
 	for _, topic := range leaders {
 		for _, p := range s.Topics[topic] {
@@ -348,7 +353,8 @@ func (s *Snapshot) lead(leaders []string) (time int64, rising bool) {
 	return time, rising
 }
 
-// reached returns [plan.InputProgress.Reached] without its leaders, for a source whose partitions are up to date.
+// reached returns the minimum watermark over a source's active partitions, or the maximum if all are idle. Call
+// update first.
 func (d idleness) reached(s plan.Source) int64 {
 	topic := s.FullName(d.app)
 	leastActive, greatest := int64(math.MaxInt64), int64(0)

@@ -9,24 +9,25 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// Position is stream.Position.
+// Position is an offset in a partition. It mirrors stream.Position.
 type Position struct {
 	Topic     string
 	Partition int32
 	Offset    int64
 }
 
-// Processed returns the offset before which the app has processed all records of the partition of a position.
+// Processed returns the offset below which the app has processed every record in the position's partition.
 func (s *Snapshot) Processed(at Position) int64 { return s.Topics[at.Topic][at.Partition].Processed }
 
-// Lacks reports whether the app has not processed all records before a position. The snapshot must have its partition.
+// Lacks reports whether any record before a position is still unprocessed. The snapshot must include the position's
+// partition.
 func (s *Snapshot) Lacks(at Position) bool { return s.Processed(at) < at.Offset }
 
-// Wait follows the results of the records before a position through the topics of an app.
+// Wait detects when all records before a position have passed through an app.
 //
-// A task commits the offset of a record only after all replicas have its results. So once the offset is committed, the results
-// are before the present ends of the next topics. When those ends are committed, their results are before the ends of the topics
-// after them, and so on, stage by stage (see [deploy.Flow.Stages]):
+// A task commits a record's offset only after its results are replicated. So once the offset is committed, the
+// results lie below the current end offsets of the next topics downstream. Wait then waits for those end offsets to
+// be committed, and so on, stage by stage (see [deploy.Flow.Stages]):
 //
 //	snapshot   orders           by-city-repartition       rows-sink
 //	1          41 of 42
@@ -34,26 +35,27 @@ func (s *Snapshot) Lacks(at Position) bool { return s.Processed(at) < at.Offset 
 //	3                           95 of 90             ->   ends at 30, 28 are done
 //	4                                                     31 of 30: included
 //
-// The records also move the watermark of the next topic, and that can close windows in partitions which they never reach. So a stage also
-// waits for the tasks that have such windows, see [Wait.owed].
+// The records also advance the next topic's watermark, which can close windows even in partitions that they never
+// reach. So each stage also waits for the tasks that hold such windows, see [Wait.owed].
 //
-// Each stage waits for fixed offsets, so records that arrive later do not prolong it. In an idle app, one snapshot proves all
-// stages. Committed offsets survive crashes and rebalances, so it does not matter which process has a task.
+// Each stage waits for fixed offsets, so later records don't prolong the wait. In an idle app, one snapshot completes
+// all stages. Committed offsets survive crashes and rebalances, so it doesn't matter which process runs a task.
 type Wait struct {
-	// First is the snapshot in which the first stage was done. A finished wait covers all positions that it does not lack.
+	// First is the snapshot in which the first stage completed. A finished wait also covers every other position that was
+	// processed in First.
 	First *Snapshot
-	// Ends are the ends of the later stages. The results lie before them.
+	// Ends holds the end offsets of the downstream stages. All results lie below them.
 	Ends []Position
 
 	flow       deploy.Flow
 	stages     [][]string
-	needed     []Position       // in stages[0]
+	needed     []Position       // the offsets that stages[0] must reach
 	watermarks map[string]int64 // of the topics in stages[0]
-	skipped    int              // the number of stages at the end that are not waited for
+	skipped    int              // the number of trailing stages to ignore
 }
 
-// NewWait begins to wait until the app has committed all results. If to is not nil, it waits only until they have arrived in
-// these topics.
+// NewWait returns a wait that ends when the app has committed all results of the records before at. If to isn't nil,
+// the wait ends as soon as the results have reached those topics.
 func NewWait(flow deploy.Flow, at Position, to []string) *Wait {
 	w := &Wait{flow: flow, stages: flow.Stages(at.Topic, to), needed: []Position{at}}
 	if to != nil {
@@ -91,7 +93,7 @@ func (w *Wait) Observe(s *Snapshot) (lacking Position, done bool) {
 	return Position{}, true
 }
 
-// watermarkOf returns the least watermark that the writers of a topic have committed.
+// watermarkOf returns the minimum committed watermark over a topic's writers.
 func (w *Wait) watermarkOf(s *Snapshot, topic string) int64 {
 	writers := 1
 	for source, results := range w.flow {

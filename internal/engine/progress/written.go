@@ -8,29 +8,31 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// written follows the tasks that write a repartition topic, or a topic for other apps. Each of them commits one watermark for the topic, so
-// the work is linear in the number of tasks. The tasks of several sub-topologies with the same partition count as one writer.
+// written tracks the tasks that write one repartition topic or output topic. Each task commits a single watermark for
+// the whole topic, so the cost is linear in the number of tasks. If several sub-topologies write the topic, tasks
+// with the same partition number count as one writer.
 type written struct {
 	plan.Writers
-	// subs are the sub-topologies that write the topic, and feeds those of their sources whose records reach it.
+	// subs lists the sub-topologies that write the topic. feeds lists the sources whose records reach it.
 	subs  []writingSub
 	feeds []plan.Source
-	// stages has the topics in front of all writers.
+	// stages lists the topics upstream of the writers.
 	stages [][]string
-	// handsOver is set if other apps read the topic. Only then is complete known, which is [plan.OutputProgress.Complete]. completing is
-	// the proof for it that is in progress, or nil.
+	// handsOver is set if the topic passes event time on to other apps. In that case, complete is the wall time up to
+	// which the writers have processed all input, and completing is the round that will advance it, or nil.
 	handsOver  bool
 	complete   int64
 	completing *round
-	// remembered has the times of the writers at the previous snapshot.
+	// remembered holds each writer's watermark at the previous snapshot.
 	remembered []int64
-	// idle is set if all writers are. unapplied is set if a task that reads the topic has yet to commit its watermark.
+	// idle is set if all writers are idle. unapplied is set if some reader has yet to commit the topic's watermark.
 	idle, unapplied bool
-	// snapshot is the last one that the fields describe.
+	// snapshot is the snapshot from which the other fields were last updated.
 	snapshot *Snapshot
 }
 
-// writingSub has the full names of all sources of a sub-topology, and of those that feed a topic.
+// writingSub describes a sub-topology that writes a topic. sources names all of its source topics, and feeds names
+// only those whose records reach the written topic.
 type writingSub struct{ sources, feeds []string }
 
 // follow makes the tracker follow a topic and the repartition topics that feed it.
@@ -68,7 +70,7 @@ func (t *Tracker) follow(topic string) {
 	}
 }
 
-// writers brings the writers of a topic up to date.
+// writers updates a topic's writer state from the snapshot, and returns it.
 func (d idleness) writers(topic string) *written {
 	w := d.written[topic]
 	if w.snapshot == d.snapshot {
@@ -96,7 +98,7 @@ func (d idleness) writers(topic string) *written {
 	return w
 }
 
-// revoke takes back the promises of the tasks of a sub-topology that no longer hold.
+// revoke resets those of a sub-topology's committed watermarks that are no longer valid.
 func (d idleness) revoke(promised []plan.Watermark, sub writingSub) {
 	for i := range promised {
 		latest := &checkpoint.Task{}
@@ -108,7 +110,7 @@ func (d idleness) revoke(promised []plan.Watermark, sub writingSub) {
 		if latest.Promises != nil && latest.Graces != d.sub.Graces { // the task may have windows to close, see plan.GracesOf
 			promised[i] = plan.Watermark{Time: plan.NoTime, Busy: true}
 		}
-		for _, feed := range sub.feeds { // a task that reads several topics has made its promise without an added partition
+		for _, feed := range sub.feeds { // the watermark doesn't account for a newly added partition
 			if partitions := d.snapshot.Topics[feed]; i < len(partitions) && partitions[i].Unclaimed {
 				promised[i].Time = plan.NoTime
 			}
@@ -134,7 +136,8 @@ func (d idleness) idleWriters(w *written, writers int) []bool {
 	return idle
 }
 
-// isIn reports whether a reader that has applied a watermark knows all that the writers have promised, and all that they hold.
+// isIn reports whether a reader's applied watermark is up to date, covering both the writers' time and the results
+// they still hold.
 func (w *written) isIn(applied plan.Watermark) bool {
 	known := w.Watermark
 	known.Time = applied.Time
@@ -142,8 +145,8 @@ func (w *written) isIn(applied plan.Watermark) bool {
 	return applied.Time >= w.Time && applied.Merge(known) == applied
 }
 
-// combine moves the watermark to the least one of the writers. It passes those that are idle by the rule of watermark.Minimum.SkipIdle,
-// with the times that the others had at the previous snapshot.
+// combine advances the topic's watermark to the minimum over its writers. It skips idle writers, but only as far as
+// the other writers had advanced at the previous snapshot. watermark.Minimum.SkipIdle explains why.
 func (w *written) combine(writers []plan.Watermark, idle []bool) {
 	if len(writers) == 0 {
 		return
@@ -161,7 +164,7 @@ func (w *written) combine(writers []plan.Watermark, idle []bool) {
 	}
 	if active == math.MaxInt64 {
 		active = plan.NoTime
-		if !w.handsOver { // another app does that when it finds the topic idle
+		if !w.handsOver { // a downstream app advances by itself when it finds the topic idle
 			active = slices.Max(w.remembered)
 		}
 	}
@@ -180,8 +183,8 @@ func (w *written) combine(writers []plan.Watermark, idle []bool) {
 	}
 }
 
-// underWay returns the watermark as the operators behind the readers of the topic have to see it. It is also busy while it can still
-// make results due there without another record.
+// underWay returns the topic's watermark for use further downstream. The result is marked busy as long as the
+// watermark could release results without any new input.
 func (w *written) underWay() plan.Watermark {
 	watermark := w.Watermark
 	watermark.Busy = w.Busy || w.Time < w.Greatest || w.unapplied

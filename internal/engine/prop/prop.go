@@ -1,16 +1,17 @@
-// Package prop has the properties that each operator declares about itself.
+// Package prop defines the properties that each operator declares about itself.
 //
-// Many features cut across all operators. A deploy must know in which stores records wait, a replay how far a result looks
-// back, and the compiler which inputs it has to sort. If each of them kept a list of operators, a new operator would be missing
-// from some, and a deploy would lose its records without a word. So the function of the DSL that creates an operator states its
-// [Properties], and these features read only those. The kind of an operator, such as "filter", is only a label for people.
+// Many features cut across all operators. A deploy must know which stores hold waiting records, a replay must know
+// how far back a result depends on its input, and the compiler must know which inputs to sort. If each feature kept
+// its own list of operators, a new operator would be missing from some lists, and a deploy could silently lose its
+// records. So the DSL function that creates an operator declares its [Properties], and features rely only on those.
+// An operator's kind, such as "filter", is only a display label.
 //
-// No property has a default: the zero values are invalid, and topology.Build reports an operator that leaves one out.
+// Properties have no defaults. The zero values are invalid, and topology.Build reports any operator that omits one.
 package prop
 
 import "reflect"
 
-// Properties describe an operator. They are a part of the plan, the manifest and the status of an app.
+// Properties describe an operator's behavior. They appear in an app's plan, manifest and status.
 type Properties struct {
 	Role  Role  `json:"role"`
 	Keys  Keys  `json:"keys"`
@@ -39,25 +40,25 @@ func (p Properties) Missing() (names []string) {
 	return names
 }
 
-// Role is the place of an operator in the graph.
+// Role is an operator's function in the graph.
 type Role string
 
 // The roles.
 const (
 	Source      Role = "source"      // reads a topic
-	Sink        Role = "sink"        // writes a topic, or another system through one
+	Sink        Role = "sink"        // writes a topic, which may feed an external system
 	Repartition Role = "repartition" // writes an internal topic and reads it, so that all records of a key are in one partition
-	Grouping    Role = "grouping"    // a step behind which the compiler inserts a repartition
-	Step        Role = "step"        // gets the results of its inputs
-	SideOutput  Role = "side-output" // gets the records that its input sends to it in particular, as a branch does
-	LateOutput  Role = "late-output" // a side output with the late records of its input
-	Store       Role = "store"       // gets no records: it is a store that processors have among their inputs
+	Grouping    Role = "grouping"    // a step after which the compiler inserts a repartition
+	Step        Role = "step"        // processes its inputs' results
+	SideOutput  Role = "side-output" // receives only the records explicitly routed to it, like a branch
+	LateOutput  Role = "late-output" // a side output for late records
+	Store       Role = "store"       // a store that processors list as an input; it receives no records
 )
 
-// Keys says in which task an operator needs its records, and whether its results are still in the partitions of their keys.
+// Keys says whether an operator needs its input partitioned by key, and whether it can change keys.
 type Keys string
 
-// The uses of keys.
+// The values of Keys.
 const (
 	SameKeys     Keys = "same"       // works in any task, and keeps the keys
 	NewKeys      Keys = "new"        // works in any task, and can change the keys
@@ -68,7 +69,7 @@ const (
 // NeedsKey reports whether all records of a key must reach the same task.
 func (p Properties) NeedsKey() bool { return p.Keys == ByKey || p.Keys == ByKeyNewKeys }
 
-// ChangesKey reports whether results can have other keys than their records.
+// ChangesKey reports whether a result's key can differ from its input record's key.
 func (p Properties) ChangesKey() bool { return p.Keys == NewKeys || p.Keys == ByKeyNewKeys }
 
 // Emits says how the results of an operator relate to its input. It tells whether a later result replaces an earlier one.
@@ -77,65 +78,67 @@ type Emits string
 // The kinds of results.
 const (
 	Records       Emits = "records"        // a stream, with no further promise
-	OneEach       Emits = "one-each"       // one record for each that it gets
+	OneEach       Emits = "one-each"       // exactly one result per input record
 	Subset        Emits = "subset"         // the records that a function accepts
 	Rows          Emits = "rows"           // the updates of a table
 	MappedRows    Emits = "mapped-rows"    // the updates of a table, one for each update of its input
-	Changes       Emits = "changes"        // what has changed in a table since its last result, so a reader needs all of them
+	Changes       Emits = "changes"        // deltas to a table, so a reader must not miss any
 	Updates       Emits = "updates"        // the updates of its input table as a stream, with their windows in the keys
-	WindowUpdates Emits = "window-updates" // the same without the windows, so several rows share a key
+	WindowUpdates Emits = "window-updates" // a windowed table's updates without the windows in the keys, so rows can share a key
 )
 
 // Order says whether the results of an operator depend on the order of its input.
 type Order string
 
-// The orders.
+// The values of Order.
 const (
-	AnyOrder     Order = "any"     // they do not, apart from the single updates of a table
-	ArrivalOrder Order = "arrival" // they can, but the program has asked it to take records as they arrive
-	TimeOrder    Order = "time"    // they can, so it gets its records in the order of their turns
+	AnyOrder     Order = "any"     // order affects at most a table's intermediate updates
+	ArrivalOrder Order = "arrival" // order matters, but the program has opted for arrival order
+	TimeOrder    Order = "time"    // order matters, so the input is sorted by time
 )
 
-// State says from which inputs the state of an operator came. A reset that reads such an input again must delete the state.
+// State says where an operator's state comes from. A reset that rereads an input must delete the state computed from
+// it.
 type State string
 
 // The origins of state.
 const (
 	Stateless      State = "none"
-	Queue          State = "queue"      // it has only records that wait, and nothing that was computed from earlier ones
-	FromInputs     State = "inputs"     // it is computed from the records of all its inputs
-	FromProcessors State = "processors" // the processors that declare the store compute it from their inputs
+	Queue          State = "queue"      // only waiting records, nothing computed
+	FromInputs     State = "inputs"     // computed from all of the operator's inputs
+	FromProcessors State = "processors" // computed by the processors that use the store
 )
 
-// Past says how far back the records go on which a result depends. A table that the operator looks up has its own past.
+// Past says which earlier records can affect an operator's result. Lookup tables don't count, because they declare
+// their own Past.
 type Past string
 
-// The extents of the past.
+// The values of Past.
 const (
 	NoPast     Past = "none"    // only the current record
 	LatestRow  Past = "latest"  // the last record of the key, however old it is
 	InWindows  Past = "windows" // the records in its windows
-	OwnResults Past = "results" // what it has emitted within the size of its windows, which in turn depends on earlier results
+	OwnResults Past = "results" // its own recent results, which in turn depend on earlier ones
 	AllPast    Past = "all"     // any earlier record
 )
 
-// Holds says what waits in the store of an operator although the offset of its record is committed. A deploy that drops the
-// store would lose these results.
+// Holds says what unfinished work an operator keeps in its store after the input offsets are committed. A deploy that
+// drops the store would lose that work.
 type Holds string
 
-// What can wait.
+// The values of Holds.
 const (
 	HoldsNothing   Holds = "none"
-	HoldsCalls     Holds = "calls"     // records until their calls return, which needs no further input
-	HoldsRecords   Holds = "records"   // records until a time
-	HoldsUnmatched Holds = "unmatched" // records until its second input, a table, has their row, or until a time limit
-	HoldsTimers    Holds = "timers"    // timers until they fire
-	HoldsUpdates   Holds = "updates"   // the last update of each key until a time limit
-	HoldsWindows   Holds = "windows"   // results until their windows close
-	HoldsSamples   Holds = "samples"   // metrics until their intervals close, by rules that the plan does not know
+	HoldsCalls     Holds = "calls"     // records waiting for calls, which finish without further input
+	HoldsRecords   Holds = "records"   // records delayed until a certain time
+	HoldsUnmatched Holds = "unmatched" // records waiting for a matching table row, up to a time limit
+	HoldsTimers    Holds = "timers"    // timers that haven't fired
+	HoldsUpdates   Holds = "updates"   // each key's latest update, suppressed up to a time limit
+	HoldsWindows   Holds = "windows"   // the results of open windows
+	HoldsSamples   Holds = "samples"   // a rollup's open intervals, whose rules the plan doesn't know
 )
 
-// Final reports whether results wait for the close of their window, and are emitted once.
+// Final reports whether each result is emitted once, when its window closes.
 func (p Properties) Final() bool { return p.Holds == HoldsWindows || p.Holds == HoldsSamples }
 
 // Time says what an operator does when event time advances.
@@ -146,7 +149,7 @@ const (
 	Timeless    Time = "none"
 	TaskTime    Time = "task"      // rows or waiting records expire by the event time of its task
 	Watermark   Time = "watermark" // it closes windows or releases updates, so the watermark must reach it through repartitions
-	EventTimers Time = "timers"    // it emits records when timers in event time fire
+	EventTimers Time = "timers"    // it emits records when event-time timers fire
 )
 
 // Clock says what an operator does when the wall clock advances.
@@ -155,20 +158,20 @@ type Clock string
 // The uses of the clock.
 const (
 	NoClock       Clock = "none"
-	ClockWhenIdle Clock = "when-idle" // the clock stands in for event time, once the input up to then is proven to be processed
-	WallTimers    Clock = "timers"    // it emits records when timers by the clock fire
+	ClockWhenIdle Clock = "when-idle" // wall time stands in for event time once all input is processed
+	WallTimers    Clock = "timers"    // it emits records when wall-time timers fire
 )
 
 // HasTimers reports whether timers of either kind make the operator emit records.
 func (p Properties) HasTimers() bool { return p.Time == EventTimers || p.Clock == WallTimers }
 
-// Calls says what an operator has to do with the world outside of its task.
+// Calls says how an operator interacts with anything outside its task.
 type Calls string
 
-// The contacts with the outside.
+// The values of Calls.
 const (
 	NoCalls      Calls = "none"
-	ForEffects   Calls = "effects" // it calls the outside, but its results do not depend on that
-	ForAnswers   Calls = "answers" // its results have the answers of calls
+	ForEffects   Calls = "effects" // it has side effects, which don't affect its results
+	ForAnswers   Calls = "answers" // its results depend on the responses to external calls
 	GlobalLookup Calls = "global"  // it looks up a global table, which follows its topic independently of event time
 )

@@ -12,11 +12,12 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// ErrDeployRefused is wrapped by the error of a run in which an app would not have started with its new plan.
+// ErrDeployRefused is wrapped by a run's error if the app would have refused to start with its new plan.
 var ErrDeployRefused = errors.New("the deploy is refused")
 
-// ErrKeylessMoved is also wrapped if there is a known reason for refusing a complete rebuild. A repartition sends records
-// without a key to any partition, so they can move an outer join's time in another task than in the serving program.
+// ErrKeylessMoved marks an expected reason for refusing a complete rebuild. A repartition sends keyless records to
+// arbitrary partitions, so they can advance an outer join's time in a different task than they did in the serving
+// program.
 var ErrKeylessMoved = errors.New("the rebuild has sent records without a key to other partitions")
 
 // maxCutover is how long a rebuild may take once nothing slows it down. It is less than the idle time, because the app's
@@ -36,8 +37,8 @@ type rebuild struct {
 	writtenThen int
 }
 
-// deployMoments has the numbers of committed input records at which a rebuild starts, and at which the app cuts over.
-// A random round would mostly find that the app has processed either nothing or everything.
+// deployMoments says after how many committed input records the rebuild starts, and the app cuts over. Picking a
+// random round instead would usually catch the app having processed either nothing or everything.
 type deployMoments struct{ prepare, cutOver int }
 
 func (w *World) chooseMoments(in Input) {
@@ -50,7 +51,7 @@ func (w *World) chooseMoments(in Input) {
 	w.moments = deployMoments{prepare: w.random.IntN(records + 1), cutOver: w.random.IntN(records + 1)}
 }
 
-// deployIfDue takes the next step in replacing Options.Former by a plan.
+// deployIfDue takes the next step in replacing Options.Former with p.
 func (w *World) deployIfDue(p *plan.Physical, isLastChance bool) {
 	committed := 0
 	offsets := w.apps[0].cluster.Offsets()
@@ -66,7 +67,7 @@ func (w *World) deployIfDue(p *plan.Physical, isLastChance bool) {
 	if committed < w.moments.cutOver && !isLastChance {
 		return
 	}
-	if w.oneIn(3) { // all windows close that can, perhaps because partitions become idle
+	if w.oneIn(3) { // let as many windows close as possible, including through idleness
 		w.Settle(0)
 		if w.maySkipIdleTime() && w.oneIn(2) {
 			w.Settle(w.idleTime)
@@ -169,8 +170,9 @@ func (w *World) completeRebuild() {
 	}
 }
 
-// returnsToServing sometimes runs the serving program again after the rebuild is complete, and reports whether it has.
-// It always does if the adoption is refused because that program was killed with unfinished work, as the refusal advises.
+// returnsToServing randomly resumes the serving program after the rebuild is complete, and reports whether it did. If
+// the cutover is refused because that program was killed with unfinished work, it always resumes the program, as the
+// error advises.
 func (w *World) returnsToServing() bool {
 	r := w.rebuild
 	old := w.apps[0]

@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// This file has the steps in the life of the first app that need no broker.
+// This file implements restarts and drains of the first app.
 
 // restart stops the first app, calls change, and starts the app again.
 func (w *World) restart(change func(*app)) {
@@ -41,7 +41,8 @@ func (w *World) Drain() {
 	w.restart(func(a *app) { a.cluster.Drain = false })
 }
 
-// beginDrain switches a single process to draining, as its stop does. Several processes restart, as for Config.Drain.
+// beginDrain starts a drain. A single process switches to draining in place, as it would on shutdown. Multiple
+// processes are restarted with Config.Drain.
 func (w *World) beginDrain() {
 	a := w.apps[0]
 	if slices.ContainsFunc(w.processes, func(p *process) bool { return p.app == a && p != a.leader }) {
@@ -76,8 +77,8 @@ func (w *World) drain() {
 	}
 }
 
-// live takes the remaining steps of Options that are due. A drain has a chance of one in odds, and with odds of 1, all
-// steps are due. p is the plan of [Run].
+// live performs the deploy and the drain requested in Options, if they are due. The drain happens with probability
+// 1/odds. If odds is 1, both are forced. p is the plan passed to [Run].
 func (w *World) live(p *plan.Physical, odds int) {
 	if w.opts.Former != nil && w.err == nil {
 		w.deployIfDue(p, odds == 1)

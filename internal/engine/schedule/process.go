@@ -17,24 +17,26 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// never is the duration of the intervals and timeouts of workers. The schedule decides when they commit.
+// never disables the workers' own intervals and timeouts, so that the schedule decides when they commit.
 const never = 200 * 365 * 24 * time.Hour
 
 var errSpins = errors.New("a worker never runs out of work")
 
-// process has workers that crash together, and share what they know about the progress of the app. It implements [worker.Topics].
+// process is a group of workers that crash together and share one view of the app's progress. It implements
+// [worker.Topics].
 type process struct {
 	*memcluster.Cluster
 	world   *World
 	app     *app
 	workers []*Worker
 	globals *memcluster.Globals
-	// known is the progress that the tasks have got, by sub-topology. inbox has the reports that are on their way to them.
+	// known is the progress delivered to the tasks, by sub-topology. inbox holds the reports that haven't been delivered
+	// yet.
 	known    []plan.Progress
 	inbox    []*progress.Report
 	receiver progress.Receiver
 	identity uint64
-	// follows is set while the process takes the reports of the first one of its app, instead of reading snapshots.
+	// follows is set while the process relies on reports from its app's first process, instead of reading snapshots.
 	follows bool
 }
 
@@ -43,11 +45,11 @@ type Worker struct {
 	*memcluster.Host
 	observer
 	process *process
-	// slowness says in one of how many chances it acts, and starved for how many more it stands still.
+	// The worker acts with probability 1/slowness. starved is the number of upcoming chances to act that it will skip.
 	slowness, starved int
 }
 
-// startApp deals the tasks of an app to workers in some order, and the workers to processes.
+// startApp distributes an app's tasks over workers in the given order, and the workers over processes.
 func (w *World) startApp(a *app, processes, workers int, order []int) {
 	tasks := make([][]plan.TaskID, workers)
 	for i, n := range order {
@@ -113,7 +115,8 @@ func (p *process) stop() {
 // Progress implements worker.Topics.
 func (p *process) Progress(sub int) plan.Progress { return p.known[sub] }
 
-// poll takes a snapshot, unless the process follows another one. If it is late, the tasks get at most the oldest report that is on its way.
+// poll takes a snapshot, unless the process follows another one. If late is set, it delivers at most the oldest
+// pending report.
 func (p *process) poll(late bool) {
 	w := p.world
 	if p.follows && !w.settling && w.oneIn(100) { // as if the reports had stopped
@@ -149,7 +152,7 @@ func (p *process) poll(late bool) {
 	p.inbox = p.inbox[n:]
 }
 
-// Crash discards all that the process of the worker has not committed, and starts it again.
+// Crash restarts the worker's process, discarding all uncommitted work.
 func (k *Worker) Crash() {
 	k.world.crashes++
 	if k.world.opts.AtLeastOnce && k.world.oneIn(2) {
@@ -194,7 +197,7 @@ func (k *Worker) mayYield() {
 	}
 }
 
-// act lets the worker do a little, unless it is too slow.
+// act runs the worker for a few steps. A slow or starved worker may do nothing.
 func (k *Worker) act() {
 	w := k.world
 	k.starved--
@@ -215,7 +218,8 @@ func (k *Worker) act() {
 	}
 }
 
-// drain lets the worker do all that it can and commit. It reports whether it has committed, or has to wait for a retry.
+// drain runs the worker until it has no more work, and commits. It reports whether the worker committed anything or
+// is waiting for a retry.
 func (k *Worker) drain() bool {
 	w := k.world
 	commits := k.world.commits
@@ -258,9 +262,9 @@ type observer struct {
 	world *World
 	// rebuilds is set in a rebuild, whose drops the serving program has already counted.
 	rebuilds bool
-	// tasks are those of the worker, and started those that run.
+	// tasks lists the worker's assigned tasks, and started lists the ones that are running.
 	tasks, started []plan.TaskID
-	// dropped has the drops since the last commit, and retries the times at which failed tasks continue.
+	// dropped holds the drops since the last commit. retries holds the time at which each failed task will resume.
 	dropped []Drop
 	retries map[plan.TaskID]time.Time
 }

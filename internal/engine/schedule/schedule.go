@@ -1,19 +1,19 @@
 // Package schedule runs apps in memory under a random schedule.
 //
-// The results of a topology must depend only on its input. But a run on a quiet machine always takes much the same course, so
-// it does not show that a join goes wrong when one task is slow, or a count when a commit falls between two records. [Run]
-// therefore lets a seed decide all that a program cannot control:
+// A topology's results must depend only on its input. But runs on a quiet machine all have much the same timing, so
+// they won't reveal a join that breaks when one task is slow, or a count that breaks when a commit falls between two
+// records. [Run] therefore uses a seed to vary everything that a program can't control:
 //
-//   - how many processes and workers there are, which tasks they have, and when tasks move or processes crash
-//   - how fast each worker and each partition is, and which of them stand still for a long time
-//   - how many records a fetch returns, after which record a task yields, and when a worker commits
+//   - how many processes and workers there are, which tasks they run, and when tasks move or processes crash
+//   - how fast each worker and partition is, and which of them stall for a long time
+//   - how many records a fetch returns, when a task yields, and when a worker commits
 //   - how much memory caches and sorters have
-//   - when an app drains or is deployed, if the options ask for that, and for how long a rebuild runs beside it
-//   - in which order asynchronous calls return
-//   - when a process looks at the progress of the app, and how old that is when its tasks get it
+//   - when a requested drain or deploy happens, and how long a rebuild runs alongside the app
+//   - the order in which asynchronous calls return
+//   - when a process takes offset snapshots, and how stale they are by the time its tasks see them
 //
-// The engine is the real one, on a [memcluster.Cluster], with a simulated clock and on one goroutine. The same seed gives the
-// same run.
+// It runs the real engine on a [memcluster.Cluster], with a simulated clock and on one goroutine. The same seed
+// always produces the same run.
 package schedule
 
 import (
@@ -32,7 +32,7 @@ import (
 
 // Input is what producers write.
 type Input struct {
-	// Partitions has the numbers of partitions by topic. A topic that is missing has as many as in Records, and at least one.
+	// Partitions holds partition counts by topic. The default is the number of partitions in Records, or else 1.
 	Partitions map[string]int32
 	// Records has the records by topic and partition, in the order of writing. Their offsets are ignored.
 	Records map[string][][]plan.Record
@@ -45,10 +45,10 @@ type Pace uint8
 const (
 	// Backlog writes all records before the apps start.
 	Backlog Pace = iota
-	// Live writes them while the apps run, in the order of their partition times. Those with the same time arrive together.
+	// Live writes the records while the apps run, ordered by partition time. Records with equal times arrive together.
 	Live
-	// Paused is Live, but producers of some partitions stop for a while, also for longer than the idle time. So records can be
-	// out of order or find their window closed.
+	// Paused writes the records while the apps run, but some producers pause, possibly for longer than the idle time.
+	// Records can therefore arrive out of order, or after their window has closed.
 	Paused
 )
 
@@ -57,28 +57,30 @@ func (p Pace) String() string { return [...]string{"backlog", "live", "paused pr
 // Options are the options of [Run].
 type Options struct {
 	Pace Pace
-	// EventTime returns the time by which a record moves the time of its partition, or plan.NoTime. It decides when live
-	// producers write the record. The default is its timestamp.
+	// EventTime returns a record's event time, or plan.NoTime if the record doesn't advance time. It determines when live
+	// producers write the record. The default is the record's timestamp.
 	EventTime func(topic string, r *plan.Record) int64
 	// Chain has further apps that run on the same topics. See [AppID] for their ids.
 	Chain []*plan.Physical
-	// Calm chooses the simplest schedule: one worker with much memory, which never crashes and commits when it has nothing to do.
+	// Calm selects the simplest schedule: one worker with plenty of memory, which never crashes and commits when it runs
+	// out of work.
 	Calm bool
-	// NoClock keeps operators from learning that the app has caught up with the clock. Then only event time ends a wait for a row.
+	// NoClock keeps operators from falling back on wall time when the app is caught up. A join's wait for a table row
+	// then expires only by event time.
 	NoClock bool
-	// Start is the first time of the clock. The default is 2000-01-01 00:00:00 UTC.
+	// Start is the simulated clock's initial time. The default is 2000-01-01 00:00:00 UTC.
 	Start time.Time
-	// Stores asks for Outcome.Stores.
+	// Stores makes Run fill in Outcome.Stores.
 	Stores bool
-	// Former, unless it is nil, runs first. At some moment, a deploy replaces it by the plan of [Run].
+	// Former is an optional plan to run first. At a random moment, a deploy replaces it with the plan passed to [Run].
 	Former *plan.Physical
-	// Drain lets the first app drain at some moment, and then start again.
+	// Drain makes the first app drain and restart at a random moment.
 	Drain bool
 	// AtLeastOnce runs the apps without transactions. Output becomes visible before its commit, and a crash can interrupt a commit.
 	AtLeastOnce bool
 }
 
-// AppID returns the id of an app: 0 is the plan of [Run], and 1 the first of Options.Chain.
+// AppID returns the nth app's ID. App 0 runs the plan passed to [Run], and app 1 runs Options.Chain[0].
 func AppID(n int) string {
 	if n == 0 {
 		return "test"
@@ -88,21 +90,21 @@ func AppID(n int) string {
 
 // Outcome is what a run has committed.
 type Outcome struct {
-	// Topics has the records of all topics by full name and partition. That includes those of sinks and dead letters, the
-	// input, repartitions and changelogs.
+	// Topics holds the records of every topic, including inputs and internal topics, by full name and partition.
 	Topics map[string][][]plan.Record
-	// OutOfOrder is the number of records that came after their turn, and Closed that of records that found their window
-	// closed. A record that is processed again after a crash can count again.
+	// OutOfOrder counts the records processed out of order, and Closed counts those that arrived after their window had
+	// closed. A record that is reprocessed after a crash may be counted twice.
 	OutOfOrder, Closed int
-	// BehindPromise is the number of records that an app has written behind the time that it had handed over, see [plan.Handover].
+	// BehindPromise counts the records that were older than a watermark their app had already published, see
+	// [plan.Handover].
 	BehindPromise int
 	// Dropped counts each dropped record once.
 	Dropped map[Drop]int
-	// Warnings are those of the operators, as "operator: text".
+	// Warnings lists the operators' warnings, as "operator: text".
 	Warnings []string
-	// Stores has the encoded rows of the key-value stores of tables, by store and key, if Options.Stores is set.
+	// Stores holds the encoded rows of key-value tables, by store and key. It is filled in only if Options.Stores is set.
 	Stores map[string]map[string][]byte
-	// Deployed is the manifest after the deploy of Options.Former, or nil.
+	// Deployed is the manifest after Options.Former was replaced, or nil.
 	Deployed *deploy.Manifest
 	// Schedule describes the run in a sentence.
 	Schedule string
@@ -203,7 +205,7 @@ type producer struct {
 	pause int
 }
 
-// newProducers writes the records that are there at the start, and returns the producers of the others.
+// newProducers writes the initial records, and returns producers for the rest.
 func (w *World) newProducers(last *plan.Physical, records map[string][][]plan.Record) (list []*producer) {
 	for _, topic := range slices.Sorted(maps.Keys(records)) {
 		for n, rest := range records[topic] {

@@ -17,12 +17,12 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// World is a cluster with apps. [Run] takes it through a whole run, and tests of the engine can do that step by step. After the
-// first error, see [World.Err], its methods do nothing.
+// World is a simulated cluster and the apps running on it. [Run] drives it from start to finish, and engine tests can
+// drive it step by step. After the first error (see [World.Err]), its methods do nothing.
 type World struct {
-	// Outcome is that so far.
+	// Outcome holds the results so far.
 	Outcome
-	// CacheBytes and SortBytes are the memory of the tasks that open from now on.
+	// CacheBytes and SortBytes are the memory budgets for newly opened tasks.
 	CacheBytes, SortBytes int
 
 	opts      Options
@@ -35,17 +35,17 @@ type World struct {
 	workers   []*Worker
 	producers []*producer
 	err       error
-	// rebuild is the latest one, or nil. Its app isn't among apps.
+	// rebuild is the most recent rebuild, or nil. Its app isn't listed in apps.
 	rebuild *rebuild
 	moments deployMoments
 
-	// settling is set while nothing is slow and nothing goes wrong.
+	// settling is set while delays and faults are disabled.
 	settling bool
-	// Each of these happens once in so many chances.
+	// Each of these events happens with probability 1/odds.
 	crashOdds, commitOdds, yieldOdds int
-	// chunk is the greatest number of records in a fetch, and burst that of the times that producers write in a round.
+	// chunk is the maximum number of records per fetch. burst is the maximum number of producer writes per round.
 	chunk, burst int
-	// slowness says in one of how many fetches a partition returns something.
+	// A fetch from a partition returns records with probability 1/slowness.
 	slowness map[client.Partition]int
 
 	sparing task.Sparing
@@ -61,7 +61,7 @@ type app struct {
 	sources []plan.Source
 	// leader is the process that sends reports to others.
 	leader *process
-	// idleTime is the longest of its sources.
+	// idleTime is the longest idle timeout among the app's sources.
 	idleTime time.Duration
 }
 
@@ -154,7 +154,7 @@ func pick[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN
 
 func (w *World) oneIn(n int) bool { return w.random.IntN(n) == 0 }
 
-// Round lets a little time pass, in which each worker may do a little, and something may go wrong.
+// Round advances the clock slightly, gives each worker a chance to run, and may inject a fault.
 func (w *World) Round() {
 	if w.opts.Calm {
 		w.Settle(0)
@@ -193,15 +193,15 @@ func (w *World) maySkipIdleTime() bool {
 	return toleratesSilence || w.opts.Pace == Paused
 }
 
-// quietRounds is the number of rounds without a commit after which nothing happens any more without more time. A proof of order
-// takes two snapshots. A watermark passes idle partitions after two, which can happen twice in a row.
+// quietRounds is how many rounds without a commit show that nothing more will happen until the clock advances. A
+// proof of order takes two snapshots. Skipping an idle partition also takes two, and can happen twice in a row.
 const quietRounds = 5
 
 // maxRounds ends a run whose tasks keep committing.
 const maxRounds = 5000
 
-// Settle runs all workers but those that are stuck until they have nothing to do. If d is not 0, that time then passes, and
-// they run again.
+// Settle runs all workers except those in stuck until they run out of work. If d is positive, it then advances the
+// clock by d and runs them again.
 func (w *World) Settle(d time.Duration, stuck ...*Worker) {
 	w.settling = true
 	defer func() { w.settling = false }()
@@ -235,12 +235,13 @@ func (w *World) rest(stuck []*Worker) {
 func (w *World) Finish() {
 	w.settling = true
 	w.rest(nil)
-	for before := -1; len(w.apps) > 1 && before != w.commits && w.err == nil; { // a reader with a longer idle time must see all of the first app
+	for before := -1; len(w.apps) > 1 && before != w.commits && w.err == nil; { // a downstream app with a longer idle time must first receive all upstream output
 		before = w.commits
 		w.now = w.now.Add(w.apps[0].idleTime)
 		w.rest(nil)
 	}
-	// Records can wait for an idle partition, and an app can write the input of another. Then the idle time begins again.
+	// An idle partition can release records that are another app's input, which restarts that app's idle time. So repeat
+	// until nothing changes.
 	for before, rounds := -1, 0; before != w.commits && w.err == nil; rounds++ {
 		before = w.commits
 		if rounds == 100 {

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// Change is a difference between two shapes. Each one can change the bytes of a value, which matters for keys.
+// Change is a difference between two shapes. Even a compatible change can alter a value's encoding, which matters for
+// keys.
 type Change struct {
 	// Text names the field, as in `field "stops.city" was removed or renamed`.
 	Text string
@@ -14,27 +15,27 @@ type Change struct {
 	Misreads bool
 	// Field is the path of the field, such as "stops.city", if only one of the types has it.
 	Field string
-	// Check says how one can tell whether a certain value is misread.
+	// Check says how to detect whether a particular stored value would be misread.
 	Check Check
 }
 
-// Check is a way to tell whether a value is misread, from the cheapest to none.
+// Check is a method for detecting a misread value. The methods are ordered from cheapest to impossible.
 type Check int
 
 const (
-	// ByDecoding: a decoder that refuses unknown fields fails.
+	// ByDecoding means that a strict decoder, which rejects unknown fields, fails on the value.
 	ByDecoding Check = iota
-	// ByEncoding: the value is different when it is decoded and encoded again, like a null without its pointer, or a rounded number.
+	// ByEncoding means that decoding and re-encoding changes the value, as when null becomes zero or a number is rounded.
 	ByEncoding
-	// Never: the same bytes mean something else, or they are encrypted.
+	// Never means that the error is undetectable, because the same bytes now mean something else or are encrypted.
 	Never
 )
 
-// Compare returns the changes from the shape that has written values to the one that is to read them. A struct that several fields
-// have is reported at the first of them.
+// Compare returns the changes between the shape that wrote some values and the shape that will read them. If several
+// fields use the same struct, its changes are reported only for the first field.
 //
-// The names of structs do not matter, with one exception. Of a struct that encodes itself and exports no fields, such as
-// time.Time, nothing else is known. Set renamed if such a struct may have another name nevertheless.
+// Struct names are ignored, except for a struct that encodes itself and exports no fields, such as time.Time, whose
+// name is all there is to compare. Set renamed to ignore those names too.
 func Compare(old, new Shape, renamed bool) []Change {
 	c := comparison{old: old, new: new, renamed: renamed, seen: map[[2]string]bool{}}
 	if old.Type != "" && new.Type != "" {
@@ -95,8 +96,8 @@ func isNumber(t string) bool {
 	return slices.Contains([]string{"int", "uint", "float"}, strings.TrimRight(t, "0123456789"))
 }
 
-// addsPointers reports whether two prefixes are equal, except that the new one may have more pointers. Without a pointer that it
-// had, a type would read null as zero.
+// addsPointers reports whether two type prefixes are equal, apart from pointers added in now. Removing a pointer
+// isn't safe, because null would decode as zero.
 func addsPointers(was, now string) bool {
 	for i := range len(now) {
 		if was != "" && was[0] == now[i] {

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// deepest and mostObjects limit an [Object]. Without them, types that refer to each other would never end.
+// deepest and mostObjects limit an [Object]'s depth and size, since recursive types would otherwise expand forever.
 const deepest, mostObjects = 6, 200
 
 // Object describes a struct into which a JSON object is decoded.
@@ -41,8 +41,8 @@ const (
 	ObjectKind
 )
 
-// IndexOf returns the index of the field into which a member is decoded, or -1. As in encoding/json, the case of the
-// name matters only if there is an exact match.
+// IndexOf returns the index of the field into which a JSON member is decoded, or -1. Like encoding/json, it prefers
+// an exact match but accepts a case-insensitive one.
 func (o *Object) IndexOf(name string) int {
 	if i := slices.IndexFunc(o.Members, func(m Member) bool { return m.Name == name }); i >= 0 {
 		return i
@@ -53,7 +53,7 @@ func (o *Object) IndexOf(name string) int {
 var (
 	// plainJSON matches the names of serdes that decode a whole value as JSON, without an envelope.
 	plainJSON = regexp.MustCompile(`^(?:pointer\()?json\(`)
-	// containers matches the pointers, slices and arrays in front of a type.
+	// containers matches a type's leading pointer, slice and array prefixes.
 	containers = regexp.MustCompile(`^(?:\*|\[\d*\])*`)
 )
 

@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// Omitted returns the path of a field in a type that a serde with the given name leaves out because of a tag such as json:"-", or "".
-// A type that encodes itself has no such field. If the name does not tell the format, the tags of JSON count.
+// Omitted returns the path of a field in t that the named serde skips because of a tag such as json:"-", or "" if
+// there is none. Types that encode themselves aren't examined. If the serde's name doesn't reveal its format, JSON
+// tags are used.
 func Omitted(t reflect.Type, serde string) string {
 	d := describer{format: formatOf(serde), open: map[reflect.Type]bool{}}
 	if d.format == "" || strings.Contains(d.format, "json") {

@@ -1,8 +1,8 @@
 // Package shape describes the structure of a Go type as a serde stores it, and compares two such descriptions.
 //
-// Decoders of JSON and of similar formats ignore fields that they do not know, and leave missing ones empty. So after a field was
-// renamed, every stored value would be decoded without an error, and without that field. The plan of an app has the shape of
-// each stored type, so that the next start can notice this.
+// Decoders for JSON and similar formats ignore unknown fields and leave missing ones empty. So if you rename a field,
+// every stored value still decodes, but silently loses that field. An app's manifest records the shape of each stored
+// type, so that the next deploy can detect such a change.
 package shape
 
 import (
@@ -22,15 +22,15 @@ import (
 	"github.com/leatlog/leat/internal/jsonfield"
 )
 
-// Shape is the structure of a type. The zero value means that the name of the serde says all that is known.
+// Shape is the structure of a type. The zero value means that nothing is known beyond the serde's name.
 //
-// A type is written like one of Go: any number of prefixes, and then a basic type or the name of a struct. The prefixes are "*",
-// "[]", "[3]", "map[string]", "quoted " for the option `json:",string"`, "custom " for a type that encodes itself, and "sealed " for an encrypted one. Each struct is
-// described once, so a type can refer to itself.
+// Types use Go-like notation: any number of prefixes, followed by a basic type or a struct name. The prefixes are
+// "*", "[]", "[3]", "map[string]", "quoted " for the option `json:",string"`, "custom " for a type that encodes
+// itself, and "sealed " for an encrypted type. Each struct is described once, in Structs, so types can be recursive.
 type Shape struct {
 	Type    string             `json:"type,omitempty"`
 	Structs map[string][]Field `json:"structs,omitempty"`
-	// JSON is set for the rules of encoding/json, which ignores the case of names when it decodes.
+	// JSON is set if the type is decoded as in encoding/json, which matches names case-insensitively.
 	JSON bool `json:"json,omitempty"`
 }
 
@@ -41,7 +41,7 @@ type Field struct {
 	Type string `json:"type"`
 	// Number identifies a field of a protobuf message, whose name is not stored.
 	Number int `json:"number,omitempty"`
-	// Omit has the options with which the encoding leaves out an empty value.
+	// Omit holds the tag options that omit empty values, such as omitempty.
 	Omit string `json:"omit,omitempty"`
 }
 
@@ -58,14 +58,14 @@ func formatOf(serde string) string {
 	return ""
 }
 
-// Of returns the shape of a type for a serde with the given name. The name says which rules apply:
+// Of returns the shape of t as the named serde stores it. The serde's name selects the rules:
 //
-//   - "json(...)": those of encoding/json.
-//   - "proto(...)": the numbers and types in the descriptor of the message.
+//   - "json(...)": the rules of encoding/json.
+//   - "proto(...)": the field numbers and types in the message descriptor.
 //   - "avro(...)", or any other word: the exported fields, named by the struct tags with that key.
 //
-// If a field has no such tag, or the name has no such form, it is not known how the serde identifies the field. Then both its name
-// in Go and that in JSON count.
+// If a field lacks the tag, or the serde's name has a different form, Of can't know how the serde identifies the
+// field. It then records both the Go name and the JSON name.
 func Of(t reflect.Type, serde string) Shape {
 	d := newDescriber(serde)
 	s := Shape{Type: strings.TrimLeft(d.describe(t), "*"), JSON: d.format == "json"} // a serde never gets nil
@@ -82,7 +82,7 @@ type describer struct {
 	structs map[string][]Field
 	names   map[any]string        // of the structs, by their reflect.Type or protoreflect.FullName
 	open    map[reflect.Type]bool // the types other than structs that are being described
-	decodes bool                  // only the way in which values are read matters
+	decodes bool                  // describe how values are decoded, ignoring how they are encoded
 }
 
 func newDescriber(serde string) *describer {
@@ -175,7 +175,7 @@ func (d *describer) define(id any, name string, fields func() []Field) string {
 	d.names[id] = unique
 	d.structs[unique] = []Field{}
 	open := d.open
-	d.open = map[reflect.Type]bool{} // the name of the struct ends a recursion that passes through it
+	d.open = map[reflect.Type]bool{} // recursion through a struct stops at the struct's name
 	d.structs[unique] = append(d.structs[unique], fields()...)
 	d.open = open
 	return unique
@@ -218,7 +218,7 @@ func (d *describer) message(m protoreflect.MessageDescriptor) string {
 			}
 			fields = append(fields, field)
 		}
-		slices.SortFunc(fields, func(a, b Field) int { return a.Number - b.Number }) // the order of the encoding
+		slices.SortFunc(fields, func(a, b Field) int { return a.Number - b.Number }) // protobuf encodes fields in this order
 		return fields
 	})
 }

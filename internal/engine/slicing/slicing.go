@@ -1,16 +1,19 @@
-// Package slicing has the layout of a window store whose rows are slices of time, and computes its windows for queries.
+// Package slicing defines the layout of a window store whose rows are slices of time, and assembles windows from them
+// for queries.
 //
-// An aggregation over the last 24 hours, each minute, has each record in 1,440 windows. If it can merge aggregates and emits only
-// closed windows, it stores one aggregate for each minute instead: a slice. A slice has the records of a key that count in the same
-// windows, and is named by the starts of the first and the last of them:
+// In a 24-hour window that advances every minute, each record belongs to 1,440 windows. If the aggregation can merge
+// aggregates and emits only closed windows, it stores one aggregate per minute instead, called a slice. A slice
+// combines those of a key's records that belong to exactly the same windows. It is identified by the start times of
+// the first and last of those windows:
 //
 //	| first (8) | key, with 00 FF for each 00 (n) | 00 | last (8) |  ->  | timestamp (8) | aggregate (n) |
 //
-// That name needs no special cases. If the size is not a multiple of the advance, two slices have the same last window. A record
-// that is late for some of its windows is in a slice with a later first one. For sliding windows, each millisecond is a slice.
+// This scheme needs no special cases. If the window size isn't a multiple of the advance, two slices share a last
+// window. A record that is late for some of its windows goes into a slice with a later first window. For sliding
+// windows, each millisecond is a slice.
 //
-// Emitting a window changes no slice, so a query can read them in pages while the task continues. Package window in
-// topology/internal/operator has the operator.
+// Emitting a window doesn't modify any slice, so a query can page through the slices while the task keeps running.
+// The operator itself is in topology/internal/operator/window.
 package slicing
 
 import (
@@ -25,28 +28,28 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// SplitKey splits the key of a slice in the store.
+// SplitKey splits a slice's store key into its first and last window starts and its record key.
 func SplitKey(storeKey []byte) (first, last int64, key []byte, ok bool) {
 	first, rest, _ := statekey.SplitWindowKey(storeKey)
 	key, last, ok = statekey.SplitVersionKey([]byte{}, rest)
 	return first, last, key, ok
 }
 
-// RetainedKey returns the key of the row with the start of the first window whose slices are all in the store. The clock row would
-// not tell that after a deploy with a longer retention.
+// RetainedKey returns the key of the row that records the oldest window whose slices are all still stored. That
+// window can't be derived from the clock row, because a deploy may have increased the retention.
 func RetainedKey() []byte { return statekey.WindowKey(nil, -1, []byte{'r'}) }
 
-// Step returns the least time between the starts of two windows, in milliseconds.
+// Step returns the minimum distance between window starts, in milliseconds.
 func Step(w *plan.Windows) int64 { return max(1, w.AdvanceMS) }
 
-// Reach returns how much earlier than a window the first window of one of its slices can start. The store keeps its rows that much
-// longer than the retention of the windows.
+// Reach returns how far before a window's start its slices can be keyed, in milliseconds. The store adds this to the
+// windows' retention.
 func Reach(w *plan.Windows) int64 { return w.SizeMS + Step(w) }
 
 // Store describes a store with slices.
 type Store struct {
 	Windows *plan.Windows
-	// retention is that of the windows.
+	// retention is how long windows can be queried, in milliseconds. Slices are kept longer, see [Reach].
 	retention int64
 	merge     func(a, b []byte) ([]byte, error)
 }
@@ -62,7 +65,7 @@ func Of(sub *plan.SubTopology, store string) *Store {
 	return nil
 }
 
-// Range returns the keys between which a store has the slices of the windows that start from one time to another, both included.
+// Range returns the key range that holds the slices for all windows starting in [from, to].
 func (s *Store) Range(from, to int64) (low, high []byte) {
 	return statekey.WindowKey(nil, max(0, from-Reach(s.Windows)), nil), statekey.WindowKey(nil, to+1, nil)
 }
@@ -90,7 +93,7 @@ type Query struct {
 	parts []part
 }
 
-// part is a slice, or what some slices add up to. Windows before retained have expired in its partition.
+// part is one slice, or several merged slices. In its partition, windows that start before retained have expired.
 type part struct {
 	key                   string
 	first, last, retained int64
@@ -109,8 +112,8 @@ func (q *Query) Add(rows []Row, retained int64) error {
 	return nil
 }
 
-// Between yields the windows that start from one time to another, both included, as the rows of a store without slices. They are
-// in the order of their starts and keys, or in the opposite one. An error ends them.
+// Between yields the windows that start in [from, to], encoded as the rows of an ordinary window store. They are
+// sorted by start and then by key, descending if reverse is set. The sequence ends after an error.
 func (q *Query) Between(from, to int64, reverse bool) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		first := int64(math.MaxInt64)
@@ -136,8 +139,8 @@ func (q *Query) Between(from, to int64, reverse bool) iter.Seq2[Row, error] {
 	}
 }
 
-// walk halves a range of windows until one is left. Slices that count in a whole range are merged once for all its windows, so n
-// windows need about n log n merges instead of n squared. It reports whether to continue.
+// walk recursively halves a range of windows. Slices that belong to every window in a range are merged only once, so
+// n windows need about n log n merges instead of n squared. It reports whether to continue.
 func (q *Query) walk(parts []part, from, to int64, reverse bool, yield func(Row, error) bool) bool {
 	step := Step(q.Windows)
 	var rest []part
@@ -159,7 +162,7 @@ func (q *Query) walk(parts []part, from, to int64, reverse bool, yield func(Row,
 			}
 		}
 		switch {
-		case to < whole.retained, !changes && q.Windows.Kind == plan.SlidingWindows: // these start only where a record enters or leaves
+		case to < whole.retained, !changes && q.Windows.Kind == plan.SlidingWindows: // a sliding window exists only where a record enters or leaves
 			rest = rest[:kept]
 		case whole.row == nil:
 		case from < to:

@@ -7,8 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/statekey"
 )
 
-// The keys of a window store are led by the start of the window, so that old
-// windows are one range.
+// A window store's keys begin with the window's start time, so expired windows form a single range.
 func ExampleWindowKey() {
 	start := time.Date(2024, 1, 1, 12, 0, 0, 0, time.UTC).UnixMilli()
 	key := statekey.WindowKey(nil, start, []byte("home"))

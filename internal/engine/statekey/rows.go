@@ -8,9 +8,9 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// TimestampSize is the size of the timestamp, big-endian and in milliseconds since the Unix epoch, at
-// the start of a row. In a versioned store the time is in the key, and a row starts with RemovedVersion
-// or ValueVersion.
+// TimestampSize is the size of the timestamp that begins each row, in bytes. The timestamp is big-endian, in Unix
+// milliseconds. Versioned stores keep the time in the key instead, and their rows begin with RemovedVersion or
+// ValueVersion.
 const TimestampSize = 8
 
 // The first byte of a row in a versioned store.
@@ -25,7 +25,7 @@ type Rows[K, V any] struct {
 	spec   state.Spec
 	key    serde.Serde[K]
 	decode func(key K, stored []byte) (V, bool, error)
-	// encoded is set if keys and values are the bytes in the store, without a time.
+	// encoded is set if keys and values are returned as raw store bytes, without parsing a timestamp.
 	encoded bool
 }
 
@@ -35,7 +35,7 @@ type Reader[K, V any] Rows[K, V]
 // ReaderOf returns a decoder for the rows.
 func ReaderOf[K, V any](rows Rows[K, V]) Reader[K, V] { return Reader[K, V](rows) }
 
-// NewRows returns the rows of a store.
+// NewRows describes the rows of a store with the given serdes.
 //
 //go:noinline
 func NewRows[K, V any](spec state.Spec, key serde.Serde[K], value serde.Serde[V]) Rows[K, V] {
@@ -52,7 +52,7 @@ func EncodedRows(store string) Rows[[]byte, []byte] {
 	return rows
 }
 
-// Encoded reports whether the rows are those of [EncodedRows].
+// Encoded reports whether the reader returns raw bytes, see [EncodedRows].
 func (r Reader[K, V]) Encoded() bool { return r.encoded }
 
 // MapRows returns the rows of a table that f computes from another one.
@@ -78,8 +78,8 @@ func (r Reader[K, V]) Kind() state.Kind { return r.spec.Kind }
 // windows.
 func (r Reader[K, V]) WindowSize() int64 { return r.spec.WindowSize.Milliseconds() }
 
-// AppendKey appends the key in the store to dst. In a window or session store it begins with the
-// time, see WindowKey and SessionKey. For a versioned store it is the argument of VersionKey.
+// AppendKey appends a key's stored form to dst. In a window or session store, that form begins with the time, see
+// WindowKey and SessionKey. For a versioned store, pass the result to VersionKey.
 func (r Reader[K, V]) AppendKey(dst []byte, key K) ([]byte, error) {
 	raw, err := r.key.Append(nil, key)
 	if err != nil {
@@ -92,9 +92,8 @@ func (r Reader[K, V]) AppendKey(dst []byte, key K) ([]byte, error) {
 	return out, nil
 }
 
-// Decode decodes a row. timestamp is that of the result, in milliseconds since the Unix epoch, or
-// in a versioned store the time from which the version is valid. found is false if the row is a
-// removal or if a computed table leaves it out.
+// Decode decodes a row. timestamp is the row's event time in Unix milliseconds or, in a versioned store, the time
+// from which the version is valid. found is false if the row marks a deletion, or if a derived table filters it out.
 func (r Reader[K, V]) Decode(storeKey, stored []byte) (key K, value V, timestamp int64, found bool, err error) {
 	raw, timestamp, encoded, ok := r.split(storeKey, stored)
 	if !ok {

@@ -1,12 +1,12 @@
 package statekey
 
-// A value of a type that has been migrated begins with a tag:
+// Once a type has a migration, its stored values begin with a tag:
 //
 //	| "\xffleat-v\xff" (8) | version (1) | value (n) |
 //
-// Values of version 1 have none, because they were written before the program had a migration. So a tag must not look like the
-// beginning of any of them. 0xff is not valid in UTF-8 or at the start of JSON or protobuf, and a tag is longer than any number.
-// For the same reasons, these serdes fail in a program that does not expect the tag, instead of decoding wrong values.
+// Version 1 values were written before the first migration, so they have no tag, and must never be mistaken for
+// having one. 0xff is invalid in UTF-8 and at the start of JSON or protobuf, and a tag is longer than any encoded
+// number. For the same reasons, a program that doesn't expect the tag fails instead of decoding wrong values.
 const tagMagic = "\xffleat-v\xff"
 
 // MaxTypeVersion is the greatest version in a tag.

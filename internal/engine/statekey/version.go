@@ -7,24 +7,21 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// Layout of the keys of versioned stores, and of their changelogs. The time is that from
-// which on the version counts, in milliseconds since the Unix epoch, never negative; a
-// version counts until the next one of its key.
+// Versioned stores and their changelogs use this key layout:
 //
 //	| key, with 00 FF for each 00 (n) | 00 | time (8) |
 //
-// So the versions of a key lie side by side, the keys in the order of their bytes and the
-// versions of each in the order of their times. Changelogs have the same keys, so that each
-// version outlives compaction until it is removed. A row whose key is none of this form is a
-// clock row of the operator that keeps the store, see VersionClockKey.
+// time is when the version becomes valid, in Unix milliseconds, and is never negative. A version is valid until the
+// key's next version. Rows sort by key and then by time. Each version has its own changelog key, so compaction keeps
+// it until it is deleted. The only row with a different layout is the operator's clock, see VersionClockKey.
 
 const (
 	versionEnd     = 0x00
-	versionEscape  = 0xff // behind a zero of the key; no time begins with it
+	versionEscape  = 0xff // follows each zero byte in the key; no time starts with this byte
 	versionTimeLen = 8
 )
 
-// VersionKey appends the store key of the version of key that counts from time on to dst.
+// VersionKey appends to dst the store key for the version of key that becomes valid at time.
 func VersionKey(dst []byte, key []byte, time int64) []byte {
 	for _, b := range key {
 		dst = append(dst, b)
@@ -36,8 +33,8 @@ func VersionKey(dst []byte, key []byte, time int64) []byte {
 	return binary.BigEndian.AppendUint64(dst, uint64(time))
 }
 
-// SplitVersionKey appends the key within a store key to dst and returns the time of its
-// version. ok is false, and dst unchanged, when versionKey is none.
+// SplitVersionKey is the inverse of VersionKey. It appends the record key to dst. If versionKey is malformed, ok is
+// false and dst is unchanged.
 func SplitVersionKey(dst []byte, versionKey []byte) (key []byte, time int64, ok bool) {
 	split := len(versionKey) - versionTimeLen - 1
 	if split < 0 || versionKey[split] != versionEnd {
@@ -62,8 +59,8 @@ func SplitVersionKey(dst []byte, versionKey []byte) (key []byte, time int64, ok 
 	return key, time, true
 }
 
-// VersionPrefix is what the store keys of all versions of a key begin with, and those of no
-// other: versionKey without its time. ok is false when versionKey is too short.
+// VersionPrefix strips the time from versionKey, leaving the prefix shared by all versions of its key. ok is false if
+// versionKey is too short.
 func VersionPrefix(versionKey []byte) (prefix []byte, ok bool) {
 	split := len(versionKey) - versionTimeLen
 	if split < 1 {
@@ -72,13 +69,12 @@ func VersionPrefix(versionKey []byte) (prefix []byte, ok bool) {
 	return versionKey[:split:split], true
 }
 
-// VersionClockKey is the key of the row in which the operator that keeps a versioned store records
-// its time. It is no version's, and lies before them all.
+// VersionClockKey returns the key under which a versioned store's operator records its event time. It sorts before
+// all version keys.
 func VersionClockKey() []byte { return []byte{versionEnd} }
 
-// VersionAsOf finds the version of key that counts at time, the last one from then or before,
-// and calls fn with its time and its row's value, which is valid during the call only. found
-// is false, and fn is not called, when there is none.
+// VersionAsOf finds the version of key that is valid at time, and calls fn with its start time and value. The value
+// is valid only during the call. If there is no such version, found is false and fn isn't called.
 func VersionAsOf(r state.Reader, key []byte, time int64, fn func(from int64, value []byte)) (found bool, err error) {
 	if time < 0 {
 		return false, nil
@@ -92,8 +88,7 @@ func VersionAsOf(r state.Reader, key []byte, time int64, fn func(from int64, val
 	return found, err
 }
 
-// VersionAfter returns the time of the first version of key behind time, until which the one
-// that counts at time does. found is false when there is none.
+// VersionAfter returns the start time of key's first version after time. found is false if there is none.
 func VersionAfter(r state.Reader, key []byte, time int64) (next int64, found bool, err error) {
 	from, to := append(VersionKey(nil, key, max(0, time)), 0), append(VersionKey(nil, key, math.MaxInt64), 0)
 	if time < 0 {

@@ -6,21 +6,18 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// Layouts of the keys of window and session stores; those of versioned stores are in
-// version.go, and key-value stores have the keys as they are. Times are milliseconds since
-// the Unix epoch as eight big-endian bytes. An end of a session is the time of its
-// last record.
+// This file defines the key layouts of window and session stores. Versioned stores are in version.go, and key-value
+// stores use the record key unchanged. Times are Unix milliseconds, as eight big-endian bytes. A session's end is the
+// time of its last record.
 //
 //	window store      | start (8) | key (n) |             WindowKey
 //	its changelog     | key (n) | start (8) |             ChangelogKey
 //	session store     | end (8) | start (8) | key (n) |   SessionKey
 //	its changelog     | key (n) | end (8) | start (8) |   ChangelogKey
 //
-// Stores lead with the time, so that what is expired is one range and goes in
-// one DeleteBefore. Changelogs lead with the key, which is what Kafka Streams'
-// serdes of windowed and session keys write and what its tools expect. Times are
-// never negative (windows before the epoch are cut to 0), so byte order is time
-// order.
+// Store keys begin with the time, so that a single DeleteBefore removes all expired rows. Changelog keys begin with
+// the record key, for compatibility with Kafka Streams' serdes and tools. Times before the epoch are clamped to 0, so
+// byte order equals time order.
 
 // WindowStartSize is the length of a window's start in a key.
 const WindowStartSize = 8
@@ -28,7 +25,7 @@ const WindowStartSize = 8
 // SessionSpanSize is the length of a session's end and start in a key.
 const SessionSpanSize = 16
 
-// WindowKey appends the store key of the window that begins at start to dst.
+// WindowKey appends a window's store key to dst.
 func WindowKey(dst []byte, start int64, key []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(start))
 	return append(dst, key...)
@@ -43,7 +40,7 @@ func SplitWindowKey(windowKey []byte) (start int64, key []byte, ok bool) {
 	return int64(binary.BigEndian.Uint64(windowKey)), windowKey[WindowStartSize:], true
 }
 
-// SessionKey appends the store key of the session from start to end to dst.
+// SessionKey appends a session's store key to dst.
 func SessionKey(dst []byte, start, end int64, key []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(end))
 	dst = binary.BigEndian.AppendUint64(dst, uint64(start))
@@ -61,9 +58,8 @@ func SplitSessionKey(sessionKey []byte) (start, end int64, key []byte, ok bool) 
 	return start, end, sessionKey[SessionSpanSize:], true
 }
 
-// ChangelogKey appends the changelog's form of a store key to dst: for window and
-// session stores the key first and then its time, for others the key as it is. ok
-// is false, and dst unchanged, when the key is none of this kind of store.
+// ChangelogKey converts a store key to a changelog key, and appends it to dst. For window and session stores, it
+// moves the time to the end. Other keys are unchanged. If storeKey is too short, ok is false and dst is unchanged.
 func ChangelogKey(dst []byte, kind state.Kind, storeKey []byte) (changelogKey []byte, ok bool) {
 	size := timeSize(kind)
 	if len(storeKey) < size {
@@ -83,7 +79,7 @@ func StoreKey(dst []byte, kind state.Kind, changelogKey []byte) (storeKey []byte
 	return append(dst, changelogKey[:split]...), true
 }
 
-// timeSize returns the length of the time at the beginning of a store key of kind.
+// timeSize returns the length of the time prefix in the keys of this kind of store.
 func timeSize(kind state.Kind) int {
 	switch kind {
 	case state.Window:

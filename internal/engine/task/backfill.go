@@ -37,7 +37,8 @@ func (d *deploys) mergeCommitted(saved checkpoint.Deployed) {
 	d.hasCommitted = true
 }
 
-// beginNextBackfill records that only d.backfills remain to reach a generation, and that none of them has started.
+// beginNextBackfill moves the checkpoint to the start of the next backfill. If none is left, it marks generation as
+// complete.
 func (d *deploys) beginNextBackfill(generation int64) {
 	d.current.Table = 0
 	d.current.Next = ""
@@ -80,7 +81,7 @@ func (t *Task) Backfilling() string {
 	return t.deploys.backfills[0].Store
 }
 
-// backfill passes up to budget rows to the new operators. Its results are those of [Task.Process].
+// backfill passes up to budget rows to the new operators. Like [Task.Process], it returns 0 if the task is waiting.
 func (t *Task) backfill(budget int) (rows int, err error) {
 	defer t.recoverTo(&err)
 	if t.blocked > 0 {

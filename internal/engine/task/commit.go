@@ -52,7 +52,7 @@ func (t *Task) Begin(source int, offset int64, committed bool, saved checkpoint.
 	if t.drain.active || t.cfg.Cut != nil {
 		t.drain.wanted = max(t.drain.wanted, saved.Work.WantedHorizon)
 	}
-	if s.postponed == checkpoint.UntilNextProgram { // this may be that program
+	if s.postponed == checkpoint.UntilNextProgram { // this program may be able to read the record
 		s.postponed = 0
 		t.markDirty()
 	}

@@ -19,7 +19,7 @@ type Output interface {
 type Config struct {
 	// App is the app's ID, which is the prefix of its internal topics.
 	App string
-	// Sub is the sub-topology that the task runs. ID says for which partition.
+	// Sub is the sub-topology that the task runs, and ID selects the partition.
 	Sub *plan.SubTopology
 	ID  plan.TaskID
 	// Partitions has each source topic's partition count. The task skips sources that lack its partition.
@@ -48,7 +48,7 @@ type Config struct {
 	// Progress returns what the latest offset snapshot proves about the sub-topology. If Progress is nil, no partition
 	// becomes idle and no proof ends a wait.
 	Progress func() plan.Progress
-	// Sparing limits what watermarks cost the cluster.
+	// Sparing limits how often the task publishes watermarks.
 	Sparing Sparing
 	// Hurry is called while records wait for a proof of order, see [plan.InputProgress]. The owner then reads a snapshot
 	// more often. It can be nil.
@@ -79,7 +79,7 @@ type Config struct {
 // Store is a state store whose changes stay pending until the task commits.
 type Store interface {
 	plan.Store
-	// Commit applies the changes since the last Commit. The changelog must have them.
+	// Commit applies the changes since the last Commit. They must already be committed to the changelog.
 	Commit() error
 	// Unlogged keeps the changes out of the changelog until the next Abort.
 	Unlogged()

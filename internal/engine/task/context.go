@@ -151,7 +151,7 @@ func (c taskContext) Warn(operator string, err error) { c.t.warn(operator, err) 
 // CacheBytes implements plan.Context.
 func (c taskContext) CacheBytes() int { return c.t.cfg.CacheBytes }
 
-// Tracer is for plan.TracerOf.
+// Tracer returns the app's tracer, or nil. plan.TracerOf calls it.
 func (c taskContext) Tracer() plan.Tracer { return c.t.cfg.Tracer }
 
 // Changed implements plan.Context.

@@ -10,21 +10,21 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// Global is a global table, which has the latest value of each key of a topic. One goroutine at a time can use it, but
-// the result of Reader is safe for concurrent use.
+// Global is a global table, which holds the latest value for every key in a topic. It isn't safe for concurrent use,
+// but its Reader is.
 type Global struct {
 	engine state.Engine
 	batch  state.Batch
-	anew   bool // batch collects the records of the new table
-	// rows and deleted have the origin of the last record of each key, by a hash of the key.
+	anew   bool // set while batch is collecting a replacement table
+	// rows and deleted map each key's hash to the origin of its latest record.
 	rows, deleted map[uint64]origin
 }
 
 // origin is where and when a record was written.
 //
-// When a topic gets more partitions, keys move, and their old records stay in the former partitions. Partitions are read in no
-// particular order, so an old record can arrive last. Offsets order only the records of one partition. Between partitions, the
-// later timestamp wins, and then the higher partition, because keys mostly move to the new ones.
+// When a topic gains partitions, keys move, but their old records stay in the previous partitions. Partitions are
+// read in no particular order, so an old record can arrive last, and offsets can't be compared across partitions. So
+// the later timestamp wins. On a tie the higher partition wins, because keys mostly move to new partitions.
 type origin struct {
 	timestamp int64
 	partition int32
@@ -86,10 +86,10 @@ func (g *Global) isLatest(partition int32, r *plan.Record) bool {
 	return true
 }
 
-// CaughtUp tells the table that it has the old records of all partitions. It can then forget deleted keys, which it remembers
-// only so that such a record does not bring them back.
+// CaughtUp signals that all partitions have been read to the end. The table can then forget deleted keys, which it
+// tracks only so that an older record from another partition can't resurrect them.
 func (g *Global) CaughtUp() {
-	const remembered = 10_000 // for partitions that are a moment behind
+	const remembered = 10_000 // keep some, in case a partition lags briefly
 	if len(g.deleted) > remembered {
 		g.deleted = map[uint64]origin{}
 	}
@@ -103,7 +103,7 @@ func (g *Global) BeginAnew() {
 	g.deleted = map[uint64]origin{}
 }
 
-// Replace replaces the old table with the one since BeginAnew. It does nothing without BeginAnew.
+// Replace switches readers to the table built since BeginAnew. It does nothing if BeginAnew wasn't called.
 func (g *Global) Replace() error {
 	if !g.anew {
 		return nil

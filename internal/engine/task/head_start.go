@@ -24,8 +24,8 @@ type readAheadState struct {
 	wanted int64
 }
 
-// ReadLimit is called in a rebuild, when an input topic's source needs its next chunk. It takes the fetched records, and
-// returns the offset from which the owner must hold them back for now.
+// ReadLimit returns the offset from which the owner must hold back a source's fetched records for now. In a rebuild,
+// the owner calls it whenever an input topic needs its next chunk.
 func (t *Task) ReadLimit(source int, fetched []plan.Record) int64 {
 	t.followCut()
 	s := t.sources[source]

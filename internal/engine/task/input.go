@@ -119,7 +119,7 @@ type partition struct {
 	rank   int32
 	buffer fetchBuffer
 
-	// split and shift are left by a rescale and by a move to another cluster, see [checkpoint.Input].
+	// split is set after a rescale, and shift after a move to another cluster. See [checkpoint.Input].
 	split checkpoint.Split
 	shift int64
 	// postponed is the time from which a drain has left the records unprocessed, or 0.

@@ -22,7 +22,7 @@ const noWriter = -1
 // snapshots, and through watermark records in the partition.
 type writersClock struct {
 	*partition
-	// writers holds for all unread records.
+	// writers is the upstream watermark that is valid for all unread records.
 	writers plan.Writers
 	// pending is a newer watermark whose offset the input has not reached yet, or nil.
 	pending *writersUpdate
@@ -54,7 +54,8 @@ func (c *writersClock) saveClock() checkpoint.Input {
 	return saved
 }
 
-// writersWatermark is busy while it is behind the fastest writer, because it will get there without further records.
+// writersWatermark returns the upstream watermark. It is marked busy while it trails the fastest writer, because it
+// can then advance without further records.
 func (c *writersClock) writersWatermark() plan.Watermark {
 	w := c.writers.Watermark
 	w.Busy = w.Busy || w.Time < c.writers.Greatest

@@ -16,7 +16,7 @@ type Record struct {
 
 // failures is the state with which the owner finds a failing record and retries it alone. Rewind clears it.
 type failures struct {
-	// isolating is [plan.Context.Isolating].
+	// isolating is set while the task is reprocessing records to find the one that failed.
 	isolating bool
 	// isolated is the record given to Isolate until that record has run, and otherwise nil.
 	isolated *isolatedRecord

@@ -11,18 +11,18 @@ import (
 type snapshots struct {
 	// needed is false if nothing in the task depends on event time.
 	needed bool
-	// count and pauseMS are Snapshots and PauseMS from the last progress.
+	// count is the number of snapshots so far, and pauseMS is the longest expected wait for the next one.
 	count   int64
 	pauseMS int64
 	// coveredIdleStep is set if the last snapshot had all records that the task had fetched at its last idle step.
 	coveredIdleStep bool
-	// punctuationFailed is the result of [Task.FailedAtIdleness].
+	// punctuationFailed is set if work triggered by a snapshot has failed, see [Task.FailedAtIdleness].
 	punctuationFailed bool
 	ending            ending
 }
 
-// followProgress applies the latest progress, and lets the operators do what has become due. It also has work to do
-// without a new snapshot, because some statements hold only once an input has read far enough.
+// followProgress applies the latest progress, and runs any operator work that has become due. Call it even without a
+// new snapshot, because a snapshot's watermarks apply only once an input has read far enough.
 func (t *Task) followProgress() error {
 	if !t.snapshots.needed {
 		return nil

@@ -11,7 +11,8 @@ import (
 // A promise is the watermark that a task commits for a topic that it writes. Downstream tasks receive the minimum over
 // all writers' promises in their [plan.Progress].
 
-// Sparing limits what watermarks cost the cluster. The zero value commits every change, and writes no watermark records.
+// Sparing limits how often a task publishes watermarks, to reduce the load on the cluster. With the zero value, a
+// task commits every change and writes no watermark records.
 type Sparing struct {
 	// PausePerTask delays commits that only advance a watermark. The pause since the previous commit is PausePerTask
 	// times the sub-topology's number of tasks, up to 5 s, so that more tasks don't cause more such commits. The delay

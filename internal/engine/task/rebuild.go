@@ -51,13 +51,14 @@ type partitionCut struct {
 	// offset and input are from the serving program's commit in an input partition.
 	offset int64
 	input  checkpoint.Input
-	// end is the partition's entry in Cut.Ends.
+	// end is the partition's final offset before the cut. It is valid if hasEnd is set.
 	end    int64
 	hasEnd bool
-	// headStart is nil unless the partition has one. available is the partition's entry in it.
+	// headStart is nil unless the partition is read beyond the serving program's offset. available is how far it can be
+	// read now.
 	headStart *HeadStartLimit
 	available int64
-	// number is Cut.Step.Cut.
+	// number identifies the cut, and grows with each of the serving program's commits.
 	number int64
 }
 
@@ -107,14 +108,15 @@ func (s *source) isAtCut() bool {
 
 // rebuild is a task's part in a rebuild.
 type rebuild struct {
-	// cut is the one that the sources and operators know, or nil.
+	// cut is the last cut that was applied to the sources and operators, or nil.
 	cut *Cut
 	// resting is set while the task must neither run its operators nor commit, because the app may have adopted its
 	// changelogs. Even without records, a watermark could close a window or expire a row.
 	resting bool
 }
 
-// startRebuild is called with new operators. They wait until followCut has given them their bounds.
+// startRebuild resets the rebuild state for new operators. In a rebuild, they don't run until followCut has set their
+// bounds.
 func (t *Task) startRebuild() { t.rebuild = rebuild{resting: t.cfg.Cut != nil} }
 
 // followCut applies the latest cut, and wakes a resting task if it has work.
@@ -173,7 +175,8 @@ func (t *Task) noticeStep() {
 	}
 }
 
-// completeStep is called after a flush, which has applied the bounds unless it has left work for later.
+// completeStep marks the cut's step as complete for each source that is ready, unless operators still have unfinished
+// work. Call it after a flush.
 func (t *Task) completeStep() {
 	for _, s := range t.merge.sources {
 		if t.calling == 0 && t.owesStep(s) {

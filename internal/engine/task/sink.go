@@ -108,9 +108,11 @@ func (s *sink) observe(p plan.OutputProgress, traffic uint64) {
 	s.progress = p
 }
 
-// A task tells downstream apps that it is quiet, so that they need not wait for stragglers, if two things hold. The app
-// had processed all of its input at most quietMS and two snapshots ago. And the task has since handled at most
-// quietRecords, which ends the quiet as soon as a backlog arrives, even before a snapshot shows it.
+// A task tells downstream apps that it is quiet, so that they needn't wait for stragglers, if both of these hold:
+//
+//   - The app was fully caught up recently, within quietMS plus two snapshot intervals.
+//   - The task has handled at most quietRecords since then. This detects a new backlog even before a snapshot shows
+//     it.
 const (
 	quietMS      = 3000
 	quietRecords = 200

@@ -89,7 +89,7 @@ func (s *sorter) isEmpty() bool { return len(s.byTurn) == 0 }
 // earliest returns the record with the least key. The sorter must not be empty.
 func (s *sorter) earliest() *entry { return s.byTurn[0] }
 
-// earliestTime returns the least time of any record. The minimum of no times is math.MaxInt64.
+// earliestTime returns the time of the earliest record, or math.MaxInt64 if the sorter is empty.
 func (s *sorter) earliestTime() int64 {
 	if s.isEmpty() {
 		return math.MaxInt64

@@ -19,10 +19,10 @@ type source struct {
 	committed checkpoint.Checkpoint
 	hasCommit bool
 
-	// rebuiltTurn is the source's entry in [plan.Deployment.Rebuilt]. It only serves to count records. Raising the task's
-	// latest turn instead would also postpone the updates of the stores that weren't rebuilt.
+	// rebuiltTurn is how far the adopted rebuilds had advanced in this source. It is used only to count out-of-order
+	// records. Raising the task's latest turn instead would also postpone updates to stores that weren't rebuilt.
 	rebuiltTurn plan.Turn
-	// rebuiltUntil is the offset below which records get [plan.Stamp.InHeadStart].
+	// rebuiltUntil is the offset below which the rebuilt stores already include the records.
 	rebuiltUntil int64
 	// ahead is used only in a rebuild, see head_start.go.
 	ahead readAheadState
@@ -30,7 +30,7 @@ type source struct {
 	proof plan.Progress
 	// fetchedAtIdleStep is the buffer's end at the last idle step, see [Task.stepPastIdle].
 	fetchedAtIdleStep int64
-	// mustRefetch is set from the end of an inheritance until the owner has called Reread.
+	// mustRefetch is set when the source finishes an inherited partition, and cleared when the owner calls Reread.
 	mustRefetch bool
 }
 

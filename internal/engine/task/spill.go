@@ -83,7 +83,7 @@ func (s *sorter) spillIfFull() error {
 		entries[i] = s.pop()
 	}
 
-	// In the order of their arrival, the remaining entries form long chains again.
+	// Reinsert the remaining entries in offset order, so that they form long chains again.
 	slices.SortFunc(entries[:half], func(a, b *entry) int { return cmp.Compare(a.oldest.offset, b.oldest.offset) })
 	for _, e := range entries[:half] {
 		s.push(e)

@@ -9,10 +9,10 @@ import (
 // again after a failure counts only once.
 type tally struct {
 	expectation plan.Expectation
-	// flushed includes the records up to the last flush, at which the processor had the count reported.
+	// flushed is the tally as of the last flush, and reported is the processor's count at that time.
 	flushed  checkpoint.Tally
 	reported plan.Count
-	// dropped covers the drops since that flush.
+	// dropped accounts for the records dropped since the last flush.
 	dropped plan.Count
 }
 

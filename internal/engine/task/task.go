@@ -53,12 +53,13 @@ type Task struct {
 type operatorStatus struct {
 	// punctuated is set once the operators have computed their watermarks.
 	punctuated bool
-	// wake is the wall time at which they need the next punctuation, see [Task.WakesAt].
+	// wake is the wall time at which the operators need the next punctuation, see [Task.WakesAt].
 	wake int64
 	// blocked is the number of operators that currently accept no input.
 	blocked int
 	calls   calls
-	// calling and holding are CallingSince and Holding of [checkpoint.Work], as of the last flush.
+	// calling is the wall time since which work has been unfinished, or 0. holding lists the stores with pending results.
+	// Each flush updates both.
 	calling int64
 	holding checkpoint.NameSet
 	// streaks has each operator's consecutive failures.
@@ -262,7 +263,8 @@ func (t *Task) runBatch(s *source, limit int) (int, error) {
 	return n, err
 }
 
-// checkOrder counts an ordered source's head, which has just been processed, if it has missed its turn.
+// checkOrder is called after an ordered source's head has been processed, and reports the record if it was out of
+// order.
 func (t *Task) checkOrder(s *source, head *plan.Record) {
 	turn, ok := s.orderedInput().turnInModel()
 	if !ok || turn.Time == plan.NoTime {

@@ -82,7 +82,7 @@ func (c *unsortedClock) read(r *plan.Record, eventTime int64, isNew bool) (plan.
 		after.Disorder = c.disorderMS
 	}
 
-	// The writer's turn is useless if this source takes its event time from somewhere else than the writer did.
+	// Ignore the writer's turn if this source derives a different event time than the writer did.
 	var handover *plan.Handover
 	if h, ok := plan.HandoverOf(r); ok && c.spec.TakesOver && eventTime == r.Timestamp {
 		handover = &h

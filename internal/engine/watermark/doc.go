@@ -1,122 +1,136 @@
-// Package watermark decides how far event time has got. Its parts are used by the operators, by tasks and by the app, so
-// this comment describes the whole mechanism. docs/concepts/time.md describes it for users.
+// Package watermark tracks how far event time has advanced. Operators, tasks and the app all take part, so this
+// comment describes the whole mechanism. docs/concepts/time.md describes it for users.
 //
 // # The problem
 //
-// Four tasks replay an hour of input and write it to one repartition topic. The first task to commit is at 12:40, while
-// the others are at 12:05. If the reader took the greatest timestamp for the time, it would close the windows until 12:40
-// and drop most records of the other three as late. A join has the same problem with order: it must not see the order of
-// 12:40 before the price of 12:05. Neither happens in live operation, so the results would depend on speed.
+// Four tasks replay an hour of input and write it to one repartition topic. The first task to commit is at 12:40,
+// while the others are at 12:05. If the reader treated the greatest timestamp as the current time, it would close the
+// windows up to 12:40 and drop most of the other tasks' records as late. A join has a similar problem: it must not
+// see a purchase from 12:40 before the price from 12:05. Neither happens with live input, so the results would depend
+// on processing speed.
 //
-// The goal is that results depend only on what is in the input partitions. They are those of a model, which package
-// internal/testenv/model implements: one thread takes all input in the order of time, and passes each record through the whole graph.
+// Results should depend only on the contents of the input partitions. They are defined by a reference model,
+// implemented in internal/testenv/model: a single thread reads all input in time order, and passes each record
+// through the whole graph.
 //
 // # Stamps
 //
-// The task that reads a record from an input topic gives it a [plan.Stamp]. Its time is the [PartitionTime]: the greatest
-// event time of that partition so far. The stamp stays with the record through operators and repartition topics. It
-// answers two questions, and the answers are the same in every run, because only earlier records of the same partition
-// have a say:
+// When a task reads a record from an input topic, it attaches a [plan.Stamp]. The stamp's time is the
+// [PartitionTime], the greatest event time seen in that partition so far. The stamp travels with the record through
+// operators and repartition topics. It depends only on the partition's earlier records, so it answers two questions
+// the same way in every run:
 //
-//   - Is the record late? It is if its window had closed at the time of its stamp.
-//   - When does the model process it? That is its [plan.Turn]. Any two turns can be compared without asking another task.
+//   - Is the record late? It is if its window had closed by the stamp's time.
+//   - When does the model process the record? This position is called its turn, see [plan.Turn]. A task can compare
+//     any two turns without consulting other tasks.
 //
-// An update of a table has the turn of its cause. A timer, a window that closes and a row that expires have a turn of their own: the
-// last moment before event time passes them. Their results can have older event times, so the operators behind them lag by as much, and never
-// find them late. Only what a commit or the clock causes has no turn, and the compiler keeps that away from ordered operators.
+// A table update inherits the turn of the record that caused it. A timer, a closing window and an expiring row each
+// have their own turn, just before event time passes their deadline. Their results can carry older event times, so
+// downstream operators lag accordingly and never treat them as late. Only results triggered by a commit or by wall
+// time have no turn, and the compiler keeps those away from ordered operators.
 //
 // # Watermarks
 //
-// A [plan.Watermark] W is the promise that all further records have stamps of at least W. So a window that ends before W
-// can close: any record that still comes for it is late by its own stamp. The watermark decides only when a result
-// appears, and not what it is. Three rules keep the promise:
+// A [plan.Watermark] W is a promise that all future records have stamps of at least W. A window that ends before W
+// can therefore close: any further record for it is late according to its own stamp. The watermark affects when a
+// result appears, but not its value. Three rules keep the promise:
 //
-//  1. The watermark of an input partition is its partition time.
-//  2. The watermark of an operator is the [Minimum] over its inputs. What it passes on is held back by what it can
+//  1. An input partition's watermark is its partition time.
+//  2. An operator's watermark is the [Minimum] over its inputs. Its output watermark is held back by anything it may
 //     still emit: cached updates, open windows, waiting records and calls.
-//  3. With its offsets, a task commits the watermark of each repartition topic that it writes, see [checkpoint.Promises]. The watermark of the
-//     topic is the minimum over its writers. A writer is a task, and not a process, so nothing changes when a task moves.
+//  3. Along with its offsets, a task commits a watermark for each repartition topic that it writes, see
+//     [checkpoint.Promises]. The topic's watermark is the minimum over its writers. Writers are tasks rather than
+//     processes, so nothing changes when a task moves.
 //
-// A reader must not see a watermark before the records that it covers. A snapshot of package progress has the committed offsets, and then the
-// ends of the partitions. The records of those commits are before these ends. So the reader applies the minimum when it has read its
-// partition up to its end. That costs one number for each task, and one snapshot for all.
+// A reader must not see a watermark before the records that precede it. Package progress takes offset snapshots,
+// which read the commits first and the end offsets second, so all records from those commits lie below the end
+// offsets. The reader applies the snapshot's watermark once it reaches its partition's end offset. The cost is one
+// number per task, and one snapshot for the whole app.
 //
-// A reader with a long backlog would get there only after hours. So writers also put the latest minimum into the topic, as a watermark
-// record in front of each thousandth record. An old minimum is safe in any later place.
+// A reader with a long backlog might need hours to reach the end offset. So once every thousand records, writers also
+// insert the topic's latest watermark as a special record. This is safe because a watermark remains valid at every
+// later offset.
 //
-// A task commits partition times and the watermark of its writers in the metadata of its offsets. So they always match its state. It does
-// not commit each time that the watermark moves, though, see task.Sparing.
+// A task stores its partition times and upstream watermarks in its offset metadata, so they always match its state.
+// It doesn't commit every time a watermark moves, though; see task.Sparing.
 //
 // # Order
 //
-// An operator is ordered if its results can depend on the order of its input. Its task merges the topics that lead to it, in front
-// of the operators and on encoded records. It runs a record only if no input can still bring an
-// earlier one. An input topic is already sorted by turn. A repartition topic is not, so the task reads ahead and sorts
-// what the watermark has not passed yet. Those records need no changelog, because the topic has them: the task commits the
-// offset of the oldest one. What does not fit into memory waits in temporary files. Timers fire between the records, each in its turn.
+// An operator is ordered if its results can depend on the order of its input. Its task merges the source topics
+// before passing records to any operator, and runs a record only when no source can still deliver an earlier one.
+// Timers fire between records, according to their turns.
 //
-// That works only if no operator in the task delays records on their way to an ordered one, and if the task does not feed its own input.
-// The compiler makes sure of both. It begins a later stage behind a call or a window, and gives that a copy of the tables that it looks
-// up. See stages.go in package topology/internal/pass.
+// An input partition is already sorted by turn. A repartition topic isn't, so the task reads ahead and sorts the
+// records that the watermark hasn't passed yet. These records need no changelog: the task commits the offset of the
+// oldest one, and can read them again. If they don't fit in memory, they spill to temporary files.
 //
-// # Input that is not sorted
+// This works only if no operator in the task delays records on their way to an ordered operator, and if the task
+// doesn't feed its own input. The compiler ensures both. It starts a new stage downstream of a call or a window, with
+// its own copy of any lookup tables. See stages.go in package topology/internal/pass.
 //
-// If a source declares its disorder, the turn of a record is its own event time, and the watermark stays behind the partition time by
-// that bound. The output of another app is similar: each record has a [plan.Handover] with its turn there, and with the least
-// watermark that the tasks of that app had committed. An old minimum is safe, because the records that it covers are already in the
-// topic. [Input] computes turns and watermarks for both, from the records alone. An ordered task sorts behind that watermark as it
-// does for a repartition topic.
+// # Unsorted input
 //
-// Such a partition can get earlier records although it has no unread ones. So no proof of order ends the wait for it, but only
-// idleness, see [plan.Watermark.Expects]. That would delay each record of a quiet chain of apps by the idle time. So a writer that has
-// caught up and has few records says so in each of them, and is then treated like any other producer.
+// If a source declares a disorder bound, each record's turn uses its own event time, and the watermark trails the
+// partition time by the bound. Another app's output is similar: each record carries a [plan.Handover] with its turn
+// in that app, and the minimum watermark that the app's tasks had committed. [Input] computes turns and watermarks
+// for both cases, from the records alone. An ordered task then sorts the records as it would for a repartition topic.
+//
+// Such a partition can still receive earlier records after it has been read to the end. So an ordered task waits
+// until the partition is idle, see [plan.Watermark.Expects]. In a chain of apps with little traffic, that would delay
+// every record by the idle time. A writer that is caught up and has little traffic therefore flags its records, and
+// readers treat it like an ordinary producer.
 //
 // # Input that stops
 //
-// A partition without records has a watermark that stands still. Two things must happen nevertheless: an ordered task
-// must run the last records, after about 100 ms, and windows must close without that partition, after the idle time.
-// Both are safe only if the partition really has no records. A backlog, a restore, a slow leader or an open transaction
-// look just the same to the task.
+// When a partition receives no records, its watermark stands still. The app must still make progress: an ordered task
+// must run its waiting records after about 100 ms, and windows must close after the idle time. Both are safe only if
+// the partition really has no records. To the task, however, a backlog, a restore, a slow leader and an open
+// transaction all look like silence.
 //
-// So the app asks the cluster. From a series of snapshots, progress.Tracker proves statements about one moment, see [plan.Progress]:
+// So the app asks the cluster. From a series of snapshots, progress.Tracker proves two kinds of statement, see
+// [plan.Progress]:
 //
-//   - "Everything that could precede the records below these offsets is below those offsets." When a task has read that
-//     far, it runs the records without waiting for watermarks.
-//   - "At this snapshot, these partitions had been without unread records for the idle time." The task applies this to the
-//     watermarks that it had before the snapshot, and never to later ones. If a file is loaded into four idle partitions,
-//     the first task to commit therefore cannot close the windows of the other three.
+//   - A proof of order, such as "every price that could precede the purchases below offset 40 is below offset 7".
+//     Once the task has read the prices up to offset 7, it runs those purchases without waiting for a watermark.
+//   - Idleness: "at this snapshot, these partitions had had no unread records for the idle time". The task applies
+//     this only to the watermarks it had before the snapshot. So if a file is loaded into four idle partitions, the
+//     first task to commit can't close the windows of the other three.
 //
-// A task whose input is idle is not idle yet itself. It may still have to move its own watermark past an idle partition, and
-// that closes windows. It may do so much later than its readers, for example if its process has just started. So the watermark that it
-// commits says that it is busy until it has reached the greatest time of its inputs, and readers wait for a busy writer.
-// An ordered task does so only if results can be waiting in windows or timers, see [plan.Source.Held]. Otherwise each
-// quiet partition would delay a join by the idle time.
+// A task with idle input isn't necessarily idle itself. It may still have to advance its watermark past an idle
+// partition, which closes windows. That can happen late, for example if its process has just started. So the task
+// marks its committed watermark as busy until it has reached the greatest time of its inputs, and readers wait for
+// busy writers. An ordered task waits for them only if upstream windows or timers may hold results, see
+// [plan.Source.Held]. Otherwise every quiet partition would delay a join by the idle time.
 //
-// A task that reads an input topic sees only one partition of it. If that gets no more records, its timers would never fire, and results would
-// depend on the number of partitions. So such tasks commit their times, and one whose partition is idle follows those of the others, see
-// [plan.Source.Follows]. If a whole topic is quiet, it follows the topics whose records meet its results, see [plan.Source.Leaders].
-// Meanwhile its readers must not go on without these results. So a watermark also says when the first one is due, see [plan.Watermark.Due].
+// A task sees only one partition of an input topic. If that partition went quiet, the task's timers would never fire,
+// and results would depend on the partition count. So tasks commit their times, and an idle partition follows the
+// topic's other partitions, see [plan.Source.Follows]. If the whole topic is quiet, it follows the topics with which
+// its results are combined, see [plan.Source.Leaders]. Downstream tasks must wait for those results, so a watermark
+// also says when the first one is due, see [plan.Watermark.Due].
 //
-// At the end of the input, partitions do not wait for the idle time, see [plan.Progress.Ended]. The proofs are the same.
+// At the end of the input, partitions become idle without waiting for the idle time, see [plan.Progress.Ended].
 //
-// These are the only places where the clock has a say. A record that proves one of them wrong is counted: as out of order,
-// or with the reason [plan.DropClosed].
+// The 100 ms allowance and the idle time are the only ways in which wall time enters this mechanism. A record that
+// arrives too late for either is counted, as out of order or as [plan.DropClosed].
 //
 // # Added partitions
 //
-// An unknown partition cannot hold back a watermark. But a snapshot checks for partitions after it has read the committed offsets.
-// So a partition that it lacks was added after all records were written from which its watermarks come. One that it has counts at once,
-// as a writer that has promised nothing, although no task reads it yet. So producers that write in the order of time lose nothing.
+// A partition that the app doesn't know about can't hold back a watermark. So a snapshot checks for new partitions
+// after reading the commits. If it still misses a partition, that partition is newer than all records that
+// contributed to the snapshot's watermarks. Once a snapshot includes a new partition, the partition holds back the
+// watermark even before a task reads it. Producers that write in time order therefore lose no records.
 //
 // # Rejected designs
 //
-// A writer could announce that it is idle, as in Flink. That is cheaper than asking the cluster, but the flag is wrong
-// after an outage, and whenever the task that wrote it is stuck. The first task to return would close the windows of all
-// others, which is the fault that we started with.
+// A writer could announce that it is idle, as in Flink. That is cheaper than asking the cluster, but the flag is
+// wrong after an outage, and whenever its task is stuck. The first task to return would close all the others'
+// windows, which is the problem we started with.
 //
-// Each task could write its watermark to all partitions of the topic, at each commit. That needs no snapshot, and was the first design. But
-// with 256 partitions it made 139,000 records a second out of 1,000, and each partition joined each transaction.
+// Each task could write its watermark to all of the topic's partitions at every commit. This was the first design,
+// and needs no snapshots. But with 256 partitions it turned 1,000 records per second into 139,000, and every
+// transaction included every partition.
 //
-// Each ordered operator could sort its own input, in a store. Then a count would not wait for a join in the same task.
-// But every such operator would need serdes and a changelog for its input, and would write each record once more.
+// Each ordered operator could sort its own input in a store, so that a count wouldn't wait for a join in the same
+// task. But every such operator would need serdes and a changelog for its input, and would write each record one more
+// time.
 package watermark

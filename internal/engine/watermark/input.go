@@ -2,33 +2,35 @@ package watermark
 
 import "github.com/leatlog/leat/internal/engine/plan"
 
-// Input is the time of an input partition whose records need not be in the order of their turns: its source has declared its
-// disorder, or another app has written it. Like [PartitionTime], it depends only on the records so far.
+// Input tracks event time in an input partition whose records need sorting, either because its source declares a
+// disorder bound or because another app writes it. Like [PartitionTime], it depends only on the records read so far.
 //
 //	event time   10   14   12   20   15      with a disorder of 3
 //	turn         10   14   12   20   17      the last record is beyond the bound
 //	Promise       7   11   11   17   17
 type Input struct {
 	PartitionTime
-	// Promise is the least time that the turns of further records can have.
+	// Promise is a lower bound for the turn times of future records.
 	Promise int64
 	// Disorder is the declared bound in milliseconds, or 0.
 	Disorder int64
-	// Behind is set if the last record of another app says that this app may be catching up.
+	// Behind is set if the upstream app's last record indicated that it may be catching up.
 	Behind bool
 }
 
 // Reading is what [Input.Read] finds out about a record.
 type Reading struct {
-	// Time is that of its turn. HandedOver is set if it has got that from the app that wrote it.
+	// Time is the time of the record's turn. HandedOver is set if the upstream app supplied it.
 	Time       int64
 	HandedOver bool
 	Doubt      Doubt
-	// Disorder has Time < Reached if the record comes too late for the turn that it should have had.
+	// Disorder describes a record that arrived too late to be sorted into place. It is valid if Disorder.Time <
+	// Disorder.Reached.
 	Disorder plan.DisorderError
 }
 
-// Read moves the time by a record, which has a handover or nil. The other arguments are those of [PartitionTime.After].
+// Read advances the partition's time past one record. written is the record's Kafka timestamp, and h is its handover,
+// or nil.
 func (in *Input) Read(eventTime, written int64, g plan.Guards, h *plan.Handover) (r Reading) {
 	own, bound := eventTime, int64(0)
 	if h == nil {

@@ -8,17 +8,17 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// Minimum combines the watermarks of several parts: the inputs of an operator, or the writers of a repartition topic. It
-// never goes back. Create it with [NewMinimum].
+// Minimum combines the watermarks of several parts, such as an operator's inputs or a repartition topic's writers. It
+// never decreases. Create it with [NewMinimum].
 type Minimum struct {
 	parts []plan.Watermark
-	// remembered has the times of the parts at the last call of SkipIdle.
+	// remembered holds each part's time at the last call to SkipIdle.
 	remembered []int64
 	value      plan.Watermark
-	greatest   int64 // of the times of the parts
+	greatest   int64 // the maximum time over all parts
 }
 
-// NewMinimum returns a minimum that starts at a time, and whose parts have promised nothing yet.
+// NewMinimum returns a Minimum that starts at the given time. Its parts have no watermarks yet.
 func NewMinimum(time int64, parts int) Minimum {
 	m := Minimum{value: plan.Watermark{Time: time}, greatest: plan.NoTime}
 	m.Grow(parts)
@@ -36,8 +36,8 @@ func (m *Minimum) Grow(n int) {
 // Value returns the combined watermark. It is busy if any part is.
 func (m *Minimum) Value() plan.Watermark { return m.value }
 
-// Skipping is Value for an owner that calls SkipIdle. The watermark is also busy while it is behind one of its parts, because
-// SkipIdle will move it there even if no further record comes.
+// Skipping returns the combined watermark for a caller that uses SkipIdle. Unlike Value, it is also busy while it
+// trails any part, because SkipIdle can then advance it without new records.
 func (m *Minimum) Skipping() plan.Watermark {
 	w := m.value
 	w.Busy = w.Busy || w.Time < m.greatest
@@ -47,7 +47,7 @@ func (m *Minimum) Skipping() plan.Watermark {
 // Parts returns the watermarks of the parts. The caller must not change them.
 func (m *Minimum) Parts() []plan.Watermark { return m.parts }
 
-// Set takes the next watermark of a part. An earlier time has no effect: a task that starts again can repeat old promises.
+// Set updates a part's watermark. It ignores a decrease in time, because a restarted task can repeat old watermarks.
 func (m *Minimum) Set(part int, w plan.Watermark) {
 	w.Time = max(w.Time, m.parts[part].Time)
 	if w == m.parts[part] {
@@ -71,11 +71,11 @@ func (m *Minimum) Set(part int, w plan.Watermark) {
 	m.value = plan.Watermark{Time: max(m.value.Time, least), Busy: busy, Expects: expects, Due: due}
 }
 
-// SkipIdle moves the minimum past the parts that are idle: to the least time of the others, or to the greatest time if all
-// are idle. It stops at the first result that a part still holds. It reports whether the minimum has moved.
+// SkipIdle advances the watermark to the minimum over the active parts, or to the maximum if all parts are idle. It
+// never passes a result that a part is still holding. It reports whether the watermark has moved.
 //
-// It uses the times that the parts had at the previous call, and idle must describe a moment after that call. A newer time
-// could come from records that were written together with new records of an idle part, which are still under way.
+// It uses the parts' times from the previous call, and idle must describe a moment after that call. Newer times
+// aren't safe: a producer may just have written to all parts, and the idle part's records may still be in flight.
 func (m *Minimum) SkipIdle(idle func(part int) bool) bool {
 	if len(m.parts) == 0 {
 		return false

@@ -2,28 +2,30 @@ package watermark
 
 import "github.com/leatlog/leat/internal/engine/plan"
 
-// PartitionTime is the greatest event time of an input partition so far. It leaves out times that come from wrong clocks,
-// because one record from the year 2099 would make all others late. It uses no clock for that, so a replay decides the same.
+// PartitionTime is the greatest event time seen in an input partition. It ignores implausible times, because one
+// record from the year 2099 would make all others late. The check doesn't use the wall clock, so a replay reaches the
+// same decisions.
 type PartitionTime struct {
 	// Time never goes back.
 	Time int64 `cbor:"1,keyasint,omitzero" unit:"time"`
-	// Jump is the event time of the last record if that was too far ahead to count at once. Otherwise it is plan.NoTime.
+	// Jump is the last record's event time if it was so far ahead that it needs confirmation. Otherwise it is plan.NoTime.
 	Jump int64 `cbor:"2,keyasint,omitzero" unit:"time"`
 }
 
 // NoRecords is the time of a partition before its first record.
 var NoRecords = PartitionTime{plan.NoTime, plan.NoTime}
 
-// Doubt is the reason why an event time does not count.
+// Doubt is the reason why an event time didn't advance the partition time.
 type Doubt uint8
 
-// The doubts.
+// The possible values of Doubt.
 const (
-	// NoDoubt: it counts.
+	// NoDoubt means that the event time is plausible.
 	NoDoubt Doubt = iota
-	// AheadOfRecord: it is too far after the Kafka timestamp of its own record.
+	// AheadOfRecord means that the event time is too far ahead of the record's Kafka timestamp.
 	AheadOfRecord
-	// Unconfirmed: it is too far after the partition time, and counts only if the next record is about as far ahead.
+	// Unconfirmed means that the event time is too far ahead of the partition time. It will count only if the next record
+	// is about as far ahead.
 	Unconfirmed
 )
 
@@ -37,7 +39,7 @@ func (p PartitionTime) After(eventTime, written int64, g plan.Guards) (Partition
 		return p, AheadOfRecord
 	case g.JumpMS == 0 || p.Time == plan.NoTime || eventTime-p.Time <= g.JumpMS:
 		return PartitionTime{max(p.Time, eventTime), plan.NoTime}, NoDoubt
-	case p.Jump != plan.NoTime && p.Jump-eventTime <= g.JumpMS: // it confirms the jump, and may be one itself
+	case p.Jump != plan.NoTime && p.Jump-eventTime <= g.JumpMS: // this record confirms the jump, and may be another jump itself
 		return PartitionTime{p.Jump, plan.NoTime}.After(eventTime, written, g)
 	}
 	return PartitionTime{p.Time, eventTime}, Unconfirmed

@@ -9,40 +9,40 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// Alignment keeps the tasks of a process near each other in event time while they work off a backlog.
+// Alignment keeps a process's tasks close together in event time while they work through a backlog. All workers in a
+// process share one Alignment.
 //
-// Suppose that one partition has half of all records. With equal time slices, the other tasks reach next month while this one is still at
-// today. If an ordered operator follows behind a repartition, it can use none of their records yet, and has to spill them to disk. So a task
-// with a backlog pauses while it is too far ahead of another one of its sub-topology.
+// Suppose that one partition holds half of all records. With equal time slices, the other tasks reach next month
+// while that partition's task is still on today. An ordered operator downstream of a repartition can't use their
+// records yet, and has to spill them to disk. So a task with a backlog pauses while it is too far ahead of another
+// task in its sub-topology.
 //
-// It pauses only for a task that has just processed records and has more. A task that is stuck, or waits for the one that pauses, holds
-// nobody back. So this is no more than a preference, and no result depends on it. Tasks in other processes are not considered, because that
-// would need feedback through the cluster.
-//
-// The workers of a process share one Alignment.
+// Tasks wait only for a task that is actively processing a backlog, so a stuck or waiting task holds nobody back.
+// Alignment is purely an optimization, and no result depends on it. It ignores tasks in other processes, which would
+// require feedback through the cluster.
 type Alignment struct {
-	// Lead is the number of records by which all tasks of a sub-topology together may be ahead. Less than a tenth of a second of
-	// records would make workers wait for each other's commits.
+	// Lead is how many records a sub-topology's tasks may run ahead in total. It should cover at least 100 ms of
+	// processing, or workers will end up waiting for each other's commits.
 	Lead int
 
 	mu    sync.Mutex
 	rears map[*Worker]map[int]rear
 }
 
-// rear is the event time of the slowest task of a sub-topology, and the wall time at which that has last processed records.
+// rear describes a sub-topology's slowest task: its event time, and the wall time at which it last processed records.
 type rear struct {
 	time     int64
 	workedAt time.Time
 }
 
 const (
-	// rearLasts is the time after which a task that has not processed a record no longer makes others pause.
+	// rearLasts is how long a slow task can hold others back without processing any records.
 	rearLasts = 100 * time.Millisecond
-	// alignPause is the time after which a worker looks again whether a task can continue.
+	// alignPause is how often a worker checks whether a paused task can resume.
 	alignPause = 5 * time.Millisecond
 )
 
-// exchange takes the rears of a worker, and returns those of all workers.
+// exchange publishes a worker's slowest tasks, and returns the slowest across all workers, by sub-topology.
 func (a *Alignment) exchange(w *Worker, own map[int]rear) map[int]rear {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -65,14 +65,14 @@ func (a *Alignment) exchange(w *Worker, own map[int]rear) map[int]rear {
 	return all
 }
 
-// aligned is what a task needs for the alignment.
+// aligned is a task's state for [Alignment].
 type aligned struct {
-	// aligns is set if an ordered operator reads what the task writes, and pauses while the task is too far ahead.
+	// aligns is set if the task feeds an ordered operator. pauses is set while the task is too far ahead.
 	aligns, pauses bool
-	// workedAt is the wall time at which it has last processed records.
+	// workedAt is the wall time at which the task last processed records.
 	workedAt time.Time
-	// times are the event times that it had when it had last processed another half of its lead, the latest one last. records is its
-	// number of records at that moment.
+	// times holds the last two samples of the task's event time, oldest first. A sample is taken whenever the task has
+	// processed half of its share of Alignment.Lead. records is the record count at the latest sample.
 	times   [2]int64
 	records uint64
 }
@@ -113,7 +113,7 @@ func (w *Worker) align() {
 	}
 }
 
-// noteWork follows each call in which the task has processed records.
+// noteWork updates the alignment state after the task has processed records.
 func (t *Task) noteWork() {
 	if !t.aligns {
 		return

@@ -6,11 +6,11 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// calls are the calls of the asynchronous operators of a task. The operators limit their number.
+// calls tracks a task's asynchronous calls. The operators enforce their own concurrency limits.
 type calls struct {
-	ctx    context.Context // ends when the operators are discarded
+	ctx    context.Context // canceled when the operators are discarded
 	cancel context.CancelFunc
-	// queued has the calls that begin with the next time slice of the task. So a paused task begins none.
+	// queued holds the calls to start in the task's next time slice, so a paused task starts no calls.
 	queued   []plan.Call
 	returned []callResult
 	// successors has the calls in flight that had to wait for another call of their operator, because they have the same
@@ -38,7 +38,8 @@ func (t *Task) hasCalls() bool {
 	return t.calls != nil && len(t.calls.queued)+len(t.calls.returned) > 0
 }
 
-// discardCalls ends the calls of the operators, which do not get their results. Lasting calls that still run are kept for the next operators.
+// discardCalls cancels the operators' calls and discards the results. Lasting calls that are still running are kept
+// for the operators that replace them.
 func (t *Task) discardCalls() {
 	if t.calls != nil {
 		t.calls.cancel()
@@ -46,7 +47,8 @@ func (t *Task) discardCalls() {
 	}
 	for id, l := range t.lasting {
 		l.heir = nil
-		// No operator has asked for a returned call since the previous rewind, and a waiting call has no progress to keep.
+		// A finished call that nobody has claimed since the last rewind is obsolete. A call still waiting for a slot has no
+		// progress to lose.
 		if l.returned || l.slot.IsWaiting() {
 			l.cancel()
 			delete(t.lasting, id)
@@ -54,9 +56,10 @@ func (t *Task) discardCalls() {
 	}
 }
 
-// lastingCall is a call with a [plan.LastingWork].
+// lastingCall is a call that keeps running when its task rewinds. See [plan.LastingWork].
 type lastingCall struct {
-	// work is what runs. heir gets the result, and is nil from a rewind until the new operators start the call.
+	// work is the instance that is running, and heir is the instance that will receive the result. After a rewind, heir
+	// is nil until the new operators request the same call.
 	work, heir plan.LastingWork
 	operator   string
 	slot       *plan.CallSlot
@@ -65,7 +68,7 @@ type lastingCall struct {
 	err        error
 }
 
-// beginLasting begins a lasting call, unless earlier operators have done that.
+// beginLasting starts a lasting call, or adopts the call if it was started before a rewind.
 func (t *Task) beginLasting(call plan.Call, work plan.LastingWork) {
 	l := t.lasting[work.ID()]
 	if l == nil {
@@ -83,7 +86,7 @@ func (t *Task) beginLasting(call plan.Call, work plan.LastingWork) {
 	t.passOn(l)
 }
 
-// passOn gives the result of a lasting call to its heir, if it has both.
+// passOn delivers a lasting call's result, once the call has returned and an operator is waiting for it.
 func (t *Task) passOn(l *lastingCall) {
 	if !l.returned || l.heir == nil {
 		return
@@ -95,7 +98,7 @@ func (t *Task) passOn(l *lastingCall) {
 	t.calls.returned = append(t.calls.returned, callResult{l.heir, l.operator, l.err})
 }
 
-// cancelLasting cancels the lasting calls, after discardCalls.
+// cancelLasting cancels the calls that discardCalls has left running.
 func (t *Task) cancelLasting() {
 	for _, l := range t.lasting {
 		l.cancel()

@@ -13,24 +13,25 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// A commit says how far its changelogs go, because the cluster can be wrong about that.
+// Each commit records its changelogs' end offsets, because a broker can report stale ones.
 //
-// Suppose that the broker which leads a changelog is cut off from the others, and they elect a new leader. A task commits
-// there, and then moves to another process. That process still knows the former leader, and asks it for the end of the
-// changelog. The former leader does not know that it was replaced, and answers with an end from before the commit. The task
-// would continue at the offsets of that commit, but without its state.
+// Suppose that a changelog's leader is cut off from the other brokers, which elect a new leader. A task commits
+// through the new leader, and then moves to another process. That process has stale metadata, and asks the old leader
+// for the end offset. The old leader doesn't know that it was replaced, and returns an offset from before the commit.
+// The task would then resume at the committed input offsets, but with part of its state missing.
 //
-// So the metadata of each commit has the offsets after the last changelog records, and a task does not open its stores while the
-// cluster reports earlier ends. It asks again, and its client soon learns of the new leader. If the end stays too early,
-// the changelog has really lost committed records, for example in an unclean election.
+// So a task doesn't open its stores while the cluster reports an end offset below the one in its last commit. It
+// retries, and its client soon discovers the new leader. If the end offset stays too low, the changelog really has
+// lost committed records, for example in an unclean election.
 
-// formerLeaderTimeout is for how long a task asks for the end of a changelog before it considers the missing records lost.
+// formerLeaderTimeout is how long a task waits for a changelog's end offset to reach its last commit before it
+// considers the missing records lost.
 const formerLeaderTimeout = time.Minute
 
 // endFunc returns the end of a store's changelog.
 type endFunc func(t *Task, store int) int64
 
-// acknowledgedEnd is the exact [endFunc]. The producer must have been flushed.
+// acknowledgedEnd returns the exact end offset of a store's changelog. The producer must have been flushed.
 func (t *Task) acknowledgedEnd(store int) int64 { return t.Stores[store].End() }
 
 // forecast predicts a changelog's end before the cluster has acknowledged the records. That usually works, because the
@@ -41,7 +42,7 @@ type forecast struct {
 	records int64
 }
 
-// expectedEnd is the [endFunc] that doesn't need a flush, and can be wrong.
+// expectedEnd predicts the end offset of a store's changelog. It needs no flush, but can be wrong.
 func (t *Task) expectedEnd(store int) int64 {
 	if f := t.forecasts[store]; f.records > 0 {
 		return f.first + f.records
@@ -59,7 +60,8 @@ func (t *Task) missedForecast() bool {
 	return false
 }
 
-// expectMarkers begins the next forecasts after a commit, which adds one marker to each changelog that it has written.
+// expectMarkers resets the forecasts after a commit, allowing for the transaction marker in each changelog that was
+// written.
 func (t *Task) expectMarkers() {
 	for i, f := range t.forecasts {
 		if f.records > 0 {
@@ -68,7 +70,7 @@ func (t *Task) expectMarkers() {
 	}
 }
 
-// changelogEnds returns the ends for the metadata of a commit.
+// changelogEnds returns the changelog end offsets to record in a commit.
 func (t *Task) changelogEnds(endOf endFunc) (ends checkpoint.ChangelogEnds) {
 	for i, s := range t.Stores {
 		if end := endOf(t, i); end > 0 {
@@ -79,7 +81,7 @@ func (t *Task) changelogEnds(endOf endFunc) (ends checkpoint.ChangelogEnds) {
 	return ends
 }
 
-// committedEnds returns the ends in the newest checkpoint of a task.
+// committedEnds returns the changelog end offsets from a task's newest checkpoint.
 func committedEnds(sources []client.Partition, positions map[client.Partition]Position) (ends checkpoint.ChangelogEnds) {
 	if mutant.Is(mutant.RestoreTrustsEnd) {
 		return nil
@@ -94,7 +96,8 @@ func committedEnds(sources []client.Partition, positions map[client.Partition]Po
 	return ends
 }
 
-// boundsOfCommit returns the bounds of a changelog, as soon as they include the committed records. It runs in a job.
+// boundsOfCommit looks up a changelog's start and end offsets, retrying until they cover the last commit. It blocks,
+// so it runs in a background job.
 func (t *Task) boundsOfCommit(ctx context.Context, spec state.Spec, committed checkpoint.ChangelogEnds) (changelog.Bounds, error) {
 	c := t.worker.cfg
 	p := c.Changelog(t.ID, spec)
@@ -119,7 +122,7 @@ func (t *Task) boundsOfCommit(ctx context.Context, spec state.Spec, committed ch
 	}
 }
 
-// refuseLostState explains why a store does not open after its changelog has lost records.
+// refuseLostState returns the error for a store whose changelog has lost records.
 func (c *Config) refuseLostState(spec state.Spec, lost *report.LostRecordsError) error {
 	if spec.Topic == "" {
 		return RefuseLoss(c.App, lost)

@@ -13,10 +13,10 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// commitDue commits, schedules the next commit, and ends the recoveries that have waited for a commit.
+// commitDue commits, schedules the next commit, and finishes any recovery that was waiting for a commit.
 func (w *Worker) commitDue() error {
 	if w.state == Deferring && w.overdue() > w.cfg.TransactionTimeout/4 {
-		w.enter(Deferring) // the functions are still as slow
+		w.enter(Deferring) // user functions are still slow
 	}
 	w.measure()
 	dirty := w.dirty()
@@ -28,8 +28,8 @@ func (w *Worker) commitDue() error {
 	return w.settle()
 }
 
-// measure shows the tasks to the observer. A worker with many tasks includes the unchanged ones only now and then, because
-// otherwise each commit of a single record would cost work for every task.
+// measure reports the tasks to the observer. A worker with many tasks reports the unchanged ones only occasionally,
+// so that committing a single record doesn't cost work for every task.
 func (w *Worker) measure() {
 	all := len(w.tasks) <= fewTasks || w.now.Sub(w.measuredAll).Abs() >= measureAllInterval
 	if all {
@@ -45,13 +45,14 @@ func (w *Worker) measure() {
 // dirty reports whether a commit would change something.
 func (w *Worker) dirty() bool { return slices.ContainsFunc(w.tasks, (*Task).Dirty) }
 
-// overdue returns for how long the present step has delayed the commit.
+// overdue returns how long the current step has delayed the commit.
 func (w *Worker) overdue() time.Duration {
 	now := w.cfg.Now()
 	return min(now.Sub(w.sliceDeadline), now.Sub(w.began))
 }
 
-// commit runs the five steps of the package comment. After an error, the tasks must return to their last commit.
+// commit runs the five steps described in the package comment. After an error, the tasks must return to their last
+// commit.
 func (w *Worker) commit(ctx context.Context) error {
 	var dirty []*Task
 	for _, t := range w.tasks {
@@ -113,8 +114,8 @@ func (w *Worker) prepareToStop() {
 	}
 }
 
-// flush writes the caches of a task. If the operators behind its stores are slow, fewer results may wait for the next
-// flush, so that a commit takes less time than a transaction may.
+// flush flushes a task's caches. If downstream operators make the flush slow, it lowers the limit on cached results,
+// so that future commits fit within the transaction timeout.
 func (w *Worker) flush(t *Task) error {
 	w.current.Store(t)
 	defer w.current.Store(nil)
@@ -162,9 +163,10 @@ func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partiti
 	return offsets, nil
 }
 
-// produce waits until the cluster has all output. If a caller waits for the commit, produce sends the offsets at the same time,
-// and returns them. Their changelog ends are only expected, so publish sends the offsets again if an end turns out different.
-// The result is nil if the offsets haven't been sent.
+// produce waits until the cluster has acknowledged all output. If a client is waiting for this commit, produce saves
+// a round trip by sending the offsets concurrently, and returns them. Otherwise it returns nil.
+//
+// Offsets sent this early contain predicted changelog ends, so publish resends them if a prediction was wrong.
 func (w *Worker) produce(ctx context.Context, tasks []*Task) (map[client.Partition]checkpoint.Commit, error) {
 	overlaps := w.cfg.OverlapOffsets && w.cfg.ExactlyOnce && w.state == Normal && slices.ContainsFunc(tasks, (*Task).hasUncommittedDecisions)
 	if !overlaps {
@@ -233,7 +235,7 @@ func (w *Worker) apply(committed []*Task) error {
 	return errors.Join(failed...)
 }
 
-// checkpointStores makes the local checkpoints that are due. Call it directly after a commit.
+// checkpointStores writes any local store checkpoints that are due. Call it directly after a commit.
 func (w *Worker) checkpointStores() error {
 	now := w.cfg.Now()
 	var failed []error

@@ -14,14 +14,14 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// Config is what all workers of a process share. Its functions and interfaces must be safe for concurrent use if the
-// workers, or the jobs of their hosts, run at the same time.
+// Config is shared by all workers in a process. If workers or background jobs run concurrently, its functions and
+// interfaces must be safe for concurrent use.
 type Config struct {
 	App  string
 	Plan *plan.Physical
 	// ExactlyOnce reports whether the producers use transactions. It must be set if the plan has stores.
 	ExactlyOnce bool
-	// These have the meaning of the fields of stream.Config with the same names, but no defaults.
+	// These fields are documented in stream.Config. No defaults are applied here.
 	CommitInterval, TransactionTimeout, CheckpointInterval time.Duration
 	AcceptLostRecords, Drain                               bool
 	// Cut is nil unless the app is a rebuild, see [task.Config].
@@ -35,44 +35,48 @@ type Config struct {
 	Observer Observer
 	// Backend returns the backend of a store.
 	Backend func(state.Spec) state.Backend
-	// CacheBytes returns the size of the write-back caches of a task that opens now.
+	// CacheBytes returns the write-back cache budget for a task that is opening.
 	CacheBytes func() int
 	// Globals are the global tables by topic.
 	Globals map[string]state.Reader
 
-	// The rest is optional.
+	// The remaining fields are optional.
 
-	// Replay is that of all tasks.
+	// Replay is set if the tasks run over recorded input.
 	Replay bool
-	// Pause waits in a job. It returns false if ctx has ended first.
+	// Pause sleeps for d in a background job. It returns false if ctx is canceled first.
 	Pause func(ctx context.Context, d time.Duration) bool
-	// Disk is the disk of all stores that are not in memory.
+	// Disk reports whether on-disk stores have free space.
 	Disk Disk
-	// Standby takes over the stores that a standby has left for a task: one for each of the plan's Logged, or none.
+	// Standby hands over a task's standby stores. It returns one for each store that has a changelog, or none at all.
 	Standby func(plan.TaskID) []*changelog.Store
-	// Holds reports whether a changelog still has a record. A store is rebuilt if it does not have the last one of the store.
+	// Holds reports whether a changelog still contains a record. If a local store's last record is gone, the store is
+	// restored from scratch.
 	Holds func(ctx context.Context, p client.Partition, r state.RecordID) (bool, error)
-	// EachInherited reads the events that a partition's keys had before a rescale moved them there.
+	// EachInherited reads the earlier events of the keys that a rescale has moved to p.
 	EachInherited func(ctx context.Context, p client.Partition, each func(*plan.Record) error) error
 	// Provenance returns the provenance of an offset that is about to be committed. It may be nil.
 	Provenance func(p client.Partition, offset int64) checkpoint.Provenance
-	// FromReset reports whether a topic has replaced an older one in a reset or a rebuild. Stores of the older one are then no loss.
+	// FromReset reports whether a reset or a rebuild created a changelog. If so, discarding local state from the previous
+	// changelog is expected, and isn't reported.
 	FromReset func(state.LogID) bool
-	// Deployment returns task.Config.Deployment for a task that opens now.
+	// Deployment returns the app's deploy history. It is called when a task opens.
 	Deployment func() *plan.Deployment
-	// SortBytes returns task.Config.SortBytes for a task that opens now.
+	// SortBytes returns the sort memory per source for a task that is opening.
 	SortBytes func() int
-	// UncommittedBytes is the memory for the uncommitted writes of a worker. Until they have used it, a backlog can postpone commits.
+	// UncommittedBytes is a worker's memory budget for uncommitted store writes. A worker with a backlog may postpone
+	// commits until it is used up.
 	UncommittedBytes int
-	// Spill returns task.Config.Spill for it.
+	// Spill returns a new task's overflow storage for sorting.
 	Spill func() task.Spill
-	// Alignment keeps the tasks of the process near each other in event time.
+	// Alignment keeps the process's tasks close together in event time.
 	Alignment *Alignment
-	// Sparing is that of all tasks.
+	// Sparing limits how often tasks publish watermarks.
 	Sparing task.Sparing
-	// Hurry is called while records wait for Topics.Progress.
+	// Hurry requests more frequent offset snapshots. It is called while records are waiting for Topics.Progress to
+	// advance.
 	Hurry func()
-	// OverlapOffsets lets a commit for which callers wait send its offsets together with its records.
+	// OverlapOffsets lets a commit send its offsets concurrently with its records when clients are waiting for replies.
 	OverlapOffsets bool
 	// Listeners receive the replies of entities directly, see replies.go.
 	Listeners Listeners
@@ -84,25 +88,25 @@ type Config struct {
 
 // Topics answers questions about the topics of an app. Methods with a context ask the cluster and can block.
 type Topics interface {
-	// Layout returns the present partitions and tasks.
+	// Layout returns the current partition counts and tasks.
 	Layout() *assign.Layout
-	// Positions returns where a task continues in its partitions. It waits while a transaction has offsets for them
-	// pending.
+	// Positions returns where a task should resume in each partition. It blocks while an open transaction has pending
+	// offsets for them.
 	Positions(ctx context.Context, id plan.TaskID, partitions []client.Partition) (map[client.Partition]Position, error)
-	// Bounds returns the present ends of a changelog. The end is the high watermark. The caller sets the time.
+	// Bounds returns a changelog's start offset and high watermark. The caller fills in Bounds.Time.
 	Bounds(ctx context.Context, p client.Partition) (changelog.Bounds, error)
 	// PlanID returns the id of the plan topic. Stores without a changelog are valid until a reset deletes that topic.
 	PlanID() state.LogID
-	// Progress returns how far the input of a sub-topology is processed, see progress.Tracker. Step the worker when it
-	// has changed, because records can wait for it.
+	// Progress returns how far a sub-topology's input has been processed, see progress.Tracker. A change can unblock
+	// records, so step the worker after each one.
 	Progress(sub int) plan.Progress
-	// Processed reports that the records of a source before an offset are committed, and Expired that those of a
-	// changelog have expired. The app can delete such records of its internal topics.
+	// Processed reports that a source's records below an offset are committed. Expired reports that a changelog's records
+	// below an offset have expired. The app may then delete those records from its internal topics.
 	Processed(p client.Partition, before int64)
 	Expired(p client.Partition, before int64)
 }
 
-// Position is where a task continues in a source.
+// Position is where a task resumes reading a source partition.
 type Position struct {
 	// Topic is the id of the topic in which Offset is valid, or zero if it is not known.
 	Topic  [16]byte
@@ -124,67 +128,69 @@ type Disk interface {
 	AwaitRoom(ctx context.Context) error
 }
 
-// Host runs what a worker cannot do in its steps. When a job or a call has ended, the host wakes the worker.
+// Host runs a worker's background jobs and asynchronous calls, and wakes the worker whenever one finishes.
 type Host interface {
 	// Start runs work in the background.
 	Start(work func()) Job
-	// Call runs the call of an operator after its delay, and with its timeout. Then it calls done between two steps. It
-	// may skip both if ctx has ended. If the call has a slot, the host grants it first.
+	// Call runs an operator's call, applying its delay and timeout, and then invokes done between two worker steps. It
+	// may skip both if ctx is canceled. If the call needs a concurrency slot, the host acquires the slot first.
 	Call(ctx context.Context, call plan.Call, done func(error))
 	// Jitter returns a random number from 0 to 1.
 	Jitter() float64
-	// Fenced is called after the worker has closed all tasks, because the group has refused its offsets. The process
-	// must join the group again.
+	// Fenced is called when the group has rejected the worker's offsets and the worker has closed all tasks. The process
+	// must rejoin the group.
 	Fenced()
 }
 
 // Job is work that runs in the background.
 type Job interface {
-	// Done reports whether the work has returned. Wait waits for that.
+	// Done reports whether the job has finished. Wait blocks until it has.
 	Done() bool
 	Wait()
 }
 
-// Cluster is the data path of one worker.
+// Cluster fetches and produces records for one worker.
 type Cluster interface {
 	// FetchSource and FetchChangelog begin to read the committed records of a partition. topic is the id that the topic
 	// must have, or zero.
 	FetchSource(source plan.Source, p client.Partition, topic [16]byte, from int64) Feed
 	FetchChangelog(p client.Partition, topic [16]byte, from int64) Feed
-	// ReplaceProducer closes the present producer, if there is one, and returns a new one for all topics that the app
-	// writes. That aborts the open transaction and fences requests that are still under way.
+	// ReplaceProducer closes the current producer, if any, and returns a new one for all topics that the app writes. This
+	// aborts the open transaction and fences any requests still in flight.
 	ReplaceProducer(ctx context.Context) (Producer, error)
 }
 
-// RescaledCluster is a [Cluster] that treats the partition of a task's parent differently from the task's own.
+// RescaledCluster is an optional extension of [Cluster] for reading another task's partition after a rescale.
 type RescaledCluster interface {
-	// FetchInherited is FetchSource for records from before a rescale, whose keys are in their old partitions. See [checkpoint.Split].
+	// FetchInherited starts reading records that were written before a rescale, and so are still in their keys' previous
+	// partition. See [checkpoint.Split].
 	FetchInherited(p client.Partition, topic [16]byte, from int64) Feed
 }
 
-// Feed has the fetched records of a partition.
+// Feed delivers a partition's fetched records.
 type Feed interface {
-	// Next returns the next records, or nil if nothing has arrived. It does not block. The chunk is valid until the next
-	// call. A feed waits at a batch that cannot be read, until that is repaired or an operator lets it continue.
+	// Next returns the next chunk without blocking, or nil if nothing has arrived. The chunk is valid until the next
+	// call. A feed stops at an unreadable batch until the batch is repaired or an administrator lets the feed continue.
 	Next() (*Chunk, error)
-	// Close stops the fetching.
+	// Close stops fetching.
 	Close()
 }
 
-// CompactFeed is a [Feed] whose chunks need more memory than the fetched bytes.
+// CompactFeed is a [Feed] whose chunks take more memory once decoded than they did when fetched.
 //
-// A chunk can have more than its share of the memory, if other feeds do not use theirs or a single record is that large. A
-// task tries to finish such a chunk in one time slice and releases it at once, so that the next task can have the memory. If the
-// time slice ends earlier, the task keeps the chunk, and other feeds return smaller ones. No task waits for memory, because the
-// tasks that have some could be waiting for its output.
+// A chunk may exceed its feed's share of memory if other feeds aren't using theirs, or if a single record is that
+// large. A task tries to finish such a chunk in one time slice and releases it immediately, so that the next task can
+// use the memory. If the slice ends first, the task keeps the chunk, and other feeds return smaller chunks. A task
+// never waits for memory, because the tasks holding that memory could be waiting for its output.
 type CompactFeed interface {
-	// Large reports whether the present chunk has more than its share.
+	// Large reports whether the current chunk exceeds the feed's share of memory.
 	Large() bool
-	// Release ends the use of a large chunk before the next call of Next.
+	// Release frees a large chunk without waiting for the next call to Next.
 	Release()
 }
 
-// Chunk is a part of a partition. It has no records if it covers only transaction markers or aborted transactions.
+// Chunk is a contiguous range of a partition. It has no records if it covers only transaction markers or aborted
+// transactions.
 type Chunk struct {
 	Records []plan.Record
 	// Next is the offset after the chunk, and LeaderEpoch the epoch of its last batch, or -1.
@@ -194,7 +200,7 @@ type Chunk struct {
 	CaughtUp bool
 }
 
-// Producer writes output, changelogs and offsets. Its errors are those of [client.Producer].
+// Producer writes output, changelogs and offsets. It returns the same errors as [client.Producer].
 type Producer interface {
 	Output(topic string) Output
 	// Send starts to send what was appended, without waiting. After Defer(true), nothing is sent before Flush.
@@ -205,11 +211,11 @@ type Producer interface {
 	// CommitOffsets adds offsets to the transaction, or commits them if there are no transactions. It returns
 	// [client.ErrFenced] if the process is no longer a member of the group.
 	CommitOffsets(ctx context.Context, offsets map[client.Partition]client.Offset) error
-	// CommitTransaction ends the transaction. After an error, it may be committed or not.
+	// CommitTransaction commits the transaction. After an error, the outcome is unknown.
 	CommitTransaction(ctx context.Context) error
 }
 
-// Output is a topic of a [Producer]. See [client.ProducerTopic] for the methods.
+// Output writes to one of a [Producer]'s topics. [client.ProducerTopic] documents the methods.
 type Output interface {
 	Partitions() int32
 	Append(partition int32, timestamp int64, key, value []byte, headers []plan.Header) error

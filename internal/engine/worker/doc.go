@@ -1,9 +1,9 @@
-// Package worker is the stream engine. A [Worker] runs some tasks of an app, commits them together, and brings them
+// Package worker is the stream engine. A [Worker] runs some of an app's tasks, commits them together, and rolls them
 // back to their last commit when something fails.
 //
-// There is one engine. Apps (package runner), replays, package streamtest and the simulator all run this code, so a test of
-// one of them says something about the others. That is possible because a worker has no goroutine, clock or socket of
-// its own. It gets them from its owner, as a [Host] and a [Cluster], and the owner runs the loop:
+// Apps (package runner), replays, package streamtest and the simulator all run this same code, so tests exercise the
+// real engine. That is possible because a worker has no goroutine, clock or socket of its own. Its owner supplies
+// them through a [Host] and a [Cluster], and runs the loop:
 //
 //	for {
 //		// Apply what the group has decided: w.Open, w.Revoke, w.Lose or w.Stop.
@@ -17,67 +17,72 @@
 //		}
 //	}
 //
-// Methods of the Cluster may block. Everything that can take minutes and concerns one task, such as writing a restored
-// store to disk, runs as a [Job] of the Host, so that the other tasks continue.
+// Cluster methods may block. Slow work for a single task, such as writing a restored store to disk, runs as a
+// background [Job] so that the other tasks can continue.
 //
 // # The life of a task
 //
-//	opening     A job looks up the committed offsets, then the ends of the changelogs, and opens the stores.
-//	restoring   The stores read their changelogs up to these ends.
+//	opening     A job looks up the committed offsets, then the changelogs' end offsets, and opens the stores.
+//	restoring   The stores read their changelogs up to those end offsets.
 //	running     The task processes records in time slices. A time slice ends after 4,096 records, or when a commit is due.
 //
-// The offsets and the state must belong to the same commit, although the former owner may still be running. The lookup
-// of offsets waits while one of its transactions has offsets pending, and the group refuses offsets that it sends later.
-// So the lookup finds its last commit. The changelog records of that commit were acknowledged before its transaction
-// ended, so they are below the high watermarks. The restores end there, and not at the last stable offsets, which a
-// transaction that will be aborted can hold back. A broker that has been replaced as the leader can report an older high
-// watermark, so the commit also says how far its changelogs go, see changelog_ends.go.
+// Offsets and state must come from the same commit, even if the task's previous owner is still running. The offset
+// lookup blocks while that owner has offsets pending in a transaction, and the group rejects any offsets it sends
+// later. So the lookup always finds the previous owner's final commit.
+//
+// That commit's changelog records were acknowledged before its transaction ended, so they are below the high
+// watermark. A restore therefore reads up to the high watermark rather than the last stable offset, which another
+// open transaction could hold back. A deposed leader can report a stale high watermark; changelog_ends.go explains
+// how tasks detect that.
 //
 // # Commits
 //
-// All tasks of a worker share one producer and one transaction. The worker commits when its tasks have nothing more to do, or
-// else after the commit interval, or later during a backlog, see pace.go. A commit has five steps:
+// All of a worker's tasks share one producer and one transaction. The worker commits when its tasks run out of work
+// or when the commit interval expires, but may wait longer during a backlog (pace.go). A commit has five steps:
 //
 //  1. Each task flushes its caches, which appends output and changelog records to the producer.
 //  2. The producer waits until all in-sync replicas have these records.
-//  3. It adds the offsets of the sources to the transaction. The group checks that this process is still a member.
-//  4. It ends the transaction. This is the moment at which everything takes effect.
-//  5. The stores apply the writes that they have kept in memory since the last commit.
+//  3. The producer adds the source offsets to the transaction. The group checks that this process is still a member.
+//  4. The producer ends the transaction. This is the moment at which everything takes effect.
+//  5. The stores apply the writes that they have buffered since the last commit.
 //
-// If an entity's callers wait for the commit, steps 2 and 3 can overlap, and the replies are sent after step 5 (replies.go).
+// If an entity's callers are waiting for the commit, steps 2 and 3 can overlap, and the replies are sent after step 5
+// (replies.go).
 //
 // Three invariants follow:
 //
-//   - A store is never ahead of its committed changelog, because step 5 comes last. So a crash never invalidates it.
-//   - A transaction has all effects of the records before its offsets, and none of later records. Nothing is processed
-//     between steps 1 and 5. A task that leaves with uncommitted changes takes the transaction with it: the worker aborts it.
-//   - After an abort, no task continues from where it was. Its position, caches and stores all return to the last commit.
+//   - A store is never ahead of its committed changelog, because step 5 comes last. So a crash never invalidates a
+//     store.
+//   - A transaction contains exactly the effects of the records whose offsets it commits. Nothing is processed
+//     between steps 1 and 5. If a task leaves with uncommitted changes, the worker aborts the whole transaction.
+//   - After an abort, every task's position, caches and stores return to the last commit.
 //
-// The rejected design is one producer for each task, which Kafka Streams used before KIP-447. A failure would then
-// concern only one task. But each task would need its own transaction ten times a second, with its own markers and
-// small batches, and the cost would grow with the number of partitions instead of the number of processors.
+// We rejected one producer per task, which Kafka Streams used before KIP-447. It would confine a failure to one task.
+// But each task would need its own transaction ten times a second, with its own markers and small batches, so the
+// cost would grow with the number of partitions instead of the number of workers.
 //
-// Without transactions, step 3 commits the offsets directly and there is no step 4. Output can't be aborted, so a task
-// that returns to its last commit writes some output twice. Such tasks have no stores, see [plan.Physical.CheckAtLeastOnce].
+// Without transactions, step 3 commits the offsets directly and there is no step 4. Output can't be aborted, so a
+// task that returns to its last commit writes some output twice. Such tasks have no stores, see
+// [plan.Physical.CheckAtLeastOnce].
 //
 // # Failures
 //
-// A worker is in one of these states. Each of the first four does what the one before it does, and something more.
+// A worker is in one of five states. Deferring, Searching and SendingSingly each add a precaution to the state above.
 //
 //	Normal          Output is sent when a batch is full, or the worker is idle and does not commit early.
-//	Deferring       Output is held back until the commit, so that slow functions run outside of the transaction.
-//	Searching       Operators check each result at once, instead of when a cache is flushed.
-//	SendingSingly   Each record for a topic that has refused a batch is sent alone.
+//	Deferring       Output is held back until the commit, so that slow functions run outside the transaction.
+//	Searching       Operators check each result immediately, instead of when a cache is flushed.
+//	SendingSingly   If a topic has refused a batch, its records are sent one at a time.
 //	Failed          Nothing runs or commits. The owner stops the app.
 //
-// A task that has failed is in one of two states until it has recovered:
+// A failed task is in one of two states until it recovers:
 //
-//	isolating     It runs up to the record that failed and commits. After a pause it runs that record alone and commits
-//	              again. So the error policy counts attempts for this record, and no other record runs twice.
-//	backing off   It does not run. After a pause, and a commit of the other tasks, it continues at its last commit. Without
-//	              that commit, a task that fails often could keep the others from ever committing.
+//	isolating     It runs up to the record that failed, and commits. After a pause, it runs that record alone and commits
+//	              again. So the error policy counts attempts for this record, and retries repeat no other record.
+//	backing off   It doesn't run. Once a pause has passed and the other tasks have committed, it resumes from its last
+//	              commit. Otherwise a task that fails often could keep the others from ever committing.
 //
-// An error takes the first row of this table that matches it. A dash means no change.
+// An error is handled by the first matching row of this table. A dash means no change.
 //
 //	    state                     error                next state      failed task   action
 //	1   any                       fenced               -               -             close
@@ -91,35 +96,36 @@
 //	9   any                       failed record        -               isolating     rewind
 //	10  any                       failed task          -               backing off   rewind
 //
-// The reasons:
+// Row by row:
 //
-//  1. The group has removed this process, so others may run its tasks by now. It must ask for tasks again.
-//  2. The cluster has refused a batch because of one record, and does not say which. The new producer learns the
-//     present limits of the topic. With checks of each result, the record then fails in its operator, whose policy applies.
-//  3. The limits do not explain the refusal. Only the cluster can tell which record it dislikes. If it refuses a batch
-//     for a topic whose records are already sent singly, row 6 applies.
-//  4. The transaction has timed out, perhaps because user functions ran while it was open.
-//  5. It has timed out although it began late, and one record has taken more than half of the timeout.
-//  6. The producer has failed, a topic was replaced, or a store is damaged or has no space. Opening the tasks again
-//     cures all of these. After three such errors without a commit in between, the worker gives up.
-//  7. An internal topic has lost records, a task cannot be opened, or the error is unknown and belongs to no task.
-//  8. A flush has failed or a function has panicked. A cache combines many records, so the worker processes them again
-//     to find the one to blame.
-//  9. An operator has failed on a record, and its policy is to retry or to fail.
-//  10. An operator has failed on something else, for example on the result of a window.
+//  1. The group has removed this process, so other processes may already be running its tasks. It must rejoin.
+//  2. The cluster refused a batch because of one record, but didn't say which. The new producer fetches the topic's
+//     current limits. Each result is then checked against them, so the record fails in its operator, whose error
+//     policy applies.
+//  3. The limits don't explain the refusal, so only the cluster can identify the record. If it refuses a batch for a
+//     topic whose records are already sent singly, row 6 applies.
+//  4. The transaction timed out, perhaps because user functions ran while it was open.
+//  5. The transaction timed out even though output was deferred, and one record took more than half of the timeout.
+//  6. The producer failed, a topic was replaced, or a store is damaged or out of space. Reopening the tasks handles
+//     all of these. The worker gives up if three attempts in a row end without a commit.
+//  7. An internal topic has lost records, a task can't be opened, or the error is unknown and belongs to no task.
+//  8. A flush failed or a function panicked. A cache combines many records, so the worker reprocesses them to find
+//     the culprit.
+//  9. An operator failed on a record, and its policy is to retry or to fail.
+//  10. An operator failed on something else, such as a window's result.
 //
 // In rows 5, 9 and 10, Config.RestartTask can also decide to stop. A task can alternate between rows 9 and 10, so it
-// counts the two kinds of failures separately. Otherwise neither of its retry policies would ever come to an end.
+// counts the two kinds of failure separately. Otherwise neither retry limit would ever be reached.
 //
 // Every action except stop aborts the transaction, by replacing the producer:
 //
-//	rewind   All tasks discard what they have done since the last commit, and keep their stores open.
-//	reopen   All tasks are closed and opened again. This also works if the worker does not know whether its last commit
-//	         has succeeded, because the cluster knows.
+//	rewind   All tasks discard their work since the last commit, and keep their stores open.
+//	reopen   All tasks are closed and reopened. They read their offsets from the cluster, so this works even if the
+//	         outcome of the last commit is unknown.
 //	close    All tasks are closed.
 //
-// A task that fails before it runs cannot rewind. If it has written nothing, only that task is opened again.
+// A task that fails during startup can't rewind. If it has written nothing, only that task is reopened.
 //
-// The worker returns to Normal after a commit: from Deferring when its functions have been fast for a minute, and from
-// the two later states after 30 seconds, as soon as no task is isolating a record.
+// The worker returns to Normal only after a commit. It leaves Deferring once its functions have been fast for a
+// minute. It leaves Searching and SendingSingly after 30 seconds, provided that no task is isolating a record.
 package worker

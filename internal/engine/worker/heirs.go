@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// addHeirs adds [Position.Heirs] to the offsets of a commit.
+// addHeirs adds the starting offsets of the tasks that a rescale has split from t. See [Position.Heirs].
 func (t *Task) addHeirs(offsets map[client.Partition]client.Offset) error {
 	for p, at := range t.found.positions {
 		for heir, first := range at.Heirs {
@@ -21,7 +21,8 @@ func (t *Task) addHeirs(offsets map[client.Partition]client.Offset) error {
 	return nil
 }
 
-// forgetHeirs is called after a commit. The heirs are running from then on, and a later commit would rewind them.
+// forgetHeirs drops the new tasks' starting offsets once they are committed. Committing them again would rewind those
+// tasks.
 func (t *Task) forgetHeirs() {
 	for _, at := range t.found.positions {
 		clear(at.Heirs)

@@ -8,10 +8,10 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// Observer learns what workers do, for metrics, health and queries. It has no influence on them. It may use a [Task] only
-// during the call.
+// Observer receives worker events for metrics, health and queries. It can't influence the workers, and must not
+// retain a [Task] after a call returns.
 type Observer interface {
-	// Restoring reports the progress of a store in changelog offsets, at least at its beginning and at its end.
+	// Restoring reports a restore's progress in changelog offsets. It is called at least at the start and at the end.
 	Restoring(id plan.TaskID, store string, restored, total int64)
 	// Started reports that a task has new operators, after its restore or after a rewind.
 	Started(t *Task)
@@ -21,22 +21,22 @@ type Observer interface {
 	Measure(t *Task)
 	// Committed reports a commit of these tasks.
 	Committed(tasks []*Task, offsets map[client.Partition]checkpoint.Commit, took time.Duration)
-	// Failed reports that a task tries again at retryAt, or gives up if that is zero. Recovered ends this.
+	// Failed reports that a task will retry at retryAt, or has given up if retryAt is zero. Recovered clears the failure.
 	Failed(id plan.TaskID, err error, attempts int, retryAt time.Time)
 	Recovered(id plan.TaskID)
 	// Closed reports that a task is about to close its stores.
 	Closed(id plan.TaskID)
 
-	// Report gets errors that the worker has logged and recovers from.
+	// Report receives recoverable errors, which the worker has already logged.
 	Report(err error)
-	// Dropped and Warn get the reports of operators, see task.Config.
+	// Dropped reports a record that an operator has dropped, and Warn reports an operator's warning.
 	Dropped(operator string, reason plan.DropReason, err error)
 	Warn(operator string, err error)
-	// OutOfOrder reports a record that an ordered task has got after its turn.
+	// OutOfOrder reports a record that reached an ordered task after later records had been processed.
 	OutOfOrder(topic string)
-	// Lost reports that the app continues without the records from one offset to before another.
+	// Lost reports that the app is continuing despite a gap between the offsets from and to.
 	Lost(p client.Partition, from, to int64)
-	// Reset reports that offsets or state belong to a deleted topic with the same name, and are not used.
+	// Reset reports that offsets or state are being discarded because their topic was recreated.
 	Reset(topic string, err error)
 }
 

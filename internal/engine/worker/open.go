@@ -15,18 +15,19 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// found is the result of the jobs of a task.
+// found holds the results of a task's background jobs.
 type found struct {
 	positions map[client.Partition]Position
-	// sub lists the stores that the task needs for the deployment, and stores has those that are open.
+	// sub is the task's sub-topology, extended with any previous stores that the deployment needs. stores holds the
+	// stores opened so far.
 	deployment *plan.Deployment
 	sub        *plan.SubTopology
 	stores     []*changelog.Store
 	err        error
 }
 
-// background starts work as the job of the task, unless it has started before. It reports whether the work is done. Then
-// t.found.err is its result.
+// background starts work as the task's background job, unless the job is already running. It reports whether the job
+// has finished, in which case t.found.err holds its result.
 func (t *Task) background(work func(context.Context) error) bool {
 	if t.job == nil {
 		var ctx context.Context
@@ -55,8 +56,8 @@ func (t *Task) open() (worked bool, err error) {
 	return true, nil
 }
 
-// lookUpWithRoom calls lookUp when the disk has space for the stores. A task without space keeps opening: it stays in
-// this process, which stays in the group, and it keeps no transaction open.
+// lookUpWithRoom waits for free disk space, and then calls lookUp. Meanwhile the task remains in the opening phase,
+// so it stays assigned to this process but holds no transaction open.
 func (t *Task) lookUpWithRoom(ctx context.Context) error {
 	disk := t.worker.cfg.Disk
 	if disk == nil || !t.onDisk() {
@@ -116,7 +117,7 @@ func closeAll(stores []*changelog.Store) {
 	}
 }
 
-// takeOver continues with the copy that a standby has left of a store. If there is no usable one, it opens the store.
+// takeOver promotes a standby's copy of a store. If there is no usable copy, it opens the store normally.
 func (t *Task) takeOver(ctx context.Context, spec state.Spec, copied *changelog.Store, committed checkpoint.ChangelogEnds) (*changelog.Store, error) {
 	bounds, err := t.boundsOfCommit(ctx, spec, committed)
 	if copied != nil {
@@ -135,7 +136,7 @@ func (t *Task) takeOver(ctx context.Context, spec state.Spec, copied *changelog.
 	return t.worker.cfg.openStore(ctx, t.ID, spec, bounds)
 }
 
-// bounds looks up the ends of the changelog of a store.
+// bounds looks up the start and end offsets of a store's changelog.
 func (c *Config) bounds(ctx context.Context, id plan.TaskID, spec state.Spec) (changelog.Bounds, error) {
 	if spec.NoChangelog {
 		return changelog.Bounds{Log: c.Topics.PlanID()}, nil
@@ -146,7 +147,7 @@ func (c *Config) bounds(ctx context.Context, id plan.TaskID, spec state.Spec) (c
 	return bounds, err
 }
 
-// OpenStore looks up the ends of the changelog of a store, and opens the store for a standby.
+// OpenStore opens a store for use as a standby.
 func (c *Config) OpenStore(ctx context.Context, id plan.TaskID, spec state.Spec) (*changelog.Store, error) {
 	bounds, err := c.bounds(ctx, id, spec)
 	if err != nil {
@@ -172,7 +173,8 @@ func (c *Config) openStore(ctx context.Context, id plan.TaskID, spec state.Spec,
 		c.Observer.Reset(p.Topic, fmt.Errorf("task %s: store %q contains the state of another changelog: "+
 			"the topic was deleted, or the state directory belongs to another app or cluster: restoring the store from the present changelog", id, spec.Name))
 	}
-	// Compaction keeps the latest record of each key. Only changelogs of windows, which expire, lose their beginning regularly.
+	// A compacted changelog keeps its start offset at 0. Only stores with expiring windows are expected to lose their
+	// oldest records.
 	if bounds.Start > 0 && !spec.Kind.Expires() && reason != changelog.FromCheckpoint {
 		if !c.AcceptLostRecords {
 			closeAll([]*changelog.Store{s})
@@ -218,7 +220,7 @@ func (c *Config) CheckpointIntervalOf(id plan.TaskID) time.Duration {
 	return c.CheckpointInterval - c.CheckpointInterval/16*time.Duration((id.SubTopology*3+int(id.Partition))%8)
 }
 
-// create creates the queues of the task and begins to restore its stores.
+// create builds the underlying task.Task, and starts restoring its stores.
 func (t *Task) create() (err error) {
 	w := t.worker
 	observer := w.cfg.Observer

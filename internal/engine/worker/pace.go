@@ -9,40 +9,40 @@ import (
 
 // This file decides when a worker commits.
 //
-// A result is invisible until its transaction commits. With a commit every 100 ms, a record that passes two repartitions would
-// wait 250 ms on average, although the workers have had nothing to do for most of that time. So a worker also commits early, as
-// soon as it has processed all the input that there is. Under load that never happens, and the batches grow until the commit
-// interval ends them.
+// A result is invisible until its transaction commits. With a commit every 100 ms, a record that passes through two
+// repartitions would wait 250 ms on average, even though the workers are mostly idle. So a worker also commits early,
+// as soon as it runs out of input. Under load that never happens, and batches grow until the commit interval expires.
 //
-// A commit has a cost that does not depend on its size. The cluster writes a marker to each partition of the transaction, and
-// tables emit an update for each changed key. A commit for each of 1,000 records a second would be a burden for a shared cluster,
-// and for the readers of the output. So the time from the start of one commit to an early one is at least the longest of these:
+// Each commit has a fixed cost: the cluster writes a marker to every partition in the transaction, and tables emit an
+// update for every changed key. Committing 1,000 times a second would burden both a shared cluster and the output's
+// readers. So an early commit waits for the longest of these times, measured from the start of the previous commit:
 //
-//   - A twentieth of the commit interval. Users who want fewer updates raise that one setting.
-//   - The duration of the last commit, and half as much again. A cluster that is slow or far away gets fewer commits. The pause
-//     also lets it finish the last transaction: without one, the measured latency was higher.
-//   - Half a millisecond for each partition that the last commit has written. A worker that writes to 200 partitions therefore
-//     commits no more often than it would without early commits, at the default interval.
+//   - A twentieth of the commit interval. Users who want fewer updates need to raise only that setting.
+//   - One and a half times the previous commit's duration, so that a slow or distant cluster receives fewer commits.
+//     The gap also lets the cluster finish the previous transaction, which measurably lowers latency.
+//   - Half a millisecond per partition written in the previous commit. At the default interval, a worker that writes
+//     to 200 partitions therefore never commits early.
 //
-// None of these applies to the commands of an event-sourced entity, because their senders wait for the commit. That wait is also what
-// limits the rate: commands that arrive during one commit share the next.
+// These limits don't apply to an event-sourced entity's commands, because their senders are waiting for the commit.
+// Commands batch naturally: those that arrive during one commit share the next.
 //
-// A backlog needs the opposite. A worker processes nothing while it waits for the cluster, and three brokers with a round trip of 2 ms
-// can take half of the interval for a commit. Results that are minutes late gain nothing from that. So a busy worker with a backlog
-// postpones a commit until it has worked fifteen times as long as the last one has waited. It decides again after each interval, and
-// commits if one of these holds:
+// A backlog calls for fewer commits instead. A worker processes nothing while it waits for the cluster, and with
+// three brokers and a 2 ms round trip, a commit can take half of the interval. Results that are already minutes late
+// don't benefit from frequent commits. So a worker with a backlog keeps working for fifteen times as long as its last
+// commit waited. It checks after each interval, and commits sooner if:
 //
-//   - Ten intervals have passed, or a quarter of the transaction timeout.
-//   - The uncommitted writes of its stores have used up their memory.
-//   - It has not processed anything for a moment. Its backlog may be waiting for this commit.
-//   - The sender of a command waits, or a task is recovering from a failure.
+//   - Ten intervals or a quarter of the transaction timeout have passed.
+//   - Uncommitted store writes have used up their memory budget.
+//   - It hasn't processed anything recently, so its backlog may be waiting for this commit.
+//   - A command's sender is waiting, or a task is recovering from a failure.
 //
-// Records that wait for asynchronous calls are a backlog too, although the worker sleeps most of the time. Suppose that 400 records
-// have the same key, a call takes 2 ms, and a commit 100 ms. The worker begins each call when the previous one returns, which it
-// can't do during a commit. If it committed whenever it had nothing to process, the records would take 40 s instead of 0.8 s. So
-// while calls follow each other, the worker counts as busy: it doesn't commit early, and it postpones commits as described above.
+// Records queued for asynchronous calls count as a backlog too, even though the worker mostly sleeps. Suppose that
+// 400 records have the same key, a call takes 2 ms, and a commit takes 100 ms. The worker starts each call when the
+// previous one returns, which it can't do during a commit. If it committed whenever it had nothing to process, the
+// records would take 40 s instead of 0.8 s. So while calls run back to back, the worker doesn't commit early, and
+// postpones commits as described above.
 //
-// The rejected design is to process the next records during a commit. Each store would need two sets of uncommitted writes, and a
+// We rejected processing further records during a commit. Each store would need two sets of uncommitted writes, and a
 // failed commit would have to undo both.
 const (
 	earlyCommitsPerInterval = 20
@@ -51,7 +51,8 @@ const (
 	longestIntervals        = 10
 )
 
-// schedule sets the times of the next commit, after one that has begun at w.now. dirty reports whether that had anything to commit.
+// schedule sets the deadlines for the next commit. The previous commit began at w.now, and dirty says whether it
+// contained any changes.
 func (w *Worker) schedule(dirty bool) {
 	end := w.cfg.Now()
 	interval := w.cfg.CommitInterval
@@ -97,7 +98,7 @@ func (w *Worker) mayPostpone() bool {
 	return uncommitted < w.cfg.UncommittedBytes
 }
 
-// idleCommit returns the time of the next commit if no task has anything to do until then.
+// idleCommit returns when the worker will commit if it stays idle.
 func (w *Worker) idleCommit() time.Time {
 	switch {
 	case w.state != Normal:
@@ -109,19 +110,20 @@ func (w *Worker) idleCommit() time.Time {
 	return w.nextCommit
 }
 
-// hasUncommittedDecisions reports whether the task has decided about commands since the last commit.
+// hasUncommittedDecisions reports whether the task runs an entity and has uncommitted changes, which callers may be
+// waiting for.
 func (t *Task) hasUncommittedDecisions() bool { return t.Dirty() && t.Sub.Answers() }
 
 // hasBacklog reports whether the task will have more to process even if no new input is written.
 func (t *Task) hasBacklog() bool { return t.awaitsRecords() || t.hasCallBacklog() }
 
-// awaitsRecords reports whether a source of the task has further records, which are on their way.
+// awaitsRecords reports whether any of the task's sources has more records to fetch.
 func (t *Task) awaitsRecords() bool { return slices.Contains(t.behind, true) }
 
 // written counts the partitions that a worker has written since its last commit.
 type written struct {
 	count int
-	// topics has a flag for each partition.
+	// topics marks the written partitions of each topic.
 	topics map[string]*[]bool
 }
 
@@ -132,7 +134,7 @@ func (s *written) reset() {
 	s.count = 0
 }
 
-// output returns the output of the present producer for a topic.
+// output returns the current producer's output for a topic.
 func (w *Worker) output(topic string) Output {
 	if w.written.topics[topic] == nil {
 		w.written.topics[topic] = new([]bool)
@@ -140,7 +142,7 @@ func (w *Worker) output(topic string) Output {
 	return &countedOutput{w.producer.Output(topic), &w.written, w.written.topics[topic]}
 }
 
-// countedOutput notes the partitions that it writes.
+// countedOutput is an Output that records which partitions it has written.
 type countedOutput struct {
 	Output
 	written    *written

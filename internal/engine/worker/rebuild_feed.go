@@ -32,7 +32,8 @@ func (f *rebuildFeed) Next() (*Chunk, error) {
 		f.rest = nil
 		return rest, nil
 	}
-	// A fresh chunk yields a part even if that is empty, because CaughtUp tells the task not to wait for the rest.
+	// For a newly fetched chunk, return even an empty part, because its CaughtUp flag tells the task not to wait for the
+	// rest.
 	if limit == f.next && !isFresh {
 		return nil, nil
 	}
@@ -43,7 +44,7 @@ func (f *rebuildFeed) Next() (*Chunk, error) {
 	return part, nil
 }
 
-// Large keeps the worker from releasing a chunk of which a part is undelivered.
+// Large returns false until the whole chunk is delivered, so that the worker doesn't release it early.
 func (f *rebuildFeed) Large() bool { return f.rest == nil && isLarge(f.Feed) }
 
 func (f *rebuildFeed) Release() { f.Feed.(CompactFeed).Release() }

@@ -16,11 +16,11 @@ const (
 	// firstPause is the pause before the first restart of a failed task. The pause doubles each time, up to longestPause.
 	firstPause   = 100 * time.Millisecond
 	longestPause = 10 * time.Second
-	// calm is the time without a failure after which the next failure of a task counts as the first one.
+	// calm is how long a task must run without failing before its failure count is reset.
 	calm = 20 * time.Second
 )
 
-// taskState is the state of a task that recovers. The package comment describes the states.
+// taskState is a failed task's recovery state. The package comment describes the states.
 type taskState string
 
 const (
@@ -29,21 +29,22 @@ const (
 	backingOff taskState = "backing off"
 )
 
-// recovery is what a worker remembers of a failed task. It outlives the closing and opening of the task.
+// recovery tracks a failed task's retries. It survives when the task is reopened.
 type recovery struct {
 	state taskState
 	// record is the record to isolate, or nil. A task that backs off meanwhile returns to isolating afterwards.
 	record *task.Record
-	// ofRecord counts the failures of that record, and ofTask those that belong to no record.
+	// ofRecord counts the isolated record's failures. ofTask counts the failures that can't be attributed to a record.
 	ofRecord, ofTask failures
-	// furthest is the greatest position at which the task had one of the latter. A commit there ends the count.
+	// furthest is the highest position at which an ofTask failure occurred. The attempts are reset once the task commits
+	// that far.
 	furthest int64
 }
 
 // failures counts consecutive failures of one kind.
 type failures struct {
-	// attempts is the number of all failures. stops counts those that no operator policy retries, and first is the time
-	// of the first of these.
+	// attempts counts all failures. stops counts only the failures that no operator policy retries, and first is when the
+	// earliest of those occurred.
 	attempts, stops int
 	first           time.Time
 	// resume is the end of the pause.
@@ -57,7 +58,7 @@ type failures struct {
 // is reports whether the task is in a state. r can be nil.
 func (r *recovery) is(s taskState) bool { return r != nil && r.state == s }
 
-// fail enters a state and returns the counter for the failure.
+// fail moves the task to a new state, and returns the counter to which the failure should be added.
 func (r *recovery) fail(to taskState, record *task.Record, now time.Time) *failures {
 	r.state = to
 	if to == isolating {
@@ -73,8 +74,8 @@ func (r *recovery) fail(to taskState, record *task.Record, now time.Time) *failu
 	return &r.ofTask
 }
 
-// add counts a failure and returns the pause before the next attempt. It returns false if restart, which is
-// Config.RestartTask, refuses one. jitter is between 0 and 1.
+// add counts a failure and returns the pause before the next attempt. It returns false if the restart policy gives
+// up. jitter is between 0 and 1.
 func (f *failures) add(id plan.TaskID, err error, now time.Time, jitter float64, restart func(report.TaskFailure) bool) (time.Duration, bool) {
 	f.attempts++
 	f.outdated = errors.Is(err, plan.ErrOutdated)
@@ -104,7 +105,8 @@ func (r *recovery) resumeAt() time.Time {
 	return r.ofRecord.resume
 }
 
-// canEndBackOff reports whether the task waits only for a commit of the others. r can be nil.
+// canEndBackOff reports whether the task's pause is over, so that it can resume once the other tasks have committed.
+// r may be nil.
 func (r *recovery) canEndBackOff(now time.Time) bool {
 	return r.is(backingOff) && !now.Before(r.ofTask.resume)
 }
@@ -139,7 +141,7 @@ func (r *recovery) settle(now time.Time) bool {
 	return r.state == healthy && now.Sub(r.ofTask.resume) > calm
 }
 
-// taskFailed moves a failed task to a state. It reports whether the task may try again.
+// taskFailed records a task's failure and moves the task to a recovery state. It reports whether the task may retry.
 func (w *Worker) taskFailed(f *failure, to taskState) bool {
 	t := f.task
 	r := w.recoveries[t.ID]
@@ -165,13 +167,13 @@ func (w *Worker) taskFailed(f *failure, to taskState) bool {
 		level = zerolog.WarnLevel
 	}
 	w.log.WithLevel(level).Err(f.err).Stringer("task", t.ID).Int("attempt", count.attempts).Stringer("pause", pause.Round(time.Millisecond)).
-		Msg("a task has failed; it continues at its last commit after a pause")
+		Msg("a task has failed; it will resume from its last commit after a pause")
 	w.cfg.Observer.Report(f.err)
 	w.cfg.Observer.Failed(t.ID, f.err, count.attempts, r.resumeAt())
 	return true
 }
 
-// runIsolated runs the record that has failed before, and commits it.
+// runIsolated retries the failed record on its own, and commits.
 func (w *Worker) runIsolated(t *Task) error {
 	if _, err := w.timed(t, func() (bool, error) { return true, t.Operators.ProcessIsolated() }); err != nil {
 		return err
@@ -185,7 +187,7 @@ func (w *Worker) runIsolated(t *Task) error {
 	return w.settle()
 }
 
-// forget removes the recovery of a task that has left or recovered.
+// forget discards a task's recovery state once the task has recovered or left the worker.
 func (w *Worker) forget(id plan.TaskID) {
 	delete(w.recoveries, id)
 	w.cfg.Observer.Recovered(id)
@@ -201,7 +203,7 @@ func (w *Worker) noteSlow(t *Task) {
 	p := t.Sources[last.Source]
 	err := &plan.OperatorError{
 		Operator: t.Sub.Sources[last.Source].Operator, Topic: p.Topic, Partition: p.Partition, Offset: last.Offset,
-		Err: fmt.Errorf("the functions behind this source took %v for one record: set timeouts for their calls and use Retry, or raise Config.TransactionTimeout, which is %v",
+		Err: fmt.Errorf("the functions downstream of this source took %v for one record: set timeouts for their calls and use Retry, or raise Config.TransactionTimeout, which is %v",
 			took.Round(time.Millisecond), w.cfg.TransactionTimeout),
 	}
 	w.slow = &failure{err: err, task: t, record: &last}

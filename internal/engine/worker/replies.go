@@ -21,17 +21,18 @@ import (
 //   - If a reply was taken and won't be sent, its connection is cut. The transaction may have committed after all, in
 //     which case nobody will process the command again, and the caller has to ask.
 
-// A reply repeats these headers from its command.
+// These headers are copied from a command to its reply.
 const (
 	// CallHeader identifies the call that waits for the reply.
 	CallHeader = "leat.call"
 	// ListenerHeader has the ID of the caller's [Listener]. It is empty if the caller would like to open one.
 	ListenerHeader = "leat.listener"
-	// PartitionHeader has the decimal number of the replies partition that the caller reads besides partition 0.
+	// PartitionHeader holds the partition to reply to, in decimal. The caller also reads partition 0 as a fallback.
 	PartitionHeader = "leat.reply-partition"
 )
 
-// OwnerHeader has an [Owner] as JSON. The worker adds it to a reply if it doesn't know the listener in [ListenerHeader].
+// OwnerHeader holds an [Owner] as JSON. The worker adds it to a reply if the caller's listener isn't connected to
+// this process.
 const OwnerHeader = "leat.owner"
 
 // Owner tells a caller where to listen for a partition's replies.
@@ -57,7 +58,7 @@ type Listeners interface {
 
 // Listener is a caller's connection. Its methods don't block.
 type Listener interface {
-	// Send sends a committed reply, or else cuts the connection.
+	// Send sends a committed reply. If it can't, it closes the connection.
 	Send(Reply)
 	// Cut ends the connection, which tells the caller that replies may be lost.
 	Cut()
@@ -74,7 +75,7 @@ type Reply struct {
 // maxHeldBytes limits the replies that a task holds for listeners. Further replies go to the topic.
 const maxHeldBytes = 4 << 20
 
-// heldReplies are a task's replies that wait for the commit.
+// heldReplies buffers a task's replies until the commit.
 type heldReplies struct {
 	list  []heldReply
 	bytes int
@@ -116,7 +117,7 @@ func (t *Task) routeReplies(topic string, out Output) Output {
 	return replyOutput{Output: out, task: t, events: events}
 }
 
-// replyOutput sends each reply where its headers ask for it.
+// replyOutput routes each reply to the listener or partition named in its headers.
 type replyOutput struct {
 	Output
 	task   *Task

@@ -12,19 +12,20 @@ import (
 	"github.com/leatlog/leat/internal/state/changelog"
 )
 
-// reportInterval is the time between two reports of the progress of a restore, and logInterval that between two log lines.
+// A restore reports its progress to the observer every reportInterval, and logs it every logInterval.
 const (
 	reportInterval = 500 * time.Millisecond
 	logInterval    = 10 * time.Second
 )
 
-// restore is a store that reads its changelog. Package changelog explains where it begins and ends.
+// restore tracks one store's progress through its changelog. Package changelog explains where a restore begins and
+// ends.
 type restore struct {
 	store            *changelog.Store
 	name             string
 	feed             Feed
 	begin            int64         // offset at which the restore began
-	level            zerolog.Level // of the lines about its beginning and its end
+	level            zerolog.Level // log level for the start and end messages
 	reported, logged time.Time
 }
 
@@ -108,12 +109,12 @@ func (t *Task) restore() (worked bool, err error) {
 		t.locator.Store(locator)
 	}
 	t.run()
-	t.worker.log.Debug().Stringer("task", t.ID).Msg("the task runs")
+	t.worker.log.Debug().Stringer("task", t.ID).Msg("the task is running")
 	return true, nil
 }
 
-// finishRestore writes the restored stores to disk, which can take minutes. It gives up when the task is closed, because
-// the worker and its other tasks wait for that.
+// finishRestore writes the restored stores to disk, which can take minutes. Closing the task cancels it, so that the
+// worker's other tasks aren't blocked.
 func (t *Task) finishRestore(ctx context.Context) error {
 	for _, s := range t.Stores {
 		if err := s.Restored(ctx); err != nil {

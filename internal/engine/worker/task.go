@@ -19,10 +19,10 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// taskBudget is the number of records after which the next task runs.
+// taskBudget is the number of records in one time slice.
 const taskBudget = 4096
 
-// phase is a part of the life of a task, see the package comment.
+// phase is a stage in a task's life cycle, see the package comment.
 type phase uint8
 
 const (
@@ -31,35 +31,36 @@ const (
 	running
 )
 
-// Task is a task with its connections to the cluster. Only its worker changes the exported fields.
+// Task connects a [task.Task] to its feeds, outputs and stores. Only its worker may modify the exported fields.
 type Task struct {
 	ID  plan.TaskID
 	Sub *plan.SubTopology
-	// Sources has the partition of each of Sub.Sources. The task reads only those that exist.
+	// Sources holds the task's partition for each of Sub.Sources. The task skips partitions that don't exist.
 	Sources []client.Partition
-	// Operators and Stores are nil while the task is opening. Stores has one for each of Sub.Stores.
+	// Operators and Stores are nil while the task is opening. Stores is parallel to Sub.Stores.
 	Operators *task.Task
 	Stores    []*changelog.Store
-	// Busy is the duration of all time slices so far.
+	// Busy is the total time that the task has spent working.
 	Busy time.Duration
 	// locator holds the plan.Locator of the latest operators.
 	locator atomic.Value
 
 	worker *Worker
-	layout *assign.Layout // at the time of the opening
+	layout *assign.Layout // as of when the task opened
 	phase  phase
 
-	// job opens the task or finishes its restore. It owns found, and the stores in it, until it is done.
+	// job opens the task or finishes its restore. Until it is done, only the job may access the found field and its
+	// stores.
 	job    Job
 	cancel context.CancelFunc
 	found  found
 
 	restores   []*restore
-	feeds      []Feed   // of the sources, nil for those that are not fetched
-	behind     []bool   // for each source: it had further records when its last chunk was fetched
-	changelogs []Output // of the stores, nil for those without one
+	feeds      []Feed   // by source; nil if the source isn't being fetched
+	behind     []bool   // by source; set if more records were available at the last fetch
+	changelogs []Output // by store; nil if the store has no changelog
 	logged     bool     // a changelog was written since the last commit
-	calls      *calls   // nil before the first call of an operator
+	calls      *calls   // nil until an operator makes a call
 	lasting    map[string]*lastingCall
 	forecasts  []forecast // one for each store
 	held       heldReplies
@@ -83,7 +84,7 @@ func (t *Task) Running() bool { return t.phase == running }
 // Dirty reports whether a commit would change something.
 func (t *Task) Dirty() bool { return t.phase == running && (t.logged || t.Operators.Dirty()) }
 
-// Standing says how far a running task is, and for what it waits.
+// Standing describes a running task's progress, and what it is waiting for.
 func (t *Task) Standing() *symptom.Standing {
 	s := t.Operators.Standing()
 	s.Ahead = t.pauses
@@ -107,7 +108,7 @@ func isLarge(f Feed) bool {
 	return ok && compact.Large()
 }
 
-// releaseChunks releases the large chunks that are processed, see [CompactFeed].
+// releaseChunks frees any large chunks that have been fully processed, see [CompactFeed].
 func (t *Task) releaseChunks() {
 	for i, f := range t.feeds {
 		if isLarge(f) && t.Operators.Needs(i) {
@@ -140,7 +141,7 @@ func (t *Task) process() (worked bool, err error) {
 		table := t.Operators.Backfilling()
 		n, err := t.Operators.Process(budget)
 		if table != "" && t.Operators.Backfilling() == "" {
-			t.worker.log.Info().Stringer("task", t.ID).Msg("the task has passed on the rows of its tables, and reads its input")
+			t.worker.log.Info().Stringer("task", t.ID).Msg("the backfill is complete; the task is reading its input again")
 		}
 		if err != nil || n == 0 {
 			return worked, err
@@ -162,7 +163,7 @@ func (t *Task) timersDue() bool {
 	return wakes && at <= t.worker.now.UnixMilli()
 }
 
-// fill fills the queue of a source if it is empty.
+// fill passes a source's next chunk to the task, if the task needs one.
 func (t *Task) fill(source int) error {
 	if t.Operators.Reread(source) {
 		t.feeds[source].Close()
@@ -184,7 +185,7 @@ func (t *Task) fill(source int) error {
 	return nil
 }
 
-// position returns a number that grows with each record of the task.
+// position returns the sum of the task's consumed offsets, as a measure of progress.
 func (t *Task) position() (sum int64) {
 	for i := range t.Sources {
 		if t.Operators.Reads(i) {
@@ -194,7 +195,7 @@ func (t *Task) position() (sum int64) {
 	return sum
 }
 
-// run lets new operators continue where the task is: it tells them about its failures, and fetches the sources.
+// run puts newly created operators to work. It informs them of earlier failures, and starts fetching the sources.
 func (t *Task) run() {
 	w := t.worker
 	t.phase = running
@@ -213,12 +214,12 @@ func (t *Task) run() {
 		}
 	}
 	if table := t.Operators.Backfilling(); table != "" {
-		w.log.Info().Stringer("task", t.ID).Str("store", table).Msg("the task passes the rows of its tables to new operators or outdated outputs; its input waits meanwhile")
+		w.log.Info().Stringer("task", t.ID).Str("store", table).Msg("backfilling new operators or outdated outputs with a table's rows; the task's input is paused meanwhile")
 	}
 	w.cfg.Observer.Started(t)
 }
 
-// fetch begins to read a source at the position of the task.
+// fetch starts reading a source from the task's current position.
 func (t *Task) fetch(source int) {
 	p := t.Sources[source]
 	topic := t.found.positions[t.Sources[source]].Topic
@@ -234,7 +235,7 @@ func (t *Task) fetch(source int) {
 	}
 }
 
-// halt ends what run has started, before the operators are discarded.
+// halt stops fetching and abandons pending calls and replies. Call it before discarding the operators.
 func (t *Task) halt() {
 	for i, f := range t.feeds {
 		if f != nil {
@@ -246,14 +247,14 @@ func (t *Task) halt() {
 	t.discardCalls()
 	t.abandonReplies()
 	if slow := t.worker.slow; slow != nil && slow.task == t {
-		t.worker.slow = nil // its record is not part of the next transaction
+		t.worker.slow = nil // the slow record isn't part of the next transaction
 	}
 	if t.phase == running {
 		t.worker.cfg.Observer.Sample(t)
 	}
 }
 
-// rewind returns the task to its last commit and connects it with the present producer.
+// rewind returns the task to its last commit, and connects it to the current producer.
 func (t *Task) rewind() error {
 	switch t.phase {
 	case restoring:
@@ -273,7 +274,7 @@ func (t *Task) rewind() error {
 	return nil
 }
 
-// connect takes the changelogs of the present producer, and returns its outputs for the sinks.
+// connect points the task's changelogs at the current producer, and returns an output for each sink.
 func (t *Task) connect() []task.Output {
 	w := t.worker
 	t.forecasts = make([]forecast, len(t.Sub.Stores))
@@ -306,7 +307,7 @@ func (o singleOutput) Append(partition int32, timestamp int64, key, value []byte
 	return o.AppendAlone(o.worker.ctx, partition, timestamp, key, value, headers)
 }
 
-// changelogWriter writes the changelog of a store with the present producer.
+// changelogWriter writes a store's changelog through the current producer.
 type changelogWriter struct {
 	task  *Task
 	store int
@@ -340,7 +341,8 @@ func (t *Task) onDisk() bool {
 	return slices.ContainsFunc(t.Sub.Stores, func(spec state.Spec) bool { return !spec.InMemory })
 }
 
-// usesPredecessor reports whether a source or changelog of the task has the name of a topic, but another id.
+// usesPredecessor reports whether the task still uses a deleted version of a topic, as a source or a changelog. id is
+// the topic's current ID.
 func (t *Task) usesPredecessor(topic string, id [16]byte) bool {
 	if t.phase == opening {
 		return false
@@ -359,8 +361,8 @@ func (t *Task) usesPredecessor(topic string, id [16]byte) bool {
 	return false
 }
 
-// close ends the task. committed reports whether the last commit contains everything. Then the stores make a
-// checkpoint, and the next start does not need to restore them.
+// close shuts the task down. If all of its changes are committed, the stores write a checkpoint, so the next start
+// won't need to restore them.
 func (t *Task) close(committed bool) {
 	w := t.worker
 	t.halt()
@@ -384,7 +386,7 @@ func (t *Task) close(committed bool) {
 		}
 	}
 	if err := errors.Join(append(failed, t.Operators.Close())...); err != nil {
-		w.log.Warn().Err(err).Stringer("task", t.ID).Msg("closing a task failed; the next start restores more of its stores")
+		w.log.Warn().Err(err).Stringer("task", t.ID).Msg("closing a task failed; its stores may take longer to restore at the next start")
 		w.cfg.Observer.Report(err)
 	}
 }

@@ -32,9 +32,9 @@ func (s State) String() string {
 }
 
 const (
-	// deferFor is the time for which a worker stays in Deferring after its functions were slow.
+	// deferFor is how long a worker stays in Deferring after its user functions were last slow.
 	deferFor = time.Minute
-	// searchFor is the time for which it stays in Searching or SendingSingly. Bad records tend to come together.
+	// searchFor is how long a worker stays in Searching or SendingSingly, since bad records tend to arrive in bursts.
 	searchFor = 30 * time.Second
 )
 
@@ -85,12 +85,12 @@ var transitions = []transition{
 	{nil, failedTask, unchanged, backingOff, rewind},
 }
 
-// failure is an error with what the worker knows about it.
+// failure is an error, together with the context needed to choose a transition.
 type failure struct {
 	err     error
 	task    *Task        // the task that was running, or nil
 	record  *task.Record // the record that it was processing, or nil
-	refused string       // a topic that has refused a batch and does not get its records singly yet, or ""
+	refused string       // the topic that refused a batch, unless its records are already sent singly
 	slow    *failure     // a record that has delayed the commit, or nil
 }
 
@@ -102,7 +102,7 @@ type taskError struct {
 
 func (e taskError) Unwrap() error { return e.error }
 
-// blame marks an error as one of the task.
+// blame attributes err to the task. It returns nil if err is nil.
 func (t *Task) blame(err error) error {
 	if err == nil {
 		return nil
@@ -115,7 +115,7 @@ type unrecoverable struct{ error }
 
 func (e unrecoverable) Unwrap() error { return e.error }
 
-// describe collects what the table needs to know about an error.
+// describe gathers the context needed to choose a transition for err.
 func (w *Worker) describe(err error) *failure {
 	f := &failure{err: err, slow: w.slow}
 	if e, ok := errors.AsType[taskError](err); ok {
@@ -156,7 +156,7 @@ func (c cause) explains(f *failure) bool {
 	return f.task != nil
 }
 
-// whatIsBroken describes an error that opening the tasks again cures. It returns "" for other errors.
+// whatIsBroken describes an error that can be fixed by reopening the tasks. It returns "" for other errors.
 func whatIsBroken(err error) string {
 	switch {
 	case errors.Is(err, client.ErrProducerFailed):
@@ -170,12 +170,13 @@ func whatIsBroken(err error) string {
 	case errors.Is(err, client.ErrUnknownTopic):
 		return "a topic was deleted"
 	case errors.Is(err, client.ErrOffsetOutOfRange):
-		return "the changelog has lost records that a restore needs, or an input some that a task has read"
+		return "the changelog has lost records that a restore needs, or an input has lost records that a task already read"
 	}
 	return ""
 }
 
-// transitionFor returns the first row that matches. Every failure is hopeless or belongs to a task, so there is one.
+// transitionFor returns the first matching transition. One always matches, because every failure is either hopeless
+// or attributed to a task.
 func transitionFor(s State, f *failure) transition {
 	return transitions[slices.IndexFunc(transitions, func(t transition) bool {
 		return (t.from == nil || slices.Contains(t.from, s)) && t.cause.explains(f)
@@ -230,7 +231,7 @@ func (w *Worker) mayRetry(row transition, f *failure) bool {
 	return true
 }
 
-// enter changes the state, or stays longer in the present one.
+// enter switches to state s. If the worker is already in s, it extends the state's deadline.
 func (w *Worker) enter(s State) {
 	w.state = s
 	w.stateUntil = w.cfg.Now().Add(searchFor)
@@ -296,7 +297,7 @@ func (w *Worker) settle() error {
 	return nil
 }
 
-// maxRestarts is the number of times that a worker reopens its tasks without a commit in between.
+// maxRestarts limits how often a worker reopens its tasks without a commit in between.
 const maxRestarts = 3
 
 // restarts counts how often a worker has reopened its tasks since its last commit.
@@ -305,8 +306,9 @@ type restarts struct {
 	last  time.Time
 }
 
-// another reports whether the tasks should restart after err. An outage can end any number of transactions by their timeout, so
-// these do not count. Errors in quick succession have another cause, for example a second process with the same id.
+// another reports whether the tasks may restart after err. A long outage can time out any number of transactions, so
+// widely spaced timeouts reset the count. Errors in quick succession point to a different cause, such as a second
+// process with the same ID.
 func (r *restarts) another(err error, now time.Time, timeout time.Duration) bool {
 	if errors.Is(err, client.ErrTimedOut) && now.Sub(r.last) >= timeout {
 		r.count = 0

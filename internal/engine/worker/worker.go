@@ -22,16 +22,16 @@ const (
 	punctuateInterval = time.Second
 	// sampleInterval is the time between two calls of Observer.Sample.
 	sampleInterval = 200 * time.Millisecond
-	// A worker with more than fewTasks measures its unchanged tasks once in measureAllInterval. The interval is a little shorter
-	// than an idle worker's sleep.
+	// A worker with more than fewTasks tasks measures the unchanged ones only once per measureAllInterval, which is
+	// slightly shorter than an idle worker's sleep.
 	fewTasks           = 16
 	measureAllInterval = punctuateInterval * 9 / 10
 )
 
-// Worker runs tasks. Only Yield, Pause and CurrentTask are safe for concurrent use.
+// Worker runs a set of tasks and commits them together. Only Yield, Pause and CurrentTask are safe for concurrent use.
 //
-// The owner interrupts a worker by ending the context of its present call. The worker then neither commits nor recovers
-// from errors, and the owner must continue with Lose or Stop.
+// The owner interrupts a worker by canceling the current call's context. The worker then neither commits nor recovers
+// from errors, and the owner must call Lose or Stop next.
 type Worker struct {
 	cfg     *Config
 	host    Host
@@ -40,7 +40,7 @@ type Worker struct {
 
 	producer  Producer // nil if the next step has to replace it
 	tasks     []*Task  // ordered by id
-	slicesRun int      // number of time slices so far; it chooses the next task
+	slicesRun int      // counts time slices, for round-robin scheduling
 	draining  bool     // set by BeginDrain
 
 	state      State
@@ -49,21 +49,21 @@ type Worker struct {
 	singly     map[string]bool // topics whose records are sent singly
 	recoveries map[plan.TaskID]*recovery
 	restarts   restarts
-	slow       *failure // a record that has delayed the present commit, or nil
+	slow       *failure // a record that has delayed the current commit, or nil
 
-	// ctx and began belong to the present step. now is the wall time of the operators, which changes twice in a step.
+	// ctx and began belong to the current step. now is the wall time that operators see, and is updated twice per step.
 	ctx                                   context.Context
 	began, now                            time.Time
 	nextCommit, nextPunctuate, nextSample time.Time
 	measuredAll                           time.Time
-	// sliceDeadline is the time at which time slices are cut short for the commit. It counts from the end of the last commit, and
-	// nextCommit from its beginning. Otherwise a commit that takes longer than the interval would leave time for one record.
+	// sliceDeadline is when running tasks must yield for the next commit. Unlike nextCommit, it is measured from the end
+	// of the previous commit. Otherwise a commit that outlasted the interval would leave time for only one record.
 	sliceDeadline time.Time
-	// earliestCommit is the time from which a worker without work commits, see pace.go.
+	// earliestCommit is the earliest time at which an idle worker may commit, see pace.go.
 	earliestCommit time.Time
 	written        written
-	// latestCommit is the time until which a backlog can postpone the commit. waited is how long the last commit has waited for
-	// the cluster, and lastWorked is the end of the last step in which a task had something to do.
+	// latestCommit limits how far a backlog can postpone the commit. waited is how long the previous commit waited for
+	// the cluster. lastWorked is when a task last did any work.
 	latestCommit, lastWorked time.Time
 	waited                   time.Duration
 
@@ -81,7 +81,7 @@ func New(cfg *Config, host Host, cluster Cluster, log zerolog.Logger) *Worker {
 	}
 }
 
-// State returns the present state.
+// State returns the worker's current state.
 func (w *Worker) State() State { return w.state }
 
 // Tasks returns the tasks in order. The slice is valid until the next call of another method.
@@ -90,17 +90,17 @@ func (w *Worker) Tasks() []*Task { return w.tasks }
 // NextCommit returns the time at which the tasks have to yield to the next commit.
 func (w *Worker) NextCommit() time.Time { return w.sliceDeadline }
 
-// Yield ends the present or next step after the record that is being processed.
+// Yield makes Step return after the current record. If no step is running, it applies to the next one.
 func (w *Worker) Yield() { w.yield.Store(true) }
 
-// Pause stops or continues the processing of records and timers. Restores and commits continue.
+// Pause suspends or resumes the processing of records and timers. It doesn't affect restores or commits.
 func (w *Worker) Pause(paused bool) { w.paused.Store(paused) }
 
-// CurrentTask returns the task that runs now, or nil. Other goroutines may only use its ID and [Task.Locate].
+// CurrentTask returns the running task, or nil. Other goroutines may use only its ID and [Task.Locate].
 func (w *Worker) CurrentTask() *Task { return w.current.Load() }
 
-// Connect replaces the producer if the worker has no valid one. Step does that too. Call it at the start of a process, to
-// abort the transaction of its last run and to find problems early.
+// Connect creates a producer unless the worker has a valid one. Step does this automatically, but calling Connect at
+// startup aborts the previous run's transaction and surfaces problems early.
 func (w *Worker) Connect(ctx context.Context) error {
 	if w.producer != nil {
 		return nil
@@ -122,8 +122,8 @@ func (w *Worker) Open(ids []plan.TaskID) {
 	slices.SortFunc(w.tasks, func(a, b *Task) int { return assign.CompareTasks(a.ID, b.ID) })
 }
 
-// Revoke commits and closes tasks that move to another worker. If the commit fails or ctx ends, their new owner
-// starts from the commit before it, and so do the tasks that stay.
+// Revoke commits and closes tasks that are moving to another worker. If the commit fails or ctx is canceled, both the
+// revoked and the remaining tasks resume from the previous commit.
 func (w *Worker) Revoke(ctx context.Context, ids []plan.TaskID) {
 	leaves := func(t *Task) bool { return slices.Contains(ids, t.ID) }
 	var err error
@@ -139,25 +139,25 @@ func (w *Worker) Revoke(ctx context.Context, ids []plan.TaskID) {
 	if err == nil || w.state == Failed {
 		return
 	}
-	w.log.Warn().Err(err).Msg("the commit before a move of tasks failed; the new owners start from the commit before it")
+	w.log.Warn().Err(err).Msg("could not commit before handing over tasks; their new owners will resume from the previous commit")
 	w.cfg.Observer.Report(err)
 	if f := w.describe(err); f.task == nil && !fenced.explains(f) && !brokenEnvironment.explains(f) && ctx.Err() == nil {
 		w.stop(err)
 		return
 	}
-	// The transaction has output of the closed tasks, so it must be aborted. If an operator has failed, the next owner
-	// of its task applies the policy.
+	// The transaction contains output from the closed tasks, so it must be aborted. If an operator has failed, its task's
+	// next owner will apply the error policy.
 	w.Reopen()
 }
 
-// Lose closes all tasks without a commit, because the group has given them to others.
+// Lose closes all tasks without committing. Call it when the group has already reassigned them.
 func (w *Worker) Lose() {
 	for _, id := range w.abandon() {
 		w.forget(id)
 	}
 }
 
-// Reopen opens all tasks again at their last commit, with a new producer. Their failures still count.
+// Reopen restarts all tasks from their last commit, with a new producer. Their failure counts are kept.
 func (w *Worker) Reopen() { w.Open(w.abandon()) }
 
 // abandon closes all tasks without a commit and returns their ids. The next step aborts the transaction.
@@ -171,7 +171,7 @@ func (w *Worker) abandon() []plan.TaskID {
 	return ids
 }
 
-// Stop makes the last commit and closes all tasks. It returns the error of the commit.
+// Stop commits one last time and closes all tasks. It returns the commit's error.
 func (w *Worker) Stop(ctx context.Context) (err error) {
 	if w.state != Failed {
 		w.prepareToStop()
@@ -189,7 +189,7 @@ func (w *Worker) Step(ctx context.Context) (worked bool, err error) {
 		if !w.now.Before(w.sliceDeadline) {
 			w.Yield()
 		}
-		worked = true // also after an error, which changes the tasks
+		worked = true // even after an error, because recovery changes the tasks
 		ran, err := w.runTasks()
 		if err != nil {
 			return err
@@ -229,21 +229,22 @@ func (w *Worker) BeginDrain(ctx context.Context) error {
 	})
 }
 
-// AtRest reports whether all tasks run, and are at rest after the end of their input. See [task.Task.AtRest].
+// AtRest reports whether all tasks have started, and have finished everything that is due at the end of their input.
+// See [task.Task.AtRest].
 func (w *Worker) AtRest() bool {
 	return !slices.ContainsFunc(w.tasks, func(t *Task) bool { return t.phase != running || !t.Operators.AtRest() })
 }
 
-// EmitOpen makes the tasks of a sub-topology emit provisional results for their open windows, and commits. See
-// [task.Task.EmitOpen] for results. The worker recovers from an error as in Step, but does not try again, so EmitOpen returns
-// every error.
+// EmitOpen makes a sub-topology's tasks emit provisional results for their open windows, and commits.
+// [task.Task.EmitOpen] explains the results parameter. The worker recovers from errors as in Step but doesn't retry,
+// so EmitOpen returns even recoverable errors.
 func (w *Worker) EmitOpen(ctx context.Context, sub int, results *task.Provisional) error {
 	var failed error
 	fatal := w.attempt(ctx, func() error {
 		tasks := slices.DeleteFunc(slices.Clone(w.tasks), func(t *Task) bool { return t.ID.SubTopology != sub })
 		for _, t := range tasks {
 			if t.phase != running {
-				failed = fmt.Errorf("task %s does not run yet", t.ID)
+				failed = fmt.Errorf("task %s is not running yet", t.ID)
 				return nil
 			}
 		}
@@ -261,7 +262,7 @@ func (w *Worker) EmitOpen(ctx context.Context, sub int, results *task.Provisiona
 	return cmp.Or(fatal, failed, ctx.Err())
 }
 
-// attempt runs a part of the work and recovers from its error. It returns an error only if the worker has failed.
+// attempt calls work and recovers from any error. It returns an error only if the worker has failed for good.
 func (w *Worker) attempt(ctx context.Context, work func() error) error {
 	if w.state == Failed || ctx.Err() != nil {
 		return w.fatal
@@ -285,7 +286,7 @@ func (w *Worker) attempt(ctx context.Context, work func() error) error {
 	return w.fatal
 }
 
-// runTasks runs the tasks one after the other, until all had a time slice or the worker has to yield.
+// runTasks gives each task one time slice, stopping early if the worker has to yield.
 func (w *Worker) runTasks() (worked bool, err error) {
 	if err := w.checkSpace(); err != nil {
 		return false, err
@@ -336,8 +337,8 @@ func (w *Worker) checkSpace() error {
 	return nil
 }
 
-// runDue does what is due after the time slices, in which the tasks may have been idle. resumed reports whether a task can continue
-// because of it.
+// runDue runs any punctuation, commit or retry that is due after the time slices. idle says that no task found work
+// in them. resumed reports whether a task has been unblocked.
 func (w *Worker) runDue(idle bool) (resumed bool, err error) {
 	if !w.now.Before(w.nextPunctuate) {
 		if err := w.punctuate(); err != nil {
@@ -396,10 +397,10 @@ func (w *Worker) punctuate() error {
 	return nil
 }
 
-// Idle returns the time at which the worker has something to do even if nothing arrives.
+// Idle returns when the worker must be stepped again if no input arrives.
 //
-// It also sends the collected output, unless an early commit will. Sending would begin the transaction sooner, and while that is
-// open, readers cannot see what other workers commit to the same partitions.
+// It also sends the buffered output, unless an early commit is coming. In that case, sending would only open the
+// transaction sooner, and an open transaction hides other workers' commits in the same partitions from readers.
 func (w *Worker) Idle() time.Time {
 	if w.producer == nil || w.state == Failed {
 		return w.cfg.Now().Add(punctuateInterval)
@@ -450,7 +451,7 @@ func (w *Worker) Recreated(topic string, id [16]byte) {
 
 func allTasks(*Task) bool { return true }
 
-// closeTasks closes the matching tasks. committed reports whether the last commit has all of their changes.
+// closeTasks closes the matching tasks. committed says whether all of their changes are committed.
 func (w *Worker) closeTasks(matches func(*Task) bool, committed bool) {
 	w.tasks = slices.DeleteFunc(w.tasks, func(t *Task) bool {
 		if !matches(t) {
@@ -461,5 +462,5 @@ func (w *Worker) closeTasks(matches func(*Task) bool, committed bool) {
 	})
 }
 
-// errInterrupted is the error of a commit that the worker does not begin, because its transaction must be aborted.
+// errInterrupted is returned when the worker skips a commit because its transaction must be aborted.
 var errInterrupted = fmt.Errorf("%w: the worker was interrupted", client.ErrProducerFailed)
