@@ -30,16 +30,16 @@ type App struct {
 	ran     atomic.Bool
 	process atomic.Pointer[process] // nil unless the App is connected
 	writers sharedWriters
-	// follower is nil unless this App is the rebuild of another one.
+	// follower is nil unless this App is rebuilding another App's stores.
 	follower *rebuild.Follower
 	// rebuildStanding is the result of the follower's last successful poll, or nil.
 	rebuildStanding atomic.Pointer[rebuild.Standing]
 	// loggedReady is set once all tasks have run for the first time.
 	loggedReady atomic.Bool
-	// rebalanced gets a value at the end of a rebalance.
+	// rebalanced is signaled when a rebalance ends.
 	rebalanced chan struct{}
 
-	pausing sync.Mutex // held while the workers get the value of paused
+	pausing sync.Mutex // held while paused is propagated to the workers
 	paused  atomic.Bool
 
 	// Tests change these.
@@ -47,7 +47,8 @@ type App struct {
 	formerTimeout, watchInterval time.Duration
 }
 
-// New returns an App for a plan from topology.Topology.Build. It reports all mistakes in cfg and does not connect yet.
+// New returns an App that runs a plan built by topology.Topology.Build. It validates cfg and reports all mistakes in
+// one error. It doesn't connect to the cluster.
 func New(compiled *topology.Plan, cfg Config) (*App, error) {
 	p := plan.Open(compiled).For(cfg.AppID)
 	if cfg.RestartTask == nil {
@@ -75,7 +76,7 @@ func New(compiled *topology.Plan, cfg Config) (*App, error) {
 	return newApp(p, cfg)
 }
 
-// newApp returns an App for a configuration that is complete and checked.
+// newApp creates an App. cfg must already be validated, with its defaults filled in.
 func newApp(p *plan.Physical, cfg Config) (*App, error) {
 	a := &App{plan: redrive.WithSources(p.Using(cfg.SchemaRegistry), cfg.AppID), cfg: cfg, formerTimeout: formerTimeout, watchInterval: watchInterval}
 	m, err := monitor.New(monitor.Config{
@@ -91,7 +92,7 @@ func newApp(p *plan.Physical, cfg Config) (*App, error) {
 	return a, nil
 }
 
-// onState logs the end of a start or a rebalance, and calls the listener of the user.
+// onState logs the end of startup or a rebalance, and calls Config.OnState.
 func (a *App) onState(from, to State) {
 	if to == Running {
 		message := "all tasks are running"
@@ -111,14 +112,16 @@ func (a *App) onState(from, to State) {
 	}
 }
 
-// Run runs the App until ctx ends, or until it has drained with Config.Drain. Then it commits, which may take up to 30
-// seconds, leaves the group and returns nil. After an error, records that were not committed are processed again at the next start.
+// Run runs the App until ctx is done or, with Config.Drain, until the drain is complete. It then makes a final
+// commit, which may take up to 30 seconds, leaves the consumer group and returns nil. If Run fails, uncommitted
+// records will be reprocessed on the next start. An App can only run once.
 //
-// Unless it is paused, the app's last process first finishes the records in flight, as Config.Drain does. It gives up
-// after 3 seconds without progress, or 15 seconds in total.
+// The app's last process to stop also finishes the records in flight, unless it is paused. It gives up after 3
+// seconds without progress, or 15 seconds in total.
 //
-// If one of your functions holds up the stop for 40 seconds, Run leaves the group and returns an error that names the operator and
-// the record. Exit the process then, because the App's stores and ports stay open for as long as the function runs.
+// If one of your functions blocks the shutdown for 40 seconds, Run leaves the group and returns an error that names
+// the operator and the record. You should then exit the process, because the App's stores and ports stay open until
+// the function returns.
 func (a *App) Run(ctx context.Context) error {
 	if !a.ran.CompareAndSwap(false, true) {
 		return errors.New("stream: the App has already run: create a new one")
@@ -126,7 +129,7 @@ func (a *App) Run(ctx context.Context) error {
 	end := a.markRunning()
 	err := a.run(ctx)
 	if err != nil && errors.Is(err, context.Canceled) && ctx.Err() != nil {
-		err = nil // ctx has ended during the start
+		err = nil // canceled during startup
 	}
 	a.writers.close()
 	a.monitor.Close()
@@ -162,14 +165,14 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer a.process.Store(nil)
 	a.applyPause()
 
-	// Several parts wait for the workers when they stop, so the watch for hung workers must outlast them all.
+	// Several components wait for the workers during shutdown, so the watchdog for hung workers must stop last.
 	watching, stopWatching := context.WithCancel(context.Background())
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
 	defer stopWatching()
 
-	// The parts stop in the reverse order of their starts. So the process stays in the group while the workers make their
-	// last commit and the sinks write its results.
+	// Components stop in reverse order. That keeps the process in the group while the workers make their final commit and
+	// the sinks write the results.
 	host := Host{
 		AppID: a.cfg.AppID, Bootstrap: a.cfg.Bootstrap, Dialer: a.cfg.client().LoggedIn(), Stores: p.disk, Topic: p.topics.ID,
 		ReplicationFactor: a.cfg.ReplicationFactor, Logger: a.monitor.Log,
@@ -202,7 +205,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer p.sinks.Start()()
 	stopWorkers := p.startWorkers()
 	defer func() { err = errors.Join(err, stopWorkers()) }()
-	defer start(p.whenSettled(p.sources.Run))() // also during a drain, in which a join may need the rest of a snapshot
+	defer start(p.whenSettled(p.sources.Run))() // sources run even during a drain, because a join may need the rest of a snapshot
 	defer start(p.tidy)()
 	defer start(func(ctx context.Context) { a.publishStuckDeploy(ctx, p) })()
 	defer start(func(ctx context.Context) { a.countDeadLetters(ctx, p) })()
@@ -237,7 +240,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	return err
 }
 
-// start runs a function on its own goroutine. stop ends its context and waits until it has returned.
+// start calls run on a new goroutine. stop cancels run's context and waits for it to return.
 func start(run func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -248,23 +251,23 @@ func start(run func(context.Context)) (stop func()) {
 	}
 }
 
-// Pause stops the processing of records and the timers of operators in this process until [App.Resume]. It can be called
-// before Run. The process commits what it has processed, keeps its tasks and continues to restore stores. The [State]
-// does not change. Queries return committed state.
+// Pause suspends record processing and operator timers in this process until you call [App.Resume]. You can call it
+// before Run. The process commits its work so far, keeps its tasks, and continues to restore stores and answer
+// queries. Its [State] doesn't change, but Health.Paused is set.
 //
-// If records wait for half an hour, the App will report stuck-input, unless Config.ExpectedProblems has "paused-tasks".
+// If records wait for half an hour, the App reports a stuck-input problem, unless Config.ExpectedProblems includes
+// "paused-tasks".
 func (a *App) Pause() {
 	a.paused.Store(true)
 	a.applyPause()
 }
 
-// Resume continues after [App.Pause].
+// Resume restarts processing after [App.Pause].
 func (a *App) Resume() {
 	a.paused.Store(false)
 	a.applyPause()
 }
 
-// isPaused reports whether the App is paused.
 func (a *App) isPaused() bool { return a.paused.Load() }
 
 func (a *App) applyPause() {
@@ -277,8 +280,8 @@ func (a *App) applyPause() {
 	}
 }
 
-// QueryAddress returns the address, HOST:PORT, of the query endpoint. It is "" if the App does not run or has no
-// such endpoint, see Config.Query.Listen.
+// QueryAddress returns the query port's address as HOST:PORT. It returns "" if the App isn't running, or if
+// Config.Query.Listen is "off".
 func (a *App) QueryAddress() string {
 	if q := a.queries(); q != nil {
 		return q.Address()
@@ -286,7 +289,7 @@ func (a *App) QueryAddress() string {
 	return ""
 }
 
-// queries returns the service for queries, or nil unless the App runs.
+// queries returns the query service, or nil if the App isn't running.
 func (a *App) queries() *query.Service {
 	if p := a.process.Load(); p != nil {
 		return p.queries

@@ -11,9 +11,16 @@ import (
 	"github.com/leatlog/leat/stream/internal/query"
 )
 
-// Check looks for mistakes that would end [App.Run] at its start: an unreachable cluster, topics that are missing or do not fit
-// the topology, schemas that do not fit the output, ports that are in use, and a state directory or certificates that cannot be opened. Call it before a step that
-// cannot be undone, such as admin.Reset, and not while the App runs. It changes nothing in the cluster. admin.ComparePlan checks the plan.
+// Check looks for problems that would make [App.Run] fail at startup:
+//
+//   - an unreachable cluster
+//   - topics that are missing or don't match the topology
+//   - incompatible output schemas
+//   - ports that are in use
+//   - a state directory or certificates that can't be opened
+//
+// Call it before an irreversible step such as admin.Reset, but not while the App is running. It changes nothing in
+// the cluster. To check the plan against the deployed version, use admin.ComparePlan.
 func (a *App) Check(ctx context.Context) (err error) {
 	p := &process{}
 	defer func() {
@@ -35,7 +42,7 @@ func (a *App) Check(ctx context.Context) (err error) {
 		checkPort("Config.LivenessListen", a.cfg.LivenessListen, member.LivenessOff))
 }
 
-// checkPort returns an error if the process cannot listen at the address in a field of Config.
+// checkPort returns an error if the process can't listen on address. field names the Config field in the error.
 func checkPort(field, address, off string) error {
 	if address == "" || address == off {
 		return nil

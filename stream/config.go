@@ -31,10 +31,10 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Guarantee says how often the effects of a record are visible after a failure.
+// Guarantee determines whether a failure can cause duplicate output.
 type Guarantee uint8
 
-// The guarantees.
+// The processing guarantees.
 const (
 	// ExactlyOnce makes the effects of every record visible once to consumers that read only
 	// committed records. Each worker commits its output, changelogs and offsets in one transaction.
@@ -45,7 +45,7 @@ const (
 	AtLeastOnce
 )
 
-// String returns the name in lower case.
+// String returns "exactly-once" or "at-least-once".
 func (g Guarantee) String() string {
 	switch g {
 	case ExactlyOnce:
@@ -58,126 +58,134 @@ func (g Guarantee) String() string {
 
 // Config configures an [App]. Only AppID and Bootstrap are required. Most apps also set StateDir, Logger and Metrics.
 //
-// A field that is zero or nil has the default.
+// A zero or nil field selects the default.
 type Config struct {
-	// AppID is the name of the app. It is the id of the consumer group and begins the names of
-	// internal topics. It can contain letters, digits, '.', '_' and '-'.
+	// AppID names the app. It is used as the consumer group ID and as the prefix of internal topic names. It may contain
+	// letters, digits, '.', '_' and '-'.
 	AppID string
-	// Bootstrap contains the address, HOST:PORT, of at least one broker.
+	// Bootstrap lists one or more broker addresses as HOST:PORT.
 	Bootstrap []string
 	// Dialer opens connections to brokers. Default: TCP.
 	Dialer func(ctx context.Context, network, address string) (net.Conn, error)
 	// TLS encrypts the connections to brokers, and can contain a client certificate. Default: no encryption.
 	TLS *tls.Config
-	// SASL logs in to the brokers. The packages below github.com/twmb/franz-go/pkg/sasl create mechanisms, such as
-	// scram.Auth{User: "alice", Pass: "secret"}.AsSha512Mechanism(). Default: no login.
+	// SASL authenticates the app to the brokers. Create a mechanism with a package under
+	// github.com/twmb/franz-go/pkg/sasl, for example scram.Auth{User: "alice", Pass: "secret"}.AsSha512Mechanism().
+	// Default: no authentication.
 	SASL sasl.Mechanism
 	// SchemaRegistry is the registry for the serdes of package schema. Default: none.
 	SchemaRegistry *serde.Registry
-	// InstanceID makes this process a static member of the group (KIP-345): no task moves if it
-	// restarts within SessionTimeout. Each process needs its own. It can contain letters, digits,
-	// '.', '_' and '-'.
+	// InstanceID makes this process a static group member (KIP-345), so it keeps its tasks if it restarts within
+	// SessionTimeout. Each process needs a unique ID, made of letters, digits, '.', '_' and '-'.
 	InstanceID string
-	// LivenessListen is the address, HOST:PORT, :PORT or "off", at which the other processes of the app
-	// watch this one. If it dies, they take over its tasks without waiting for SessionTimeout. The port
-	// sends a random token and accepts no requests. A process with an InstanceID does not open it.
-	// Default: a free port at the IP address from which this process connects to the brokers.
+	// LivenessListen is the address on which the app's other processes monitor this one: HOST:PORT, :PORT or "off". If
+	// this process dies, they take over its tasks without waiting for SessionTimeout. The port only sends a random token,
+	// and accepts no requests. It isn't opened if InstanceID is set. Default: a free port on the IP address that the
+	// process uses to reach the brokers.
 	LivenessListen string
-	// Query is the port at which this process answers queries of other processes of the app, and reports its [Health] and
-	// what the console shows. By default, only this machine can reach it.
+	// Query configures the port on which this process answers queries from the app's other processes. The port also
+	// serves [Health] and the console's data. By default, it is only reachable from this machine.
 	Query QueryPort
 
-	// StateDir is the directory of the stores. Only one process can use it at a time. A process that
-	// restarts with it after a crash does not wait for SessionTimeout. Default: stores are in memory, and
-	// every start restores them from their changelogs. Records that wait for their turn and do not fit into memory are in
-	// temporary files there, or by default in the directory of the system.
+	// StateDir is the directory for state stores. Only one process can use it at a time. A crashed process that restarts
+	// with the same directory resumes without waiting for SessionTimeout. Default: stores are kept in memory, and are
+	// restored from their changelogs on every start.
 	//
-	// While less than 256 MiB or a tenth of its disk is free, tasks with state wait. After 10 minutes, Run fails so that
-	// they move to other processes.
+	// Records that are buffered for sorting spill to this directory if they don't fit in memory. Without a StateDir, they
+	// spill to the system's temporary directory.
+	//
+	// Stateful tasks pause while the disk has less than 256 MiB free, or less than a tenth of its capacity on a small
+	// disk. After 10 minutes, Run fails so that the tasks move to other processes.
 	StateDir string
-	// Stores opens the stores instead of StateDir. The app does not close it.
+	// Stores is a custom state backend to use instead of StateDir. The app doesn't close it.
 	Stores state.Backend
-	// StandbyReplicas is the number of copies of the state of each task that other processes maintain.
-	// If a process fails, its tasks continue where the copies are, without a restore. All processes
-	// need the same value. Default: 0. Maximum: 16.
+	// StandbyReplicas is how many copies of each task's state other processes maintain. If a process fails, its tasks
+	// move to the standbys and resume without a restore. All processes must use the same value. Default: 0. Maximum: 16.
 	StandbyReplicas int
-	// MemoryBytes is the memory of the process. The app divides it among its caches, its stores and the buffers of its
-	// connections, and makes the garbage collector keep the rest within it. State that fits is several times faster
-	// than state on disk. Global tables and stores without a StateDir do not go to disk: if they or other parts of
-	// the program need more, the process grows and the app logs a warning. The budgets of several apps in one
-	// process add up. See docs/operations/memory.md.
+	// MemoryBytes is the process's memory budget. The app divides it among caches, stores and network buffers, and tunes
+	// the garbage collector to stay within it. State that fits in memory is several times faster than state on disk.
 	//
-	// Default: GOMEMLIMIT, or else two thirds of the limit of the container, or else a quarter of the memory of
-	// the machine. If none of these is known, 1 GiB. Minimum: 16 MiB.
+	// Global tables never spill to disk, and neither do stores if there is no StateDir. If they or your own code exceed
+	// the budget, the process grows and the app logs a warning. If one process runs several apps, their budgets add up.
+	// See docs/operations/memory.md.
+	//
+	// Default: the first available of GOMEMLIMIT, two thirds of the container's limit, a quarter of the machine's memory,
+	// and 1 GiB. Minimum: 16 MiB.
 	MemoryBytes int64
 
 	// Guarantee is ExactlyOnce by default.
 	Guarantee Guarantee
-	// TransactionTimeout is the time after which the cluster aborts a transaction. It limits
-	// CommitInterval plus the duration of a commit. If a process stops answering, its tasks may wait that
-	// long before they continue elsewhere. It has no effect with AtLeastOnce. Default: 10 seconds.
+	// TransactionTimeout is how long a transaction may stay open before the cluster aborts it. It must cover
+	// CommitInterval plus the time that a commit takes. If a process hangs, its tasks may wait this long before they
+	// resume elsewhere. It has no effect with AtLeastOnce. Default: 10 seconds.
 	TransactionTimeout time.Duration
-	// CommitInterval is the time between two commits of a busy app. Results become visible, and tables emit their
-	// updates, at each commit. A worker that has processed all of its input commits earlier, but at most 20
-	// times in an interval, and less often if its commits are slow or write to many partitions. So a longer
-	// interval means fewer commits and updates in a quiet app, too. A worker with a backlog and a slow cluster can
-	// take up to ten intervals, so that it does not spend its time waiting for commits. Default: 100 ms.
+	// CommitInterval is how often a busy app commits. Each commit emits table updates and makes results visible. Default:
+	// 100 ms.
+	//
+	// A worker that runs out of input commits early, up to 20 times per interval, or less often if its commits are slow
+	// or span many partitions. A longer interval therefore reduces commits and updates in a quiet app too. A worker with
+	// a backlog and a slow cluster may stretch the interval up to tenfold, to spend less time waiting for commits.
 	CommitInterval time.Duration
-	// CheckpointInterval is the time between two checkpoints of the stores on disk. After a crash, the
-	// app restores the changes since the last one. Default: 30 seconds.
+	// CheckpointInterval is how often on-disk stores are checkpointed. After a crash, the app replays each changelog from
+	// the last checkpoint. Default: 30 seconds.
 	CheckpointInterval time.Duration
-	// Workers is the number of goroutines that run tasks. Default: the number of processors.
+	// Workers is the number of goroutines that run tasks. Default: GOMAXPROCS.
 	Workers int
 	// Compression is the codec for output, repartition and changelog topics: none, gzip, snappy, lz4
 	// or zstd. Default: snappy, which is the fastest (see docs/contributing/measurements.md).
 	Compression string
-	// ReplicationFactor is that of internal topics. Default: the default of the cluster.
+	// ReplicationFactor is the number of replicas for internal topics. Default: the cluster's default.
 	ReplicationFactor int16
-	// SessionTimeout is the time without a heartbeat after which the tasks of a process move to others.
-	// They move earlier if the process is known to have ended: see LivenessListen and StateDir.
-	// Default: 10 seconds.
+	// SessionTimeout is how long a process can miss heartbeats before its tasks are reassigned. Tasks move sooner if the
+	// process is known to be dead; see LivenessListen and StateDir. Default: 10 seconds.
 	SessionTimeout time.Duration
-	// OrderDelay is the time that a join or another ordered operator waits for earlier records of an input
-	// that has no unread records. It should cover the differences between the delays of producers. Default: 100 ms.
+	// OrderDelay is how long a join or other ordered operator waits on a fully read input, in case an earlier record is
+	// still on its way. It should cover the difference in latency between your producers. Default: 100 ms.
 	OrderDelay time.Duration
-	// IdleTimeout is the time without unread records after which a partition stops holding back watermarks, so
-	// that windows close without it. Default: 30 seconds.
+	// IdleTimeout is how long a fully read partition can stay silent before it counts as idle. An idle partition doesn't
+	// hold back watermarks, so windows close without it. Default: 30 seconds.
 	IdleTimeout time.Duration
-	// StartTimeout is the time that a starting app waits for brokers before Run fails, because an
-	// address may be wrong. A running app waits without a limit. Default: 1 minute.
+	// StartTimeout is how long Run waits for the brokers at startup before it fails, so that a wrong address is noticed.
+	// Once running, the app waits out outages indefinitely. Default: 1 minute.
 	StartTimeout time.Duration
 
-	// Drain prepares the deploy of a changed topology, which needs nothing to be in flight. The app finishes the records in its
-	// repartition topics, asynchronous calls and sinks, and then Run returns nil. It reads only as much input as these need for their
-	// order, so the results are the same as without a drain. It does not wait for timers and windows. Stop all other processes of
-	// the app first. You need Drain only if the last process has crashed, or has given up its own drain, see [App.Run].
+	// Drain makes Run finish the records in flight and then return nil. Some topology changes can only be deployed after
+	// a drain. A clean shutdown normally drains the app, so you need this option only if the last process crashed or gave
+	// up draining; see [App.Run]. Stop the app's other processes first.
+	//
+	// A drain covers repartition topics, asynchronous calls and sinks, but doesn't wait for timers or windows. It reads
+	// just enough new input to process the records in flight in order, so it doesn't affect the results.
 	Drain bool
 
-	// Stdin is what a source reads as its standard input. Default: os.Stdin.
+	// Stdin replaces standard input for sources that read it. Default: os.Stdin.
 	Stdin io.Reader
 
-	// AcceptLostRecords lets the app continue after records of its internal topics were lost, or records
-	// that it had processed or written to a sink, as after the restore of a broker from a backup. Results
-	// may be wrong from then on. Otherwise Run fails with a [report.LostRecordsError]. It does not apply to
-	// a batch that cannot be read, see [report.UnreadableError]. It also allows a reset whose results can't be recomputed exactly.
+	// AcceptLostRecords lets the app continue after the cluster has lost records, for example because a broker was
+	// restored from a backup. Results may be wrong from then on. Without this option, Run fails with a
+	// [report.LostRecordsError] if the lost records were in an internal topic, or had already been processed or written
+	// to a sink.
+	//
+	// It also permits a reset whose results can't be recomputed exactly. It doesn't skip damaged batches; see
+	// [report.UnreadableError].
 	AcceptLostRecords bool
 
-	// RestartTask reports whether a failed task starts again from its last commit, after a pause that
-	// grows from 100 ms to 10 s. Other tasks continue meanwhile. If it returns false, Run fails with the
-	// error. The error policies of operators come first (see topology.OnError). It must return quickly.
-	// Default: RestartFor(time.Minute). But an app that runs entities of package eventsource restarts its
-	// other tasks for ever, so that a failing stream does not stop commands.
+	// RestartTask decides what happens when a task fails with an error that no operator's error policy has handled (see
+	// topology.OnError). If it returns true, the task restarts from its last commit, with a backoff from 100 ms to 10 s,
+	// while other tasks keep running. If it returns false, Run fails with the error. It must return quickly.
+	//
+	// Default: RestartFor(time.Minute). In an app with event-sourced entities, the non-entity tasks are restarted
+	// forever, so that a failing stream doesn't stop command handling.
 	RestartTask func(report.TaskFailure) bool
 
-	// Guests run as long as the app, with its addresses, dialer and stores.
+	// Guests run alongside the app, and share its connection settings and state backend.
 	Guests []Guest
 
-	// Logger receives the log of the app. For an *slog.Logger, use [Slog]. Default: none.
+	// Logger receives the app's log. To use a *slog.Logger, wrap it with [Slog]. Default: no logging.
 	Logger zerolog.Logger
-	// Metrics registers the metrics of the app. Default: none.
+	// Metrics is where the app registers its Prometheus metrics. Default: none.
 	Metrics prometheus.Registerer
-	// Tracer continues traces through the app, and through the writers and the clients of entities that have this configuration.
-	// Get one from package tracing. Default: none, and the headers of traces are passed on like any others.
+	// Tracer records spans for the app, and for writers and entity clients created with this Config. Create one with
+	// tracing.New. Default: no spans are recorded, but trace headers are still propagated.
 	Tracer Tracer
 
 	// OnState is called when the state of the app changes, OnRestore while stores are restored, and
@@ -187,50 +195,52 @@ type Config struct {
 	OnRestore func(report.RestoreProgress)
 	OnError   func(error)
 
-	// ExpectedProblems has problems that are normal for this app, so that its health, its metrics and the console leave them out. An
-	// entry is a kind of [report.Problem] with its subject, such as "skipped-records:parse", or only a kind. Default: none.
+	// ExpectedProblems lists problems that are normal for this app, which hides them from its health, its metrics and the
+	// console. Each entry is a [report.Problem] kind, optionally followed by a subject, as in "skipped-records:parse".
+	// Default: none.
 	ExpectedProblems []string
 
 	tuning tuning
 }
 
-// QueryPort configures the query port of a process. The process publishes its address in the consumer group.
+// QueryPort configures a process's query port. Other processes discover the address through the consumer group.
 type QueryPort struct {
-	// Listen is the address, HOST:PORT or "off". Port 0 chooses a free port. With "off", other processes get an
-	// [ErrNotOwner] for the keys of this one.
+	// Listen is the address to listen on: HOST:PORT or "off". Port 0 picks a free port. With "off", other processes'
+	// queries for this process's keys fail with [ErrNotOwner].
 	//
-	// Default: with a Token or a KeyStore, a free port at the IP address from which this process connects
-	// to the brokers. Otherwise a free port at 127.0.0.1, which shows no records if Config.TLS or Config.SASL is set.
+	// If Token or KeyStore is set, the default is a free port on the IP address that the process uses to reach the
+	// brokers. Otherwise it is a free port on 127.0.0.1. That unauthenticated default port doesn't reveal records if
+	// Config.TLS or Config.SASL is set.
 	Listen string
-	// Advertise is the address, HOST:PORT, at which other processes reach Listen. It is
-	// required if Listen is all interfaces. Default: the address of Listen.
-	// Port 0 stands for the port that Listen has opened.
+	// Advertise is the HOST:PORT that other processes connect to. It is required if Listen binds to all interfaces. Port
+	// 0 is replaced by the actual listening port. Default: the listening address.
 	Advertise string
-	// Token is a random secret of at least 16 bytes that callers must know. All processes need the
-	// same one. They sign their requests with it and never send it. Default: none.
+	// Token is a random secret of at least 16 bytes, shared by all processes and callers. Requests are signed with the
+	// token, so it is never sent over the network. Default: none.
 	Token string
-	// KeyStore is a PEM file with the private key and the certificate of this process, for the host of the
-	// port. It turns on TLS. Without a Token, callers need a client certificate. Changes of
-	// the file apply to new connections. Default: no encryption.
+	// KeyStore enables TLS. It names a PEM file with this process's private key and a certificate that is valid for the
+	// port's host. Without a Token, callers must present a client certificate. If the file changes, new connections use
+	// the new contents. Default: no encryption.
 	KeyStore string
-	// TrustStore is a PEM file with the authorities of the certificates of other processes and of
-	// callers. It is required with KeyStore.
+	// TrustStore names a PEM file with the CA certificates used to verify other processes and callers. It is required
+	// with KeyStore.
 	TrustStore string
 }
 
-// tuning has the values that only tests change, because they cannot wait for the real ones.
+// tuning holds settings that only tests change, mostly to shorten timeouts.
 type tuning struct {
 	Now func() time.Time
 	// DiskTimeout is the time that tasks wait for free space, and StopTimeout limits the last commit.
 	DiskTimeout, StopTimeout time.Duration
-	// DrainPatience is how long the drain at a stop may make no progress. In total, it may take half of StopTimeout.
+	// DrainPatience is how long the shutdown drain may go without progress. The whole drain is limited to half of
+	// StopTimeout.
 	DrainPatience time.Duration
-	// AcceptableLag is the number of changelog records that a copy of a task's state may lack to count as caught up. A task
-	// moves at once to a process that has caught up. Any other process restores the state first.
+	// AcceptableLag is how many changelog records a standby may be behind and still count as caught up. A task moves
+	// immediately to a process that is caught up. Any other process must restore the state first.
 	AcceptableLag int64
-	// WarmUps is the number of copies that all processes together restore at the same time for tasks that are going to move.
+	// WarmUps limits how many standbys, across the whole app, may be restoring at once for tasks that are about to move.
 	WarmUps int
-	// Patience is how long work may wait without progress before that is a problem.
+	// Patience is how long work may stall before it is reported as a problem.
 	Patience time.Duration
 	// QueryListener replaces the query port's socket, unless it is nil.
 	QueryListener net.Listener
@@ -241,9 +251,9 @@ var defaultTuning = tuning{
 	DrainPatience: 3 * time.Second,
 }
 
-// LoadProperties reads how to connect from a client.properties file of Apache Kafka. It sets Bootstrap, TLS, SASL and SchemaRegistry.
-// It ignores other settings, but returns an error if a setting for TLS or SASL is not supported. The mechanism AWS_MSK_IAM needs an
-// import of package awslogin.
+// LoadProperties reads connection settings from a Kafka client.properties file. It sets Bootstrap, TLS, SASL and
+// SchemaRegistry. Unsupported TLS and SASL settings are errors, and all other settings are ignored. To use the
+// AWS_MSK_IAM mechanism, import package awslogin.
 func LoadProperties(path string) (Config, error) {
 	c, err := properties.Load(path)
 	if err != nil {
@@ -252,7 +262,7 @@ func LoadProperties(path string) (Config, error) {
 	return Config{Bootstrap: c.Bootstrap, TLS: c.TLS, SASL: c.SASL, SchemaRegistry: (*serde.Registry)(c.Registry)}, nil
 }
 
-// complete fills in the defaults. Its error has a line for each mistake.
+// complete fills in the defaults and validates c. The error lists one mistake per line.
 func (c *Config) complete() error { return errors.Join(member.CheckAppID(c.AppID), c.completeOthers()) }
 
 // completeOthers fills in the defaults and checks every field but AppID.
@@ -263,7 +273,7 @@ func (c *Config) completeOthers() error {
 	number(&wrong, "CommitInterval", &c.CommitInterval, 100*time.Millisecond, time.Millisecond)
 	number(&wrong, "CheckpointInterval", &c.CheckpointInterval, 30*time.Second, time.Millisecond)
 	number(&wrong, "Workers", &c.Workers, runtime.GOMAXPROCS(0), 1)
-	number(&wrong, "ReplicationFactor", &c.ReplicationFactor, -1, -1) // -1 is the default of the cluster
+	number(&wrong, "ReplicationFactor", &c.ReplicationFactor, -1, -1) // -1 selects the cluster's default
 	number(&wrong, "SessionTimeout", &c.SessionTimeout, 10*time.Second, 100*time.Millisecond)
 	number(&wrong, "OrderDelay", &c.OrderDelay, progress.DefaultLimits.Order, time.Nanosecond)
 	number(&wrong, "IdleTimeout", &c.IdleTimeout, progress.DefaultLimits.Idle, time.Nanosecond)
@@ -308,14 +318,14 @@ func (c *Config) completeOthers() error {
 	return errors.Join(wrong...)
 }
 
-// mistakes are errors about fields of a Config.
+// mistakes collects the validation errors for a Config.
 type mistakes []error
 
 func (m *mistakes) add(format string, arguments ...any) {
 	*m = append(*m, fmt.Errorf("stream: Config."+format, arguments...))
 }
 
-// number fills in the default of a field and checks its minimum.
+// number applies a numeric field's default and checks its minimum.
 func number[T ~int | ~int16 | ~int64](wrong *mistakes, name string, field *T, standard, least T) {
 	*field = cmp.Or(*field, standard)
 	if *field < least {
@@ -362,7 +372,7 @@ func (c *Config) checkLiveness(wrong *mistakes) {
 	}
 }
 
-// codec is the codec of a complete configuration.
+// codec returns the compression codec. c must already be validated.
 func (c *Config) codec() record.Codec {
 	codec, _ := record.ParseCodec(c.Compression)
 	return codec

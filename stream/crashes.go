@@ -15,22 +15,24 @@ import (
 	"github.com/leatlog/leat/stream/internal/pause"
 )
 
-// Deploys and autoscalers stop processes all the time, and that must not look like a crash. So a process leaves two traces while it runs, and
-// removes them when it is stopped: a file in its state directory for its next start, and a [plantopic.Intent] in the cluster.
+// Deploys and autoscalers stop processes all the time, and a clean stop must not look like a crash. A running process
+// therefore sets two markers, and clears them on a clean stop: a file in its state directory, and a
+// [plantopic.Intent] in the cluster.
 
 const (
 	runningFile = "running"
-	// The file is written every lifeStep, until the process has run for longLife.
+	// The marker file is updated every lifeStep until the process's uptime reaches longLife.
 	lifeStep, longLife = 10 * time.Second, 15 * time.Minute
-	// intentTimeout limits how long a stop waits for a cluster that does not answer.
+	// intentTimeout limits how long shutdown waits for an unresponsive cluster.
 	intentTimeout = 2 * time.Second
 )
 
-// markRunning creates the file, and counts a crash if it is already there. Call end when the app has ended, which removes the file unless that
-// was a crash.
+// markRunning creates the marker file, and counts a crash if the file already exists. Call end when the app stops. It
+// removes the file unless crashed is true.
 //
-// The file has two numbers: the crashes in a row before this process, and the seconds for which it has run. A process that is killed
-// cannot say when that happened, so it updates the file until it has run for so long that its crash would not be one of a row.
+// The file holds two numbers: the consecutive crashes before this process, and this process's uptime in seconds. A
+// killed process can't record when it died, so the uptime is updated periodically. Updates stop at longLife, after
+// which a crash no longer counts as consecutive.
 func (a *App) markRunning() (end func(crashed bool)) {
 	if a.cfg.StateDir == "" {
 		return func(bool) {}
@@ -66,11 +68,12 @@ func (a *App) markRunning() (end func(crashed bool)) {
 	}
 }
 
-// keepIntent notes that the app runs, at once and after each rebalance, until ctx ends.
+// keepIntent records in the plan topic that the app is meant to be running. It does so immediately and after each
+// rebalance, until ctx is done.
 func (a *App) keepIntent(ctx context.Context, p *process) {
 	if !a.monitor.KnowsOfCrash() {
 		if err := a.countCrashesInCluster(ctx, p); err != nil && ctx.Err() == nil {
-			a.monitor.Log.Info().Err(err).Msg("checking whether the previous process has crashed failed")
+			a.monitor.Log.Info().Err(err).Msg("could not check whether the previous process crashed")
 		}
 	}
 	a.writeIntent(ctx, p, plantopic.Running)
@@ -100,7 +103,7 @@ func (a *App) countCrashesInCluster(ctx context.Context, p *process) error {
 	now := a.cfg.tuning.Now()
 	crashes := 0
 	if life.Intent == plantopic.Running {
-		// Nobody has recorded when the previous process died, so its life includes the wait for this restart.
+		// We don't know when the previous process died, so its uptime includes the downtime before this restart.
 		lived := min(now.Sub(life.CrashesTime), longLife).Round(time.Second)
 		crashes = crashesInRow(life.Crashes, lived)
 		a.monitor.StartedAfterCrash(crashes, lived)
@@ -111,7 +114,8 @@ func (a *App) countCrashesInCluster(ctx context.Context, p *process) error {
 	return plantopic.WriteCrashes(ctx, p.client, a.cfg.AppID, crashes, now)
 }
 
-// crashesInRow adds a process's crash to the earlier ones. A crash after a long life starts a new count.
+// crashesInRow returns the number of consecutive crashes, including the latest. A crash after a long uptime restarts
+// the count.
 func crashesInRow(earlier int, lived time.Duration) int {
 	if lived >= longLife {
 		return 1
@@ -119,7 +123,8 @@ func crashesInRow(earlier int, lived time.Duration) int {
 	return earlier + 1
 }
 
-// writeIntent does not give up when ctx ends, so that a write of Running cannot overtake that of Stopped.
+// writeIntent records intent in the plan topic. It ignores the cancellation of ctx, because an abandoned write of
+// Running could otherwise land after the write of Stopped.
 func (a *App) writeIntent(ctx context.Context, p *process, intent plantopic.Intent) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), intentTimeout)
 	defer cancel()

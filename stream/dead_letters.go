@@ -15,16 +15,17 @@ import (
 )
 
 const (
-	// lettersInterval is the time between two counts of the waiting dead letters.
+	// lettersInterval is how often pending dead letters are counted.
 	lettersInterval = 2 * time.Second
-	// deniedInterval replaces it after a denial, because each one is a line in the audit log of the cluster.
+	// deniedInterval is the longer interval used after access is denied, because each denial adds a line to the cluster's
+	// audit log.
 	deniedInterval = 5 * time.Minute
 )
 
-// countDeadLetters reports the dead letters of the app as a problem for as long as they wait, until ctx ends.
+// countDeadLetters reports pending dead letters as a problem, until ctx is done.
 //
-// It reads their topics, because a count of the failures in this process would forget them at a restart, and would not notice a
-// redrive. Only the process with the first task does so, which makes the problems of all processes add up.
+// It reads the dead-letter topics, because an in-memory count would be lost on restart and wouldn't reflect redrives.
+// Only the process that owns the first task counts, so that no dead letter is reported twice.
 func (a *App) countDeadLetters(ctx context.Context, p *process) {
 	var counters []*redrive.Counter
 	for _, topic := range status.NewGraph(a.plan, a.cfg.AppID).DeadLetters {
@@ -43,7 +44,7 @@ func (a *App) countDeadLetters(ctx context.Context, p *process) {
 	}
 }
 
-// updateDeadLetters counts the dead letters of one topic, and reports whether the app is allowed to.
+// updateDeadLetters counts the dead letters in one topic. It returns false if access is denied.
 func (a *App) updateDeadLetters(ctx context.Context, p *process, c *redrive.Counter) bool {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // a long count continues next time
 	defer cancel()

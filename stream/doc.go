@@ -1,30 +1,44 @@
-// Package stream runs a topology. An [App] reads the topics of the topology as a consumer group, runs one task for
-// each partition, keeps the state of the tasks and commits.
+// Package stream runs a topology against a Leat or Kafka cluster. An [App] joins a consumer group, runs a task for
+// each input partition, maintains the tasks' state and commits their progress.
 //
 //	app, err := stream.New(plan, stream.Config{
 //		AppID: "routes", Bootstrap: []string{"127.0.0.1:9092"}, StateDir: "/var/lib/routes",
 //	})
 //	...
-//	err = app.Run(ctx) // until ctx ends
+//	err = app.Run(ctx) // blocks until ctx is done
+//
+// Use this package to embed an app in an existing service. For a standalone program with flags, logging and health
+// endpoints, use [github.com/leatlog/leat/stream/program].
+//
+// # Reading and writing
+//
+// [App.Table] queries a running app's state. [Writer], [Read] and [TopicView] access topics directly, with or without
+// an app.
 //
 // # Processes and workers
 //
-// All processes with the same AppID share the tasks. The leader of the consumer group assigns each task to one
-// process, and the process assigns it to one of its workers. A worker is one goroutine with one producer. It runs its
-// tasks and commits them together. A rebalance stops only the tasks that move.
+// Processes with the same AppID share the tasks. The group leader assigns each task to a process, which hands it to
+// one of its workers. A worker is a goroutine with its own producer, and it commits all its tasks together. A
+// rebalance interrupts only the tasks that move.
 //
 // # Commits
 //
-// A worker commits when it has processed all of its input, or else at every CommitInterval. With a backlog it can take longer.
-// It flushes the caches of its tasks and waits until all in-sync replicas have the output
-// and the changelog records. Then it commits the offsets, and then it applies the changes to the stores. With
-// [ExactlyOnce], the default, all of this is one transaction: after a crash the app continues at the last commit, and
-// readers of committed records see each result once. With [AtLeastOnce] a crash repeats what came after the last
-// commit, so that some results appear twice.
+// A worker commits every CommitInterval, or sooner if it runs out of input. It flushes its tasks' caches, waits for
+// all in-sync replicas to acknowledge the output and changelog records, and commits the input offsets. Only then does
+// it update the local stores.
 //
-// # Changes of the topology
+// With [ExactlyOnce], the default, each commit is one transaction. After a crash the app resumes from its last
+// commit, and read-committed consumers see each result once. With [AtLeastOnce], results produced since the last
+// commit may appear twice.
 //
-// An app describes its stores and internal topics in the topic <AppID>-plan. [App.Run] returns a [report.PlanError] if a
-// changed topology would misread them. ComparePlan of package [github.com/leatlog/leat/stream/admin] finds that out before
-// a start. That package also resets and rescales apps.
+// # Changing the topology
+//
+// An app records its stores and internal topics in the topic <AppID>-plan. If a changed topology would misread them,
+// [App.Run] returns a [report.PlanError]. Package [github.com/leatlog/leat/stream/admin] can check for this before
+// you deploy, and can also reset and rescale apps.
+//
+// # Errors and health
+//
+// [App.Health] describes the app's progress and problems. Package [report] defines the details, and the error types
+// that you can match with [errors.As].
 package stream

@@ -16,20 +16,22 @@ import (
 	"github.com/leatlog/leat/stream/internal/runner"
 )
 
-// EndInput is for input that has ended, such as a file. It returns when the app has processed the records that its input topics have
-// now, and has written the results. Call it while the app runs.
+// EndInput tells a running app that its input is complete, as at the end of a file. It returns once the app has
+// processed everything that is currently in its input topics and has written the results.
 //
-// It first waits until the topology's finite sources have ended, and its other sources have caught up. It returns the error of a
-// source that keeps failing. If another process runs the sources, EndInput waits until that process has left.
+// First, it waits for finite sources to end and for other sources to catch up. If a source keeps failing, EndInput
+// returns the source's error. If another process is running the sources, EndInput waits for that process to leave.
 //
-// From then on, a partition without unread records is idle at once. So watermarks move to the greatest partition time, and no
-// further. What is due by then is final.
+// Next, every fully read partition immediately counts as idle. Watermarks advance to the latest event time in any
+// partition, and windows that close by then emit their final results.
 //
-// The tasks of this process then emit the results that still wait for their windows to close or in a Suppress, as they are now.
-// These results are provisional, and have the header "leat.provisional". The windows stay open, and when later records close them,
-// their final results follow with the same keys. Provisional results pass longer windows and other operators with state without
-// changing that state. Where they cannot pass, such as at a repartition that another process reads, the app reports that to
-// Config.OnError and in the log. See docs/guides/files.md.
+// Finally, this process's tasks emit provisional results for open windows and for records held by Suppress. These
+// results carry the header "leat.provisional". The windows stay open, so if later records close them, final results
+// will follow under the same keys.
+//
+// Provisional results flow through downstream stateful operators without changing their state. If they can't be
+// forwarded, for example through a repartition topic that another process reads, the app logs an error and calls
+// Config.OnError. See docs/guides/files.md.
 func (a *App) EndInput(ctx context.Context) error {
 	err := ErrNotRunning
 	if p := a.process.Load(); p != nil {
@@ -66,7 +68,7 @@ func (a *App) endInput(ctx context.Context, p *process) error {
 	return a.awaitProcessed(ctx, p, func() bool { return true })
 }
 
-// awaitSources waits until the sources have written their present input to their topics.
+// awaitSources waits until the sources have written all currently available input to their topics.
 func (a *App) awaitSources(ctx context.Context, p *process) error {
 	began := a.cfg.tuning.Now()
 	for {
@@ -79,13 +81,14 @@ func (a *App) awaitSources(ctx context.Context, p *process) error {
 	}
 }
 
-// awaitProcessed waits until the app has processed the records that its input topics have now, and has written the results.
+// awaitProcessed waits until the app has processed everything currently in its input topics, and has written the
+// results.
 func (a *App) awaitProcessed(ctx context.Context, p *process, atRest func() bool) error {
 	end := progress.NewEndOfInput(a.plan, a.cfg.AppID)
 	inspect := func(s *progress.Snapshot) (*progress.Snapshot, error) {
 		s, err := plantopic.Inspect(ctx, p.client, s, end.Topics...)
 		if damage, ok := errors.AsType[*client.UnreadableError](err); ok {
-			// Unless the app may skip the batch, it would never reach the end.
+			// The app can only reach the end if it is allowed to skip the damaged batch.
 			skips, err := plantopic.ReadSkips(ctx, p.client, a.cfg.AppID)
 			if skips.Allow(damage) {
 				return s, nil
@@ -112,7 +115,8 @@ func (a *App) awaitProcessed(ctx context.Context, p *process, atRest func() bool
 	return nil
 }
 
-// reportOpenTransactions names the partitions in which the same open transaction keeps hiding the end, until ctx ends.
+// reportOpenTransactions logs the input partitions that can't be read to the end because a transaction stays open. It
+// runs until ctx is done.
 func (a *App) reportOpenTransactions(ctx context.Context, p *process) {
 	topics := progress.NewEndOfInput(a.plan, a.cfg.AppID).Inputs
 	before := map[client.Partition]int64{}

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// RestartFor returns a value for Config.RestartTask that restarts a task until it has failed for this time. With 0, the
-// App ends at the first failure.
+// RestartFor returns a policy for Config.RestartTask that restarts a task until it has been failing for d. If d is 0,
+// the first failure stops the App.
 func RestartFor(d time.Duration) func(report.TaskFailure) bool {
 	return func(f report.TaskFailure) bool { return f.For < d }
 }
@@ -27,16 +27,19 @@ func defaultRestart(p *plan.Physical) func(report.TaskFailure) bool {
 }
 
 var (
-	// ErrNoApp is returned by [Waiter.Await] and by package admin if the cluster has no data of the app.
+	// ErrNoApp is returned by [Waiter.Await] and by package admin if the cluster holds no data for the app.
 	ErrNoApp = included.ErrNoApp
-	// ErrTopicDeleted means that a topic of the App was deleted. The App continues with it after it is created again.
+	// ErrTopicDeleted means that one of the App's topics was deleted. The App resumes using the topic once it is
+	// recreated.
 	ErrTopicDeleted = topics.ErrTopicDeleted
-	// ErrPartitionsAdded means that a topic by which the state of the App is partitioned has more partitions than before. The App
-	// fails, because keys are now in other partitions than their state. admin.Rescale moves the state there. It also fails if
-	// the topic of a sink has more partitions, and continues at its next start.
+	// ErrPartitionsAdded means that partitions were added to a topic that determines how the App's state is partitioned.
+	// The App fails, because records would no longer reach the task that holds their key's state. Use admin.Rescale to
+	// move the state.
+	//
+	// The App also fails with this error if partitions are added to a sink's topic. In that case, just restart it.
 	ErrPartitionsAdded = topics.ErrPartitionsAdded
-	// ErrOffsetsForgotten means that the cluster has deleted the committed offsets of an app that has processed records. Clusters do
-	// so if no process has run for some time (offsets.retention.minutes, by default a week). The app refuses to start, because it
-	// would process all of its input again. Use admin.Reset to choose where it continues.
+	// ErrOffsetsForgotten means that the cluster has expired the app's committed offsets. This happens if the app stays
+	// stopped for longer than offsets.retention.minutes, a week by default. The app refuses to start, because it would
+	// reprocess all its input. Use admin.Reset to choose where it resumes.
 	ErrOffsetsForgotten = topics.ErrOffsetsForgotten
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// A service with its own HTTP server answers the probes of Kubernetes.
+// A service with its own HTTP server can answer Kubernetes probes with Live and Ready.
 func ExampleApp_Ready() {
 	t := topology.New()
 	t.From(topology.NewTopic("orders", serde.String, serde.String)).GroupByKey().Count("orders-of")

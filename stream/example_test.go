@@ -14,8 +14,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// An app counts words. It runs on the broker that this program starts, and would
-// run on any Kafka cluster.
+// This app counts words. The example starts an embedded broker, but the app would run on any Kafka cluster.
 func Example() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()

@@ -40,7 +40,7 @@ func exampleCluster(topic string) (config stream.Config, stop func()) {
 	}
 }
 
-// An HTTP handler writes orders. It answers when an order is durable.
+// This HTTP handler writes an order, and responds once the order is durable.
 func ExampleWriter() {
 	config, stop := exampleCluster("orders")
 	defer stop()

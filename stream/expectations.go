@@ -21,14 +21,15 @@ import (
 // This file supplies package expect with snapshots and records from the cluster.
 
 const (
-	// checkTimeout limits the requests of one check.
+	// checkTimeout is the deadline for all the requests in one check.
 	checkTimeout = 30 * time.Second
-	// A sample of a topic comes from at least fewestSampled of its active partitions, and from at most mostSampled.
+	// fewestSampled and mostSampled bound how many of a topic's active partitions are sampled.
 	fewestSampled, mostSampled = 4, 16
-	// sampleBytes is the amount of JSON after which a sample ends.
+	// sampleBytes limits how much JSON one sample reads.
 	sampleBytes = 1 << 20
-	// A look back reads a topic's last lookBackRecords, or fewer if they would exceed lookBackBytes. It also reads each
-	// partition's oldestRecords, because a rename on a busy topic is soon further back than that.
+	// These limits apply when searching a topic's history for a missing field. The search reads the last lookBackRecords
+	// records, up to lookBackBytes. It also reads the first oldestRecords records of each partition, because on a busy
+	// topic, the recent records may all postdate a field's rename.
 	lookBackRecords = 50_000
 	lookBackBytes   = 16 << 20
 	oldestRecords   = 100
@@ -96,11 +97,11 @@ type recordCheck struct {
 	samples map[string]*topicSample
 }
 
-// topicSample has the recently processed records of a JSON input.
+// topicSample tracks which fields appear in a JSON input's recent records.
 type topicSample struct {
 	fields  *expect.Fields
 	missing []string
-	// ends has the offsets that the app had reached at the last read, by partition.
+	// ends holds the offset that the app had reached in each partition when it was last sampled.
 	ends   map[int]int64
 	readAt time.Time
 }
@@ -128,7 +129,8 @@ func (c *recordCheck) checkExpectations(ctx context.Context) {
 	c.unmet = c.judge.Observe(s)
 }
 
-// checkFields reads the last records before some offsets, from the partitions that have advanced the most. An idle topic costs no request.
+// checkFields samples the records just before the offsets in ends, preferring the busiest partitions. It makes no
+// requests for an idle topic.
 func (c *recordCheck) checkFields(ctx context.Context, topic string, ends []int64) {
 	s := c.samples[topic]
 	advance := func(partition int) int64 { return ends[partition] - s.ends[partition] }
@@ -179,7 +181,8 @@ func (c *recordCheck) checkFields(ctx context.Context, topic string, ends []int6
 	s.missing = missing
 }
 
-// lookBack returns a reader for the records before some offsets, in the longest partitions. valueBytes is a value's usual size.
+// lookBack returns a function that reads older records, before the offsets in ends, from the longest partitions.
+// valueBytes is the typical size of a value.
 func (c *recordCheck) lookBack(ctx context.Context, topic string, ends []int64, valueBytes int) expect.LookBack {
 	return func(each func(partition int, value []byte)) error {
 		var partitions []client.Partition
@@ -231,7 +234,7 @@ func readRetained(ctx context.Context, c *client.Client, p client.Partition, fro
 // logFailure logs at the debug level, because the tasks make the same requests and report their failures as problems.
 func (c *recordCheck) logFailure(ctx context.Context, err error) {
 	if ctx.Err() == nil {
-		c.app.monitor.Log.Debug().Err(err).Msg("checking expectations and fields failed")
+		c.app.monitor.Log.Debug().Err(err).Msg("could not check expectations and fields")
 	}
 }
 

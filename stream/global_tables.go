@@ -18,39 +18,40 @@ import (
 	"github.com/leatlog/leat/stream/internal/outage"
 )
 
-// This file keeps the global tables of an app up to date. Every process reads all of their partitions, without the group.
+// This file keeps an app's global tables up to date. Every process reads all their partitions, outside the consumer
+// group.
 
 // globalConfig configures [globalTables].
 type globalConfig struct {
-	// Topics are the topics of the tables, and Backend keeps their rows.
+	// Topics lists the tables' topics, and Backend stores their rows.
 	Topics  []string
 	Backend state.Backend
-	// Declared is that of the plan.
+	// Declared holds the topic settings that the topology declares.
 	Declared map[string]plan.TopicSettings
-	// Recoder is that of the plan.
+	// Recoder returns the function that normalizes a topic's schema-encoded records for lookup by key.
 	Recoder func(topic string) plan.Recoder
 	Client  *client.Client
-	// Fetcher has the memory of all global tables. Close closes it.
+	// Fetcher is shared by all global tables, and is closed with them.
 	Fetcher *client.Fetcher
 	Monitor *monitor.Monitor
 	Damages intake.Judge
 }
 
-// globalTables contains the global tables of an app.
+// globalTables keeps an app's global tables in sync with their topics.
 type globalTables struct {
 	cfg    globalConfig
 	tables map[string]*task.Global // by topic
 	intake *intake.Intake
 	feeds  map[client.Partition]*globalFeed
-	sizes  map[string]int // numbers of partitions at the last call of TopicsChecked
+	sizes  map[string]int // partition counts as of the last call to TopicsChecked
 	grown  chan struct{}  // signals that topics may have new partitions
 	tick   *time.Ticker
 	stop   context.CancelFunc
 	done   sync.WaitGroup
 }
 
-// globalFeed is a partition of a table. next is the offset after the applied records, and target the end of the partition when
-// the reading began.
+// globalFeed reads one partition of a global table. next is the next offset to apply, and target is the partition's
+// end offset when reading began.
 type globalFeed struct {
 	*intake.Feed
 	next, target int64
@@ -81,7 +82,7 @@ func openGlobalTables(ctx context.Context, cfg globalConfig) (*globalTables, err
 	return g, nil
 }
 
-// restore reads the topics up to their present ends.
+// restore reads the topics up to their current end offsets.
 func (g *globalTables) restore(ctx context.Context) error {
 	begin := time.Now()
 	for _, name := range g.cfg.Topics {
@@ -108,7 +109,7 @@ func (g *globalTables) restore(ctx context.Context) error {
 	return nil
 }
 
-// read starts to read the partitions of a topic that are not read yet.
+// read starts fetching any of a topic's partitions that aren't being fetched yet.
 func (g *globalTables) read(ctx context.Context, name string) error {
 	topics, err := g.cfg.Client.NeededTopics(ctx, name)
 	if err != nil {
@@ -133,8 +134,8 @@ func (g *globalTables) read(ctx context.Context, name string) error {
 	return nil
 }
 
-// readAgain replaces the table of a topic that was deleted and created again, because the new topic lacks the old records. Lookups
-// use the old table until the new one is complete.
+// readAgain reloads a table whose topic was deleted and recreated. Lookups use the old table until the new one is
+// complete.
 func (g *globalTables) readAgain(ctx context.Context, name string, cause error) error {
 	g.cfg.Monitor.Reset(name, fmt.Errorf("global table of topic %q: %w: reading the new topic", name, cause))
 	for p, f := range g.feeds {
@@ -147,7 +148,7 @@ func (g *globalTables) readAgain(ctx context.Context, name string, cause error) 
 	return g.read(ctx, name)
 }
 
-// incomplete reports whether a table lacks records that its topic had when the reading began.
+// incomplete reports whether a table is still loading the records that existed when reading began.
 func (g *globalTables) incomplete(name string) bool {
 	for p, f := range g.feeds {
 		if p.Topic == name && f.next < f.target {
@@ -163,13 +164,13 @@ func (g *globalTables) await(ctx context.Context) error {
 	select {
 	case <-g.intake.Ready():
 		return nil
-	case <-g.tick.C: // records behind an open transaction do not arrive
+	case <-g.tick.C: // keeps progress reports coming while an open transaction blocks the fetch
 		return nil
 	case <-g.grown:
 		for _, name := range g.cfg.Topics {
-			// A deleted topic is read again after it is created again.
+			// If the topic was deleted, reading resumes once it is recreated.
 			if err := g.read(ctx, name); err != nil && ctx.Err() == nil {
-				g.cfg.Monitor.Log.Warn().Err(err).Str("topic", name).Msg("looking for new partitions of a global table failed")
+				g.cfg.Monitor.Log.Warn().Err(err).Str("topic", name).Msg("could not check a global table for new partitions")
 			}
 		}
 		return ctx.Err()
@@ -178,7 +179,7 @@ func (g *globalTables) await(ctx context.Context) error {
 	}
 }
 
-// reportProgress tells the monitor how far the tables are.
+// reportProgress reports each table's lag to the monitor.
 func (g *globalTables) reportProgress() {
 	for _, name := range g.cfg.Topics {
 		var partitions []symptom.Partition
@@ -233,16 +234,18 @@ func (g *globalTables) applyTopic(ctx context.Context, name string) error {
 	return nil
 }
 
-// recode prepares the records of a topic with schemas. It leaves out those with an invalid key, which no lookup could find.
+// recode normalizes schema-encoded records for lookup by key. It drops records with invalid keys, which no lookup
+// could find.
 func (g *globalTables) recode(ctx context.Context, topic string, records []plan.Record) error {
 	m := g.cfg.Monitor
 	return outage.Recode(ctx, g.cfg.Recoder(topic), records, func(err error) {
-		m.Warn(topic, fmt.Errorf("the global table waits: %w", err))
+		m.Warn(topic, fmt.Errorf("the global table is waiting: %w", err))
 		g.reportProgress()
 	}, func(err error) { m.Dropped(topic, plan.DropError, err) })
 }
 
-// TopicsChecked makes the tables follow new partitions. Call it regularly with the present topics, from one goroutine at a time.
+// TopicsChecked makes the tables pick up new partitions. Call it periodically with fresh topic metadata, from one
+// goroutine at a time.
 func (g *globalTables) TopicsChecked(topics map[string]*client.Topic) {
 	for _, name := range g.cfg.Topics {
 		t, there := topics[name]
@@ -257,7 +260,7 @@ func (g *globalTables) TopicsChecked(topics map[string]*client.Topic) {
 	}
 }
 
-// Readers returns the tables for lookups of tasks.
+// Readers returns a reader for each table, keyed by topic.
 func (g *globalTables) Readers() map[string]state.Reader {
 	out := make(map[string]state.Reader, len(g.tables))
 	for name, table := range g.tables {
@@ -266,7 +269,7 @@ func (g *globalTables) Readers() map[string]state.Reader {
 	return out
 }
 
-// Close ends the goroutine and closes the tables. The tasks have ended.
+// Close stops the goroutine and closes the tables. All tasks must have stopped.
 func (g *globalTables) Close() error {
 	g.stop()
 	g.tick.Stop()

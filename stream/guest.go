@@ -10,13 +10,13 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// Guest is a program that runs inside an App and shares its connection settings and stores. Package gokastream has a guest
-// for processors of goka.
+// Guest is a component that runs inside an App and shares its connection settings and state backend. Package
+// gokastream provides a Guest that runs a goka processor.
 type Guest interface {
 	// Name identifies the guest in logs and errors.
 	Name() string
-	// Run runs until ctx ends, which happens when the App stops. The stores stay open until Run returns. The App fails if Run
-	// returns an error or ends before ctx.
+	// Run must block until ctx is done, which happens when the App stops. If it returns early or returns an error, the
+	// App fails. The stores stay open until Run returns.
 	Run(ctx context.Context, host Host) error
 }
 
@@ -24,14 +24,15 @@ type Guest interface {
 type Host struct {
 	AppID     string
 	Bootstrap []string
-	// Dialer opens connections that are encrypted and logged in, as Config.TLS and Config.SASL say.
+	// Dialer opens broker connections that are already encrypted and authenticated according to Config.TLS and
+	// Config.SASL.
 	Dialer func(ctx context.Context, network, address string) (net.Conn, error)
-	// Stores opens stores in the state directory of the App, or in memory if it has none.
+	// Stores opens stores in the App's state directory, or in memory if there is none.
 	Stores state.Backend
-	// Topic returns the id of the topic that has a name now. A guest records it as state.Position.Log. If the id has changed, the
-	// topic was deleted and created again, and what the guest has stored of it is invalid.
+	// Topic returns the current ID of the named topic. A guest should save the ID in state.Position.Log. If the ID
+	// changes, the topic has been recreated, and any state derived from it is invalid.
 	Topic func(ctx context.Context, name string) (state.LogID, error)
-	// ReplicationFactor is that of new topics; -1 is the default of the cluster.
+	// ReplicationFactor is the number of replicas for new topics, or -1 for the cluster's default.
 	ReplicationFactor int16
 	Logger            zerolog.Logger
 }

@@ -14,60 +14,62 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// State is the state of an [App]. As text, it is the name of its constant in lower case.
+// State is an [App]'s lifecycle state. Its text form is in lower case, such as "running" or "out-of-space".
 type State = report.State
 
-// The states. An App begins as Created. While it runs, it changes between Rebalancing, Restoring, Running and OutOfSpace.
-// At the end it is Stopping and then Stopped, or Failed.
+// An App starts out as Created. While it runs, it moves between Rebalancing, Restoring, Running and OutOfSpace. It
+// finishes as Stopping and then Stopped, or as Failed.
 const (
-	// Created means that Run was not called yet.
+	// Created means that Run hasn't been called yet.
 	Created = report.Created
-	// Rebalancing means that the group is assigning the tasks. Tasks that do not move continue.
+	// Rebalancing means that the group is assigning tasks. Tasks that don't move keep running.
 	Rebalancing = report.Rebalancing
-	// Restoring means that some tasks wait for their stores. The others run.
+	// Restoring means that some tasks are waiting for their stores to be restored. The others keep running.
 	Restoring = report.Restoring
-	// Running means that all tasks of this process run.
+	// Running means that all tasks in this process are running.
 	Running = report.Running
-	// Stopping means that the App finishes the records in flight and makes its last commit.
+	// Stopping means that the App is finishing the records in flight and making its final commit.
 	Stopping = report.Stopping
 	// Stopped means that Run has returned without an error.
 	Stopped = report.Stopped
 	// Failed means that Run has returned an error.
 	Failed = report.Failed
-	// OutOfSpace means that tasks with state wait for space on the disk (see Config.StateDir). The others run.
+	// OutOfSpace means that stateful tasks are waiting for disk space (see Config.StateDir). The others keep running.
 	OutOfSpace = report.OutOfSpace
 )
 
-// Health is the health of an [App] in this process. The query port serves it as JSON at /health. Package [report] has its parts.
+// Health is a snapshot of an [App]'s progress and problems in this process. The query port serves it as JSON at
+// /health.
 type Health struct {
 	App   string `json:"app"`
 	State State  `json:"state"`
-	// Problems are what needs attention in this process, the most urgent first. The metric leat_stream_problem, the console
-	// and the command leat show the same list. Only the process with the first task reports dead letters.
+	// Problems lists what needs attention in this process, most urgent first. The leat_stream_problem metric, the console
+	// and the leat command show the same list. Only the process that owns the first task reports dead letters.
 	Problems []report.Problem `json:"problems"`
-	// CatchUp is the progress with a backlog that has lasted for some seconds, or nil.
+	// CatchUp reports progress through a backlog. It is nil unless the backlog has lasted for several seconds.
 	CatchUp *report.CatchUp `json:"catch_up,omitempty"`
 	// Rebuild is the progress of the rebuild in which this process takes part, or nil.
 	Rebuild *report.Rebuild `json:"rebuild,omitempty"`
-	// WaitsForOthers reports whether the process gets no tasks until the processes of another version of the program have left.
+	// WaitsForOthers is set while the process is waiting for another version of the program to stop. It receives no tasks
+	// until then.
 	WaitsForOthers bool `json:"waits_for_others,omitempty"`
-	// Paused reports whether [App.Pause] stops the tasks.
+	// Paused is set between [App.Pause] and [App.Resume].
 	Paused bool `json:"paused"`
 	// MissingTopics are deleted topics that the App reads or writes.
 	MissingTopics []string `json:"missing_topics,omitempty"`
-	// Tasks are the tasks of this process, in order.
+	// Tasks describes the tasks assigned to this process, sorted by ID.
 	Tasks []report.TaskHealth `json:"tasks"`
-	// Standbys are the copies of the state of other tasks in this process, in order.
+	// Standbys describes the standby replicas that this process maintains, sorted by task.
 	Standbys []report.StandbyHealth `json:"standbys,omitempty"`
 	// Sources are the sources that run in this process. One process runs all of an app's sources.
 	Sources []report.SourceHealth `json:"sources,omitempty"`
-	// Sinks are the partitions that this process writes to the targets of topology.Stream.ToSink, in order.
+	// Sinks describes the sink partitions that this process writes, in sorted order. See topology.Stream.ToSink.
 	Sinks []report.SinkHealth `json:"sinks,omitempty"`
 	// LastError is the last error that was passed to Config.OnError, nil if there was none. The App may have recovered from it.
 	LastError *report.HealthError `json:"last_error,omitempty"`
 }
 
-// State returns the present state.
+// State returns the App's current lifecycle state.
 func (a *App) State() State { return a.monitor.State() }
 
 // Health returns the current health of the App in this process. While the process rebuilds stores, that includes the
@@ -86,8 +88,9 @@ func (a *App) Health() Health {
 	return h
 }
 
-// Live returns an error if only a restart of the process can help, which is when Run has failed. Use it for a liveness probe. Lag, problems
-// and an outage of the cluster are no reason: the App recovers from these by itself, and a restart would only add a restore.
+// Live returns an error if Run has failed, so that only a restart can help. Use it for a liveness probe. It ignores
+// lag, reported problems and cluster outages, because restarting the process wouldn't fix them and would cost a
+// restore.
 func (a *App) Live() error {
 	if a.State() == Failed {
 		return errors.New("stream: the app has failed")
@@ -95,11 +98,14 @@ func (a *App) Live() error {
 	return nil
 }
 
-// Ready returns nil once the process has started, so that a rolling deploy can replace the next one. Use it for a readiness probe.
+// Ready returns nil once the process has started, which tells a rolling deploy that it can replace the next process.
+// Use it for a readiness probe.
 //
-// A process has started when all of its tasks run, or when it waits for the processes of another version to leave. These leave only if
-// the deploy continues. It then stays ready until it stops, also during rebalances, which concern all processes at once.
-// A process that has to rebuild stores begins to wait only when the rebuild has nearly caught up.
+// A process becomes ready when all its tasks are running. It also becomes ready when it is only waiting for the
+// previous version to stop, because the deploy would otherwise deadlock. If it has to rebuild stores, the rebuild
+// must first have nearly caught up.
+//
+// The process then stays ready until it stops, even during rebalances, since those affect all processes at once.
 func (a *App) Ready() error {
 	if a.runningRebuild() != nil && !a.monitor.WasReady() {
 		return errors.New("stream: the app is not ready: it is rebuilding stores")
@@ -110,8 +116,9 @@ func (a *App) Ready() error {
 	return nil
 }
 
-// publishStuckDeploy tells the tools if this process has waited too long for another version to stop. They can't ask
-// the process, because it isn't in the group. The note expires by itself when it is no longer repeated.
+// publishStuckDeploy writes a note to the plan topic if this process has waited too long for another version to stop.
+// The leat command and the console can't query the process directly, because it hasn't joined the group. The note
+// expires unless it is refreshed.
 func (a *App) publishStuckDeploy(ctx context.Context, p *process) {
 	for pause.For(ctx, plantopic.StallInterval) {
 		h := a.monitor.Health()
@@ -128,12 +135,12 @@ func (a *App) publishStuckDeploy(ctx context.Context, p *process) {
 	}
 }
 
-// addHealth adds what the monitor does not know.
+// addHealth fills in the fields of h that the monitor doesn't track itself.
 func (a *App) addHealth(h *monitor.Health) {
 	h.Paused = a.isPaused()
 	if s := a.rebuildStanding.Load(); s != nil {
 		h.Rebuild = new(s.Report)
-		h.CatchUp = nil // it would include the records beyond the cut
+		h.CatchUp = nil // it would count records beyond the point where the rebuild stops
 	}
 	p := a.process.Load()
 	if p == nil {
@@ -145,7 +152,7 @@ func (a *App) addHealth(h *monitor.Health) {
 	h.Standbys, _ = p.standbys.Following()
 }
 
-// addWork adds the work that the monitor does not know.
+// addWork fills in the fields of work that the monitor doesn't track itself, for stall detection.
 func (a *App) addWork(work *symptom.Process) {
 	work.Paused = a.isPaused()
 	work.Resting = work.Resting || work.Paused

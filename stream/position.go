@@ -14,24 +14,26 @@ import (
 	"github.com/leatlog/leat/stream/internal/included"
 )
 
-// ErrInvalidPosition means that a text is not a [Position], or that an app can never reach a position: it does not read the topic,
-// the partition does not exist, or the offset is beyond its end. If the position came with a request, answer with status 400.
+// ErrInvalidPosition means that a [Position] is malformed or unreachable. A position is unreachable if the app
+// doesn't read its topic, the partition doesn't exist, or the offset is past the partition's end. If the position
+// came from an HTTP request, respond with status 400.
 var ErrInvalidPosition = included.ErrInvalid
 
-// Position is a place in a partition of a topic. It stands for all committed records before it. Pass it to [After] or
-// [App.Await] to read your own writes. The zero Position stands for no records, so nothing waits for it.
+// Position marks a point in a topic partition, and covers all committed records before that point. Pass it to [After]
+// or [App.Await] to read your own writes. The zero Position covers no records, so it never causes a wait.
 //
-// As text, also in JSON, it looks like "accounts-events:3:1042", which needs no escaping in a header or a URL. The zero
-// Position is "". A position loses its meaning if its topic is deleted and created again.
+// In text and JSON, a Position looks like "accounts-events:3:1042", which needs no escaping in a header or URL. The
+// zero Position is "". A position becomes meaningless if its topic is recreated.
 type Position struct {
 	Topic     string
 	Partition int32
-	// Offset is the first offset that does not count. The offsets just before it need not be committed records: they can be
-	// markers of transactions, or belong to a transaction that is still open or was aborted.
+	// Offset is the exclusive upper bound. The preceding offset needn't be a committed record: it may be a transaction
+	// marker, or belong to an open or aborted transaction.
 	Offset int64
 }
 
-// ParsePosition reads the result of [Position.String]. The text may come from anyone. The error is an [ErrInvalidPosition].
+// ParsePosition parses the format of [Position.String]. It is safe to use on untrusted input. Errors wrap
+// [ErrInvalidPosition].
 func ParsePosition(text string) (Position, error) {
 	if text == "" {
 		return Position{}, nil
@@ -64,12 +66,12 @@ func (p *Position) UnmarshalText(text []byte) (err error) {
 	return err
 }
 
-// Await waits until the app has processed all records before the positions in all of its processes: their results have passed all
-// repartitions, are committed in the output topics, and are stored in the targets of the sinks. [After] describes which results
-// come later. To read a table of the app, use After instead, which also waits for the store.
+// Await blocks until the app, across all its processes, has processed every record before the given positions. By
+// then the results are committed to the output topics and written to the sinks' targets, with the exceptions listed
+// under [After]. If you want to query one of the app's tables, use After instead, which also waits for the store.
 //
-// Await returns an [ErrInvalidPosition] or [ErrNotRunning], or the error of ctx together with the partition in which the app is behind.
-// Give ctx a deadline. A program that does not run the app uses a [Waiter].
+// Await can fail with [ErrInvalidPosition] or [ErrNotRunning]. Give ctx a deadline. If it expires, the error wraps
+// ctx.Err() and names the lagging partition. To wait from a program that doesn't run the app, use a [Waiter].
 func (a *App) Await(ctx context.Context, positions ...Position) error {
 	p, err := a.awaitProcess(ctx)
 	if err != nil {
@@ -101,17 +103,17 @@ func explainWait(at Position, err error) error {
 	return fmt.Errorf("stream: wait for position %s: %w", at, err)
 }
 
-// Waiter waits for the progress of an app that runs in other processes, for example before a SELECT from the table of a sink. It needs
-// neither the topology nor a connection to these processes. It is safe for concurrent use, and all calls share their requests to the
-// cluster. So create one, keep it, and close it at the end.
+// Waiter waits for an app that runs elsewhere to reach a position, for example before you SELECT from a sink's table.
+// It only talks to the cluster, and doesn't need the topology. It is safe for concurrent use, and concurrent calls
+// share requests, so create one Waiter and reuse it.
 type Waiter struct {
 	client  *client.Client
 	tracker *included.Tracker
 }
 
-// NewWaiter returns a waiter for the app config.AppID. It uses only that field, the settings of the connection, StartTimeout and
-// Logger. It does not connect yet. It needs the permissions to describe the group and the topics of the app, and to read the
-// topic <AppID>-plan.
+// NewWaiter returns a Waiter for the app named by config.AppID. Apart from that field, it uses only the connection
+// settings, StartTimeout and Logger. It connects on first use. It needs permission to describe the app's group and
+// topics, and to read the topic <AppID>-plan.
 func NewWaiter(config Config) (*Waiter, error) {
 	if err := config.complete(); err != nil {
 		return nil, err
@@ -123,12 +125,13 @@ func NewWaiter(config Config) (*Waiter, error) {
 	return &Waiter{c, included.NewRemote(c, config.AppID)}, nil
 }
 
-// Await is [App.Await]. It returns [ErrNoApp] if the app has never run. While the app is stopped, it waits.
+// Await blocks until the app has processed every record before the given positions; see [App.Await] for details. It
+// keeps waiting if the app is stopped, but returns [ErrNoApp] if the app has never run.
 func (w *Waiter) Await(ctx context.Context, positions ...Position) error {
 	return awaitAll(ctx, w.tracker, positions)
 }
 
-// Close closes the connections. Calls of Await that still wait return an error.
+// Close closes the connections. Pending calls to Await return an error.
 func (w *Waiter) Close() {
 	w.tracker.Close()
 	w.client.Close()

@@ -39,44 +39,44 @@ import (
 )
 
 const (
-	// watchInterval is the time between two checks of the topics.
+	// watchInterval is how often the app checks its topics for changes.
 	watchInterval = 5 * time.Second
-	// tidyInterval is the time between two deletions of records that the app no longer needs.
+	// tidyInterval is how often the app purges records that it no longer needs.
 	tidyInterval = 30 * time.Second
-	// alignmentLead is [worker.Alignment.Lead].
+	// alignmentLead is how many records, in total, a sub-topology's tasks may run ahead. See [worker.Alignment].
 	alignmentLead = 200_000
-	// formerTimeout is the time that the last user of the state directory has to show that it is alive.
+	// formerTimeout is how long to wait for a sign of life from the process that last used the state directory.
 	formerTimeout = 200 * time.Millisecond
 )
 
-// process has the parts of a running App. This file creates and connects them, and is the only place that knows all
-// of them. Each part gets the parts below it that it needs, and single functions of those above it:
+// process holds the components of a running App. This file wires them together, and is the only place that knows
+// about all of them. A component may use those listed below it, but reaches those above it only through callbacks:
 //
-//	query      answers queries, and serves the query port
-//	included   waits until the results include a position
-//	sources    writes the records of external systems to topics
-//	sinks      writes topics to external targets
-//	member     joins the group and applies its assignments to the runners and standbys
-//	standby    copies the state of other processes
-//	runner     runs a worker, which is the engine, on a goroutine
-//	global     follows the global tables
+//	query      answers queries and serves the query port
+//	included   waits until the results reflect an input position
+//	sources    copies records from external systems to topics
+//	sinks      copies records from topics to external targets
+//	member     joins the group and applies assignments to runners and standbys
+//	standby    replicates other processes' state
+//	runner     drives a worker, the core engine, on a goroutine
+//	global     keeps the global tables up to date
 //	topics     creates, checks and watches the topics
-//	poller     reads the offsets that say how far the app is
-//	monitor    collects the state, the health, the metrics and errors
+//	poller     polls offsets to measure the app's progress
+//	monitor    collects state, health, metrics and errors
 //
-// Locks are taken in this order, and any of them can be left out:
+// Locks must be acquired in this order:
 //
-//  1. App.pausing, Member.updating, Disk.mu, or the lock of the topics' watch. No two of these are held together.
-//  2. Monitor.listen, which is held while the listeners of Config run.
-//  3. The lock of the freshness of a task, which asks the fetcher.
-//  4. All other locks. They protect a few fields, and no other part is called while one is held.
+//  1. App.pausing, Member.updating, Disk.mu or the topic watcher's lock, but never two of these.
+//  2. Monitor.listen, which is held while the Config callbacks run.
+//  3. A task's freshness lock, which is held while calling the fetcher.
+//  4. Any other lock. These guard a few fields, and are never held while calling another component.
 //
-// The listeners can call the methods of the App, which take no lock of the first two groups except App.pausing. That one
-// is never held during a call of the monitor.
+// Config callbacks may safely call App methods. The only lock from the first two levels that those methods take is
+// App.pausing, which is never held while calling the monitor.
 type process struct {
 	budget       budget.Budget
 	client       *client.Client
-	disk, memory state.Backend // they are the same without a state directory
+	disk, memory state.Backend // identical if there is no state directory
 	poller       *poller.Poller
 	topics       *topics.Manager
 	runners      []*runner.Runner
@@ -92,16 +92,16 @@ type process struct {
 	rebuildHang error
 	// working counts the workers' goroutines, including abandoned ones.
 	working sync.WaitGroup
-	// closers close what connect has opened, the last one first.
+	// closers release the resources that connect opened. They run in reverse order.
 	closers []func() error
 }
 
-// atEnd makes close call a function.
+// atEnd registers a function for close to call.
 func (p *process) atEnd(end func()) {
 	p.closers = append(p.closers, func() error { end(); return nil })
 }
 
-// close closes what connect has opened. The workers and the membership have ended.
+// close releases the resources that connect opened. The workers and the group member must have stopped.
 func (p *process) close() error {
 	var failed []error
 	for _, end := range slices.Backward(p.closers) {
@@ -128,7 +128,8 @@ func (a *App) closeAfter(p *process, err error) error {
 	return err
 }
 
-// connect connects to the cluster, compares the plan and creates the parts. It changes nothing there, see [topics.Manager.Settle].
+// connect connects to the cluster, compares the plan with the deployed one, and creates the components. Changes to
+// the cluster are left to [topics.Manager.Settle].
 func (a *App) connect(ctx context.Context, p *process) (err error) {
 	p.budget = budget.Budget(a.cfg.MemoryBytes)
 	if a.follower == nil { // a rebuild borrows its app's budget, and the app opens no store until the rebuild has stopped
@@ -184,12 +185,13 @@ func (a *App) openSources(ctx context.Context, p *process) (err error) {
 	return err
 }
 
-// clusterWentBack ends the process. What it has in memory, from stores to watermarks, can stem from records that no longer exist.
+// clusterWentBack fails the app after a partition's end offset has moved backward. Its stores and watermarks may
+// reflect records that no longer exist.
 func (a *App) clusterWentBack(p client.Partition, seen, end int64) {
 	a.monitor.Fail(&report.HistoryError{
 		What: fmt.Sprintf("the cluster has gone back while the process was running, for example by a restore from a backup: "+
 			"%s had records up to offset %d, and now ends at %d", p, seen, end),
-		Do:  "start the process again; it continues with what the cluster has, or says what is missing",
+		Do:  "start the process again; it will resume from the cluster's current data, or report what is missing",
 		Err: &report.LostRecordsError{Topic: p.Topic, Partition: p.Partition, From: seen, To: end},
 	})
 }
@@ -236,11 +238,11 @@ func (a *App) openBackends(p *process) error {
 	return nil
 }
 
-// createParts creates the parts that need the topics and the backends.
+// createParts creates the components that depend on the topics and state backends.
 func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	cfg := &a.cfg
 	m := a.monitor
-	// Aborted records are never input.
+	// Never read records from aborted transactions.
 	committed := client.FetcherConfig{TotalBytes: p.budget.FetchCopies(), ReadCommitted: true}
 	engine := a.workerConfig(ctx, p)
 	damages, stopWatching := p.topics.WatchDamages()
@@ -317,7 +319,8 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	return nil
 }
 
-// overlapsOffsets returns [worker.Config.OverlapOffsets].
+// overlapsOffsets reports whether to enable [worker.Config.OverlapOffsets], which saves entity commands a round trip
+// on clusters that benefit from it.
 func (a *App) overlapsOffsets(ctx context.Context, c *client.Client) bool {
 	if len(a.plan.Entities) == 0 {
 		return false
@@ -374,7 +377,7 @@ func (a *App) memberConfig(p *process) member.Config {
 	}
 }
 
-// whenSettled returns a function that calls run once the topics of the app exist.
+// whenSettled returns a function that waits for the app's topics to exist, and then calls run.
 func (p *process) whenSettled(run func(context.Context)) func(context.Context) {
 	return func(ctx context.Context) {
 		if p.topics.AwaitSettled(ctx) {
@@ -390,7 +393,7 @@ func (p *process) restWorkers() {
 	}
 }
 
-// startWorkers runs the workers. stop makes them commit, waits until they have ended and returns the errors of these commits.
+// startWorkers starts the workers. stop tells them to commit and exit, waits for them, and returns any commit errors.
 func (p *process) startWorkers() (stop func() error) {
 	for _, r := range p.runners {
 		p.working.Go(r.Run)
@@ -413,7 +416,7 @@ func (p *process) wakeWorkers() {
 	}
 }
 
-// tidy regularly deletes old records of internal topics, until ctx ends.
+// tidy periodically purges old records from internal topics, until ctx is done.
 func (p *process) tidy(ctx context.Context) {
 	for pause.For(ctx, tidyInterval) {
 		p.topics.Purge(ctx)

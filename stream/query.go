@@ -20,20 +20,21 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// Errors of queries. A query waits out temporary conditions by itself, so most callers needn't tell its errors apart.
+// Query errors. Queries wait out temporary conditions on their own, so most callers don't need to distinguish these
+// errors.
 var (
 	// ErrNotRunning is returned by queries and writers after their App has stopped.
 	ErrNotRunning = query.ErrNotRunning
-	// ErrNoStore is returned if the topology of the App has no such store.
+	// ErrNoStore is returned if the App's topology has no such store.
 	ErrNoStore = query.ErrNoStore
-	// ErrNotOwner is returned if another process has the key, and either the query has the option [Here] or that process
-	// has no query port. The error wraps a [*report.NotOwnerError].
+	// ErrNotOwner is returned if another process owns the key and can't be asked, because the query uses [Here] or the
+	// owner has no query port. The error wraps a [*report.NotOwnerError].
 	ErrNotOwner = report.ErrNotOwner
-	// ErrStale is returned together with the context's error if the store was still older than [MaxStaleness] allows.
+	// ErrStale is returned, along with the context's error, if the store didn't catch up to [MaxStaleness] in time.
 	ErrStale error = query.ErrStale
 )
 
-// Entry is a key of a store with its value.
+// Entry is a key-value pair read from a store.
 type Entry[K, V any] struct {
 	Key   K
 	Value V
@@ -41,26 +42,27 @@ type Entry[K, V any] struct {
 	Time time.Time
 }
 
-// QueryOption is an option of a query: [After], [MaxStaleness], [InPartition], [Reverse] or [Here].
+// QueryOption configures a query. See [After], [MaxStaleness], [InPartition], [Reverse] and [Here].
 type QueryOption func(*queryOptions)
 
 type queryOptions struct {
-	staleness time.Duration // 0: any
-	partition int32         // -1: where the key belongs, or all
+	staleness time.Duration // 0 means no limit
+	partition int32         // -1 means the key's partition, or all partitions for a range
 	reverse   bool
 	here      bool
 	after     []progress.Position
 }
 
-// After makes a query wait until the result includes the effects of all records before the positions, so that a client reads its own
-// writes. The records may pass repartitions and tasks of other processes, and the result may also include later records.
+// After makes a query wait until the store reflects every record before the given positions, so that a client can
+// read its own writes. This works across repartitions and processes, and covers records that a join or other ordered
+// operator has buffered for sorting. The result may reflect later records too.
 //
-// The query waits for records that wait for their turn in a join or another ordered operator. It does not wait for results that an
-// operator keeps in its store for later: the final result of a window that is still open, what Suppress and Delay hold back, timers,
-// and asynchronous calls. A foreign-key join skips the result of a row whose foreign key has changed again since. If the app reads a
-// topic that it writes, results are followed through it, but not back into the topic of the position.
+// The query doesn't wait for results that an operator defers: the final results of open windows, records held by
+// Suppress or Delay, timers, and asynchronous calls. A foreign-key join skips a row's result if the row's foreign key
+// has since changed again. If the app reads one of its own output topics, the wait follows results through that
+// topic, but not around a loop back into the position's topic.
 //
-// If the app can never reach a position, the query fails at once with [ErrInvalidPosition].
+// If the app can never reach a position, the query fails immediately with [ErrInvalidPosition].
 func After(positions ...Position) QueryOption {
 	return func(o *queryOptions) {
 		for _, at := range positions {
@@ -71,24 +73,26 @@ func After(positions ...Position) QueryOption {
 	}
 }
 
-// MaxStaleness makes a query wait while the store lacks input that is older than d. That includes records
-// which wait behind an open transaction. A task learns the end of its input with every fetch, which can take half a second if there
-// is no new record, so a smaller d delays queries of stores that are up to date. Input that still waits in front of a repartition is measured
-// only every few seconds, so it can be that much older than d. Without this option, a query accepts any committed state.
+// MaxStaleness makes a query wait until the store reflects all input older than d, including records blocked by an
+// open transaction. If the context is done first, the error wraps [ErrStale]. Without this option, a query accepts
+// any committed state.
 //
-// If the context ends before the store has caught up, the error wraps [ErrStale].
+// On a quiet input, a task can take half a second to confirm that it is caught up, so a smaller d delays queries even
+// if the store is current. Lag upstream of a repartition is only measured every few seconds, so staleness there can
+// exceed d by that much.
 func MaxStaleness(d time.Duration) QueryOption {
 	return func(o *queryOptions) { o.staleness = max(d, time.Nanosecond) }
 }
 
-// InPartition restricts a query to one partition. By default, ranges ask all partitions, and a query for a key asks the one that
-// Kafka's clients choose for the key. That is wrong for input whose producers use another partitioner.
+// InPartition restricts a query to one partition. By default, a range query reads all partitions, and a key lookup
+// reads the partition chosen by Kafka's default partitioner. Use InPartition if the input's producers partition keys
+// differently.
 func InPartition(p int32) QueryOption { return func(o *queryOptions) { o.partition = p } }
 
-// Reverse returns ranges in reverse order.
+// Reverse makes a range query yield its entries in reverse order.
 func Reverse() QueryOption { return func(o *queryOptions) { o.reverse = true } }
 
-// Here asks only this process. For keys of other processes, the query fails with [ErrNotOwner].
+// Here restricts a query to this process. If another process owns the key, the query fails with [ErrNotOwner].
 func Here() QueryOption { return func(o *queryOptions) { o.here = true } }
 
 func queryOptionsOf(opts []QueryOption) queryOptions {
@@ -99,21 +103,22 @@ func queryOptionsOf(opts []QueryOption) queryOptions {
 	return o
 }
 
-// View reads all partitions of a key-value store of a running App. It asks other processes through their Config.Query.Listen.
-// Results are committed state. A range is read in pages, and each page is a consistent snapshot of one partition. A View is
-// safe for concurrent use.
+// View queries the committed state of a key-value store in a running App. It covers all partitions, and forwards
+// queries to other processes' query ports as needed. Ranges are read in pages, and each page is a consistent snapshot
+// of one partition. A View is safe for concurrent use.
 //
-// A query waits while the App starts, and while its task moves, is restored or doesn't answer, so give the context a
-// deadline. A range then continues with the next key. Errors that waiting can't fix, such as a wrong token, return at once.
+// A query waits while the App is starting, or while the task is moving, restoring or unresponsive, so give the
+// context a deadline. An interrupted range resumes at the next key. Errors that waiting can't fix, such as a wrong
+// token, are returned immediately.
 type View[K, V any] struct{ storeView[K, V] }
 
-// Table returns a view of the store of a table or of a processor:
+// Table returns a view for querying a table or a processor's store:
 //
 //	n, found, err := app.Table(counts).Get(ctx, "key", stream.MaxStaleness(5*time.Second))
 //
-// It is cheap, and can be called before Run. Use [App.WindowedTable] for tables whose keys are windows, and
-// [App.VersionedTable] for versioned tables. If the table is of another kind, has no store, or does not belong to the topology
-// that the App runs, every query of the view returns an error that says so.
+// It is cheap, and you can call it before Run. Use [App.WindowedTable] for windowed tables and [App.VersionedTable]
+// for versioned ones. If the table is of the wrong kind, has no store or isn't part of the App's topology, every
+// query returns an error that explains why.
 func (a *App) Table[K, V any](of topology.Queryable[K, V]) *View[K, V] {
 	return &View[K, V]{newStoreView(a, of, "Table")}
 }
@@ -149,21 +154,21 @@ type WindowView[K, V any] struct {
 	storeView[topology.WindowedKey[K], V]
 }
 
-// WindowedTable is [App.Table] for a windowed aggregation. Its store has all windows that are still retained, also closed ones
-// and, with OnWindowClose, open ones. If it has slices of time (see [topology.Merger]), a query first reads all slices of its
-// windows into memory, and then merges them.
+// WindowedTable returns a view for querying a windowed aggregation; see [App.Table]. The view covers all retained
+// windows, open or closed, even if the aggregation uses OnWindowClose. If the store holds time slices (see
+// [topology.Merger]), a query loads all the slices that it needs into memory and merges them.
 func (a *App) WindowedTable[K, V any](of topology.Queryable[topology.WindowedKey[K], V]) *WindowView[K, V] {
 	return &WindowView[K, V]{newStoreView(a, of, "WindowedTable")}
 }
 
-// Get returns the result of one window of a key.
+// Get returns the aggregate for one key and window.
 func (v *WindowView[K, V]) Get(ctx context.Context, key topology.WindowedKey[K], opts ...QueryOption) (value V, found bool, err error) {
 	e, found, err := v.get(ctx, key, opts)
 	return e.Value, found, err
 }
 
-// Fetch yields the windows of a key that start between from and to, inclusive, ordered by their start. For sessions, it yields
-// those that overlap this time, ordered by their end. An error ends the range.
+// Fetch yields a key's windows that start between from and to, inclusive, ordered by start time. For sessions, it
+// yields those that overlap the interval, ordered by end time. Iteration stops after an error.
 func (v *WindowView[K, V]) Fetch(ctx context.Context, key K, from, to time.Time, opts ...QueryOption) iter.Seq2[Entry[topology.WindowedKey[K], V], error] {
 	return v.ranging(func(yield func(Entry[topology.WindowedKey[K], V], error) bool) {
 		window := topology.Window{Start: 0, End: v.rows.WindowSize()}
@@ -179,14 +184,14 @@ func (v *WindowView[K, V]) Fetch(ctx context.Context, key K, from, to time.Time,
 	})
 }
 
-// FetchAll is [WindowView.Fetch] for all keys. The order is by time and then by encoded key.
+// FetchAll is like [WindowView.Fetch], but yields the windows of all keys, ordered by time and then by encoded key.
 func (v *WindowView[K, V]) FetchAll(ctx context.Context, from, to time.Time, opts ...QueryOption) iter.Seq2[Entry[topology.WindowedKey[K], V], error] {
 	return v.ranging(func(yield func(Entry[topology.WindowedKey[K], V], error) bool) {
 		v.scan(ctx, v.span(from, to), queryOptionsOf(opts), yield)
 	})
 }
 
-// span returns a request for the windows of a time.
+// span returns a request for the windows between from and to.
 func (v *WindowView[K, V]) span(from, to time.Time) query.Request {
 	first, last := max(0, from.UnixMilli()), to.UnixMilli()
 	req := query.Request{From: statekey.WindowKey(nil, first, nil), LatestStart: last}
@@ -195,8 +200,8 @@ func (v *WindowView[K, V]) span(from, to time.Time) query.Request {
 		req.To = req.From
 	case v.rows.Kind() == state.Window:
 		req.To = statekey.WindowKey(nil, last+1, nil)
-	default: // Keys of sessions begin with the end. The query leaves out sessions that begin after LatestStart.
-		req.To = statekey.WindowKey(nil, -1, nil) // behind it, the operator keeps its time
+	default: // Sessions are sorted by end time, so scan them all and filter by LatestStart.
+		req.To = statekey.WindowKey(nil, -1, nil) // stop before the row that holds the operator's event time
 	}
 	return req
 }
@@ -206,10 +211,10 @@ type storeView[K, V any] struct {
 	app  *App
 	rows statekey.Reader[K, V]
 	sub  int
-	err  error // if it is set, the other fields are not, and each query returns it
+	err  error // if set, the view is invalid and every query returns this error
 }
 
-// newStoreView returns the common part of a view. method is the name of the method of App that the user has called.
+// newStoreView returns the part that all views share. method names the App method that the user called.
 func newStoreView[K, V any](app *App, of topology.Queryable[K, V], method string) storeView[K, V] {
 	rows, err := bridge.ReaderOf[K, V](of)
 	if err != nil {
@@ -222,7 +227,8 @@ func newStoreView[K, V any](app *App, of topology.Queryable[K, V], method string
 	return storeView[K, V]{app: app, rows: rows, sub: sub}
 }
 
-// findStore returns the sub-topology of a store, or an error if the method is not the one for its kind.
+// findStore returns the index of the sub-topology that owns a store. It fails if method is the wrong accessor for
+// this kind of store.
 func (a *App) findStore(name string, kind state.Kind, encoded bool, method string) (sub int, err error) {
 	right := "Table"
 	switch {
@@ -244,7 +250,7 @@ func (a *App) findStore(name string, kind state.Kind, encoded bool, method strin
 	return 0, fmt.Errorf("%w: %q: query a table of the topology that the app runs", ErrNoStore, name)
 }
 
-// ranging returns a range that runs each, or yields the error of an invalid view.
+// ranging returns the given iterator or, if the view is invalid, an iterator that yields the view's error.
 func (v *storeView[K, V]) ranging(each iter.Seq2[Entry[K, V], error]) iter.Seq2[Entry[K, V], error] {
 	if v.err != nil {
 		return func(yield func(Entry[K, V], error) bool) { yield(Entry[K, V]{}, v.err) }
@@ -252,7 +258,7 @@ func (v *storeView[K, V]) ranging(each iter.Seq2[Entry[K, V], error]) iter.Seq2[
 	return each
 }
 
-// request returns a request for the partition of a key. From is the encoded key.
+// request returns a request addressed to the key's partition, with From set to the encoded key.
 func (v *storeView[K, V]) request(ctx context.Context, key K, opts []QueryOption) (*query.Service, query.Request, error) {
 	if v.err != nil {
 		return nil, query.Request{}, v.err

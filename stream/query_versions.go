@@ -12,12 +12,12 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// VersionView is a [View] of a versioned store (KIP-960, KIP-968). For times before the history of the store, it returns
-// a version only if that is still the latest one. Joins do the same.
+// VersionView is a [View] of a versioned store (KIP-960, KIP-968). If you ask about a time older than the store's
+// retained history, it returns a version only if that version is still current. Joins follow the same rule.
 type VersionView[K, V any] struct{ storeView[K, V] }
 
-// VersionedTable is [App.Table] for a versioned table, for a table that filters or maps one, and for the VersionedStore of a
-// processor.
+// VersionedTable returns a view for querying a versioned table, a filtered or mapped versioned table, or a
+// processor's VersionedStore. See [App.Table].
 func (a *App) VersionedTable[K, V any](of topology.Queryable[K, V]) *VersionView[K, V] {
 	return &VersionView[K, V]{newStoreView(a, of, "VersionedTable")}
 }
@@ -27,8 +27,8 @@ func (v *VersionView[K, V]) Get(ctx context.Context, key K, opts ...QueryOption)
 	return v.asOf(ctx, key, math.MaxInt64, opts)
 }
 
-// GetAsOf returns the version of a key that was valid at a time, in milliseconds precision. found is false if the key
-// had no value then.
+// GetAsOf returns the version of a key that was valid at the given time, with millisecond precision. found is false
+// if the key had no value then.
 func (v *VersionView[K, V]) GetAsOf(ctx context.Context, key K, at time.Time, opts ...QueryOption) (version topology.VersionedValue[V], found bool, err error) {
 	return v.asOf(ctx, key, at.UnixMilli(), opts)
 }
@@ -58,8 +58,8 @@ func (v *VersionView[K, V]) asOf(ctx context.Context, key K, at int64, opts []Qu
 	return version, true, nil
 }
 
-// Versions yields the versions of a key that were valid between from and to, inclusive, the oldest first. An error ends
-// the range.
+// Versions yields the versions of a key that were valid between from and to, inclusive, oldest first. Iteration stops
+// after an error.
 func (v *VersionView[K, V]) Versions(ctx context.Context, key K, from, to time.Time, opts ...QueryOption) iter.Seq2[topology.VersionedValue[V], error] {
 	return func(yield func(topology.VersionedValue[V], error) bool) {
 		k, err := v.key(ctx, key, opts)
@@ -88,7 +88,7 @@ func (v *VersionView[K, V]) show(ctx context.Context, k *versionedKey, first, la
 	switch horizon := v.rows.Horizon(newest.clock); {
 	case last >= horizon:
 		first = max(first, horizon)
-	case more: // last is before the history, and the version is not the latest one
+	case more: // last predates the retained history, and the version has been superseded
 		return nil
 	default:
 		first = max(first, newest.from)
@@ -109,8 +109,8 @@ func (v *VersionView[K, V]) show(ctx context.Context, k *versionedKey, first, la
 	return v.forward(ctx, k.reader(k.since(first)), last, yield)
 }
 
-// backward yields versions, the newest first, down to the one that was valid at first. next is the version after them,
-// if there is one.
+// backward yields versions from newest to oldest, ending with the version that was valid at time first. next is the
+// successor of the newest version, if any.
 func (v *VersionView[K, V]) backward(ctx context.Context, rows *query.Reader, next versionHead, first int64, yield func(topology.VersionedValue[V], error) bool) error {
 	for {
 		row, more, err := takeVersion(ctx, rows)
@@ -129,7 +129,7 @@ func (v *VersionView[K, V]) backward(ctx context.Context, rows *query.Reader, ne
 	}
 }
 
-// forward yields versions, the oldest first, up to the one that was valid at last.
+// forward yields versions from oldest to newest, ending with the version that was valid at time last.
 func (v *VersionView[K, V]) forward(ctx context.Context, rows *query.Reader, last int64, yield func(topology.VersionedValue[V], error) bool) error {
 	row, more, err := takeVersion(ctx, rows)
 	for more && err == nil && row.from <= last {
@@ -156,7 +156,7 @@ func (v *VersionView[K, V]) version(head versionHead) (version topology.Versione
 	return topology.VersionedValue[V]{Value: e.Value, From: e.Time}, true, nil
 }
 
-// versionedKey requests the versions of a key, which are all in one partition.
+// versionedKey builds requests for one key's versions, which are all in the same partition.
 type versionedKey struct {
 	queries *query.Service
 	request query.Request // From is the encoded key
@@ -176,13 +176,13 @@ func (k *versionedKey) span(from, to int64, reverse bool) query.Request {
 	return r
 }
 
-// before requests the versions that begin at a time or earlier, the newest first.
+// before requests the versions that begin at or before the given time, newest first.
 func (k *versionedKey) before(at int64) query.Request { return k.span(0, at, true) }
 
-// since requests the versions that begin at a time or later, the oldest first.
+// since requests the versions that begin at or after the given time, oldest first.
 func (k *versionedKey) since(at int64) query.Request { return k.span(at, math.MaxInt64, false) }
 
-// behind requests the versions that begin after a time, the oldest first.
+// behind requests the versions that begin after the given time, oldest first.
 func (k *versionedKey) behind(at int64) query.Request {
 	r := k.since(at)
 	r.From = append(r.From, 0)
@@ -194,13 +194,14 @@ func (k *versionedKey) reader(r query.Request) *query.Reader {
 	return k.queries.Reader(r)
 }
 
-// head returns the first version of a request.
+// head returns the first version that matches r.
 func (k *versionedKey) head(ctx context.Context, r query.Request) (versionHead, bool, error) {
 	r.Limit = 1
 	return takeVersion(ctx, k.queries.Reader(r))
 }
 
-// versionHead is the row of a version with the clock row of its page. The zero value means that there is no version.
+// versionHead holds a version's row, and the store's event-time row from the same page of results. The zero value
+// means that there is no version.
 type versionHead struct {
 	row   query.Row
 	from  int64
@@ -216,7 +217,7 @@ func (h versionHead) time() time.Time {
 	return time.UnixMilli(h.from).UTC()
 }
 
-// takeVersion removes the next version from a reader.
+// takeVersion reads the next version from rows.
 func takeVersion(ctx context.Context, rows *query.Reader) (h versionHead, found bool, err error) {
 	next, found, err := query.NextRow(ctx, []*query.Reader{rows}, false)
 	if err != nil || !found {

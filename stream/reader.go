@@ -16,28 +16,28 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// ReadOption is an option of [Read]: [Since], [OnlyNew] or [UntilEnd].
+// ReadOption configures [Read]. See [Since], [OnlyNew] and [UntilEnd].
 type ReadOption func(*readOptions)
 
 type readOptions struct {
-	at       int64 // as for client.ListOffsets
+	at       int64 // a timestamp, client.EarliestOffset or client.LatestOffset
 	untilEnd bool
-	// isEvents is set if the topic has the events of an entity.
+	// isEvents is set if the topic holds an entity's events.
 	isEvents bool
 }
 
-// Since begins in each partition with the first record whose timestamp is t or later.
+// Since starts each partition at the first record whose timestamp is t or later.
 func Since(t time.Time) ReadOption { return func(o *readOptions) { o.at = max(0, t.UnixMilli()) } }
 
-// OnlyNew leaves out the records that exist when the loop begins.
+// OnlyNew skips the records that already exist when iteration begins.
 func OnlyNew() ReadOption { return func(o *readOptions) { o.at = client.LatestOffset } }
 
-// UntilEnd ends the loop after the last record that exists when the loop begins.
+// UntilEnd stops after the records that existed when iteration began, instead of waiting for more.
 func UntilEnd() ReadOption { return func(o *readOptions) { o.untilEnd = true } }
 
-// Read yields the records of a topic, without a consumer group. By default it begins with the oldest record and waits for
-// new ones until ctx ends. Records of one partition are in order, and so are the events of an entity's key, even across a
-// rescale. Records of open and aborted transactions are left out.
+// Read iterates over a topic's committed records, without joining a consumer group. By default, it starts at the
+// oldest record and waits for new ones until ctx is done. Records are in order within each partition. An entity's
+// events are in order for each key, even across a rescale.
 //
 //	for r, err := range stream.Read(ctx, config, orders, stream.UntilEnd()) {
 //		if err != nil {
@@ -46,11 +46,11 @@ func UntilEnd() ReadOption { return func(o *readOptions) { o.untilEnd = true } }
 //		fmt.Println(r.Key, r.Value)
 //	}
 //
-// If a record cannot be read, Read yields an error with its partition and offset. If the loop continues, so does Read, at
-// the next record. After any other error, the loop ends, for example because the topic does not exist. The end of ctx is an error
-// only with [UntilEnd]. While brokers or a Schema Registry do not answer, Read waits.
+// If a record can't be read, Read yields an error with its partition and offset, and you may continue with the next
+// record. Any other error, such as a missing topic, ends the iteration. Cancellation of ctx is reported as an error
+// only with [UntilEnd]. Read waits out broker and Schema Registry outages.
 //
-// The program can keep the records. config is used as by [NewWriter].
+// You may retain the yielded records. As with [NewWriter], config needs only the connection settings.
 func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, V], options ...ReadOption) iter.Seq2[*topology.Record[K, V], error] {
 	o := readOptions{at: client.EarliestOffset}
 	for _, option := range options {
@@ -99,7 +99,7 @@ func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, 
 	}
 }
 
-// errEnough ends the reading.
+// errEnough signals that the caller has stopped iterating.
 var errEnough = errors.New("enough records")
 
 func readTopic(ctx context.Context, c *client.Client, topic string, o readOptions, take tail.TakeFunc) error {

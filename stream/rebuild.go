@@ -26,25 +26,25 @@ import (
 const (
 	// rebuildDirectory is the subdirectory of Config.StateDir for the stores of rebuilds.
 	rebuildDirectory = "rebuilds"
-	// rebuildLogInterval is the time between two log lines about a rebuild's progress.
+	// rebuildLogInterval is how often a rebuild's progress is logged.
 	rebuildLogInterval = 5 * time.Second
 	// cutoverPoll is how often a process checks the rebuild while the app's output is paused for it.
 	cutoverPoll = 50 * time.Millisecond
 )
 
-// rebuildRun is a process's part in a rebuild. Package rebuild explains the design.
+// rebuildRun tracks this process's share of a rebuild. Package rebuild explains the design.
 type rebuildRun struct {
 	// app recomputes the stores.
 	app      *App
 	follower *rebuild.Follower
 	stores   []string
 	log      zerolog.Logger
-	// earlier has the IDs of the rebuilds that existed before the cutover. The app can adopt none of them afterwards.
+	// earlier lists the IDs of rebuilds that existed before the cutover. They are all obsolete once it completes.
 	earlier []string
-	// check is topics.Manager.CheckRebuild.
+	// check returns an error if the deploy would now be refused, for example because a new dead letter has arrived.
 	check func(context.Context) error
-	// caughtUp ends when the process may join the serving app's group. A process that waits for that group reports
-	// ready, and a rolling update will then stop a serving process.
+	// caughtUp is done once the rebuild is close enough for this process to join the serving app's group. Joining must
+	// not happen earlier, because it makes the process report ready, and a rolling update then stops a serving process.
 	caughtUp    context.Context
 	setCaughtUp context.CancelFunc
 	// handedOver is closed by [App.handOver].
@@ -105,7 +105,7 @@ func (a *App) rebuildConfig(id string) Config {
 	return cfg
 }
 
-// runRebuild runs the process's rebuild, if it has one. Once the app has started, it removes what rebuilds have left.
+// runRebuild runs the pending rebuild, if any. Once the app has started, it deletes the scratch data left by rebuilds.
 func (a *App) runRebuild(ctx context.Context, p *process) {
 	if p.rebuild != nil {
 		untilAdopted, stop := context.WithCancel(ctx)
@@ -132,7 +132,7 @@ func (a *App) runRebuild(ctx context.Context, p *process) {
 			return
 		}
 		if wait > a.cfg.SessionTimeout { // until then, the rebuild's group may still have members
-			a.monitor.Log.Warn().Err(err).Msg("deleting the scratch data of a finished rebuild failed; trying again")
+			a.monitor.Log.Warn().Err(err).Msg("could not delete a finished rebuild's scratch data; trying again")
 		}
 	}
 }
@@ -161,7 +161,8 @@ func (a *App) runningRebuild() *App {
 	return p.rebuild.app
 }
 
-// rebuildQueries implements query.Config.Rebuild.
+// rebuildQueries returns the rebuild's query service if the rebuild covers store and has caught up. Otherwise it
+// returns nil.
 func (a *App) rebuildQueries(store string) *query.Service {
 	p := a.process.Load()
 	if p == nil || p.rebuild == nil || p.rebuild.caughtUp.Err() == nil || !slices.Contains(p.rebuild.stores, store) {
@@ -205,7 +206,7 @@ func (r *rebuildRun) run(ctx context.Context) (result error) {
 	for {
 		status, err := r.follower.Poll(ctx)
 		switch {
-		case errors.Is(err, rebuild.ErrOver): // a failure no longer matters, and the adoption may have caused it
+		case errors.Is(err, rebuild.ErrOver): // ignore any failure, which the cutover itself may have caused
 			r.setCaughtUp()
 			return nil
 		case failure != nil:
@@ -239,7 +240,7 @@ func (r *rebuildRun) run(ctx context.Context) (result error) {
 	}
 }
 
-// wake tells the rebuild's tasks that the cut may have moved.
+// wake notifies the rebuild's tasks that their target offsets may have advanced.
 func (r *rebuildRun) wake() {
 	if p := r.app.process.Load(); p != nil {
 		p.wakeWorkers()

@@ -34,7 +34,7 @@ func (p *process) awaitHandover(ctx context.Context) error {
 	}
 }
 
-// handOver gives a stopped rebuild's files to the app, and then lets the app open its stores.
+// handOver moves a stopped rebuild's store files into place, and then lets the app open its stores.
 func (a *App) handOver(ctx context.Context, p *process) {
 	if p.rebuild == nil {
 		return
@@ -49,7 +49,7 @@ func (a *App) handOver(ctx context.Context, p *process) {
 		failed = append(failed, movePreviousStores(ctx, a, p, disk, id), a.moveRebuiltStores(p, id))
 	}
 	if err := errors.Join(failed...); err != nil && ctx.Err() == nil {
-		p.rebuild.log.Warn().Err(err).Msg("reusing local files failed; the tasks will restore those stores from their changelogs")
+		p.rebuild.log.Warn().Err(err).Msg("could not reuse local files; the tasks will restore those stores from their changelogs")
 	}
 }
 

@@ -10,11 +10,11 @@ import (
 	"github.com/leatlog/leat/stream/internal/outage"
 )
 
-// prepareSchemas checks that the results of the app fit the schemas of their topics, and reports all that do not. Unless dryRun is
-// set, it also registers schemas, so that writing needs no registry afterwards. It waits while the registry does not answer.
+// prepareSchemas checks the app's outputs against their topics' schemas, and reports every mismatch. Unless dryRun is
+// set, it also registers the schemas, so that later writes don't need the registry. It waits out registry outages.
 func (a *App) prepareSchemas(ctx context.Context, dryRun bool) error {
 	waiting := func(err error) {
-		a.monitor.Log.Warn().Err(err).Msg("the start of the app waits for the Schema Registry")
+		a.monitor.Log.Warn().Err(err).Msg("waiting for the Schema Registry before starting")
 		a.monitor.Report(err)
 	}
 	var failed []error

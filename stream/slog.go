@@ -11,17 +11,18 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// Slog returns a logger that passes its lines to l, for Config.Logger and for the other loggers of Leat, such as that of a broker:
+// Slog adapts l for use as Config.Logger, or anywhere else that Leat takes a zerolog.Logger:
 //
 //	config.Logger = stream.Slog(slog.Default())
 //
-// The fields of a line become attributes. The handler of l decides which levels are logged, and can change that at any time.
+// Log fields become slog attributes. l's handler decides which levels are logged, and may change its level at any
+// time.
 func Slog(l *slog.Logger) zerolog.Logger {
 	to := slogWriter{l.Handler()}
 	return zerolog.New(to).Sample(to)
 }
 
-// slogWriter turns the lines of zerolog, which are JSON objects, into records of slog.
+// slogWriter converts zerolog's JSON lines to slog records.
 type slogWriter struct{ handler slog.Handler }
 
 func slogLevel(level zerolog.Level) slog.Level {
@@ -36,7 +37,7 @@ func slogLevel(level zerolog.Level) slog.Level {
 	return slog.LevelInfo
 }
 
-// Sample implements zerolog.Sampler, which zerolog asks before it formats a line.
+// Sample implements zerolog.Sampler, so that lines at disabled levels are never formatted.
 func (w slogWriter) Sample(level zerolog.Level) bool {
 	return w.handler.Enabled(context.Background(), slogLevel(level))
 }
@@ -56,7 +57,7 @@ func (w slogWriter) WriteLevel(level zerolog.Level, line []byte) (int, error) {
 	return len(line), w.handler.Handle(context.Background(), record)
 }
 
-// addFields adds the message and the fields of a line to a record, in their order.
+// addFields copies a log line's message and fields to record, preserving their order.
 func addFields(record *slog.Record, line []byte) error {
 	d := json.NewDecoder(bytes.NewReader(line))
 	d.UseNumber() // a float64 would round large offsets

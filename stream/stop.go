@@ -11,14 +11,14 @@ import (
 	"github.com/leatlog/leat/stream/internal/topics"
 )
 
-// The last process of an app drains at a clean stop, because the next program may lack an operator in which records
-// are in flight. The process stays in the group meanwhile, which keeps a waiting successor out.
+// An app's last process drains on a clean shutdown, because the next version may remove an operator that still has
+// records in flight. The process stays in the group while it drains, so a waiting successor can't start.
 //
-// Nothing depends on this drain's success. Unfinished records stay where they are, and a successor that can't process
-// them refuses to start. So one rule covers failing operators, hung calls and an unreachable cluster: the process gives
-// up as soon as the drain stops making progress.
+// Correctness doesn't depend on this drain. Unfinished records stay where they are, and a successor that can't
+// process them refuses to start. So one rule covers failing operators, hung calls and an unreachable cluster: give up
+// as soon as the drain stops making progress.
 
-// stopDrainInterval is how long the tasks run between two searches for records in flight.
+// stopDrainInterval is how long the tasks run between checks for records in flight.
 const stopDrainInterval = 50 * time.Millisecond
 
 // drainAtStop finishes the records in flight if this is the app's last process. It returns an error only if the app
@@ -42,7 +42,7 @@ func (a *App) drainAtStop(p *process) error {
 	case err := <-ended:
 		if err != nil {
 			a.monitor.Log.Warn().Err(err).Str("waiting", fmt.Sprint(d.inFlight.Places)).
-				Msg("the app stops without draining; its next start will finish any records in flight, or run it with --drain")
+				Msg("the app stops without draining; any records in flight will be finished on the next start, or by running it with --drain")
 		}
 		return nil
 	}
@@ -52,7 +52,7 @@ func (a *App) drainAtStop(p *process) error {
 type stopDrain struct {
 	app     *App
 	process *process
-	// stalled ends the drain. Any progress resets it.
+	// stalled aborts the drain when it fires. Any progress resets the timer.
 	stalled *time.Timer
 	// inFlight and restored are the latest measurements of progress.
 	inFlight topics.InFlight
@@ -61,7 +61,7 @@ type stopDrain struct {
 	begun bool
 }
 
-// run returns nil if this process has nothing more to drain. The workers may be paused afterwards.
+// run drains until this process has nothing left to finish. It may leave the workers paused.
 func (d *stopDrain) run(ctx context.Context) error {
 	p := d.process
 	isLast, err := p.member.AwaitLast(ctx, d.app.cfg.tuning.Now())
@@ -126,8 +126,8 @@ func (d *stopDrain) resume(ctx context.Context) error {
 	return nil
 }
 
-// awaitWorkers calls a function that waits for workers. It returns early if ctx ends, because a worker can be stuck in
-// a user function or a request. The function then returns when the workers are stopped.
+// awaitWorkers calls wait, but returns early if ctx is done, because a worker may be stuck in a user function or a
+// request. In that case, wait keeps running in the background until the workers stop.
 func awaitWorkers(ctx context.Context, wait func()) error {
 	done := make(chan struct{})
 	go func() {

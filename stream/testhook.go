@@ -17,7 +17,7 @@ func init() {
 
 // kill implements [testhook.Kill].
 func (a *App) kill(cut func()) {
-	p := a.process.Load() // nil while it connects
+	p := a.process.Load() // nil while the app is connecting
 	if p != nil {
 		for _, r := range p.runners {
 			r.Kill()
@@ -33,6 +33,6 @@ func (a *App) kill(cut func()) {
 	}
 	a.monitor.Fail(errors.New("killed by the test"))
 	if p != nil {
-		p.client.Close() // otherwise Run tries for seconds to leave the group
+		p.client.Close() // otherwise Run spends seconds trying to leave the group
 	}
 }

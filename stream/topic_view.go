@@ -25,14 +25,14 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// TopicView is a copy of a topic in memory: the latest value of each key. It is for HTTP handlers, scripts and tests that look
-// up rows of a compacted topic, such as the results of an app. To query the stores of an app itself, use [App.Table]. A TopicView is
+// TopicView keeps the latest value of each key of a topic in memory. It lets HTTP handlers, scripts and tests look up
+// rows in a compacted topic, such as an app's output. To query an app's own stores, use [App.Table]. A TopicView is
 // safe for concurrent use.
 //
-// If a key has records in several partitions, because partitions were added, the one with the later timestamp counts.
+// If a key appears in several partitions because partitions were added, the record with the later timestamp wins.
 //
-// In the background the view follows the topic. If that fails, it logs the reason, tries again until [TopicView.Close], and
-// keeps its rows meanwhile. [TopicView.Err] tells whether they are current.
+// The view updates itself in the background. After a failure, it logs the error and keeps retrying, while it
+// continues to serve the existing rows. [TopicView.Err] reports whether those rows are current.
 type TopicView[K, V any] struct {
 	rows     statekey.Reader[K, V]
 	reader   state.Reader
@@ -46,7 +46,7 @@ type follower struct {
 	log    zerolog.Logger
 	table  *task.Global
 	recode plan.Recoder
-	// invalid is the last error of recode since the topic was read from its beginning.
+	// invalid is the latest key decoding error since the topic was last loaded.
 	invalid error
 	stop    context.CancelFunc
 	done    sync.WaitGroup
@@ -55,9 +55,9 @@ type follower struct {
 	problem atomic.Pointer[error]
 }
 
-// OpenTopicView returns a view that has all records that the topic contains at the time of the call. It fails if that
-// takes longer than ctx allows, or with an [report.UnreadableError] if a batch is damaged. Afterwards ctx has no effect.
-// config is used as by [NewWriter].
+// OpenTopicView loads the topic's current contents and returns a view of them. ctx applies only to this initial load.
+// If a batch is damaged, the error wraps a [report.UnreadableError]. As with [NewWriter], config needs only the
+// connection settings. Close the view when you are done with it.
 func OpenTopicView[K, V any](ctx context.Context, config Config, topic topology.Topic[K, V]) (*TopicView[K, V], error) {
 	c, err := connectTo(&config, topic)
 	if err != nil {
@@ -103,11 +103,11 @@ func (v *TopicView[K, V]) All() iter.Seq2[Entry[K, V], error] {
 	}
 }
 
-// silence is the time without a response from the leader of a partition after which Err returns an error.
+// silence is how long a partition leader may be unresponsive before Err reports an error.
 const silence = 10 * time.Second
 
-// Err returns nil if the view is up to date, apart from a short delay. Otherwise it returns the reason: brokers have not answered
-// for 10 seconds, or records could not be read.
+// Err returns an error if the view may be stale, because a broker hasn't responded for 10 seconds or records couldn't
+// be read.
 func (v *TopicView[K, V]) Err() error {
 	f := v.follower
 	if problem := f.problem.Load(); problem != nil {
@@ -119,7 +119,7 @@ func (v *TopicView[K, V]) Err() error {
 	return nil
 }
 
-// Close ends the view. Then Get and All return an error.
+// Close stops updating the view and releases its resources. Afterwards, Get and All return errors.
 func (v *TopicView[K, V]) Close() { v.follower.close() }
 
 // open reads the topic up to its end and starts to follow it.
@@ -145,7 +145,7 @@ func (f *follower) close() {
 		t.Close()
 	}
 	if f.table != nil {
-		_ = f.table.Close() // it is in memory
+		_ = f.table.Close() // an in-memory table has nothing to flush
 	}
 	f.client.Close()
 }
@@ -161,7 +161,7 @@ func (f *follower) load(ctx context.Context) error {
 	}
 	f.invalid = nil
 	t.Take = func(partition int32, records []plan.Record, err error) error {
-		if err != nil && !errors.Is(err, client.ErrOffsetOutOfRange) { // otherwise they were deleted during the load
+		if err != nil && !errors.Is(err, client.ErrOffsetOutOfRange) { // out of range only means that records were deleted during the load
 			return err
 		}
 		return f.apply(ctx, partition, records)
@@ -188,7 +188,7 @@ func (f *follower) load(ctx context.Context) error {
 	return nil
 }
 
-// apply updates the rows, which begin with the timestamp.
+// apply stores records in the table, prefixing each value with its timestamp.
 func (f *follower) apply(ctx context.Context, partition int32, records []plan.Record) error {
 	var waited *error
 	defer func() { f.problem.CompareAndSwap(waited, nil) }()
@@ -214,8 +214,8 @@ func (f *follower) apply(ctx context.Context, partition int32, records []plan.Re
 	return f.table.Apply(partition, records)
 }
 
-// follow follows the topic until ctx ends. After an error, for example because the topic was deleted and created again, it reads
-// the topic from its beginning. Until that has succeeded, readers see the old rows.
+// follow applies new records until ctx is done. After an error, for example because the topic was recreated, it
+// reloads the topic from the beginning. Readers see the old rows until the reload succeeds.
 func (f *follower) follow(ctx context.Context) {
 	pause := minReload
 	for {
@@ -228,7 +228,7 @@ func (f *follower) follow(ctx context.Context) {
 			if ctx.Err() != nil {
 				return
 			}
-			f.log.Warn().Err(err).Msg("following the topic failed; will read it again")
+			f.log.Warn().Err(err).Msg("could not follow the topic; reloading it")
 			f.problem.Store(&err)
 			select {
 			case <-time.After(pause):
@@ -242,5 +242,5 @@ func (f *follower) follow(ctx context.Context) {
 	}
 }
 
-// minReload and maxReload are the pauses before the topic is read again.
+// minReload and maxReload bound the backoff between attempts to reload the topic.
 const minReload, maxReload = 100 * time.Millisecond, 10 * time.Second

@@ -17,47 +17,51 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// ErrUnacknowledged is returned by the methods of [Writer] if they end before the cluster has acknowledged the records, for
-// example because ctx ended. The records may have been written, or may be written later. After any other error, nothing was
-// written.
+// ErrUnacknowledged means that a [Writer] stopped waiting before the cluster acknowledged the records, for example
+// because ctx was canceled. The records may have been written, or may still be written later. Any other error means
+// that nothing was written.
 var ErrUnacknowledged = client.ErrUnacknowledged
 
-// Writer writes records to a topic, for HTTP handlers, scripts and tests. It is safe for concurrent use: goroutines that
-// write at the same time share batches. Get it from [App.Writer], or without an app from [NewWriter].
+// Writer writes records to a topic from outside a topology, for example from an HTTP handler, script or test. Get one
+// from [App.Writer], or from [NewWriter] if you have no App. It is safe for concurrent use, and concurrent writes are
+// batched.
 //
-// Its methods return when all in-sync replicas have the records on disk. While brokers or a Schema Registry do not answer, they wait until ctx
-// ends, but before the first answer only for Config.StartTimeout. The partition of a record is the one that apps and Kafka's clients choose for its key. An invalid record, such as one
-// that is too large, does not affect other records. Retries do not write a record twice.
+// A write returns once all in-sync replicas have stored the records. Keys are assigned to partitions with Kafka's
+// default partitioner. Internal retries never create duplicates, and an invalid record, such as an oversized one,
+// doesn't affect other records.
+//
+// During a broker or Schema Registry outage, writes block until ctx is done. If the Writer has never reached the
+// cluster, they give up after Config.StartTimeout.
 type Writer[K, V any] struct {
 	topic topology.Topic[K, V]
 	to    *topicWriter
-	owner bool // of to
+	owner bool // whether Close closes the connections
 }
 
-// topicWriter is the part of a Writer that has the connections.
+// topicWriter holds the connections for one topic. Several Writers can share it.
 type topicWriter struct {
 	client *client.Client
 	writer *client.Writer
 	tracer plan.Tracer // can be nil
 	create string      // the command that creates the topic
-	// failure is set if it could not be created, or if its app has ended.
+	// failure is set if the writer couldn't be created, or if its app has stopped.
 	failure atomic.Pointer[error]
 }
 
-// sharedWriters are the writers of an App.
+// sharedWriters caches an App's writers by topic.
 type sharedWriters struct {
 	mu      sync.Mutex
 	byTopic map[string]*topicWriter
 	closed  bool
 }
 
-// Writer returns a writer with the connection settings of the App:
+// Writer returns a Writer that uses the App's connection settings:
 //
 //	err := app.Writer(orders).Write(ctx, "o-17", order)
 //
-// It is cheap, because all writers of a topic share their connections. It works before Run too. The App closes the connections
-// when Run returns, and from then on writes fail with [ErrNotRunning]. The topic need not belong to the topology, and the records
-// are not part of the App's transactions.
+// The call is cheap, because all writers for a topic share their connections. You can write before calling Run, but
+// once Run returns, writes fail with [ErrNotRunning]. The topic needn't be part of the topology. Writes aren't
+// included in the App's transactions.
 func (a *App) Writer[K, V any](topic topology.Topic[K, V]) *Writer[K, V] {
 	if err := checkTopic(topic); err != nil {
 		return &Writer[K, V]{topic: topic, to: failedWriter(err)}
@@ -96,9 +100,9 @@ func (s *sharedWriters) close() {
 	}
 }
 
-// NewWriter returns a writer for a program that has no App, or that writes after its App has ended. Create one writer, keep it,
-// and close it at the end. It uses only the settings of the connection, StartTimeout, Compression, Logger and Tracer of config. It does
-// not connect yet.
+// NewWriter returns a Writer that doesn't depend on an App. Create one, reuse it, and close it when you are done. It
+// connects on first use. From config, it uses only the connection settings, SchemaRegistry, StartTimeout,
+// Compression, Logger and Tracer.
 func NewWriter[K, V any](config Config, topic topology.Topic[K, V]) (*Writer[K, V], error) {
 	if err := cmp.Or(checkTopic(topic), config.completeOthers()); err != nil {
 		return nil, err
@@ -129,7 +133,7 @@ func failedWriter(err error) *topicWriter {
 	return w
 }
 
-// write writes records. If ctx has a trace, those that have none of their own continue it.
+// write sends records to the topic. If ctx carries a trace, it is attached to the records that don't already have one.
 func (w *topicWriter) write(ctx context.Context, topic string, records []plan.Record) error {
 	if w.tracer == nil {
 		return w.writer.Write(ctx, records...)
@@ -176,9 +180,9 @@ func (w *Writer[K, V]) Delete(ctx context.Context, key K) error {
 	return deletions.Write(ctx, key, nil)
 }
 
-// WriteRecords writes records and waits once for all of them. A zero Time stands for the current time. Records with equal
-// keys keep their order. They are not a transaction: readers can see some of them first, and after an [ErrUnacknowledged],
-// some may be missing.
+// WriteRecords writes several records and waits until all are acknowledged. A zero Time means the current time.
+// Records with the same key keep their order. The write isn't atomic: readers may see some records before others, and
+// after [ErrUnacknowledged], some may be missing.
 func (w *Writer[K, V]) WriteRecords(ctx context.Context, records ...*topology.Record[K, V]) error {
 	if err := w.to.failure.Load(); err != nil {
 		return *err
@@ -194,8 +198,8 @@ func (w *Writer[K, V]) WriteRecords(ctx context.Context, records ...*topology.Re
 	return w.explain(w.to.write(ctx, w.topic.Name, raw))
 }
 
-// WriteToAll writes the record to every partition, whatever its key is. It is for records that advance event time, so that
-// windows close in partitions without other records.
+// WriteToAll writes r to every partition, regardless of its key. Use it for heartbeat records that advance event
+// time, so that windows close even in quiet partitions.
 func (w *Writer[K, V]) WriteToAll(ctx context.Context, r *topology.Record[K, V]) error {
 	if err := w.to.failure.Load(); err != nil {
 		return *err
@@ -207,7 +211,7 @@ func (w *Writer[K, V]) WriteToAll(ctx context.Context, r *topology.Record[K, V])
 	return w.explain(err)
 }
 
-// Partitions asks the cluster for the number of partitions of the topic.
+// Partitions fetches the topic's partition count from the cluster.
 func (w *Writer[K, V]) Partitions(ctx context.Context) (int, error) {
 	if err := w.to.failure.Load(); err != nil {
 		return 0, *err
@@ -238,7 +242,7 @@ func (w *Writer[K, V]) explain(err error) error {
 	return fmt.Errorf("stream: write to topic %q: %w", w.topic.Name, howToCreate(err, w.to.create))
 }
 
-// howToCreate adds the command that creates a topic to an error that means that the topic is missing.
+// howToCreate appends the topic creation command to an unknown-topic error. It returns other errors unchanged.
 func howToCreate(err error, command string) error {
 	if errors.Is(err, client.ErrUnknownTopic) {
 		return fmt.Errorf("%w: create it with: %s", err, command)
@@ -246,7 +250,8 @@ func howToCreate(err error, command string) error {
 	return err
 }
 
-// Close closes the connections. Calls that still wait return an [ErrUnacknowledged]. It does nothing for a writer of an App.
+// Close closes the connections, and pending writes return [ErrUnacknowledged]. It does nothing for a Writer obtained
+// from [App.Writer].
 func (w *Writer[K, V]) Close() {
 	if w.owner {
 		w.to.close()

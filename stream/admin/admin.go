@@ -1,15 +1,16 @@
-// Package admin changes what an app has stored in its cluster. The command leat and programs of package program call it, and so
-// can your own deploy scripts.
+// Package admin performs maintenance on the data that an app stores in its cluster. It backs the leat command and the
+// flags of package program, and you can call it from your own deploy scripts.
 //
-//   - [ComparePlan] says whether a new version can continue with the state of the last one.
-//   - [Reset] deletes the state of a stopped app, and sets the offsets at which it continues.
-//   - [Rescale] gives a stopped app more partitions.
-//   - [Save] writes a savepoint of a stopped app, and [Restore] starts the app from it, also on another cluster.
-//   - [Prune] deletes the internal topics that an app no longer uses.
-//   - [Redrive] makes an app process its dead letters again.
+//   - [ComparePlan] checks whether a new version can use the deployed version's state.
+//   - [Reset] deletes a stopped app's state and rewinds its inputs.
+//   - [Rescale] spreads a stopped app over more partitions.
+//   - [Save] writes a savepoint of a stopped app, and [Restore] loads it into the same cluster or another one.
+//   - [Prune] deletes internal topics that an app no longer uses.
+//   - [Redrive] makes an app reprocess its dead letters.
+//   - [RestartSource] makes a source read its input from the beginning.
 //
-// Each function takes the [stream.Config] of the app, and makes a connection of its own. The option DryRun returns the
-// report without changing anything.
+// Each function takes the app's [stream.Config] and opens its own connection. Set the DryRun option to see the report
+// without changing anything.
 package admin
 
 import (
@@ -36,7 +37,7 @@ func connect(cfg stream.Config) (*client.Client, error) {
 	})
 }
 
-// codec returns the codec of a configuration that connect has accepted.
+// codec returns the compression codec. connect must already have validated cfg.
 func codec(cfg stream.Config) record.Codec {
 	codec, _ := record.ParseCodec(cmp.Or(cfg.Compression, record.CodecSnappy.String()))
 	return codec

@@ -18,14 +18,14 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// PlanComparison is the difference between a plan and the plan of the last run. As JSON it has all details.
+// PlanComparison describes how a plan differs from the deployed plan. Marshal it to JSON for the full details.
 type PlanComparison struct{ compared *deploy.Comparison }
 
-// ComparePlan compares a plan with the plan that the app of cfg ran last, as a start would do it. It
-// changes nothing. The topics that the plan reads must exist. The result names the missing outputs.
+// ComparePlan compares p with the plan that the app last ran, using the same checks as a real startup. It changes
+// nothing. The plan's input topics must exist. Missing output topics are listed in the result.
 func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*PlanComparison, error) {
 	cfg.Metrics = nil
-	if _, err := stream.New(p, cfg); err != nil { // the mistakes that a start would report
+	if _, err := stream.New(p, cfg); err != nil { // validates the plan and the configuration
 		return nil, err
 	}
 	physical := plan.Open(p).For(cfg.AppID).Using(cfg.SchemaRegistry)
@@ -52,8 +52,7 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 		}).Compare(ctx)
 	}
 	if errors.Is(err, client.ErrNotAuthorized) {
-		err = fmt.Errorf("%w: a new store, repartition, sink or topic needs new permissions, also for a comparison: "+
-			"let an administrator export the plan of this program, and pass it to `leat topology acls --file`", err)
+		err = fmt.Errorf("%w: a new store, repartition, sink or topic needs new permissions, even for a comparison: ask an administrator to export this program's plan and pass it to `leat topology acls --file`", err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("stream: app %q: %w", cfg.AppID, err)

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/stream/admin"
 )
 
-// Reset a stopped app to yesterday, after a look at the consequences.
+// This example previews the consequences of rewinding a stopped app by one day, and then resets it.
 func ExampleReset() {
 	ctx := context.Background()
 	config := stream.Config{AppID: "orders", Bootstrap: []string{"127.0.0.1:9092"}}
@@ -30,14 +30,14 @@ func ExampleReset() {
 	}
 }
 
-// After the fix of a bug, let the app process the records that it had put aside.
+// After fixing a bug, have the app reprocess the records that failed.
 func ExampleRedrive() {
 	config := stream.Config{AppID: "orders", Bootstrap: []string{"127.0.0.1:9092"}}
 	done, err := admin.Redrive(context.Background(), config, "orders-dead", admin.RedriveOptions{})
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(done.Redriven, "dead letters are processed again")
+	fmt.Println(done.Redriven, "dead letters will be reprocessed")
 }
 
 // Move a stopped app to another cluster.
@@ -53,7 +53,7 @@ func ExampleSave() {
 	}
 }
 
-// Undo a deploy, after a look at the outputs that will get results again.
+// This example undoes a deploy. It first lists the outputs that will receive duplicate results.
 func ExampleRestore() {
 	ctx := context.Background()
 	config := stream.Config{Bootstrap: []string{"127.0.0.1:9092"}}

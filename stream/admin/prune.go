@@ -15,17 +15,17 @@ import (
 	"github.com/leatlog/leat/stream/internal/offline"
 )
 
-// PruneOptions are the options of [Prune].
+// PruneOptions configures [Prune].
 type PruneOptions struct {
-	// DryRun only returns the report.
+	// DryRun returns the report without deleting anything.
 	DryRun bool
 }
 
-// PruneReport says what [Prune] has done, or would do in a dry run.
+// PruneReport describes what [Prune] did, or would do in a dry run.
 type PruneReport struct {
 	// Deleted lists the deleted topics in sorted order.
 	Deleted []string `json:"deleted"`
-	// Kept maps each unused topic that stays to the reason, and to what you can do about it.
+	// Kept explains, for each unused topic that wasn't deleted, why it was kept and what you can do about it.
 	Kept map[string]string `json:"kept"`
 }
 
@@ -78,7 +78,8 @@ func (p prune) run(ctx context.Context, options PruneOptions) (*PruneReport, err
 	if err := offline.CheckDeletable(ctx, p.client, report.Deleted); err != nil {
 		return nil, fmt.Errorf("nothing was changed: %w", err)
 	}
-	// Continue even if there is nothing to delete, because an interrupted prune may have left its announcement.
+	// Continue even if there is nothing to delete, because an interrupted prune may have left its marker in the plan
+	// topic.
 	report, err = p.deleteIfUnused(ctx, report.Deleted)
 	if err != nil {
 		return nil, fmt.Errorf("the prune is not complete: run it again: %w", err)
@@ -86,7 +87,8 @@ func (p prune) run(ctx context.Context, options PruneOptions) (*PruneReport, err
 	return report, nil
 }
 
-// deleteIfUnused announces some topics, and deletes those that no rollback has taken into use before the announcement.
+// deleteIfUnused marks the topics as being pruned, and then deletes those that are still unused. It checks again
+// because a rollback may have started using a topic before the marker was written.
 func (p prune) deleteIfUnused(ctx context.Context, topics []string) (*PruneReport, error) {
 	p.cfg.Logger.Debug().Strs("topics", topics).Msg("announcing a prune")
 	if err := plantopic.WritePruning(ctx, p.client, p.cfg.AppID, topics, time.Now()); err != nil {

@@ -11,45 +11,50 @@ import (
 	"github.com/leatlog/leat/stream/internal/member"
 )
 
-// RedriveOptions are the options of [Redrive].
+// RedriveOptions configures [Redrive].
 type RedriveOptions struct {
-	// DryRun only returns the report.
+	// DryRun returns the report without changing anything.
 	DryRun bool
 	// Discard marks the dead letters as done without processing them.
 	Discard bool
 }
 
-// RedriveReport counts the dead letters of a [Redrive].
+// RedriveReport counts the dead letters that [Redrive] found, by outcome.
 type RedriveReport struct {
 	App   string `json:"app"`
 	Topic string `json:"topic"`
-	// Redriven dead letters are processed again, or were discarded.
+	// Redriven counts the dead letters that were queued for reprocessing, or discarded.
 	Redriven int64 `json:"redriven"`
-	// Expired dead letters come too late for an operator, because its window has closed or its history has passed. All other operators
-	// get the record once, and it stays a dead letter for that one. The number is a forecast: the operator decides when it gets the record.
+	// Expired counts the dead letters that are too old for some operator, because their window has closed or the
+	// operator's history no longer reaches back to them. Such a record remains a dead letter for that operator, and all
+	// other operators receive it once. The count is a forecast, since the operator only decides when the record arrives.
 	Expired int64 `json:"expired"`
-	// Incomplete dead letters cannot be processed again, because neither a serde of their stream nor JSON could store their record.
-	// They stay, too.
+	// Incomplete counts the dead letters that can't be reprocessed, because neither the stream's serde nor JSON could
+	// encode the failed record. They remain dead letters.
 	Incomplete int64 `json:"incomplete"`
-	// Others are dead letters of other apps, and records that are not dead letters.
+	// Others counts other apps' dead letters, and records that aren't dead letters.
 	Others int64 `json:"others"`
-	// Overwrites counts the redriven letters that lead to a place which keeps only the last value of each key, such as
-	// "table prices". If a later record has written the same key there, the letter replaces that newer value.
+	// Overwrites counts the redriven records that will reach a destination that keeps only each key's last value. It is
+	// keyed by destination, such as "table prices". If the key has been updated since the failure, the redriven record
+	// will overwrite the newer value.
 	Overwrites map[string]int64 `json:"overwrites,omitempty"`
-	// ExpiredAt counts the expired letters by the operators for which they come too late.
+	// ExpiredAt breaks down Expired by operator.
 	ExpiredAt map[string]int64 `json:"expired_at,omitempty"`
 }
 
-// Warnings describes Overwrites and ExpiredAt for people. Use DryRun to get them before anything is replaced.
+// Warnings describes Overwrites and ExpiredAt in plain sentences. Use DryRun to see the warnings before anything is
+// overwritten.
 func (r *RedriveReport) Warnings() []string { return redrive.Report(*r).Warnings() }
 
-// Redrive makes an app process the dead letters of a topic again, beginning with the operator that failed. They have the
-// key, value, headers and timestamp of their first attempt. If one fails again, it returns as a dead letter with a higher
-// redrive count. The app's plan topic records which dead letters were redriven, and Redrive skips these. It loses
-// nothing: a letter that can no longer take effect continues to wait, until it is discarded.
+// Redrive makes an app reprocess the dead letters in a topic, starting at the operator that failed. Each record keeps
+// its original key, value, headers and timestamp. If it fails again, it becomes a new dead letter with a higher
+// redrive count.
 //
-// cfg needs AppID and the settings of the connection. AppID can be empty if all dead letters belong to one app. The app
-// processes the dead letters when it runs next.
+// Redrive skips dead letters that were redriven before, which the app's plan topic keeps track of. A dead letter that
+// can no longer take effect is kept until you discard it.
+//
+// cfg needs the connection settings, and also AppID if the topic holds dead letters from several apps. A stopped app
+// will process the dead letters when it next runs.
 func Redrive(ctx context.Context, cfg stream.Config, topic string, options RedriveOptions) (*RedriveReport, error) {
 	c, err := connect(cfg)
 	if err != nil {

@@ -14,50 +14,55 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// rescaleSaveInterval is roughly the work that a rescale repeats after an interruption.
+// rescaleSaveInterval is how often a rescale saves its progress. It limits the work that is repeated after an
+// interruption.
 const rescaleSaveInterval = 30 * time.Second
 
-// senderDelay is the time within which Leat's own senders of commands notice added partitions. A client looks for them
-// every two seconds, and an app every five.
+// senderDelay is how long Leat's command senders may take to notice new partitions. A client checks every two
+// seconds, and an app every five.
 const senderDelay = 8 * time.Second
 
-// RescaleOptions are the options of [Rescale].
+// RescaleOptions configures [Rescale].
 type RescaleOptions struct {
-	// Partitions is the new number of partitions. It must be a multiple of the present one.
+	// Partitions is the new partition count. It must be a multiple of the current count.
 	Partitions int32
-	// AddToInputs also adds partitions to the input topics, which affects all of their producers and consumers. By default, state that
-	// is partitioned by an input is rescaled only if that topic already has the new number. The topics of the app's own
-	// entities always get their partitions.
+	// AddToInputs also adds partitions to the input topics, which affects all their producers and consumers. Without it,
+	// state that follows an input's partitioning is rescaled only if that input already has the new partition count.
+	// Topics that belong to the app's own entities are always expanded.
 	AddToInputs bool
-	// DryRun makes all checks and returns the report, but changes nothing.
+	// DryRun runs all checks and returns the report, but changes nothing.
 	DryRun bool
 }
 
 // RescaleReport describes what a [Rescale] does.
 type RescaleReport struct {
-	// Topics are the inputs, repartition topics and changelogs whose contents are redistributed. There are none if nothing is left to do.
+	// Topics lists the inputs, repartition topics and changelogs whose contents are redistributed. It is empty if there
+	// is nothing to do.
 	Topics []string `json:"topics"`
-	// Warnings has a sentence for each part of the app that is left out, with the reason.
+	// Warnings explains which parts of the app aren't rescaled, and why.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// Rescale gives a stopped app more partitions, so that more workers can share its work. It moves the state, the timers and the
-// unprocessed records of each key to its new task, and the app continues where it was. It also lets an app continue after
-// [stream.ErrPartitionsAdded]. p must be the plan that ran last. See docs/guides/rescale.md.
+// Rescale spreads a stopped app over more partitions, so that more workers can share the load. It moves each key's
+// state, timers and unprocessed records to the key's new task, and the app then resumes where it left off. Rescale is
+// also the remedy for [stream.ErrPartitionsAdded]. p must be the plan that the app last ran. See
+// docs/guides/rescale.md.
 //
-// Rescale first reads all state and all unread input. If something cannot be redistributed, the error says why, and nothing has
-// changed. Repeat a Rescale that has failed later or was interrupted. The app does not start before that. State directories can stay. If
-// there is nothing to do, Rescale returns at once, also while the app runs.
+// Rescale first reads all state and unread input. If anything can't be redistributed, it returns an error without
+// making changes. If it fails after that point or is interrupted, call it again: the app won't start until the
+// rescale is complete. You don't need to delete state directories. If there is nothing to do, Rescale returns
+// immediately, even if the app is running.
 //
-// A second Rescale of the app makes the first one fail. That needs transactions, so with [stream.AtLeastOnce] run only one at a time.
+// Starting a second Rescale of the same app makes the first one fail. This protection relies on transactions, so with
+// [stream.AtLeastOnce] you must make sure that only one runs at a time.
 //
-// The error is [stream.ErrNoApp] if the app has not run yet, or has neither stores nor internal topics.
+// Rescale returns [stream.ErrNoApp] if the app has never run, or has neither stores nor internal topics.
 func Rescale(ctx context.Context, p *topology.Plan, cfg stream.Config, options RescaleOptions) (*RescaleReport, error) {
 	if err := member.CheckAppID(cfg.AppID); err != nil {
 		return nil, err
 	}
 	if options.Partitions < 1 {
-		return nil, fmt.Errorf("stream: RescaleOptions.Partitions is %d: give the number of partitions that the app will have", options.Partitions)
+		return nil, fmt.Errorf("stream: RescaleOptions.Partitions is %d: set it to the new number of partitions", options.Partitions)
 	}
 	if cfg.Guarantee == stream.AtLeastOnce {
 		if err := plan.Open(p).CheckAtLeastOnce(); err != nil {

@@ -18,35 +18,38 @@ import (
 	"github.com/leatlog/leat/stream/internal/offline"
 )
 
-// ResetOptions choose where an app begins after a [Reset]. By default, it begins at the start of its inputs.
+// ResetOptions selects where an app starts reading after a [Reset]. By default, it starts at the beginning of its
+// inputs.
 //
-// Time and Offset apply only to inputs that feed no state. The others are read from their start, because the reset deletes what
-// was computed from them: a table of customers would otherwise lack everyone who has not changed since Time.
+// Time and Offset apply only to inputs that feed no state. Other inputs are always read from the beginning, because
+// the reset deletes the state computed from them. Otherwise a customer table would be missing every customer who
+// hasn't changed since Time.
 type ResetOptions struct {
-	// Time begins each partition at its first record with this or a later timestamp, or at its end.
+	// Time starts each partition at the first record with this timestamp or a later one. If there is no such record, the
+	// partition starts at its end.
 	Time time.Time
-	// Offset begins each partition at this offset, or at the nearest one that exists.
+	// Offset starts each partition at this offset, or at the nearest offset that exists.
 	Offset int64
-	// DryRun only returns the report.
+	// DryRun returns the report without changing anything.
 	DryRun bool
 }
 
-// Reset deletes the state of a stopped app in all of its processes and sets the offsets at which it continues. Output topics keep
-// what the app has written, and get results a second time: see [ResetReport.Warnings] of a dry run. cfg
-// needs AppID and the settings of the connection, but no topology.
+// Reset deletes a stopped app's state and sets the offsets from which it will resume. Output topics keep their
+// records, so they will receive duplicate results. To preview the consequences, do a dry run and read
+// [ResetReport.Warnings]. cfg needs AppID and the connection settings.
 //
-// Event-sourced entities keep their events, and continue with the next command. Only their states are computed again.
+// Event-sourced entities keep their events and resume with the next command. Only their states are recomputed.
 //
-// The inputs of a Permanent store keep their offsets too, so other stores can't be recomputed from those inputs. If the app has
-// such stores, Reset is refused unless cfg.AcceptLostRecords is set.
+// Reset refuses to proceed in two cases, unless cfg.AcceptLostRecords is set:
 //
-// If an input has lost its oldest records, windowed operators will leave out the windows that may lack some of them. If other
-// results depend on records that retention or compaction has removed, Reset is also refused unless cfg.AcceptLostRecords is set.
+//   - A store shares an input with a Permanent store. That input keeps its offsets, so the store can't be recomputed.
+//   - Results depend on records that retention or compaction has removed. Windowed operators are an exception: if an
+//     input has lost its oldest records, they skip the windows that may be incomplete.
 //
-// Repeat a Reset that has failed or was interrupted. The app does not start before that. State directories can stay: the app
-// ignores what they have of deleted topics.
+// If Reset fails or is interrupted, call it again: the app won't start until the reset is complete. You don't need to
+// delete state directories, because the app ignores local data from deleted topics.
 //
-// The error is [stream.ErrNoApp] if the cluster has no data of the app.
+// Reset returns [stream.ErrNoApp] if the cluster holds no data for the app.
 func Reset(ctx context.Context, cfg stream.Config, options ResetOptions) (*ResetReport, error) {
 	if err := member.CheckAppID(cfg.AppID); err != nil {
 		return nil, err
@@ -72,13 +75,13 @@ type reset struct {
 	client   *client.Client
 	cfg      stream.Config
 	options  ResetOptions
-	manifest *deploy.Manifest // what the app ran last; nil if it has not run since the last reset
+	manifest *deploy.Manifest // the deployed plan, or nil if the app hasn't run since the last reset
 	offsets  plantopic.Offsets
-	obsolete []client.Partition // committed partitions of the topics to delete
+	obsolete []client.Partition // partitions that have committed offsets and are about to be deleted
 	report   ResetReport
 }
 
-// prepare finds out what to do.
+// prepare plans the reset and fills in the report, without changing anything.
 func (r *reset) prepare(ctx context.Context) (err error) {
 	if err := offline.CheckStopped(ctx, r.client, r.cfg.AppID); err != nil {
 		return err
@@ -115,7 +118,7 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 		inputs[p.Topic] = true
 	}
 	for _, name := range slices.Concat(slices.Collect(maps.Keys(own)), slices.Collect(maps.Keys(inputs))) {
-		own[plan.RedriveTopic(r.cfg.AppID, name)] = true // the record of a letter is read again, too
+		own[plan.RedriveTopic(r.cfg.AppID, name)] = true // deleted too, because each dead letter's input record will be reread
 	}
 	topics, err := r.client.Topics(ctx)
 	if err != nil {
@@ -150,7 +153,7 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	return r.checkRisks(ctx, fetched, committed)
 }
 
-// chooseOffsets decides where the app begins in the partitions of its inputs, and reports the consequences.
+// chooseOffsets picks the starting offset for each input partition, and adds the consequences to the report.
 func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition, topics map[string]*client.Topic, committed plantopic.Offsets) error {
 	state, err := r.findState(ctx, committed)
 	if err != nil {
@@ -212,9 +215,11 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 	return r.findResized(ctx, topics)
 }
 
-// findState returns the operators whose state each input feeds. It also reports the topics of sinks in which records wait.
+// findState maps each input to the stateful operators that it feeds. It also adds sink topics with unwritten records
+// to the report.
 //
-// A reset deletes what this is found out from. So it leaves the answer for a repetition: in the plan until that is deleted, and in the offsets.
+// A reset deletes the data from which this mapping is derived. So that an interrupted reset can be retried, the
+// mapping is saved in the manifest, and the new offsets record which inputs fed state.
 func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map[string][]string, error) {
 	if r.manifest == nil {
 		state := map[string][]string{}
@@ -247,8 +252,8 @@ func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map
 	return r.manifest.ResetFeeds, err
 }
 
-// waiting returns the places in which records may be waiting. Only checkpoints tell which stores hold records, so if
-// one is unreadable, all stores count.
+// waiting returns the topics and stores that may hold unprocessed records. For stores, only the checkpoints have that
+// information, so all stores are returned if any checkpoint is unreadable.
 func (r *reset) waiting(ctx context.Context, places []deploy.Place, committed plantopic.Offsets) ([]deploy.Place, error) {
 	query := plantopic.Query{Ends: deploy.TopicsOf(places), SkipUnreadable: true}
 	snapshot, err := plantopic.ReadSnapshot(ctx, r.client, r.cfg.AppID, query, time.Now)
@@ -278,7 +283,7 @@ func (r *reset) commit(ctx context.Context) (err error) {
 	return r.client.CommitOffsets(ctx, r.cfg.AppID, encoded)
 }
 
-// targets returns the offsets at which the app begins. state is the result of findState.
+// targets returns the app's new starting offsets. state maps each input to the stateful operators that it feeds.
 func (r *reset) targets(ctx context.Context, partitions []client.Partition, state map[string][]string) (map[client.Partition]int64, error) {
 	if len(partitions) == 0 {
 		return nil, nil
@@ -301,7 +306,7 @@ func (r *reset) targets(ctx context.Context, partitions []client.Partition, stat
 		to := r.options.Offset
 		if !r.options.Time.IsZero() {
 			to = at[p]
-			if to < 0 { // no record is that late
+			if to < 0 { // all records are older than options.Time
 				to = ends[p]
 			}
 		}
@@ -324,7 +329,7 @@ func (r *reset) run(ctx context.Context) error {
 			err = step(ctx)
 		}
 		if err != nil && i > 0 {
-			err = fmt.Errorf("the reset is not complete, and the app does not start before that: run it again: %w", err)
+			err = fmt.Errorf("the reset is not complete, and the app won't start until it is: run it again: %w", err)
 		}
 		if err != nil {
 			return err
@@ -334,8 +339,9 @@ func (r *reset) run(ctx context.Context) error {
 	return nil
 }
 
-// steps returns the steps of a reset. Offsets and state cannot change together, so the first step marks the plan, which
-// prevents a start of the app, and the last one deletes it. After an interruption, all steps can run again.
+// steps returns the steps of a reset. Offsets and state can't be changed atomically, so the first step sets a flag in
+// the plan that keeps the app from starting, and the last step deletes the plan. Every step is safe to repeat after
+// an interruption.
 func (r *reset) steps() []func(context.Context) error {
 	commit := r.commit
 	if r.manifest == nil { // there is no state, and all offsets are replaced
@@ -348,7 +354,7 @@ func (r *reset) steps() []func(context.Context) error {
 				return err
 			}
 			err := offline.CheckStopped(ctx, r.client, r.cfg.AppID)
-			if err != nil { // it has started since, and not seen the flag
+			if err != nil { // the app started before the flag was set
 				err = errors.Join(err, r.setResetting(ctx, false))
 			}
 			return err
@@ -362,8 +368,9 @@ func (r *reset) steps() []func(context.Context) error {
 	}
 }
 
-// deleteOffsets deletes the app's group with all of its offsets. But the group must stay if an input continues or has
-// lost records: after an interruption, the next attempt would otherwise rewind that input, or forget the loss.
+// deleteOffsets deletes the app's consumer group and all its offsets. If an input keeps its position or has lost
+// records, only the obsolete offsets are deleted. Otherwise a retry after an interruption would rewind that input, or
+// forget the loss.
 func (r *reset) deleteOffsets(ctx context.Context) error {
 	if r.needsCheckpoints() {
 		return r.client.DeleteOffsets(ctx, r.cfg.AppID, r.obsolete)

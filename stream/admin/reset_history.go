@@ -44,8 +44,8 @@ func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic
 	return ctx.Err()
 }
 
-// isIntact reports whether a topic provably still has every record, as when compaction has had nothing to remove.
-// A topic that can't be read proves nothing. That is no error, because it must remain possible to reset its readers.
+// isIntact reports whether a topic is known to still hold every record, for example because compaction found nothing
+// to remove. If the topic can't be read, it returns false instead of an error, so that the app can still be reset.
 func (r *reset) isIntact(ctx context.Context, topic *client.Topic, committed plantopic.Offsets) bool {
 	for _, p := range topic.All() {
 		saved := committed.Checkpoint(p)
@@ -65,7 +65,7 @@ func (r *reset) isIntact(ctx context.Context, topic *client.Topic, committed pla
 	return true
 }
 
-// describeGaps describes the gaps that one topic causes.
+// describeGaps explains which stores and outputs are affected by one topic's missing records.
 func describeGaps(gaps []deploy.Gap) string {
 	var reasons, places []string
 	for _, gap := range gaps {
@@ -82,8 +82,8 @@ func describeGaps(gaps []deploy.Gap) string {
 		strings.Join(reasons, " and "), strings.Join(places, ", "))
 }
 
-// lostUntil returns [checkpoint.Provenance.LostUntil] for a partition that the app will read again from offset start.
-// last is the partition's commit before the reset.
+// lostUntil returns the time, in Unix milliseconds, up to which records may be missing when a partition is reread
+// from offset start. last is the partition's commit before the reset. See [checkpoint.Provenance.LostUntil].
 func lostUntil(last checkpoint.Commit, topic *client.Topic, start int64) int64 {
 	saved := last.Checkpoint
 	if start == 0 && !saved.Provenance.Cut {

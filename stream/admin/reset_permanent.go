@@ -18,7 +18,7 @@ import (
 // Entities and Permanent stores survive a reset, so each input record must still reach them exactly once. A reset
 // therefore keeps the offsets of their inputs, even if the checkpoints that go with these offsets are unreadable.
 
-// continues reports whether an offset must stay where it is.
+// continues reports whether the reset must leave a committed offset unchanged.
 func (r *reset) continues(o checkpoint.Commit, t *client.Topic) bool {
 	switch {
 	case o.Checkpoint.IsForOtherTopic(t.ID):
@@ -31,14 +31,15 @@ func (r *reset) continues(o checkpoint.Commit, t *client.Topic) bool {
 	return r.manifest.Continues(t.Name)
 }
 
-// ranWithOtherTopic reports whether the manifest knows an input by a different ID.
+// ranWithOtherTopic reports whether t has been recreated since the app last ran, judging by the topic ID in the
+// manifest.
 func (r *reset) ranWithOtherTopic(t *client.Topic) bool {
 	return slices.ContainsFunc(r.manifest.Topics, func(ran deploy.ManifestTopic) bool {
 		return ran.Topic == t.Name && ran.ID != "" && ran.ID != base64.RawURLEncoding.EncodeToString(t.ID[:])
 	})
 }
 
-// needsCheckpoints reports whether any input continues or has lost records.
+// needsCheckpoints reports whether any input keeps its position or has lost records.
 func (r *reset) needsCheckpoints() bool {
 	for _, o := range r.offsets {
 		from := o.Checkpoint.Provenance
@@ -49,7 +50,7 @@ func (r *reset) needsCheckpoints() bool {
 	return false
 }
 
-// emptiedStores returns the names of the stores that the reset deletes, but can't recompute from a kept input.
+// emptiedStores names the stores that the reset deletes but can't recompute, because topic won't be reread.
 func (r *reset) emptiedStores(topic string) (names []string) {
 	if r.manifest == nil {
 		return nil
@@ -109,9 +110,10 @@ func resetRemedy(unfinished bool, committed plantopic.Offsets) string {
 	return "first run the app's last version with --until-end; or, to accept that, " + accept
 }
 
-// unfinished returns the places for which the kept offsets don't tell which records have reached a Permanent store.
-// Records before an offset may still be on their way, in a topic or a store that the reset deletes. And if an input is
-// sorted, only its checkpoint knows which records after the offset are already processed.
+// unfinished returns the topics and stores for which the committed offsets don't show which records have reached a
+// Permanent store. This happens in two ways. A record before the committed offset may still be in flight, in a topic
+// or store that the reset deletes. And for a sorted input, only the checkpoint shows which records after the offset
+// were already processed.
 func (r *reset) unfinished(ctx context.Context, fetched map[client.Partition]client.Offset, committed plantopic.Offsets) ([]deploy.Place, error) {
 	places := r.manifest.PlacesBeforePermanent()
 	for p, o := range committed {
@@ -124,7 +126,7 @@ func (r *reset) unfinished(ctx context.Context, fetched map[client.Partition]cli
 	return r.waiting(ctx, places, committed)
 }
 
-// hasCommands reports whether a topic has the commands of an entity, which are never sorted.
+// hasCommands reports whether topic is an entity's command topic. Commands are never sorted.
 func (r *reset) hasCommands(topic string) bool {
 	return slices.ContainsFunc(r.manifest.Entities, func(e entityinfo.Entity) bool { return e.Name+"-commands" == topic })
 }

@@ -14,34 +14,36 @@ type ResetReport struct {
 	App string `json:"app"`
 	// Inputs are the partitions that the app reads, in order.
 	Inputs []ResetInput `json:"inputs"`
-	// Deleted are the internal topics of the app, which have its state.
+	// Deleted lists the internal topics that hold the app's state.
 	Deleted []string `json:"deleted"`
-	// Unwritten are the deleted topics of sinks whose targets may not have all records yet.
+	// Unwritten lists the deleted sink topics whose records may not all have reached their targets.
 	Unwritten []string `json:"unwritten,omitempty"`
-	// Outputs get results a second time, such as "topic totals" and "sink orders". The cluster does not know the outputs of an
-	// app that was just reset, so they are described as "all of its outputs".
+	// Outputs lists the destinations that will receive duplicate results, such as "topic totals" and "sink orders". If
+	// the app hasn't run since its last reset, its outputs are unknown, and the only entry is "all of its outputs".
 	Outputs []string `json:"outputs,omitempty"`
-	// Inexact has one sentence for each input that has lost records which stores or outputs depend on.
+	// Inexact explains which stores and outputs can't be recomputed exactly, with one sentence per input that has lost
+	// records.
 	Inexact []string `json:"inexact,omitempty"`
 	// Sources names the app's sources. They keep their records and positions.
 	Sources []string `json:"sources,omitempty"`
 }
 
-// ResetInput is a partition that an app reads.
+// ResetInput describes how a reset affects one input partition.
 type ResetInput struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	// From is the committed offset, -1 if there is none. To is the new one.
+	// From is the committed offset before the reset, or -1 if there is none. To is the new offset.
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
-	// Feeds are the operators whose state is computed from the topic. If there are any, it is read from its start.
+	// Feeds lists the operators whose state is computed from the topic. If there are any, the topic is reread from the
+	// beginning.
 	Feeds []string `json:"feeds,omitempty"`
-	// Emptied are the stores that lose what they have computed from the partition. The app won't read those records again,
-	// because they also feed a Permanent store.
+	// Emptied lists the stores that lose their data from this partition. The app won't reread the partition, because it
+	// also feeds a Permanent store.
 	Emptied []string `json:"emptied,omitempty"`
-	// Resized is set if the topic is known to have got more partitions. Its older records are still in the former ones.
+	// Resized is set if partitions have been added to the topic, so a key's older records may be in a different partition.
 	Resized bool `json:"resized,omitempty"`
-	// Cut is set if a [Restore] has brought only the unread records of the partition to this cluster.
+	// Cut is set if the partition lacks its older records, because [Restore] copied only the unread ones to this cluster.
 	Cut bool `json:"cut,omitempty"`
 }
 
@@ -64,8 +66,7 @@ func (r *ResetReport) Warnings() (warnings []string) {
 	}
 	for _, in := range r.Inputs {
 		if len(in.Feeds) > 0 && in.Resized {
-			warnings = append(warnings, fmt.Sprintf("if topic %s still has records from before it got more partitions, a key can be in two of its partitions, "+
-				"and the state of %s will be wrong unless the program has a Repartition behind that source", in.Topic, strings.Join(in.Feeds, ", ")))
+			warnings = append(warnings, fmt.Sprintf("if topic %s still has records from before it got more partitions, a key can be in two of its partitions, and the state of %s will be wrong unless the program has a Repartition downstream of that source", in.Topic, strings.Join(in.Feeds, ", ")))
 		}
 	}
 	warnings = append(warnings, r.lostHistory()...)
@@ -74,7 +75,7 @@ func (r *ResetReport) Warnings() (warnings []string) {
 			plan.FeedTopic(r.App, name), plan.PositionTopic(r.App, name), deploy.RereadAdvice(name)))
 	}
 	for _, name := range r.Unwritten {
-		warnings = append(warnings, "the reset deletes records in "+name+" that may not have reached the target of the sink")
+		warnings = append(warnings, "the reset deletes records in "+name+" that may not have reached the sink's target")
 	}
 	return slices.Compact(warnings)
 }

@@ -10,8 +10,9 @@ import (
 	"github.com/leatlog/leat/stream/internal/topics"
 )
 
-// findResized marks the inputs by which state is partitioned, and which seem to have records from before they got more partitions.
-// An app that reads such a topic again gives a key two tasks: one for its older records and one for its newer ones.
+// findResized marks the inputs that determine how state is partitioned and that appear to hold records from before
+// partitions were added. Rereading such a topic would split a key between two tasks: one for its older records, and
+// one for its newer records.
 func (r *reset) findResized(ctx context.Context, found map[string]*client.Topic) error {
 	resized := map[string]bool{}
 	for _, in := range r.report.Inputs {
@@ -21,7 +22,7 @@ func (r *reset) findResized(ctx context.Context, found map[string]*client.Topic)
 			continue
 		}
 		oldest, err := topics.OldestKeys(ctx, r.client, in.Topic, partitions, func(p client.Partition) int64 { return r.offsets[p].Offset })
-		if err != nil && ctx.Err() != nil { // an input that cannot be read must not prevent a reset, which can be the way to skip it
+		if err != nil && ctx.Err() != nil { // other errors are ignored, because a reset may be the way to skip unreadable input
 			return err
 		}
 		resized[in.Topic] = oldest.MayBeResized()
@@ -33,7 +34,8 @@ func (r *reset) findResized(ctx context.Context, found map[string]*client.Topic)
 	return nil
 }
 
-// hasEvents reports whether an input has the events of an entity. Tasks find those even in their former partitions.
+// hasEvents reports whether topic holds an entity's events. Tasks find events even in the partition that a key used
+// before a rescale.
 func (r *reset) hasEvents(topic string) bool {
 	return r.manifest != nil && r.manifest.ReadsEvents(topic)
 }

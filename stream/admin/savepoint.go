@@ -12,28 +12,30 @@ import (
 	"github.com/leatlog/leat/stream/internal/savepoint"
 )
 
-// SaveOptions are the options of [Save].
+// SaveOptions configures [Save].
 type SaveOptions struct {
-	// Retire keeps the app from starting on this cluster again. Set it for a move. A [Restore] on this cluster takes it back.
+	// Retire prevents the app from starting on this cluster again. Set it when you move the app to another cluster. To
+	// undo it, run [Restore] on this cluster.
 	Retire bool
-	// WholeTopics adds the records of the inputs that the app has read, and those of its outputs and dead letters.
+	// WholeTopics also saves the input records that the app has already read, and all records in its output and
+	// dead-letter topics.
 	WholeTopics bool
-	// Apps names further apps that move together with this one, such as those that read its outputs.
+	// Apps names other apps to save along with this one, such as those that read its outputs.
 	Apps []string
-	// Topics names further topics, which are saved with all their records.
+	// Topics names additional topics to save in full.
 	Topics []string
-	// WholeCluster adds all apps, and all topics with all their records. It is meant for the broker of a program.
+	// WholeCluster saves every app and every topic in full. It is meant for a program's embedded broker.
 	WholeCluster bool
-	// DryRun makes all checks and returns the report, but writes nothing. The report then has no sizes.
+	// DryRun runs all checks and returns a report without sizes. It writes nothing.
 	DryRun bool
 }
 
-// SavedTopic is a topic of a savepoint.
+// SavedTopic describes one topic in a savepoint.
 type SavedTopic struct {
 	Topic string `json:"topic"`
 	// Kind is "changelog", "repartition", "sink", "permanent", "vault", "input", "dead letters" or "other".
 	Kind string `json:"kind"`
-	// Records is the number of its records in the savepoint, and Bytes their compressed size.
+	// Records is the number of saved records, and Bytes is their compressed size.
 	Records int64 `json:"records"`
 	Bytes   int64 `json:"bytes"`
 }
@@ -42,18 +44,22 @@ type SavedTopic struct {
 type SaveReport struct {
 	Apps   []string     `json:"apps"`
 	Topics []SavedTopic `json:"topics"`
-	// Warnings has a sentence for each thing that the savepoint lacks, and for each vault whose keys it has.
+	// Warnings describes anything that the savepoint omits, and names each vault whose encryption keys it contains.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// Save writes a savepoint of a stopped app to a new or empty directory: its state and timers, the records that wait in it, its event
-// time, its plan and its positions, its unread input and waiting dead letters, the events of its entities, and the keys of its vaults.
-// cfg needs AppID and the settings of the connection, but no topology. See docs/guides/savepoints.md.
+// Save writes a savepoint of a stopped app to a new or empty directory. The savepoint contains:
 //
-// Erasure cannot reach the keys in a savepoint. The report has a warning if there are any.
+//   - the app's plan, state, timers, event time and input positions
+//   - records in flight, unread input and pending dead letters
+//   - entity events and vault keys
 //
-// Repeat a Save that has failed or was interrupted. It never replaces a complete savepoint. The error is [stream.ErrNoApp] if the
-// cluster has no data of the app.
+// Erasing a person doesn't remove their key from existing savepoints, so the report warns you if vault keys were
+// saved.
+//
+// cfg needs AppID and the connection settings. If Save fails or is interrupted, call it again. It never overwrites a
+// complete savepoint. It returns [stream.ErrNoApp] if the cluster holds no data for the app. See
+// docs/guides/savepoints.md.
 func Save(ctx context.Context, cfg stream.Config, dir string, options SaveOptions) (*SaveReport, error) {
 	for _, id := range append([]string{cfg.AppID}, options.Apps...) {
 		if err := member.CheckAppID(id); err != nil {
@@ -77,45 +83,49 @@ func Save(ctx context.Context, cfg stream.Config, dir string, options SaveOption
 	return &SaveReport{Apps: report.Apps, Topics: savedTopics(report.Topics), Warnings: report.Warnings}, nil
 }
 
-// RestoreOptions are the options of [Restore].
+// RestoreOptions configures [Restore].
 type RestoreOptions struct {
-	// DryRun makes all checks and returns the report, but changes nothing.
+	// DryRun runs all checks and returns the report, but changes nothing.
 	DryRun bool
 }
 
 // RestoreReport describes what a [Restore] does.
 type RestoreReport struct {
 	Apps []string `json:"apps"`
-	// Saved is the time of the savepoint.
+	// Saved is when the savepoint was taken.
 	Saved time.Time `json:"saved"`
-	// Moved is set if the savepoint comes from another cluster. Repeated is set if it has been restored on this one before. Then nothing
-	// is changed, and the following fields are empty.
+	// Moved is set if the savepoint was taken on another cluster. Repeated is set if it was already restored on this
+	// cluster, in which case nothing changes and the remaining fields are empty.
 	Moved    bool `json:"moved"`
 	Repeated bool `json:"repeated,omitempty"`
-	// Deleted are the internal topics that have the present state, and Written the topics that get records of the savepoint.
+	// Deleted lists the internal topics whose current state is discarded. Written lists the topics that are filled from
+	// the savepoint.
 	Deleted []string     `json:"deleted"`
 	Written []SavedTopic `json:"written"`
-	// Mirrored are the topics that another program has copied, and in which the positions of the app were found and verified.
+	// Mirrored lists the topics that another tool has copied to this cluster. Restore has located and verified the app's
+	// position in each.
 	Mirrored []string `json:"mirrored,omitempty"`
-	// Kept are the stores that are not rewound, because they belong to entities or are connected with them.
+	// Kept lists the stores that aren't rewound, because they belong to an entity or are connected to one.
 	Kept []string `json:"kept,omitempty"`
-	// Outputs can get results a second time, such as "topic totals" and "sink orders".
+	// Outputs lists the destinations that may receive duplicate results, such as "topic totals" and "sink orders".
 	Outputs []string `json:"outputs,omitempty"`
 	// Warnings are the consequences that a user should confirm, each as a sentence.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// Restore makes a stopped app continue from the savepoint in a directory. cfg needs the settings of the connection. Its AppID can be
-// empty. See docs/guides/savepoints.md.
+// Restore loads the savepoint in dir, so that the stopped app will resume from it. cfg needs the connection settings,
+// and AppID is optional. See docs/guides/savepoints.md.
 //
-// On the cluster of the savepoint, the app returns to its state at that time, and processes its input since then again. Outputs keep what
-// it has written: see [RestoreReport.Outputs] of a dry run. Entities and vaults are not rewound.
+// On the cluster where the savepoint was taken, the app returns to the saved state and reprocesses all later input.
+// Outputs keep their records, so they may receive duplicates. A dry run lists them in [RestoreReport.Outputs].
+// Entities and vaults aren't rewound.
 //
-// On another cluster, Restore creates the topics of the app and writes the saved records. If an input has records already, it looks for the
-// position of the app among them, and refuses unless they are an exact copy. The targets of sinks get each record once.
+// On another cluster, Restore creates the app's topics and writes the saved records. If an input topic already holds
+// records, they must be an exact copy of the original, and Restore locates the app's position among them. Sink
+// targets receive each record once.
 //
-// Restore makes all checks before it changes anything. Repeat it if it has failed later or was interrupted. The app does not start
-// before that. State directories can stay.
+// Restore runs all checks before it changes anything. If it fails after that point or is interrupted, call it again:
+// the app won't start until the restore is complete. You don't need to delete state directories.
 func Restore(ctx context.Context, cfg stream.Config, dir string, options RestoreOptions) (*RestoreReport, error) {
 	restoring, err := savepointConfig(cfg, dir, options.DryRun)
 	if err != nil {
@@ -134,7 +144,7 @@ func Restore(ctx context.Context, cfg stream.Config, dir string, options Restore
 
 func savepointConfig(cfg stream.Config, dir string, dryRun bool) (savepoint.Config, error) {
 	if dir == "" {
-		return savepoint.Config{}, errors.New("stream: the directory of the savepoint is empty: give its name")
+		return savepoint.Config{}, errors.New("stream: no savepoint directory was given")
 	}
 	c, err := connect(cfg)
 	return savepoint.Config{

@@ -10,10 +10,11 @@ import (
 	"github.com/leatlog/leat/stream/internal/sources"
 )
 
-// RestartSource makes a source of a stopped app forget its position. Use it after source.ErrCannotResume.
+// RestartSource discards the saved position of one source in a stopped app. Use it to recover from
+// source.ErrCannotResume.
 //
-// At the app's next start, a table's rows are deleted and read again. A stream keeps its records and gets everything that the
-// other system still has, so it can get some records twice.
+// When the app next starts, a table source deletes its rows and reloads them. A stream source keeps its records and
+// rereads everything that the external system still holds, which can produce duplicates.
 func RestartSource(ctx context.Context, cfg stream.Config, name string) error {
 	if err := member.CheckAppID(cfg.AppID); err != nil {
 		return err

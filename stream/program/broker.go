@@ -12,14 +12,13 @@ import (
 	"github.com/leatlog/leat/internal/tool/backup"
 )
 
-// startBroker starts the broker of a program that has no cluster.
+// startBroker starts an embedded broker, for a program that wasn't given a cluster.
 func (c *cluster) startBroker(ctx context.Context, o *options) error {
 	config := broker.Config{DataDir: filepath.Join(c.dir, backup.InProgram)}
 	if _, err := os.Stat(filepath.Join(c.dir, "meta.properties")); err == nil {
-		return fmt.Errorf("%s has the files of a broker, which the program would not use, because it keeps those of its broker in %s: "+
-			"move them there, or extract the backup into the directory %q of a new data directory", c.dir, config.DataDir, backup.InProgram)
+		return fmt.Errorf("%s has the files of a broker, but the program expects them in %s: move them there, or extract the backup into the directory %q of a new data directory", c.dir, config.DataDir, backup.InProgram)
 	}
-	// The log of the broker is for its operator. Users of the program see only its problems.
+	// The broker's routine messages would be noise to the program's user, so log only warnings and errors.
 	log := onlyProblems(c.log).With().Str("part", "broker").Logger()
 	config.Logger = log
 	// The program is the only member of its group, so do not wait for others.
@@ -46,13 +45,13 @@ func (c *cluster) startBroker(ctx context.Context, o *options) error {
 	}
 	c.broker = ownBroker{b, stopBackups}
 	c.config.Bootstrap = []string{b.Addr()}
-	// With a fixed instance a restart after a crash continues at once, and does not wait until the old session ends.
+	// Static membership lets the program resume immediately after a crash, without waiting for the old session to expire.
 	c.config.InstanceID = c.config.AppID
 	c.log.Info().Str("address", b.Addr()).Str("data", c.dir).Msg("started a broker for this program")
 	return nil
 }
 
-// ownBroker is the broker of a program.
+// ownBroker is a program's embedded broker.
 type ownBroker struct {
 	broker      *broker.Broker
 	stopBackups func()

@@ -24,19 +24,20 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// cluster is the connection of a program to its cluster, and its own broker if it has one.
+// cluster holds a program's cluster connection, and its embedded broker if it has one.
 type cluster struct {
 	config  stream.Config
-	lasting stream.Config  // without the options that are only for the first app
-	log     zerolog.Logger // for messages of the program itself
+	lasting stream.Config  // used after reloads; omits one-time flags such as --accept-lost-records
+	log     zerolog.Logger // for the program's own messages
 	metrics *prometheus.Registry
 	dir     string
 	client  *client.Client
-	broker  io.Closer    // nil on a cluster
+	broker  io.Closer    // nil when using an external cluster
 	remove  func() error // deletes a temporary data directory
 }
 
-// connect opens the data directory, and connects to the cluster that the user wants or starts a broker.
+// connect opens the data directory and connects to the configured cluster. If none is configured, it starts an
+// embedded broker.
 func (o *options) connect(ctx context.Context, name string, log, appLog zerolog.Logger) (*cluster, error) {
 	to, err := properties.Resolve(o.bootstrap, o.commandConfig, o.profile, os.Getenv)
 	if err != nil {
@@ -55,7 +56,7 @@ func (o *options) connect(ctx context.Context, name string, log, appLog zerolog.
 		err = c.startBroker(ctx, o)
 	} else {
 		if o.given["listen"] {
-			log.Warn().Msg("--listen has no effect, because the program uses a cluster and starts no broker: to set the address of its pages, use --http")
+			log.Warn().Msg("--listen has no effect, because the program uses a cluster and starts no broker: to set the HTTP address, use --http")
 		}
 		// The state belongs to the cluster that holds its changelogs.
 		c.config.StateDir = filepath.Join(c.dir, "cluster-"+fileName(strings.Join(to.Bootstrap, ",")), "state")
@@ -69,8 +70,8 @@ func (o *options) connect(ctx context.Context, name string, log, appLog zerolog.
 	return c, nil
 }
 
-// endLastSession removes the last app from its group if the program has its own broker. The session of that app may not have ended
-// yet. Its member would keep out another topology, and prevent a reset.
+// endLastSession removes the previous run's member from the consumer group on an embedded broker. Until its session
+// expired, that member would block a changed topology or a reset.
 func (c *cluster) endLastSession(ctx context.Context) error {
 	if c.broker == nil {
 		return nil
@@ -78,7 +79,7 @@ func (c *cluster) endLastSession(ctx context.Context) error {
 	return c.client.RemoveInstance(ctx, c.config.AppID, c.config.InstanceID, "the program starts again")
 }
 
-// close closes the connections, and stops the broker of the program.
+// close closes the connections and stops the embedded broker.
 func (c *cluster) close() error {
 	if c.client != nil {
 		c.client.Close()
@@ -90,8 +91,9 @@ func (c *cluster) close() error {
 	return errors.Join(err, c.remove())
 }
 
-// loggers returns the logs of the program and of its app. People get lines, and of the app only its problems, because they look
-// for the results. Other programs get JSON. A program that filters a file logs only problems.
+// loggers returns the program's logger and the app's logger. On a terminal, they write readable text, and the app
+// logs only warnings and errors so that results stand out. Otherwise they write JSON. In a batch run, both log only
+// warnings and errors.
 func (p *Program) loggers(o *options, stderr io.Writer) (log, appLog zerolog.Logger) {
 	if i := slices.IndexFunc(p.parts, func(part Part) bool { return part.logger != nil }); i >= 0 {
 		log = stream.Slog(p.parts[i].logger)
@@ -108,7 +110,7 @@ func (p *Program) loggers(o *options, stderr io.Writer) (log, appLog zerolog.Log
 	return log, onlyProblems(log)
 }
 
-// omitFailure keeps the app's final error out of the standard error's log, because the program prints it there when it ends.
+// omitFailure drops the app's final error from the log, because the program prints that error to stderr when it exits.
 func omitFailure(e *zerolog.Event, _ zerolog.Level, message string) {
 	if message == monitor.FailedMessage {
 		e.Discard()
@@ -119,7 +121,8 @@ func onlyProblems(log zerolog.Logger) zerolog.Logger {
 	return log.Level(max(log.GetLevel(), zerolog.WarnLevel))
 }
 
-// listen listens on address. If that is in use, it takes a free port of the same host, unless the user has asked for the address.
+// listen listens on address. If the port is in use and exactly is false, it falls back to a free port on the same
+// host.
 func listen(address string, exactly bool) (net.Listener, error) {
 	l, err := net.Listen("tcp", address)
 	if err == nil || exactly || !errors.Is(err, syscall.EADDRINUSE) {
@@ -132,7 +135,7 @@ func listen(address string, exactly bool) (net.Listener, error) {
 	return net.Listen("tcp", net.JoinHostPort(host, "0"))
 }
 
-// fileName turns an address into the name of a file.
+// fileName turns an address into a safe file name.
 func fileName(address string) string {
 	return strings.Map(func(r rune) rune {
 		letter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')

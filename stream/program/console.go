@@ -19,15 +19,14 @@ import (
 // defaultConsole is the default of --console in [Main].
 const defaultConsole = console.DefaultAddress
 
-// serveConsole serves the web console until stop is called. It has its own port, because the address of --http can be
-// public, and because the pages of the program must not share an origin with it.
+// serveConsole serves the web console until stop is called. The console has its own port, because the --http address
+// may be public, and because the program's pages must not share the console's origin.
 func (o *options) serveConsole(ctx context.Context, r *Running) (stop func(), err error) {
 	if o.console == "" || (o.batch && !o.given["console"]) {
 		return func() {}, nil
 	}
 	if (r.Config.TLS != nil || r.Config.SASL != nil) && !o.given["console"] {
-		r.log.Info().Msg("the web console is off, because all accounts of this machine could use the app's login through it: " +
-			"to allow that, use --console " + o.console)
+		r.log.Info().Msg("the web console is off, because it would let any user on this machine use the app's credentials: to allow that, use --console " + o.console)
 		return func() {}, nil
 	}
 	pages, err := console.New(console.Config{ExcludeTopics: strings.Fields(strings.ReplaceAll(o.consoleExclude, ",", " ")), Logger: r.log,
@@ -57,7 +56,7 @@ func (o *options) serveConsole(ctx context.Context, r *Running) (stop func(), er
 	}, nil
 }
 
-// rollupApp returns the id of the app if it rolls up metrics, or "".
+// rollupApp returns the app ID if the app rolls up metrics, or "".
 func rollupApp(r *Running) string {
 	for _, s := range r.plan.SubTopologies {
 		for _, o := range s.Operators {

@@ -51,7 +51,7 @@ func (r *Running) copyEvents(ctx context.Context, file eventFile, imports bool) 
 	if _, err := os.Lstat(file.path); err == nil {
 		return fmt.Errorf("%s exists already: choose another name", file.path)
 	}
-	// A file that ends early would look like a complete one, so it gets its name last.
+	// A truncated export would look complete, so write to a temporary name and rename the file at the end.
 	f, err := os.OpenFile(file.path+".partial", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err

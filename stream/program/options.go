@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/stream"
 )
 
-// options are the options of the command line.
+// options holds the parsed command line.
 type options struct {
 	bootstrap, commandConfig, profile string
 	dataDir                           string
@@ -27,15 +27,16 @@ type options struct {
 	finished                          bool // the program has reached the end of its input
 	yes, drain                        bool
 	acceptLost, retire                bool
-	save, restore                     string // directories of savepoints
+	save, restore                     string // savepoint directories
 	restartSource                     string
 	events                            eventFile
 	replay                            replayOptions
 	rescale                           int32 // the number of partitions, or 0
 
-	given map[string]bool // the flags of the command line
-	batch bool            // the input ends, and the program with it
-	// If the program ends with its standard input, typed is set for a terminal, and pipe for anything else.
+	given map[string]bool // the flags that were set explicitly
+	batch bool            // the input is finite, and the program exits after processing it
+	// These fields apply if the program runs until the end of stdin. typed is set if stdin is a terminal, and pipe is set
+	// otherwise.
 	typed bool
 	pipe  *inputPipe
 }
@@ -43,17 +44,18 @@ type options struct {
 // commandLine is the result of ParseFlags, or nil.
 var commandLine *options
 
-// ParseFlags parses the command line, so that a topology can depend on flags that the program has registered in package flag.
-// Call it in place of [flag.Parse], which does not know the options of this package:
+// ParseFlags parses the command line, including any flags that you have registered with package flag. If your program
+// defines flags, call it before you build the topology. It replaces [flag.Parse], which doesn't know this package's
+// flags:
 //
-//	var size = flag.Duration("window", time.Minute, "size of the windows")
+//	var size = flag.Duration("window", time.Minute, "window size")
 //
 //	func main() {
 //		program.ParseFlags()
 //		program.Main("clicks", countClicks(*size))
 //	}
 //
-// It exits after --help or a mistake. A program without flags of its own does not need it.
+// ParseFlags exits the process after --help or a usage error.
 func ParseFlags() {
 	if commandLine != nil {
 		return
@@ -66,12 +68,12 @@ func ParseFlags() {
 	commandLine = o
 }
 
-// parse parses a command line. It accepts the options of this package and the flags that are registered in package flag.
-// console is the default of --console.
+// parse parses a command line, accepting both this package's flags and those registered with package flag. console is
+// the default for --console.
 func parse(name string, arguments []string, stderr io.Writer, console string) (*options, error) {
 	o := &options{given: map[string]bool{}}
 	f := flag.NewFlagSet(name, flag.ContinueOnError)
-	f.SetOutput(io.Discard) // package flag would print the error too, and bury it under all options
+	f.SetOutput(io.Discard) // otherwise package flag prints the error too, followed by the full usage text
 	o.register(f, console)
 	var taken []error
 	flag.VisitAll(func(own *flag.Flag) {
@@ -99,34 +101,32 @@ func parse(name string, arguments []string, stderr io.Writer, console string) (*
 	return o, nil
 }
 
-// register defines the options of this package.
+// register defines this package's flags.
 func (o *options) register(f *flag.FlagSet, console string) {
-	f.StringVar(&o.bootstrap, "bootstrap", "", "use the Leat or Apache Kafka cluster at `HOST:PORT,...`; without a cluster the program starts a broker of its own")
-	f.StringVar(&o.commandConfig, "command-config", "", "connect to the cluster of this client.properties `FILE` of Kafka")
-	f.StringVar(&o.profile, "profile", "", "connect to the cluster of the profile `NAME`")
-	f.StringVar(&o.dataDir, "data-dir", "", "`DIR` for the state of the program, and for the data of its own broker (default: a directory in the user's cache)")
-	f.StringVar(&o.listen, "listen", "127.0.0.1:9092", "`HOST:PORT` of the program's own broker; if the default is in use, it takes a free port")
-	f.StringVar(&o.http, "http", "127.0.0.1:8080", "`HOST:PORT` of /health, /livez, /readyz, /metrics and the program's pages; if the default is in use, they get a free port")
+	f.StringVar(&o.bootstrap, "bootstrap", "", "use the Leat or Apache Kafka cluster at `HOST:PORT,...` instead of an embedded broker")
+	f.StringVar(&o.commandConfig, "command-config", "", "read connection settings from this Kafka client.properties `FILE`")
+	f.StringVar(&o.profile, "profile", "", "use the connection profile `NAME`")
+	f.StringVar(&o.dataDir, "data-dir", "", "`DIR` for local state and the embedded broker's data (default: a directory in the user's cache)")
+	f.StringVar(&o.listen, "listen", "127.0.0.1:9092", "`HOST:PORT` for the embedded broker; falls back to a free port if the default is in use")
+	f.StringVar(&o.http, "http", "127.0.0.1:8080", "`HOST:PORT` for /health, /livez, /readyz, /metrics and the program's own handlers; falls back to a free port if the default is in use")
 	access := status.CredentialsFrom(os.Getenv)
-	o.query.Token = access.Token // it has no flag, because other users can see the command line
-	f.StringVar(&o.query.Listen, "query-listen", os.Getenv("LEAT_QUERY_LISTEN"), "`HOST:PORT` for queries of other processes and of the console, or \"off\" "+
-		"(default: a free port, which other machines reach only with LEAT_QUERY_TOKEN or --query-keystore)")
-	f.StringVar(&o.query.Advertise, "query-advertise", os.Getenv("LEAT_QUERY_ADVERTISE"), "`HOST:PORT` at which others reach --query-listen")
+	o.query.Token = access.Token // not a flag, because other users can see the command line
+	f.StringVar(&o.query.Listen, "query-listen", os.Getenv("LEAT_QUERY_LISTEN"), "`HOST:PORT` for queries from other processes and the console, or \"off\" (default: a free port, reachable from other machines only with LEAT_QUERY_TOKEN or --query-keystore)")
+	f.StringVar(&o.query.Advertise, "query-advertise", os.Getenv("LEAT_QUERY_ADVERTISE"), "`HOST:PORT` that other processes use to reach the query port")
 	f.StringVar(&o.query.KeyStore, "query-keystore", access.KeyStore, "use TLS for queries, with the key and the certificate in this PEM `FILE`")
-	f.StringVar(&o.query.TrustStore, "query-truststore", access.TrustStore, "trust the authorities in this PEM `FILE` for queries")
-	f.StringVar(&o.console, "console", console, "`HOST:PORT` of the web console, on loopback, or \"\" for none; if the default is in use, it gets a free port")
+	f.StringVar(&o.query.TrustStore, "query-truststore", access.TrustStore, "verify query connections against the CA certificates in this PEM `FILE`")
+	f.StringVar(&o.console, "console", console, "loopback `HOST:PORT` for the web console, or \"\" for none; falls back to a free port if the default is in use")
 	f.StringVar(&o.consoleExclude, "console-exclude-topics", "", "keep the topics that match `PATTERN,...` out of the web console")
-	f.BoolVar(&o.createTopics, "create-topics", true, "create missing topics; with --create-topics=false the program shows the commands that create them, and ends")
-	f.BoolVar(&o.reset, "reset", false, "delete the state of the program first, and process all input again")
-	f.BoolVar(&o.yes, "yes", false, "do not ask before --reset or --restore on a terminal")
-	f.StringVar(&o.save, "save", "", "write a savepoint of the stopped app to the new directory `DIR`, and end; on its own broker, with all topics")
-	f.BoolVar(&o.retire, "retire", false, "with --save: keep the app from starting on this cluster again, because it moves")
-	f.StringVar(&o.restore, "restore", "", "make the stopped app continue from the savepoint in `DIR`, which can come from another cluster, and end")
-	f.StringVar(&o.restartSource, "restart-source", "", "make the source `NAME` of the stopped app forget its position, and end; "+
-		"a table is then loaded again, and a stream can get records twice")
-	f.Func("export-events", "write the events of an entity to a new file as JSON lines, and end; the value is `ENTITY=FILE`", o.events.set)
-	f.Func("import-events", "check the JSON lines in a file, add them to the events of an entity of the stopped app, and end; the value is `ENTITY=FILE`", o.events.set)
-	f.Func("rescale", "move the state of the stopped app to `N` partitions first, a multiple of the present number", func(value string) error {
+	f.BoolVar(&o.createTopics, "create-topics", true, "create missing topics; if false, print the commands to create them and exit")
+	f.BoolVar(&o.reset, "reset", false, "delete the app's state and reprocess all input")
+	f.BoolVar(&o.yes, "yes", false, "skip the confirmation prompt for --reset and --restore")
+	f.StringVar(&o.save, "save", "", "write a savepoint of the stopped app to the new directory `DIR` and exit; with an embedded broker, this includes all topics")
+	f.BoolVar(&o.retire, "retire", false, "with --save: prevent the app from starting on this cluster again, when moving it to another")
+	f.StringVar(&o.restore, "restore", "", "restore the stopped app from the savepoint in `DIR`, which may be from another cluster, and exit")
+	f.StringVar(&o.restartSource, "restart-source", "", "discard the position of source `NAME` in the stopped app and exit; a table will be reloaded, and a stream may receive duplicates")
+	f.Func("export-events", "export an entity's events to a new JSON Lines file and exit; the value is `ENTITY=FILE`", o.events.set)
+	f.Func("import-events", "validate a JSON Lines file, append its events to an entity in the stopped app, and exit; the value is `ENTITY=FILE`", o.events.set)
+	f.Func("rescale", "before starting, spread the stopped app's state over `N` partitions, a multiple of the current count", func(value string) error {
 		n, err := strconv.ParseInt(value, 10, 32)
 		o.rescale = int32(n)
 		if err != nil || n < 1 {
@@ -134,12 +134,11 @@ func (o *options) register(f *flag.FlagSet, console string) {
 		}
 		return nil
 	})
-	f.BoolVar(&o.drain, "drain", false, "finish the records that wait in the app, with only the input that they need, and end; a changed topology can then start")
-	f.BoolVar(&o.acceptLost, "accept-lost-records", false, "continue although the cluster has lost records that the app needs or has processed (Config.AcceptLostRecords)")
-	f.BoolVar(&o.untilEnd, "until-end", false, "process what is in the topics now, emit the windows that are still open, wait for the sinks, and end")
+	f.BoolVar(&o.drain, "drain", false, "finish the records in flight and exit, so that a changed topology can be deployed")
+	f.BoolVar(&o.acceptLost, "accept-lost-records", false, "continue even if the cluster has lost records that the app needs or has processed (Config.AcceptLostRecords)")
+	f.BoolVar(&o.untilEnd, "until-end", false, "process the input that exists now, emit results for open windows, wait for the sinks, and exit")
 	o.replay.register(f)
-	f.BoolFunc("plan", "compare the topology with the one that ran last, and end with status 2 if the program could not use its state; "+
-		"--plan=json writes JSON, and --plan=export writes the plan for leat topology", func(value string) error {
+	f.BoolFunc("plan", "compare the topology with the deployed one and exit, with status 2 if they are incompatible; --plan=json prints JSON, and --plan=export prints the plan for leat topology", func(value string) error {
 		if value == "true" {
 			value = planText
 		}
@@ -151,7 +150,7 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	})
 }
 
-// checkConflicts refuses options that exclude each other.
+// checkConflicts rejects mutually exclusive flags.
 func (o *options) checkConflicts() error {
 	if err := o.checkSavepoint(); err != nil || o.isMaintenance() {
 		return err
@@ -172,8 +171,8 @@ func (o *options) checkConflicts() error {
 	return nil
 }
 
-// openDataDir returns the directory for the files of the program. remove deletes it if it is temporary: the result of a batch
-// depends only on its input, so its own broker must start without data.
+// openDataDir returns the program's data directory. A batch run on an embedded broker defaults to a temporary
+// directory, so that earlier runs can't affect its results. remove deletes the directory if it is temporary.
 func (o *options) openDataDir(name string, ownBroker bool) (dir string, remove func() error, err error) {
 	keep := func() error { return nil }
 	switch {

@@ -22,30 +22,30 @@ import (
 // finish. The request contexts of WebSockets and server-sent events are canceled immediately.
 func Serve(f func(ctx context.Context, r *Running) error) Part { return Part{run: f, adds: addsPages} }
 
-// adding says whether a part adds pages.
+// adding describes whether a part registers HTTP handlers.
 type adding int
 
 const (
 	addsNoPages adding = iota
-	mayAddPages        // a part of Go
-	addsPages          // a part of Serve
+	mayAddPages        // created by Go
+	addsPages          // created by Serve
 )
 
-// pagesGrace is the time after the start of the app in which a part of Go may still add pages. Unlike a part of Serve, it does not
-// say when it is done.
+// pagesGrace is how long after the app becomes ready we assume that a Go part may still register handlers. Such a
+// part may never return, so we can't tell when it is done.
 const pagesGrace = 5 * time.Second
 
 var errAddingPages = errors.New("the program is starting: a function passed to program.Serve has not returned yet; move any long-running work to program.Go")
 
-// pending tells whether a program may still get more pages.
+// pending tracks the parts that may still register HTTP handlers.
 type pending struct {
-	// serving counts the parts of Serve that have not added their pages, and going the parts of Go that have not returned.
+	// serving and going count the Serve parts and Go parts that haven't returned yet.
 	serving, going atomic.Int32
 	// readySince is when the app was ready for the first time, in nanoseconds since the Unix epoch, or 0.
 	readySince atomic.Int64
 }
 
-// expect counts parts. Call it before the pages are served.
+// expect marks parts as pending. Call it before serving requests.
 func (p *pending) expect(parts []Part) {
 	for _, part := range parts {
 		switch part.adds {
@@ -57,7 +57,7 @@ func (p *pending) expect(parts []Part) {
 	}
 }
 
-// complete reports whether a page that is missing now will not be added.
+// complete reports whether all handlers are registered, so that an unknown path deserves a 404.
 func (p *pending) complete() bool {
 	since := p.readySince.Load()
 	return p.serving.Load() == 0 && (p.going.Load() == 0 || (since != 0 && time.Since(time.Unix(0, since)) > pagesGrace))
@@ -77,7 +77,7 @@ func (r *Running) runPart(ctx context.Context, part Part) error {
 	return nil
 }
 
-// checkReady returns why the program should get no requests, or nil.
+// checkReady returns an error if the program isn't ready for requests.
 func (r *Running) checkReady() error {
 	if err := r.App.Ready(); err != nil || r.pending.serving.Load() == 0 {
 		return err
@@ -85,7 +85,7 @@ func (r *Running) checkReady() error {
 	return errAddingPages
 }
 
-// servePage answers a request with the pages of Mux.
+// servePage dispatches a request to Mux. While handlers are still being registered, unknown paths return status 503.
 func (r *Running) servePage(w http.ResponseWriter, request *http.Request) {
 	if !r.pending.complete() {
 		if _, pattern := r.Mux.Handler(request); pattern == "" {

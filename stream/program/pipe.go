@@ -15,12 +15,13 @@ const (
 	pipeSampleInterval = 100 * time.Millisecond
 	// liveSamples is how many consecutive samples must find the program waiting for input.
 	liveSamples = 10
-	// noticeSamples is the number of samples after which the program explains why it prints no table.
+	// noticeSamples is how many samples to take before logging why no table has been printed yet.
 	noticeSamples = 300
 )
 
-// inputPipe is standard input that isn't a terminal. It tells `tail -f log | program`, which wants each update of a table,
-// from `cat log | program`, which wants only the final rows. The difference is that the first keeps the program waiting.
+// inputPipe wraps a standard input that isn't a terminal. It distinguishes `tail -f log | program`, which should
+// print every table update, from `cat log | program`, which should print only the final rows. A pipe counts as live,
+// like the first one, if reads block.
 type inputPipe struct {
 	in             io.Reader
 	waiting, ended atomic.Bool

@@ -19,7 +19,7 @@ const (
 	planExport = "export"
 )
 
-// ErrIncompatiblePlan is the error of a program with the option --plan that could not use the state of the last run.
+// ErrIncompatiblePlan is returned when --plan finds that the topology can't use the deployed app's state.
 var ErrIncompatiblePlan = errors.New("the program would refuse to start: see the plan above")
 
 // showPlan compares the plan with the one that ran last, and writes the result to out.

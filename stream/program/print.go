@@ -15,14 +15,14 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// Print prints the new records of a topic, one in each line, as KEY VALUE. Deleted keys have no value.
+// Print prints a topic's new records, one per line, as KEY VALUE. For a deletion, it prints only the key.
 //
-// If the program ends with its files, Print prints the result when everything is processed. For a topic that is
-// [topology.Compacted], that is the last value of each key, sorted.
+// If the program reads a fixed set of files, Print waits until all input is processed. For a [topology.Compacted]
+// topic, it then prints only each key's last value, in sorted order.
 //
-// If the program reads a pipe, Print prints records as they are committed. It holds back a compacted topic only until the
-// program has had to wait for input for a second. So `cat log | program` prints the final table, and `tail -f log | program`
-// prints its updates.
+// If the program reads a pipe, Print prints records as they are committed. A compacted topic is held back until the
+// pipe ends or stalls for a second. So `cat log | program` prints the final table, while `tail -f log | program`
+// prints each update.
 func Print[K, V any](topic topology.Topic[K, V]) Part {
 	return PrintFunc(topic, func(r *topology.Record[K, V]) string {
 		if !r.HasValue() {
@@ -32,7 +32,7 @@ func Print[K, V any](topic topology.Topic[K, V]) Part {
 	})
 }
 
-// PrintFunc is [Print] with a function that returns the line for a record. It prints nothing for "".
+// PrintFunc is like [Print], but calls line to format each record. If line returns "", the record is skipped.
 func PrintFunc[K, V any](topic topology.Topic[K, V], line func(*topology.Record[K, V]) string) Part {
 	p := &printer[K, V]{topic: topic, line: line}
 	return Part{declare: func(t *topology.Topology) { t.Declare(topic) }, start: p.start, run: p.follow, end: p.finish}
@@ -47,7 +47,7 @@ type printer[K, V any] struct {
 	finalRows bool
 }
 
-// start finds the ends of the topic, because the app has not written its results yet.
+// start notes the topic's end offsets before the app runs, so that only new results are printed.
 func (p *printer[K, V]) start(ctx context.Context, r *Running) error {
 	p.topic = p.topic.Using(r.Config.SchemaRegistry)
 	p.finalRows = r.batch && r.plan.Declared[p.topic.Name].Compacted
@@ -73,7 +73,7 @@ func (p *printer[K, V]) awaitLive(ctx context.Context, r *Running) bool {
 	return !p.finalRows
 }
 
-// follow prints records as they come.
+// follow prints records as they are committed.
 func (p *printer[K, V]) follow(ctx context.Context, r *Running) error {
 	if !p.awaitLive(ctx, r) {
 		return nil
@@ -92,7 +92,7 @@ func (p *printer[K, V]) follow(ctx context.Context, r *Running) error {
 	return err
 }
 
-// finish prints the records that the program has written since.
+// finish prints the remaining records after the app has stopped.
 func (p *printer[K, V]) finish(ctx context.Context, r *Running) error {
 	partitions := slices.SortedFunc(maps.Keys(p.next), client.Partition.Compare)
 	ends, err := r.client.ListOffsets(ctx, partitions, client.LatestOffset, true)

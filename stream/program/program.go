@@ -1,5 +1,5 @@
-// Package program runs a topology as a complete program: with a broker or a connection to a cluster, topics, logs,
-// health, metrics, a web console, and a clean end.
+// Package program turns a topology into a complete program. It provides command-line flags, topic creation, logging,
+// health endpoints, metrics, a web console and graceful shutdown.
 //
 //	func main() {
 //		t := topology.New()
@@ -8,25 +8,30 @@
 //		program.Main("wordcount", t, program.Print(counts))
 //	}
 //
-// The program starts a broker of its own, which keeps its data in the cache directory of the user. Options of the command
-// line, a Kafka client.properties file or the environment connect it to a cluster instead. Run the program with --help to see
-// all options.
+// By default, the program starts an embedded broker, which stores its data in the user's cache directory. To use a
+// cluster instead, pass --bootstrap or a Kafka client.properties file, or set KAFKA_BOOTSTRAP_SERVERS. Run the
+// program with --help to see all flags.
 //
-// The log goes to the standard error. On a terminal, it has only the start of the program and problems of the app. In a file or a
-// pipe, it has all messages as JSON. [Logger] sends it elsewhere.
+// The arguments after the topology are optional parts. For example, [Serve] adds HTTP handlers, [Go] runs a
+// background function, and [Configure] adjusts the app's settings.
 //
-// With --replay, the program processes recorded input and changes nothing on the cluster. With --diff, it compares the results with
-// those of the deployed app. See docs/guides/replay.md. With --save and --restore, it moves to another cluster or returns to an earlier
-// state. See docs/guides/savepoints.md.
+// Logs go to standard error, unless you use [Logger]. A terminal shows only startup messages and problems. A file or
+// pipe receives all messages as JSON.
+//
+// The --replay flag processes recorded input without changing the cluster, and --diff compares the results with the
+// deployed app's. See docs/guides/replay.md. The --save and --restore flags move the app to another cluster or roll
+// back its state. See docs/guides/savepoints.md.
+//
+// If your service already has its own command line or connection handling, use package stream directly.
 //
 // # Production builds
 //
+// A build tag removes the embedded broker and the console, which makes the binary much smaller:
+//
 //	go build -tags leat_production
 //
-// leaves the broker and the console out of the same program, which makes it much smaller. It then fails if it is not given a
-// cluster, so that a forgotten option cannot make it run on a broker of its own. The command `leat console` shows its app.
-//
-// Use package stream directly if your program has its own command line or its own connection to a cluster.
+// The program then refuses to start without a cluster, so a forgotten flag can't leave it running on a private
+// broker. Use `leat console` to inspect the app.
 package program
 
 import (
@@ -55,11 +60,12 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// Program is a topology, and the parts that run beside it. Set the fields before [Program.Run], for example in a test.
+// Program combines a topology with the parts that run alongside it. Most programs just call [Main]. In a test, call
+// [New], set the fields you need, and call [Program.Run].
 type Program struct {
-	// Args are the arguments of the command line, without the name of the program. The default is os.Args[1:].
+	// Args holds the command-line arguments, without the program name. The default is os.Args[1:].
 	Args []string
-	// Stdin, Stdout and Stderr are those of the process by default.
+	// Stdin, Stdout and Stderr default to the process's standard streams.
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 	// Console serves the web console even without --console, as [Main] does.
@@ -70,18 +76,19 @@ type Program struct {
 	parts    []Part
 }
 
-// Part is something that a program does beside its topology: [Go], [Serve], [Configure], [Logger], [Trace], [Print], [PrintFunc], [Reload].
+// Part adds behavior to a program. Create one with [Go], [Serve], [Configure], [Logger], [Trace], [Print],
+// [PrintFunc] or [Reload].
 type Part struct {
 	configure func(*stream.Config)
 	logger    *slog.Logger
 	tracer    stream.Tracer
-	// declare declares how the topic of the part is created.
+	// declare adds the part's topic to the topology, so that the topic is created.
 	declare func(*topology.Topology)
 	// start is called before the app starts.
 	start func(context.Context, *Running) error
-	// run runs beside the app. If it returns errProcessed, all input is processed and the program ends.
+	// run runs alongside the app. It can return errProcessed to end the program once all input is processed.
 	run func(context.Context, *Running) error
-	// adds says whether run or lasting adds pages.
+	// adds records whether the part registers HTTP handlers.
 	adds adding
 	// end is called after the app has processed all input and has stopped.
 	end func(context.Context, *Running) error
@@ -90,28 +97,28 @@ type Part struct {
 	lasting func(context.Context, *Running) error
 }
 
-// Running is a program that runs. Its fields are for the parts of the program.
+// Running gives a part access to the running program.
 type Running struct {
 	// App runs the topology. Use it to query tables and to write records.
 	App *stream.App
-	// Config is the configuration of the app. Pass it to [stream.Read] and [stream.OpenTopicView].
+	// Config is the app's configuration. You can pass it to [stream.Read] and [stream.OpenTopicView].
 	Config stream.Config
-	// Mux serves /health, /livez, /readyz and /metrics on the address of --http. A part of [Serve] can add its own pages.
+	// Mux serves /health, /livez, /readyz and /metrics on the --http address. Use [Serve] to add your own handlers.
 	Mux *http.ServeMux
-	// URL is the address of Mux, or "" if it is not served.
+	// URL is the HTTP server's base URL, or "" if the server is off.
 	URL string
-	// ConsoleURL is the address of the web console, or "" if it is not served.
+	// ConsoleURL is the web console's URL, or "" if the console is off.
 	ConsoleURL string
-	// DataDir is the directory of --data-dir, where the program can keep files.
+	// DataDir is the data directory (see --data-dir). You can store your own files there.
 	DataDir string
 	// Stdout is the program's standard output. It is safe for concurrent use.
 	Stdout io.Writer
 
 	stdin  io.Reader
-	pipe   *inputPipe // as in options
+	pipe   *inputPipe // nil unless a source reads a redirected stdin
 	stderr io.Writer
 	screen *screen // nil if Stdout is not a terminal
-	batch  bool    // the input ends, and the program with it
+	batch  bool    // the input is finite, and the program exits after processing it
 	plan   *plan.Physical
 	client *client.Client
 	log    zerolog.Logger
@@ -120,9 +127,11 @@ type Running struct {
 	pending *pending
 }
 
-// AwaitReady waits until the topology processes records. It returns the error of ctx if that ends first.
+// AwaitReady blocks until all tasks in this process are running, or returns ctx.Err() if ctx is done first. You don't
+// need it before queries, which wait on their own.
 //
-// In a deploy, that can be after the previous version has left, so add your pages first. Queries wait by themselves.
+// Don't wait for it in a function passed to [Serve]. During a rolling deploy, tasks may not start until the previous
+// version stops, and the previous version won't be stopped until that function has returned.
 func (r *Running) AwaitReady(ctx context.Context) error {
 	select {
 	case <-r.ready:
@@ -132,32 +141,34 @@ func (r *Running) AwaitReady(ctx context.Context) error {
 	}
 }
 
-// Go runs f beside the topology. Its context ends when the program stops. The program stops with an error if f returns
-// one. If f returns nil, the program continues. To add pages, use [Serve].
+// Go runs f on its own goroutine alongside the topology, and cancels ctx when the program stops. If f returns an
+// error, the program fails. If f returns nil, the program keeps running. To register HTTP handlers, use [Serve].
 func Go(f func(ctx context.Context, r *Running) error) Part { return Part{run: f, adds: mayAddPages} }
 
-// Configure changes the configuration of the app. The program has already set the fields for its options.
+// Configure calls f to adjust the app's configuration, after the command-line flags have been applied.
 func Configure(f func(*stream.Config)) Part { return Part{configure: f} }
 
-// Logger sends the whole log to l instead of the standard error: that of the program, its app and its console, and the problems
-// of its own broker.
+// Logger sends all logs to l instead of standard error. That covers the program, the app, the console, and the
+// embedded broker's warnings and errors.
 func Logger(l *slog.Logger) Part { return Part{logger: l} }
 
-// New returns a program that runs t. The name is the AppID of the app, and so part of the names of its topics.
-// Unlike [Main], it serves the web console only with --console, so that tests have none.
+// New returns a program that runs t. name becomes the AppID, which prefixes the app's internal topics. Unlike [Main],
+// New leaves the web console off by default, which suits tests.
 func New(name string, t *topology.Topology, parts ...Part) *Program {
 	return &Program{name: name, topology: t, parts: parts, Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}
 }
 
-// Main runs a program until it ends, and exits the process: it never returns, and deferred calls do not run. Ctrl-C and SIGTERM
-// end the program after a last commit. The exit status is 0 in these cases, 1 after an error, and 2 if --plan finds that the
-// program cannot use the state of the last one. With --replay and --diff it is 2 for [ErrDifferent] and 3 for [ErrInconclusive].
+// Main runs t as an app with the given name, and then exits the process. It never returns, so deferred calls don't
+// run. Ctrl-C and SIGTERM stop the program after a final commit.
 //
-// A program with flags of its own calls [ParseFlags] first.
+// The exit status is 0 after a clean stop, and 1 after an error. With --plan, it is 2 for [ErrIncompatiblePlan]. With
+// --replay and --diff, it is 2 for [ErrDifferent] and 3 for [ErrInconclusive].
+//
+// If your program defines its own flags, call [ParseFlags] before you build the topology.
 func Main(name string, t *topology.Topology, parts ...Part) {
 	if commandLine == nil {
 		ParseFlags()
-		// The topology exists already, so it may have been built with the default of a flag.
+		// The topology was built before the flags were parsed, so it may have used a flag's default value.
 		flag.VisitAll(func(own *flag.Flag) {
 			if commandLine.given[own.Name] {
 				exit(fmt.Errorf("%s: --%s was parsed too late for the topology: call program.ParseFlags() at the start of main", name, own.Name))
@@ -170,7 +181,7 @@ func Main(name string, t *topology.Topology, parts ...Part) {
 	exit(p.result(ctx, p.run(ctx, commandLine)))
 }
 
-// exit ends the process with the status for the result of a program.
+// exit prints err and exits with the corresponding status.
 func exit(err error) {
 	if err == nil || errors.Is(err, flag.ErrHelp) {
 		os.Exit(0)
@@ -185,13 +196,13 @@ func exit(err error) {
 	os.Exit(1)
 }
 
-// errProcessed ends a program whose input has ended and is processed.
+// errProcessed stops the program once its finite input is fully processed.
 var errProcessed = errors.New("all input is processed")
 
-// errUnfinished keeps a script from taking the output of an interrupted program for complete.
+// errUnfinished keeps scripts from mistaking an interrupted run's output for a complete result.
 var errUnfinished = errors.New("stopped before the end of the input, so results are missing: run the program again")
 
-// finish waits until the app has processed the present input, and the provisional results of its open windows.
+// finish waits until the app has processed the current input and emitted provisional results for its open windows.
 func (r *Running) finish(ctx context.Context) error {
 	if err := r.AwaitReady(ctx); err != nil {
 		return err
@@ -199,9 +210,9 @@ func (r *Running) finish(ctx context.Context) error {
 	return r.App.EndInput(ctx)
 }
 
-// Run runs the program until its input ends, ctx ends, or a part fails. It returns nil in the first two cases, unless ctx ends
-// a program that was to run until the end of its input. Its error begins with the name of the program.
-// [flag.ErrHelp] means that the user has asked for help.
+// Run runs the program until its input ends, ctx is done, or the app or a part fails. Canceling ctx is a clean stop
+// and returns nil, unless the program was meant to run to the end of its input. Errors are prefixed with the
+// program's name. After --help, Run returns [flag.ErrHelp].
 func (p *Program) Run(ctx context.Context) error {
 	o, err := p.parseArgs()
 	if err == nil {
@@ -214,8 +225,8 @@ func (p *Program) Run(ctx context.Context) error {
 	return p.result(ctx, err)
 }
 
-// CheckArgs returns the error of [Program.Run] for an unknown option, a value that it cannot parse, or options that exclude each
-// other. It starts nothing and connects to nothing.
+// CheckArgs validates Args without starting anything. It reports unknown flags, invalid values and conflicting flags,
+// just as [Program.Run] would.
 func (p *Program) CheckArgs() error {
 	o, err := p.parseArgs()
 	if err == nil {
@@ -232,7 +243,7 @@ func (p *Program) parseArgs() (*options, error) {
 	return parse(p.name, p.Args, p.Stderr, console)
 }
 
-// result returns the error that the user sees for the error of a run.
+// result prefixes err with the program's name. It returns nil if err only reflects the cancellation of ctx.
 func (p *Program) result(ctx context.Context, err error) error {
 	switch {
 	case err == nil || errors.Is(err, flag.ErrHelp):
@@ -252,7 +263,8 @@ func (p *Program) build() (*topology.Plan, error) {
 	return p.topology.Build()
 }
 
-// watchState makes the app close ready, and call onState unless that is nil.
+// watchState installs a state callback that closes r.ready when the app first reaches Running. The callback also
+// forwards to onState, which may be nil.
 func (r *Running) watchState(onState func(from, to stream.State)) {
 	r.ready = make(chan struct{})
 	r.pending = &pending{}
@@ -316,7 +328,7 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 		return o.runMaintenance(ctx, c, r, p.Stdout)
 	}
 	r.watchState(c.config.OnState)
-	if o.plan == "" || c.broker != nil { // --plan does not change a cluster that others use
+	if o.plan == "" || c.broker != nil { // --plan must not modify a shared cluster
 		if err := r.prepareTopics(ctx, o.createTopics); err != nil {
 			return err
 		}
@@ -340,7 +352,8 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 	return p.runParts(ctx, o, version{p, built}, r, c, w)
 }
 
-// prepare starts the parts and resets the app. A reset cannot be undone, so it is the last step that can fail.
+// prepare calls the parts' start hooks and performs --reset. The reset comes last, because it can't be undone if
+// another step fails.
 func (p *Program) prepare(ctx context.Context, o *options, r *Running) error {
 	if o.reset {
 		if err := r.prepareReset(ctx, o.yes); err != nil {
@@ -368,7 +381,7 @@ func (p *Program) runParts(ctx context.Context, o *options, first version, r *Ru
 	}
 	defer stopConsole()
 	w.addPages(r, c)
-	if r.Config.Drain { // without the parts, which would only add input
+	if r.Config.Drain { // skip the parts, which could add more input
 		draining, drained := context.WithCancel(ctx)
 		var serving errgroup.Group
 		serving.Go(func() error { return w.run(draining, r) })
@@ -426,12 +439,12 @@ func (p *Program) runApp(ctx context.Context, o *options, r *Running) error {
 	}
 	err := running.Wait()
 	if appErr != nil && isEndOfApp(err) {
-		return appErr // a part has noticed the end of the app before Run returned
+		return appErr // report the root cause, not the failure that it caused in a part
 	}
 	return err
 }
 
-// unlessInterrupted returns the error of a part, or nil if the end of ctx has caused it, for example in a write.
+// unlessInterrupted returns a part's error, or nil if the error was only caused by shutdown.
 func unlessInterrupted(ctx context.Context, err error) error {
 	if ctx.Err() != nil && (errors.Is(err, context.Canceled) || isEndOfApp(err)) {
 		return nil
@@ -452,5 +465,5 @@ func isInterruption(err error) bool {
 	if inner := errors.Unwrap(err); inner != nil {
 		return isInterruption(inner)
 	}
-	return errors.Is(err, context.Canceled) // net has an error of its own that is context.Canceled
+	return errors.Is(err, context.Canceled) // also matches package net's own cancellation error
 }

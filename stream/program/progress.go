@@ -10,11 +10,11 @@ import (
 	"github.com/leatlog/leat/stream/internal/pause"
 )
 
-// progressInterval is the time between two lines about the progress with a backlog.
+// progressInterval is how often progress through a backlog is logged.
 const progressInterval = 5 * time.Second
 
-// showProgress logs the progress with a backlog or a rebuild until ctx ends. The app does that itself, but
-// on a terminal it logs only problems.
+// showProgress logs progress through a backlog or rebuild, until ctx is done. It is needed on a terminal, where the
+// app's own progress messages are filtered out.
 func (r *Running) showProgress(ctx context.Context) {
 	loggedWait := false
 	for r.Config.Logger.GetLevel() > zerolog.InfoLevel && pause.For(ctx, progressInterval) {

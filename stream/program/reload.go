@@ -17,20 +17,24 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// Reload lets a program change its topology without ending, for example after an edit of a file. At each signal it calls load. It then
-// stops the app and its parts, and starts the topology of the loaded program and its parts of [Go] and [Serve]. The name, the options, the
-// configuration, the broker and the ports stay. Options that allow a loss, such as --accept-lost-records, apply only to the first app.
+// Reload lets a program switch topologies without exiting, for example after a configuration file changes. On each
+// signal, it calls load, stops the current app and its parts, and starts the loaded program's topology with its [Go]
+// and [Serve] parts. The name, flags, configuration, broker and ports stay the same. Flags that permit data loss,
+// such as --accept-lost-records, don't carry over to a reloaded app.
 //
-// If load fails, or the new app fails before it has run or cannot use the state, the former topology continues. The log then has the
-// error, the app reports the problem "failed-reload", and the metric leat_program_last_reload_successful is 0.
-// So a part must be able to run again, and must unregister its metrics.
-// A program with --until-end does not reload.
+// If load fails, or the new app fails to start or can't use the existing state, the program falls back to the
+// previous topology. It logs the error, reports the problem "failed-reload", and sets the metric
+// leat_program_last_reload_successful to 0. Because of this fallback, a part must be able to run more than once, and
+// must unregister its metrics when it stops.
+//
+// Reload has no effect with --until-end.
 func Reload(signals <-chan os.Signal, load func() (*Program, error)) Part {
 	return Part{reload: &reloader{signals: signals, load: load}}
 }
 
-// GoAcrossReloads is like [Go], but f keeps running during a [Reload], for example to serve a port. Running.App and Running.Mux
-// end with the first reload, so write with stream.NewWriter. Such a part of a loaded program is ignored.
+// GoAcrossReloads is like [Go], but f keeps running across a [Reload], for example to keep a port open. Running.App
+// and Running.Mux become obsolete at the first reload, so use stream.NewWriter to write records. The part is ignored
+// in programs returned by Reload's load function.
 func GoAcrossReloads(f func(ctx context.Context, r *Running) error) Part {
 	return Part{lasting: f, adds: mayAddPages}
 }
@@ -39,7 +43,7 @@ type reloader struct {
 	signals <-chan os.Signal
 	load    func() (*Program, error)
 	log     zerolog.Logger
-	failed  atomic.Bool // the last attempt
+	failed  atomic.Bool // whether the last reload failed
 }
 
 // version is a program with its plan.
@@ -48,11 +52,12 @@ type version struct {
 	built *topology.Plan
 }
 
-// run runs one version after the other, until ctx ends or one fails for good. r has the app of the first.
+// run runs each loaded version in turn, until ctx is done or a version fails with no fallback. r holds the first
+// version's app.
 func (l *reloader) run(ctx context.Context, o *options, current version, r *Running, c *cluster, w *web) error {
 	l.log = c.log
 	successful := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "leat_program_last_reload_successful",
-		Help: "0 if the last reload has failed, so that the former topology still runs, and otherwise 1."}, func() float64 {
+		Help: "0 if the last reload failed and the previous topology is still running, otherwise 1."}, func() float64 {
 		if l.failed.Load() {
 			return 0
 		}
@@ -61,7 +66,7 @@ func (l *reloader) run(ctx context.Context, o *options, current version, r *Runn
 	if err := c.metrics.Register(successful); err != nil {
 		return err
 	}
-	var former *version // to return to, if the current one is the result of a reload
+	var former *version // the fallback if a reloaded version fails
 	for first := true; ; first = false {
 		var next *version
 		var err error
@@ -79,7 +84,7 @@ func (l *reloader) run(ctx context.Context, o *options, current version, r *Runn
 			return err
 		case next != nil:
 			if err != nil {
-				l.log.Warn().Err(err).Msg("the app has not stopped cleanly for the reload; the next one continues at its last commit")
+				l.log.Warn().Err(err).Msg("the app did not stop cleanly for the reload; the new version will resume from the last commit")
 			}
 			if former == nil || r.hasBeenReady() {
 				former = new(current)
@@ -140,10 +145,10 @@ func (l *reloader) problems() []status.Problem {
 
 func (l *reloader) fail(err error) {
 	l.failed.Store(true)
-	l.log.Error().Err(err).Msg("the reload has failed, and the former topology continues")
+	l.log.Error().Err(err).Msg("the reload has failed; keeping the previous topology")
 }
 
-// with returns the surroundings of another version, without an app.
+// with returns a copy of r for version v. The copy has no App yet.
 func (r *Running) with(v version, c *cluster) *Running {
 	next := *r
 	next.App = nil
@@ -154,7 +159,7 @@ func (r *Running) with(v version, c *cluster) *Running {
 	return &next
 }
 
-// newApp creates the app of a version after the last one has stopped, and shows its pages.
+// newApp creates the app for v and routes HTTP requests to it. The previous app must have stopped.
 func (r *Running) newApp(ctx context.Context, v version, c *cluster, w *web) (err error) {
 	if err := c.endLastSession(ctx); err != nil {
 		return err

@@ -16,16 +16,16 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// The errors of a program with the options --replay and --diff. See docs/guides/replay.md.
+// Errors returned by a run with --replay and --diff. See docs/guides/replay.md.
 var (
 	// ErrDifferent means that some results differ from those of the deployed app.
 	ErrDifferent = errors.New("the results differ from those of the deployed app")
-	// ErrInconclusive means that the replay has found no difference, but could not compare enough to say that there is none.
-	// It is also the error of a replay that was interrupted.
+	// ErrInconclusive means that the replay found no differences, but couldn't compare enough results to rule them out.
+	// It is also returned if the replay is interrupted.
 	ErrInconclusive = errors.New("the replay could not tell whether the results are equal")
 )
 
-// replayOptions are the options of the command line for a replay.
+// replayOptions holds the --replay and --diff flags.
 type replayOptions struct {
 	times     replay.Range
 	topics    []string
@@ -36,22 +36,21 @@ type replayOptions struct {
 }
 
 func (o *replayOptions) register(f *flag.FlagSet) {
-	f.Func("replay", "process the recorded input with event times in `FROM..TO` with scratch state, print the results, and change nothing on the cluster; "+
-		"for example 2026-03-01..2026-03-02, 24h..1h or start..end", func(value string) (err error) {
+	f.Func("replay", "reprocess the input with event times in `FROM..TO` and print the results, without changing the cluster; for example 2026-03-01..2026-03-02, 24h..1h or start..end", func(value string) (err error) {
 		o.times, err = replay.ParseRange(value, time.Now())
 		return err
 	})
-	f.Func("replay-topics", "print or compare only the outputs `TOPIC,...` of --replay", func(value string) error {
+	f.Func("replay-topics", "limit --replay to the output topics `TOPIC,...`", func(value string) error {
 		o.topics = append(o.topics, strings.Split(value, ",")...)
 		return nil
 	})
-	f.DurationVar(&o.timeout, "replay-timeout", 2*time.Minute, "fail if --replay makes no progress for this `DURATION`, because it waits for a call or a retry")
-	f.BoolVar(&o.diff, "diff", false, "compare the results of --replay with those of the deployed app; the status is 0 if they are equal, 2 if they differ, and 3 if it cannot tell")
-	f.Float64Var(&o.tolerance, "diff-tolerance", 1e-9, "let floating-point numbers differ by this `FRACTION` of the greater one, or of 1 if that is more")
+	f.DurationVar(&o.timeout, "replay-timeout", 2*time.Minute, "fail if --replay is stuck on a call or retry for this `DURATION`")
+	f.BoolVar(&o.diff, "diff", false, "compare the results of --replay with the deployed app's; exit with status 0 if equal, 2 if different, or 3 if inconclusive")
+	f.Float64Var(&o.tolerance, "diff-tolerance", 1e-9, "treat floating-point numbers as equal within this relative `FRACTION`; for numbers below 1, the tolerance is absolute")
 	f.IntVar(&o.examples, "diff-examples", 5, "show `N` differences of each kind for each output")
 }
 
-// checkReplay checks that the options of a replay fit each other, and that no option asks for a change of the cluster.
+// checkReplay checks that the replay flags are consistent, and aren't combined with flags that modify the cluster.
 func (o *options) checkReplay() error {
 	for _, needs := range [][2]string{{"diff", "replay"}, {"replay-topics", "replay"}, {"replay-timeout", "replay"}, {"diff-tolerance", "diff"}, {"diff-examples", "diff"}} {
 		if o.given[needs[0]] && !o.given[needs[1]] {
@@ -69,10 +68,11 @@ func (o *options) checkReplay() error {
 	return nil
 }
 
-// run runs the replay. Results and comparisons go to stdout, and the summary of printed results to stderr.
+// run performs the replay. It writes results and comparisons to stdout. When it prints results, their summary goes to
+// stderr.
 func (o *replayOptions) run(ctx context.Context, built *topology.Plan, c *cluster, stdout, stderr io.Writer) error {
 	c.config.Metrics = nil
-	if _, err := stream.New(built, c.config); err != nil { // it checks the plan and the configuration, and does not connect
+	if _, err := stream.New(built, c.config); err != nil { // validates the plan and the configuration without connecting
 		return err
 	}
 	c.log.Warn().Msg("the replay writes nothing to the cluster and calls no sink, but the functions of the topology really run: " +
@@ -88,7 +88,7 @@ func (o *replayOptions) run(ctx context.Context, built *topology.Plan, c *cluste
 		Diff: o.diff, Tolerance: o.tolerance, Examples: o.examples, Results: stdout, Timeout: o.timeout, Log: c.log,
 	})
 	switch {
-	case err != nil && ctx.Err() != nil: // other programs end with the status 0 then, which would pass for "equal"
+	case err != nil && ctx.Err() != nil: // an interrupt normally exits with status 0, which here would mean "equal"
 		return fmt.Errorf("%w: it was interrupted", ErrInconclusive)
 	case err != nil:
 		return fmt.Errorf("replay: %w", err)

@@ -9,15 +9,16 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// rescale gives the app more partitions. The topics of its own broker belong to the program, so there it also enlarges the inputs.
+// rescale spreads the app over more partitions. On an embedded broker, the program owns the input topics, so it
+// expands them too.
 func (r *Running) rescale(ctx context.Context, built *topology.Plan, partitions int32, ownBroker bool) error {
 	config := r.Config
 	if config.Logger.GetLevel() > r.log.GetLevel() {
-		config.Logger = r.log // a terminal shows only the problems of the app, but the user waits for these steps
+		config.Logger = r.log // show progress even on a terminal, where the app logs only problems
 	}
 	report, err := admin.Rescale(ctx, built, config, admin.RescaleOptions{Partitions: partitions, AddToInputs: ownBroker})
 	if errors.Is(err, stream.ErrNoApp) {
-		r.log.Info().Msg("there is no state to rescale: the app gets as many tasks as its inputs have partitions")
+		r.log.Info().Msg("there is no state to rescale: the app will run one task per input partition")
 		return nil
 	}
 	if err != nil {

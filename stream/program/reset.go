@@ -12,7 +12,8 @@ import (
 	"github.com/leatlog/leat/stream/admin"
 )
 
-// prepareReset checks what could fail after a reset, and tells the user about its consequences. On a terminal it asks.
+// prepareReset checks that the app will be able to start after a reset, and logs the reset's consequences. On a
+// terminal, it asks for confirmation.
 func (r *Running) prepareReset(ctx context.Context, yes bool) error {
 	if err := r.App.Check(ctx); err != nil {
 		return err
@@ -24,7 +25,7 @@ func (r *Running) prepareReset(ctx context.Context, yes bool) error {
 		return err
 	}
 	if report.ReadsAgain() {
-		report.Outputs = deploy.NewManifest(r.plan, r.Config.AppID, nil).Outputs() // of this program, and not of the last one
+		report.Outputs = deploy.NewManifest(r.plan, r.Config.AppID, nil).Outputs() // this version's outputs, not the deployed version's
 	}
 	removed := r.takeRemovedSources(report)
 	warnings := append(report.Warnings(), removed...)
@@ -35,7 +36,7 @@ func (r *Running) prepareReset(ctx context.Context, yes bool) error {
 	return nil
 }
 
-// takeRemovedSources removes the sources that this program lacks from a report, and returns a warning for each.
+// takeRemovedSources drops from report the sources that are no longer in the topology, and returns a warning for each.
 func (r *Running) takeRemovedSources(report *admin.ResetReport) (warnings []string) {
 	var kept []string
 	for _, name := range report.Sources {

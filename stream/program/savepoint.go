@@ -25,19 +25,20 @@ func (o *options) checkSavepoint() error {
 	return nil
 }
 
-// isMaintenance reports whether the program works on the stopped app, and then ends.
+// isMaintenance reports whether the flags request a one-off operation on the stopped app, such as --save.
 func (o *options) isMaintenance() bool {
 	return o.given["save"] || o.given["restore"] || o.given["restart-source"] || o.events.entity != ""
 }
 
-// runMaintenance saves or changes the stopped app. It does not start it, because a restart with the same options would then go back again.
+// runMaintenance performs a one-off operation on the stopped app. It doesn't start the app afterwards, because every
+// restart of such a process would repeat the operation.
 func (o *options) runMaintenance(ctx context.Context, c *cluster, r *Running, out io.Writer) (err error) {
 	defer func() {
-		if err != nil && ctx.Err() != nil { // an interruption is otherwise a normal end
+		if err != nil && ctx.Err() != nil { // don't let an interrupt pass for success
 			err = errors.New("the program was interrupted: run it again with the same options")
 		}
 	}()
-	if c.broker != nil { // the sessions of the last run have not ended yet, also those of other apps that used Running.Config
+	if c.broker != nil { // end the previous run's sessions, including those of other apps that shared Running.Config
 		groups, err := c.client.Groups(ctx)
 		for i := 0; i < len(groups) && err == nil; i++ {
 			err = c.client.RemoveInstance(ctx, groups[i].Group, r.Config.InstanceID, "the program has stopped")
@@ -55,7 +56,7 @@ func (o *options) runMaintenance(ctx context.Context, c *cluster, r *Running, ou
 	if o.given["restore"] {
 		return r.restore(ctx, o.restore, o.yes, out)
 	}
-	// Nothing else could bring the topics of the program's own broker to another cluster.
+	// A savepoint is the only way to move an embedded broker's topics to another cluster, so include them all.
 	options := admin.SaveOptions{Retire: o.retire, WholeCluster: c.broker != nil}
 	report, err := admin.Save(ctx, r.Config, o.save, options)
 	if err != nil {
@@ -66,7 +67,7 @@ func (o *options) runMaintenance(ctx context.Context, c *cluster, r *Running, ou
 	return err
 }
 
-// restore tells the user about the consequences first. On a terminal it asks.
+// restore logs the consequences of restoring a savepoint, asks for confirmation on a terminal, and then restores it.
 func (r *Running) restore(ctx context.Context, dir string, yes bool, out io.Writer) error {
 	planned, err := admin.Restore(ctx, r.Config, dir, admin.RestoreOptions{DryRun: true})
 	if err != nil {

@@ -12,22 +12,22 @@ import (
 	"github.com/leatlog/leat/internal/terminal"
 )
 
-// Show replaces the text at the bottom of the terminal. Log lines, and what the program writes to Stdout, appear above it. Lines
-// that do not fit on the terminal are cut. Show does nothing if the standard output is not a terminal. It is safe for concurrent
-// use.
+// Show displays text in a status area at the bottom of the terminal, replacing the previous text. Logs and writes to
+// Stdout scroll above it. Text that doesn't fit is truncated. Show does nothing if standard output isn't a terminal.
+// It is safe for concurrent use.
 func (r *Running) Show(text string) {
 	if r.screen != nil {
 		r.screen.show(text)
 	}
 }
 
-// screen is a terminal with a text at its bottom.
+// screen manages a status area at the bottom of a terminal.
 type screen struct {
 	file *os.File
 
 	mu    sync.Mutex
-	lines []string // the text
-	drawn int      // number of its lines on the terminal
+	lines []string // the status text
+	drawn int      // how many lines are currently displayed
 }
 
 // newScreen returns nil if out is not a terminal that can move its cursor.
@@ -38,7 +38,7 @@ func newScreen(out io.Writer) *screen {
 	return &screen{file: out.(*os.File)}
 }
 
-// above returns a writer for whole lines that appear above the text.
+// above wraps w so that its output appears above the status area. Each write must consist of whole lines.
 func (s *screen) above(w io.Writer) io.Writer {
 	if s == nil {
 		return w
@@ -71,7 +71,7 @@ func (s *screen) show(text string) {
 	s.draw()
 }
 
-// draw writes the text over the one that is drawn. The cursor stays in the line below. It requires mu.
+// draw repaints the status area and leaves the cursor below it. The caller must hold mu.
 func (s *screen) draw() {
 	if len(s.lines) == 0 {
 		return
@@ -84,7 +84,7 @@ func (s *screen) draw() {
 	if s.drawn > 0 {
 		fmt.Fprintf(&b, "\x1b[%dA\r", s.drawn)
 	}
-	b.WriteString("\x1b[?7l") // cut long lines
+	b.WriteString("\x1b[?7l") // disable line wrapping
 	for _, line := range lines {
 		b.WriteString(line + "\x1b[K\n")
 	}

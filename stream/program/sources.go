@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/stream/admin"
 )
 
-// settleSources makes the program end with its input, if all of that input comes from finite sources.
+// settleSources makes the program exit at the end of its input, if all input comes from finite sources.
 func (o *options) settleSources(p *plan.Physical, stdin io.Reader) {
 	readsInput := !o.isMaintenance() && !o.given["replay"] && !o.drain && o.plan == ""
 	if !readsInput || !hasFiniteInput(p) {
@@ -47,7 +47,7 @@ func (r *Running) prompt(ctx context.Context) {
 }
 
 func hasFiniteInput(p *plan.Physical) bool {
-	if readsStdin(p) { // a filter ends with its input, even if it also reads topics
+	if readsStdin(p) { // like a Unix filter, exit at the end of stdin even if there are other inputs
 		return !slices.ContainsFunc(p.Feeds, func(f plan.Feed) bool { return !f.IsFinite() })
 	}
 	for _, sub := range p.SubTopologies {

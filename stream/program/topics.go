@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// prepareTopics creates the topics that the topology reads, writes or declares and that do not exist. If create is false, it
-// returns an error with the commands that create them.
+// prepareTopics creates any missing topics that the topology reads, writes or declares. If create is false, it
+// instead returns an error that lists the commands to create them.
 func (r *Running) prepareTopics(ctx context.Context, create bool) error {
 	createdByApp := func(topic string) bool { return r.plan.FeedOf(topic) != nil }
 	names := slices.DeleteFunc(r.plan.ExternalTopics(), createdByApp)
@@ -33,7 +33,7 @@ func (r *Running) prepareTopics(ctx context.Context, create bool) error {
 	for name, topic := range existing {
 		partitions[name] = int32(len(topic.Partitions))
 	}
-	for _, e := range r.plan.Entities { // an import may have created the events
+	for _, e := range r.plan.Entities { // an import may already have created the events topic
 		events := e.Name + entityinfo.EventsSuffix
 		found, err := r.client.Topics(ctx, events)
 		if err != nil {
@@ -63,7 +63,7 @@ func (r *Running) prepareTopics(ctx context.Context, create bool) error {
 			err = r.client.CreateTopics(ctx, topic)
 		}
 		switch {
-		case errors.Is(err, client.ErrTopicExists): // another process of the program was faster
+		case errors.Is(err, client.ErrTopicExists): // another process created it first
 			if _, err := r.client.NeededTopics(ctx, name); err != nil {
 				return fmt.Errorf("look for topic %q: %w", name, err)
 			}
@@ -83,17 +83,18 @@ func (r *Running) prepareTopics(ctx context.Context, create bool) error {
 	return nil
 }
 
-// logOtherSettings logs how an existing topic differs from its declaration, which applies only when a topic is created. Somebody who
-// has just changed the declaration has to learn that. It is not a warning, because operators can choose other settings on purpose.
+// logOtherSettings logs how an existing topic differs from its declaration. Declarations only apply when a topic is
+// created, which may surprise someone who has just edited one. The message isn't a warning, because an administrator
+// may have changed the settings on purpose.
 func (r *Running) logOtherSettings(ctx context.Context, topic string, partitions int32) {
 	declared := r.plan.Declared[topic]
 	var differences []string
 	if declared.Partitions > 0 && declared.Partitions != partitions {
 		differences = append(differences, fmt.Sprintf("%d partitions instead of %d", partitions, declared.Partitions))
 	}
-	declared.AppendTime = false // the app changes that
+	declared.AppendTime = false // the app updates this setting itself
 	if want := declared.Config(); len(want) > 0 {
-		found, _ := r.client.TopicConfigs(ctx, topic) // a program needs no permission for that
+		found, _ := r.client.TopicConfigs(ctx, topic) // best effort, since the program may lack permission
 		for _, name := range slices.Sorted(maps.Keys(want)) {
 			if has, known := found[topic][name]; known && has.Value != want[name] {
 				differences = append(differences, fmt.Sprintf("%s=%s instead of %s", name, has.Value, want[name]))

@@ -10,11 +10,12 @@ import (
 	"github.com/leatlog/leat/stream"
 )
 
-// Trace records traces, from the requests for the pages of the program through its app:
+// Trace enables tracing for the program's HTTP handlers and its app:
 //
 //	program.Main("shop", t, program.Trace(tracing.New(provider)))
 //
-// Probes and /metrics are not traced. Before the program ends, it waits up to five seconds for the export of the last spans.
+// Health probes and /metrics aren't traced. On exit, the program waits up to five seconds for the remaining spans to
+// be exported.
 func Trace(t stream.Tracer) Part {
 	return Part{tracer: t, configure: func(c *stream.Config) { c.Tracer = t }}
 }

@@ -20,18 +20,18 @@ import (
 	"github.com/leatlog/leat/stream/internal/pause"
 )
 
-// web is the HTTP server of a program.
+// web is a program's HTTP server.
 //
-// It answers probes from the start of the program on. A rescale, a reset or a cluster that does not answer can delay the app for
-// long, and Kubernetes would end a process that is silent meanwhile.
+// It starts answering probes before the app exists. A rescale, a reset or an unreachable cluster can delay the app
+// for a long time, and Kubernetes would kill a process that didn't respond.
 type web struct {
 	url    string
 	server *http.Server // nil if the program has no port
 	failed chan error
-	// running has a *Running when the app and the pages of the program exist. endRequests ends the contexts of all requests.
+	// running holds a *Running once the app has been created. endRequests cancels all request contexts.
 	running     atomic.Value
 	endRequests context.CancelFunc
-	// stopping ends when the program closes its port, and ends the streams.
+	// stopping is canceled when the port closes, which ends WebSockets and server-sent event streams.
 	stopping   context.Context
 	endStreams context.CancelFunc
 	// streams counts the running stream handlers, and open counts all other running handlers.
@@ -41,9 +41,9 @@ type web struct {
 }
 
 const (
-	// requestGrace limits how long a program that is told to stop waits for its open requests.
+	// requestGrace limits how long shutdown waits for requests in flight.
 	requestGrace = 30 * time.Second
-	// streamGrace limits the wait for the handlers of streams, which may ignore their context.
+	// streamGrace limits how long shutdown waits for streaming handlers, which may ignore their context.
 	streamGrace = time.Second
 	// arrivalGrace is how long a busy program keeps its port open after it is told to stop, for requests that are already
 	// on their way.
@@ -52,7 +52,8 @@ const (
 	requestPoll = 10 * time.Millisecond
 )
 
-// serve opens the address of --http. A batch has no server unless the user asks for one. tracer can be nil.
+// serve starts the HTTP server on the --http address. A batch run only has a server if the flag is set explicitly.
+// tracer may be nil.
 func (o *options) serve(ctx context.Context, log zerolog.Logger, tracer stream.Tracer) (*web, error) {
 	w := &web{failed: make(chan error, 1)}
 	batchWithoutServer := o.batch && !o.given["http"]
@@ -81,10 +82,10 @@ func (o *options) serve(ctx context.Context, log zerolog.Logger, tracer stream.T
 	return w, nil
 }
 
-// serverLog puts the errors of an HTTP server, such as the panic of a page, into the log of the program.
+// serverLog forwards HTTP server errors, such as handler panics, to the program's log.
 type serverLog struct{ log zerolog.Logger }
 
-// Write implements io.Writer. Each call has one message.
+// Write implements io.Writer. Each call logs one message.
 func (s serverLog) Write(message []byte) (int, error) {
 	s.log.Error().Msg(strings.TrimSpace(string(message)))
 	return len(message), nil
@@ -124,7 +125,7 @@ func answerProbe(w http.ResponseWriter, err error) {
 	fmt.Fprintln(w, "ok")
 }
 
-// addPages adds the pages that every program has.
+// addPages registers the built-in health and metrics handlers.
 func (w *web) addPages(r *Running, c *cluster) {
 	r.URL = w.url
 	r.Mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { answerProbe(w, r.App.Live()) })
@@ -135,12 +136,12 @@ func (w *web) addPages(r *Running, c *cluster) {
 		if health.State == stream.Failed {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
-		_ = json.NewEncoder(w).Encode(health) // the client has left
+		_ = json.NewEncoder(w).Encode(health) // fails only if the client has disconnected
 	})
 	r.Mux.Handle("GET /metrics", promhttp.HandlerFor(c.metrics, promhttp.HandlerOpts{}))
 }
 
-// run serves the pages of a program until ctx ends, which also ends open requests.
+// run routes requests to r until ctx is done, and then cancels any requests in flight.
 func (w *web) run(ctx context.Context, r *Running) error {
 	if w.server == nil {
 		return nil
@@ -159,8 +160,9 @@ func (w *web) run(ctx context.Context, r *Running) error {
 	}
 }
 
-// outlast returns a context for the app and its parts, which open requests need. When ctx ends, the port closes, and the returned context
-// ends as soon as these requests have their answers. Call release when the program has ended.
+// outlast returns a context that keeps the app and its parts running while HTTP requests still need them. When ctx is
+// done, the port closes, and the returned context is canceled once the requests in flight have finished. Call release
+// after the program has stopped.
 func (w *web) outlast(ctx context.Context, log zerolog.Logger) (_ context.Context, release func()) {
 	if w.server == nil || ctx.Err() != nil {
 		return ctx, func() {}
@@ -195,13 +197,13 @@ func (w *web) finishRequests(ctx context.Context, log zerolog.Logger) {
 	streamsAreEnding := func() bool { return w.streams.Load() > 0 && time.Since(closed) < streamGrace }
 	for w.open.Load() > 0 || streamsAreEnding() {
 		if !pause.For(ctx, requestPoll) {
-			log.Warn().Int32("requests", w.open.Load()).Msg("the program stops, and cancels requests that have no answer yet")
+			log.Warn().Int32("requests", w.open.Load()).Msg("shutdown has timed out, so the program cancels requests that are still in flight")
 			return
 		}
 	}
 }
 
-// close closes the port, also if run was not called.
+// close closes the port, even if run was never called.
 func (w *web) close() {
 	if w.server == nil {
 		return

@@ -1,13 +1,10 @@
-// Package report declares what a running app reports about itself: its state, the parts of its health, its errors, and the steps of traces.
+// Package report defines the types that a running app uses to report its health and errors.
 //
-// You get these values from package stream: from App.Health, App.Run, queries, and the listeners in its Config. Find an error
-// with [errors.As]:
+// You receive these values from package stream, through App.Health, App.Run, queries and the callbacks in Config.
+// Match a specific error with [errors.As]:
 //
 //	var failed *report.OperatorError
 //	if errors.As(err, &failed) {
 //		log.Printf("operator %s failed at offset %d", failed.Operator, failed.Offset)
 //	}
-//
-// Package stream has the errors, [State], [Problem], [TaskFailure] and [RestoreProgress] under the same names, so few programs
-// import this package.
 package report

@@ -13,7 +13,7 @@ type TaskID struct {
 	Partition   int32
 }
 
-// String returns the id as "<sub-topology>_<partition>", as in Kafka Streams.
+// String formats the ID as "<sub-topology>_<partition>", as in Kafka Streams.
 func (t TaskID) String() string { return fmt.Sprintf("%d_%d", t.SubTopology, t.Partition) }
 
 // TaskFailure describes a failed task for Config.RestartTask.
@@ -23,11 +23,12 @@ type TaskFailure struct {
 	Err error
 	// Count is the number of consecutive failures, including this one.
 	Count int
-	// For is the time since the first of these failures.
+	// For is how long the task has been failing.
 	For time.Duration
 }
 
-// OperatorError says which operator failed, and on which record. [TaskFailure] and the errors that Config.OnError receives wrap it.
+// OperatorError identifies the operator that failed and the record that it failed on. You can find it with
+// [errors.As] in TaskFailure.Err and in the errors passed to Config.OnError.
 type OperatorError struct {
 	// Operator is the name of the operator.
 	Operator string
@@ -41,7 +42,7 @@ type OperatorError struct {
 	// RetryAfter is the pause before the record is processed again, or 0 if the error policy does not
 	// retry.
 	RetryAfter time.Duration
-	// Err is the error of the function, serde or store.
+	// Err is the error returned by the function, serde or store.
 	Err error
 }
 
@@ -64,10 +65,10 @@ func (e *OperatorError) Error() string {
 // Unwrap returns the cause.
 func (e *OperatorError) Unwrap() error { return e.Err }
 
-// UnreadableError reports offsets of a partition whose batch of records is damaged. The records after it can be read.
+// UnreadableError reports a damaged record batch. Later records in the partition are still readable.
 //
-// An app waits there, whatever its error policies are, until the batch is repaired or `leat app skip` lets it continue.
-// Config.OnError receives the error while the app waits, and again if it skips the batch.
+// Regardless of its error policies, an app waits at the batch until you repair it or run `leat app skip`.
+// Config.OnError receives the error while the app is waiting, and again if the batch is skipped.
 type UnreadableError struct {
 	Topic     string
 	Partition int32
@@ -79,7 +80,7 @@ type UnreadableError struct {
 
 // Error implements error.
 func (e *UnreadableError) Error() string {
-	// Another replica may have an intact copy, so this advice comes before any way to skip the batch that a reader adds.
+	// Another replica may have an intact copy, so suggest a repair first. Callers may append advice on skipping the batch.
 	return fmt.Sprintf("client: partition %s-%d: cannot read offsets %d to %d: %v: "+
 		"first run `leat partition verify %[1]s %[2]d`, which repairs a damaged replica from the others", e.Topic, e.Partition, e.First, e.Last, e.Err)
 }
@@ -89,15 +90,15 @@ func (e *UnreadableError) Unwrap() error { return e.Err }
 
 // LostRecordsError means that the cluster has lost records that the app needed.
 //
-// If they were unread records of an input topic, the app reports the error to Config.OnError and continues, because the retention of
-// a topic may delete records before the app reads them. If an internal topic has lost records, or an input has lost some that the app
-// has processed, the app fails, unless Config.AcceptLostRecords is set.
+// Retention can delete input records before the app reads them. In that case, the app reports the error to
+// Config.OnError and continues. If the records were in an internal topic, or were input that the app had already
+// processed, the app fails unless Config.AcceptLostRecords is set.
 type LostRecordsError struct {
 	Topic     string
 	Partition int32
-	// From is the next offset that the app wanted to read, and To is where it continues. The records between them are lost. If To
-	// is less than From, the log has lost records that the app had already read, for example through an unclean leader
-	// election. The app has then not read the records that replaced them.
+	// From is the offset that the app wanted to read next, and To is the offset where it resumes. The records in between
+	// are lost. If To is less than From, the log was truncated after the app read it, for example by an unclean leader
+	// election, and the app hasn't read the replacement records.
 	From, To int64
 }
 
@@ -111,11 +112,11 @@ func (e *LostRecordsError) Error() string {
 		e.Topic, e.Partition, e.From, e.To)
 }
 
-// HistoryError means that the state of an app, its positions in its inputs and the positions of its sinks may not belong together.
-// The app was copied from another cluster or has moved to one, or a broker, a topic or a target was restored from a backup. The app
-// stops, because it would process records twice or not at all. See docs/guides/savepoints.md.
+// HistoryError means that an app's state, input offsets and sink positions may be inconsistent with each other. This
+// happens if the app was copied or moved between clusters, or if a broker, topic or sink target was restored from a
+// backup. The app stops rather than skip or repeat records. See docs/guides/savepoints.md.
 type HistoryError struct {
-	// What describes the situation, and Do the way out.
+	// What describes the problem, and Do explains how to fix it.
 	What, Do string
 	// Err is a [LostRecordsError] or nil.
 	Err error
@@ -127,11 +128,11 @@ func (e *HistoryError) Error() string { return e.What + ": " + e.Do }
 // Unwrap returns Err.
 func (e *HistoryError) Unwrap() error { return e.Err }
 
-// PartitionerError means that the producers of a topic use another partitioner than Kafka's clients, but an operator of
-// the app relies on the partitions of the keys. The app continues, and reports the error once for each topic to Config.OnError.
+// PartitionerError means that a topic's producers don't use Kafka's default partitioner, although one of the app's
+// operators depends on it. The app keeps running, and reports the error to Config.OnError once per topic.
 type PartitionerError struct {
 	Topic string
-	// Partitioner is the partitioner of the producers: "sarama" or "librdkafka", as in topology.Partitioner.
+	// Partitioner names the partitioner that the producers use: "sarama" or "librdkafka". See topology.Partitioner.
 	Partitioner string
 }
 
@@ -145,19 +146,17 @@ func (e *PartitionerError) Error() string {
 		option = "LibrdkafkaHash"
 		setting = "partitioner=murmur2_random"
 	}
-	return fmt.Sprintf("topic %q has its keys in the partitions that %s choose by default, not in those of Kafka's clients, "+
-		"so joins with topics of other producers miss most matches, and queries by key miss most keys: "+
-		"add topology.PartitionedBy(topology.%s) to the From of this topic, or set %s in its producers and write the topic again",
+	return fmt.Sprintf("topic %q was written with the default partitioner of %s, which differs from Kafka's, so joins with other producers' topics miss most matches, and queries by key miss most keys: add topology.PartitionedBy(topology.%s) to the From of this topic, or set %s in its producers and write the topic again",
 		e.Topic, clients, option, setting)
 }
 
-// ErrNotOwner is what [errors.Is] finds in a [NotOwnerError].
+// ErrNotOwner matches any [NotOwnerError] in [errors.Is].
 var ErrNotOwner = errors.New("stream: the task does not run in this process")
 
-// NotOwnerError is an [ErrNotOwner] with the owner of the task.
+// NotOwnerError reports that a query needs a task that runs in another process.
 type NotOwnerError struct {
 	Task TaskID
-	// Address is the query address of the owner. It is "" if the owner has none, or runs another version of the app.
+	// Address is the owner's query address. It is "" if the owner has no query port, or runs another version of the app.
 	Address string
 }
 
@@ -172,10 +171,10 @@ func (e *NotOwnerError) Error() string {
 // Is reports whether target is [ErrNotOwner].
 func (e *NotOwnerError) Is(target error) bool { return target == ErrNotOwner }
 
-// PlanError is the error of App.Run if the plan would misread or lose what earlier plans of the app have left in the cluster, or
-// if the keys of an input that it would begin to read are in the wrong partitions.
+// PlanError means that App.Run refused to deploy a topology. Either the topology would misread or lose data stored by
+// earlier versions, or a new input has its keys in the wrong partitions.
 type PlanError struct {
-	// Differences has a text for each difference, which says what to do about it. Incompatible ones come first.
+	// Differences describes each change and what to do about it. Incompatible changes come first.
 	Differences []string
 }
 

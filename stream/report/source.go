@@ -1,12 +1,12 @@
 package report
 
-// SourceHealth describes a source of topology.Topology.FromSource or TableFromSource.
+// SourceHealth describes a source added with topology.Topology.FromSource or TableFromSource.
 type SourceHealth struct {
 	Source string      `json:"source"`
 	State  SourceState `json:"state"`
 	// Operator is the operator that reads the source's topic.
 	Operator string `json:"operator"`
-	// Figures has the numbers that the source reports, such as "retained_wal_bytes".
+	// Figures holds source-specific measurements, such as "retained_wal_bytes".
 	Figures map[string]float64 `json:"figures,omitempty"`
 	// Warning is a problem that doesn't stop the source, or "".
 	Warning string `json:"warning,omitempty"`

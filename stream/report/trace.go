@@ -1,7 +1,7 @@
 package report
 
-// TraceContext identifies a span in the format of W3C Trace Context. The zero value stands for no span.
+// TraceContext identifies a span in W3C Trace Context format. The zero value means no span.
 type TraceContext struct {
-	// Parent and State are the values of the headers traceparent and tracestate.
+	// Parent and State are the values of the traceparent and tracestate headers.
 	Parent, State string
 }

@@ -18,15 +18,15 @@ func init() {
 	testhook.ClusterOf = func(driver any) any { return driver.(*Driver).cluster }
 }
 
-// Deploy continues with another version of the topology. As in an app, each store is kept, migrated or rebuilt from the
-// records that the test has sent, and table outputs receive the differences. If an app would refuse the new version, or
-// if the rebuild fails, Deploy returns the reasons, and the previous version keeps running.
+// Deploy switches to another version of the topology. As in a real app, each store is kept, migrated or rebuilt from
+// the records sent so far, and table outputs receive corrections. If a real app would refuse the new version, or if
+// the rebuild fails, Deploy returns an error and the previous version keeps running.
 //
-// Like [Driver.Crash], Deploy discards what was not committed. But if the change needs a drain, the previous version
+// Like [Driver.Crash], Deploy discards uncommitted work. But if the change requires a drain, the previous version
 // first processes and commits all records.
 //
-// Records never expire in a test, and dead letters count as discarded. So an app may refuse a rebuild that succeeds here.
-// A topic counts as compacted only if the topology declares that.
+// In a test, records never expire and dead letters count as discarded, so a real app may refuse a rebuild that
+// succeeds here. A topic counts as compacted only if the topology declares it so.
 func (d *Driver) Deploy(top *topology.Topology) error {
 	d.t.Helper()
 	built, err := top.Build()
@@ -57,7 +57,7 @@ func (d *Driver) Deploy(top *topology.Topology) error {
 	return nil
 }
 
-// rebuild runs a deploy's rebuild in a driver of its own, until it can be adopted.
+// rebuild recomputes the changed stores in a second driver, until they are ready for the cutover.
 func (d *Driver) rebuild(change *memcluster.Deploy) (deploy.Outcome, error) {
 	d.t.Helper()
 	cluster, err := change.StartRebuild()
@@ -89,7 +89,7 @@ func (d *Driver) reachCut() error {
 	return errors.New("it doesn't reach the end of the input: look for a function that keeps failing under a Retry policy")
 }
 
-// misreadEvents returns a difference for each entity of which another version would misread a recorded event.
+// misreadEvents returns an incompatibility for each entity whose recorded events the next version would misread.
 func (d *Driver) misreadEvents(next *plan.Physical) (found []deploy.Difference) {
 	for _, e := range next.Entities {
 		for _, r := range slices.Concat(d.cluster.Log[e.Name+entityinfo.EventsSuffix]...) {

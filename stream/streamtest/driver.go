@@ -1,5 +1,5 @@
-// Package streamtest runs a topology in a test, without a broker. Topics are in memory, and the test moves the clock. The engine is
-// that of a real app, so tasks, stores, commits and error policies work in the same way.
+// Package streamtest runs a topology in a test, without a broker. Topics live in memory, and the test controls the
+// clock. It uses the production engine, so tasks, stores, commits and error policies behave as they do in a real app.
 //
 //	d := streamtest.New(t, top, streamtest.Partitions(4))
 //	requests := d.Input(httpRequests)
@@ -8,20 +8,26 @@
 //	d.Advance(time.Minute)
 //	for _, r := range rollups.Read() { ... }
 //
-// When Send returns, the record and everything that follows from it has passed all sub-topologies and repartition topics, and every
-// task has committed. Output and changelogs become visible with the commit, as with exactly-once. [Driver.CrashInCommit] tests
-// at-least-once.
+// Send is synchronous. When it returns, the record has flowed through the whole topology, and every task has
+// committed. Asynchronous calls, from MapValuesAsync or from entities, run one at a time inside Send. Retries run
+// when you advance the clock.
 //
-// With [ManualCommit], tasks process records at once, but flush their caches and write to topics only when the test calls
-// [Driver.Commit]. That shows how a cache combines updates. As in an app, a task also commits before and after a record
-// that it retries, and an entity commits as soon as it has decided.
+// # Commits
 //
-// At each commit, the state that has changed is encoded and decoded again. So if a serde loses a part of a value, the test
-// gets the results that an app would get after a restart.
+// Output becomes visible when it is committed, as with exactly-once processing. Use [Driver.CrashInCommit] to test
+// at-least-once behavior.
 //
-// [Driver.CheckSchedules] repeats a test with slow tasks, crashes and commits at random points, and compares the results.
+// With [ManualCommit], tasks still process records immediately, but only flush their caches and write output when you
+// call [Driver.Commit]. This lets you see how caching combines updates. There are two exceptions, as in a real app: a
+// task commits before and after a retried record, and an entity commits after each decision.
 //
-// The calls of topology.MapValuesAsync and of entities run one after the other within Send. A retry runs when the test has moved the clock.
+// # Finding subtle bugs
+//
+// Each commit encodes and decodes the changed state. If a serde drops part of a value, the test sees the same results
+// that a real app would produce after a restart.
+//
+// [Driver.CheckSchedules] reruns the test's input with random delays, crashes and commits, and checks that the
+// results don't change.
 package streamtest
 
 import (
@@ -42,14 +48,14 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// appID is the id of the app. The names of its internal topics begin with "test-".
+// appID is the ID of the app under test, so internal topic names begin with "test-".
 const appID = "test"
 
-// Option is an option of [New].
+// Option configures a [Driver].
 type Option func(*Driver)
 
-// Partitions sets the number of partitions of the named topics, or of all other topics if none is named. The default is 1. Internal
-// topics have as many partitions as their input.
+// Partitions sets the partition count of the named topics. Without names, it sets the default count, which is
+// otherwise 1. Internal topics have as many partitions as their input.
 func Partitions(n int32, topics ...string) Option {
 	return func(d *Driver) {
 		if len(topics) == 0 {
@@ -64,19 +70,22 @@ func Partitions(n int32, topics ...string) Option {
 // StartAt sets the initial time of the clock. The default is 2000-01-01 00:00:00 UTC.
 func StartAt(at time.Time) Option { return func(d *Driver) { d.now = at } }
 
-// ManualCommit makes tasks commit when the test calls [Driver.Commit], and not after each record. The package comment has the exceptions.
+// ManualCommit makes tasks commit when you call [Driver.Commit], instead of after each record. See the package
+// overview for two exceptions.
 func ManualCommit() Option { return func(d *Driver) { d.manual = true } }
 
-// CacheBytes sets the size of the write-back cache of each task. The default is 1 MiB. With 0, the task writes every update.
+// CacheBytes sets the size of each task's write-back cache. The default is 1 MiB. With 0, every update is written
+// through.
 func CacheBytes(n int) Option { return func(d *Driver) { d.cacheBytes = n } }
 
-// SchemaRegistry makes the serdes of package schema use a registry, such as package srfake of franz-go. By default they need none,
-// and the topics of the test have the encoding that these serdes use for stores.
+// SchemaRegistry connects the serdes from package schema to a registry, such as franz-go's srfake. Without this
+// option, they need no registry, and encode topic records the same way as store rows.
 func SchemaRegistry(registry *serde.Registry) Option {
 	return func(d *Driver) { d.registry = registry }
 }
 
-// Driver runs a topology. Only one goroutine may use it. Errors end the test, except in methods that return them.
+// Driver runs a topology in memory. It isn't safe for concurrent use. Methods that don't return an error fail the
+// test if something goes wrong.
 type Driver struct {
 	t          testing.TB
 	plan       *plan.Physical
@@ -85,7 +94,7 @@ type Driver struct {
 	hosts      []*memcluster.Host // one for each task
 	backend    state.Backend
 	now, began time.Time
-	sent       map[string][][]plan.Record // by the test, by topic and partition
+	sent       map[string][][]plan.Record // the test's input, by topic and partition
 	partitions int32
 	counts     map[string]int32
 	manual     bool
@@ -93,11 +102,11 @@ type Driver struct {
 	atLeastOnce bool
 	cacheBytes  int
 	observer    observer
-	err         error // of the topology, until the next start
+	err         error // the topology's failure; cleared on restart
 	globals     *memcluster.Globals
 }
 
-// observer notes what the workers report.
+// observer collects the dropped records and errors that workers report.
 type observer struct {
 	worker.Unobserved
 	dropped    map[string]int
@@ -121,7 +130,7 @@ func (o *observer) OutOfOrder(topic string) { o.outOfOrder[topic]++ }
 
 func (o *observer) Report(err error) { o.reported = append(o.reported, err) }
 
-// New starts a topology. The test fails if the topology has mistakes.
+// New builds and starts a topology, and stops it when the test ends. It fails the test if the topology is invalid.
 func New(t testing.TB, top *topology.Topology, options ...Option) *Driver {
 	t.Helper()
 	p, err := top.Build()
@@ -141,14 +150,14 @@ func New(t testing.TB, top *topology.Topology, options ...Option) *Driver {
 	d.sent = map[string][][]plan.Record{}
 	readBack(d.plan)
 	d.createTopics()
-	d.cluster.Poll(d.now) // the idle time of empty partitions begins
+	d.cluster.Poll(d.now) // starts the idle timeout for empty partitions
 	d.start()
 	t.Cleanup(d.close)
 	t.Cleanup(d.logParked)
 	return d
 }
 
-// readBack makes the tasks of a plan pass their state through its serdes at each commit.
+// readBack makes p's tasks encode and decode their state at each commit, to expose lossy serdes.
 func readBack(p *plan.Physical) {
 	for i, s := range p.SubTopologies {
 		p.SubTopologies[i].New = func(ctx plan.Context) (plan.Processor, error) {
@@ -207,7 +216,7 @@ func (d *Driver) start() {
 	}
 }
 
-// never is the duration of intervals and timeouts that the driver does not use.
+// never is long enough to disable an interval or timeout.
 const never = 200 * 365 * 24 * time.Hour
 
 func (d *Driver) close() {
@@ -224,13 +233,15 @@ func (d *Driver) close() {
 // Now returns the time of the driver's clock.
 func (d *Driver) Now() time.Time { return d.now }
 
-// Advance moves the clock, runs the timers that are due and commits. After 30 seconds, partitions without new records are
-// idle, so windows close without them. Otherwise only records move event time, and Advance closes windows only with
-// [topology.OnWindowCloseOrIdle] and removes rows only with [topology.WallTTL]. Both compare timestamps with the clock (see
-// [StartAt]), and wait while any input is not committed.
+// Advance moves the wall clock forward, fires any timers that are due, and commits.
 //
-// The clock jumps, as if the app had been stopped. If an entity's timeout takes steps and sets another timeout, the
-// steps run at the new time, so the second timeout needs another Advance.
+// It doesn't advance event time, which only records can do. But a partition with no new records for 30 seconds
+// becomes idle, and stops holding windows open. The clock also drives [topology.OnWindowCloseOrIdle] and
+// [topology.WallTTL]. Both compare record timestamps with the clock (see [StartAt]), and wait until all input is
+// committed.
+//
+// The clock jumps, as if the app had been stopped. If an entity's timeout triggers further steps that set a second
+// timeout, those steps run at the new time, so the second timeout needs another Advance.
 func (d *Driver) Advance(by time.Duration) {
 	d.t.Helper()
 	d.now = d.now.Add(by)
@@ -261,9 +272,9 @@ func (d *Driver) Crash() {
 	}
 }
 
-// CrashInCommit is [Driver.Crash] during a commit, after the tasks have written their output but before they commit their
-// offsets. The tasks then process the records since the last commit again, as can happen with stream.AtLeastOnce. The driver
-// runs without transactions from then on. Like that guarantee, CrashInCommit is only for topologies without state.
+// CrashInCommit simulates a crash after the tasks have written their output, but before they have committed their
+// offsets. The tasks then reprocess everything since the previous commit, as can happen with stream.AtLeastOnce. From
+// then on, the driver runs without transactions. Like AtLeastOnce, it only works for stateless topologies.
 func (d *Driver) CrashInCommit() {
 	d.t.Helper()
 	if d.plan.CheckAtLeastOnce() != nil {
@@ -276,11 +287,13 @@ func (d *Driver) CrashInCommit() {
 	d.Crash()
 }
 
-// Dropped returns the number of records that an operator has dropped for a reason. The reasons are "late", "window-closed", "error", "dead-letter",
-// "null-key", "null-value", "duplicate", "unmatched" and "provisional", and those of package rollup, as in the metric leat_stream_dropped_records_total.
+// Dropped returns how many records an operator has dropped for the given reason. The reasons are the same as in the
+// metric leat_stream_dropped_records_total: "late", "window-closed", "error", "dead-letter", "null-key",
+// "null-value", "duplicate", "unmatched" and "provisional". Package rollup adds its own.
 func (d *Driver) Dropped(operator, reason string) int { return d.observer.dropped[operator+" "+reason] }
 
-// Parked returns the number of messages that an entity of package eventsource has parked, and the error of one of them.
+// Parked returns how many messages an event-sourced entity has set aside because it couldn't handle them, and a
+// sample error.
 func (d *Driver) Parked(entity string) (messages int, reason string) {
 	for _, f := range d.agents() {
 		if f.Operator == entity && f.Parked > 0 {
@@ -290,7 +303,7 @@ func (d *Driver) Parked(entity string) (messages int, reason string) {
 	return messages, reason
 }
 
-// logParked explains why a test has not got the results of some keys.
+// logParked logs parked messages, which may explain why a test is missing results.
 func (d *Driver) logParked() {
 	for _, f := range d.agents() {
 		if f.Parked > 0 {
@@ -317,10 +330,10 @@ func (d *Driver) must(err error) {
 	}
 }
 
-// settle processes all records, and commits unless the test does that.
+// settle processes all pending records, and commits unless ManualCommit is set.
 func (d *Driver) settle(punctuate bool) error {
 	if d.err != nil {
-		return fmt.Errorf("the topology has failed before: call Crash to start it again: %w", d.err)
+		return fmt.Errorf("the topology has already failed: call Crash to start it again: %w", d.err)
 	}
 	if punctuate {
 		d.err = d.punctuate()
@@ -336,7 +349,7 @@ func (d *Driver) settle(punctuate bool) error {
 	return d.err
 }
 
-// punctuate lets the tasks do what is due by the clock.
+// punctuate runs the tasks' wall-clock work that is due.
 func (d *Driver) punctuate() error {
 	d.cluster.Poll(d.now)
 	for _, h := range d.hosts {
@@ -347,13 +360,13 @@ func (d *Driver) punctuate() error {
 	return nil
 }
 
-// runAll processes the records of all topics once. Results reach other tasks only with a commit.
+// runAll processes the records currently in the topics. Results don't reach downstream tasks until they are committed.
 func (d *Driver) runAll() error {
 	if err := d.globals.Follow(); err != nil {
 		return err
 	}
-	// A task remembers its watermarks at one snapshot, and lets them pass idle partitions two snapshots later. That can happen
-	// twice in a row, for the writers of a topic and for the inputs of an operator.
+	// A watermark needs two offset snapshots to move past an idle partition. That delay can apply twice in a row, first
+	// to a topic's writers and then to an operator's inputs, so take up to four snapshots.
 	for snapshots, more := 0, true; snapshots < 4 && more; snapshots++ {
 		more = d.cluster.Poll(d.now)
 		for _, h := range d.hosts {
@@ -372,7 +385,7 @@ func (d *Driver) commitAll() error {
 		if err := d.runAll(); err != nil {
 			return err
 		}
-		again = d.cluster.Commits != commits // a worker commits by itself around a record that has failed
+		again = d.cluster.Commits != commits // workers commit on their own before and after a failed record
 		for _, h := range d.hosts {
 			if slices.ContainsFunc(h.Tasks(), (*worker.Task).Dirty) {
 				again = true

@@ -9,12 +9,11 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// A test of a topology that counts visits per page: no broker, three partitions,
-// a restart in the middle.
+// This test counts visits per page across three partitions, and checks that the counts survive a restart.
 func Example() {
-	var t *testing.T // the argument of the test function
+	var t *testing.T // the test function's argument
 
-	visits := topology.NewTopic("visits", serde.String, serde.String) // visitor: page
+	visits := topology.NewTopic("visits", serde.String, serde.String) // the key is the visitor, and the value is the page
 	pages := topology.NewTopic("pages", serde.String, serde.Int64)
 	top := topology.New()
 	byPage := top.From(visits).GroupBy("by-page", func(page string) string { return page })

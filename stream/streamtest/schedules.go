@@ -11,20 +11,22 @@ import (
 	"github.com/leatlog/leat/internal/engine/schedule"
 )
 
-// CheckSchedules runs the topology n more times on all records that the test has sent, and fails the test with the first result
-// that differs between two runs.
-//
-// A driver processes each record at once, but in production some tasks are slow, processes crash, caches are full and commits fall
-// anywhere. Each run has another mix of these, as a backlog or with live producers, and ends when all partitions are idle. Leat gives
-// the same results for all of them. So a difference shows a function that breaks its contract, such as a topology.Merger that depends
-// on order, or one that reads the clock or changes a shared variable:
+// CheckSchedules reruns the topology n times on the records sent so far, and fails the test if the results differ
+// between runs.
 //
 //	in.Send(...)
 //	d.CheckSchedules(100)
 //
-// It compares the records of streams, apart from their order, and the final rows of tables. What the program asks for by name can
-// differ, too: the message then repeats what topology.Plan.Describe says about it. A run of a small test takes a few milliseconds,
-// and each call makes the same runs. The driver itself does not change, but the functions of the topology run again.
+// A Driver normally processes each record immediately. In production, tasks lag, processes crash, caches fill up and
+// commits happen at arbitrary points. Each run simulates a different mix of these, with either a backlog or live
+// producers, until all partitions are idle. Leat's results don't depend on the mix, so a difference points to one of
+// your functions. It may read the clock, modify a shared variable, or be an order-dependent topology.Merger.
+//
+// Streams are compared regardless of record order, and tables by their final rows. Some options explicitly allow
+// timing to affect the results. If the topology uses any, the failure message lists them.
+//
+// The runs are deterministic, and take a few milliseconds each for a small test. They don't affect the Driver's
+// state, but they do call your functions again.
 func (d *Driver) CheckSchedules(n int) {
 	d.t.Helper()
 	if n < 1 || len(d.sent) == 0 {
@@ -53,7 +55,7 @@ func (d *Driver) compareSchedules(n int) error {
 			return err
 		}
 		if options.Pace == schedule.Live && other.OutOfOrder+other.Closed > 0 {
-			continue // Leat has counted a record that came after its turn
+			continue // Leat reported an out-of-order record, so the results may differ
 		}
 		got := resultsOf(d.plan, other)
 		for _, place := range slices.Sorted(maps.Keys(merged(want, got))) {
@@ -74,7 +76,7 @@ func advice(p *plan.Physical) string {
 	return text
 }
 
-// eventTimes returns schedule.Options.EventTime for a plan.
+// eventTimes returns a function that extracts a record's event time the way p's sources do.
 func eventTimes(p *plan.Physical) func(string, *plan.Record) int64 {
 	codecs := map[string]*plan.Codec{}
 	for _, sub := range p.SubTopologies {
@@ -104,7 +106,7 @@ func (r result) compare(other result) int {
 	return cmp.Or(cmp.Compare(r.time, other.time), strings.Compare(r.bytes, other.bytes))
 }
 
-// results has sorted results by their place, such as "topic out, key a".
+// results maps a location, such as an output and a key, to its sorted results.
 type results map[string][]result
 
 func merged(a, b results) results {
@@ -165,7 +167,7 @@ func (all results) add(sink plan.Sink, codec *plan.Codec, records []plan.Record)
 	}
 }
 
-// difference returns the first results in which two lists differ, or two empty strings.
+// difference describes the first mismatch between a and b. It returns two empty strings if they are equal.
 func difference(a, b []result) (first, second string) {
 	text := func(list []result) string {
 		if len(list) == 0 {

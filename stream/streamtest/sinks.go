@@ -2,7 +2,7 @@ package streamtest
 
 import "github.com/leatlog/leat/topology"
 
-// SinkOutput returns an output with the records for the target of a [topology.ToSink]. The driver never calls a
+// SinkOutput returns an Output for the records that the named sink would write. The driver never calls the sink's
 // target, so the test needs no database.
 func (d *Driver) SinkOutput[K, V any](name string) *Output[K, V] {
 	d.t.Helper()

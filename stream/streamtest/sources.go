@@ -22,8 +22,8 @@ func (d *Driver) SourceInput[K, V any](name string) *Input[K, V] {
 	return d.Input(topic)
 }
 
-// SendSnapshot sends a row of the first snapshot of a TableFromSource. Such a row comes before all other input, however old
-// that input is. Send the snapshot first.
+// SendSnapshot sends a row as part of a TableFromSource's initial snapshot. Snapshot rows are ordered before all
+// other input, regardless of timestamps, so send them first.
 func (in *Input[K, V]) SendSnapshot(key K, value V) {
 	d := in.driver
 	d.t.Helper()

@@ -21,11 +21,12 @@ import (
 type view[K, V any] struct {
 	driver *Driver
 	rows   statekey.Reader[K, V]
-	// slices is nil unless the rows are slices.
+	// slices is nil unless the store holds time slices instead of whole windows.
 	slices *slicing.Store
 }
 
-// newView returns a view of the store of an operator. key returns the serde of its keys, which include the windows.
+// newView returns a view of an operator's store. key returns the key serde, which must include the window for a
+// windowed store.
 func newView[K, V any](d *Driver, operator string, kind state.Kind, key func(state.Spec) topology.Serde[K], value topology.Serde[V]) view[K, V] {
 	d.t.Helper()
 	for i := range d.plan.SubTopologies {
@@ -50,7 +51,7 @@ func newView[K, V any](d *Driver, operator string, kind state.Kind, key func(sta
 	return view[K, V]{}
 }
 
-// stores returns the store of each task that has it.
+// stores returns every task's instance of the store.
 func (v view[K, V]) stores() (list []*changelog.Store) {
 	for _, h := range v.driver.hosts {
 		t := h.Tasks()[0]
@@ -63,8 +64,8 @@ func (v view[K, V]) stores() (list []*changelog.Store) {
 	return list
 }
 
-// findKey returns what read finds for the encoded key. It ends the test if two partitions have the key, because then the records of the
-// key are in different partitions.
+// findKey calls read with the encoded key on each partition, and returns the match. If two partitions hold the key,
+// the input was partitioned inconsistently, and findKey fails the test.
 func findKey[K, V, R any](v view[K, V], key K, read func(s *changelog.Store, raw []byte) (R, bool, error)) (result R, found bool) {
 	t := v.driver.t
 	t.Helper()
@@ -106,7 +107,7 @@ func (v view[K, V]) get(key K) (V, bool) {
 // scan calls f for each row. found is false for a removed version.
 func (v view[K, V]) scan(f func(raw []byte, key K, value V, timestamp int64, found bool)) {
 	v.driver.t.Helper()
-	var from, to []byte // without the row in which an operator keeps its event time
+	var from, to []byte // bounds that exclude the operator's event-time row
 	switch kind := v.rows.Kind(); {
 	case kind == state.Versioned:
 		from = append(statekey.VersionClockKey(), 0)
@@ -132,7 +133,8 @@ func (v view[K, V]) scan(f func(raw []byte, key K, value V, timestamp int64, fou
 	}
 }
 
-// eachWindow calls f with the rows of the windows that start from one time to another, until it returns false. The store has slices.
+// eachWindow merges the time slices in s into windows. It calls f for each window that starts between from and to,
+// until f returns false.
 func (v view[K, V]) eachWindow(s *changelog.Store, from, to int64, f func(key, row []byte) bool) error {
 	var rows []slicing.Row
 	low, high := v.slices.Range(from, to)
@@ -153,7 +155,7 @@ func (v view[K, V]) eachWindow(s *changelog.Store, from, to int64, f func(key, r
 	return nil
 }
 
-// Entry is a key of a store with its value.
+// Entry is a key-value pair read from a store.
 type Entry[K, V any] struct {
 	Key   K
 	Value V
@@ -161,8 +163,8 @@ type Entry[K, V any] struct {
 	Window topology.Window
 }
 
-// Store reads a key-value store of the topology, such as the store of a Count. It has the committed state. With [ManualCommit], it
-// also has what caches have flushed early.
+// Store reads one of the topology's key-value stores, such as a Count's. It shows committed state. With
+// [ManualCommit], it also shows uncommitted updates that a cache has flushed early.
 type Store[K, V any] struct{ view[K, V] }
 
 // Store returns the key-value store of an operator.

@@ -11,12 +11,12 @@ import (
 	"github.com/leatlog/leat/internal/engine/task"
 )
 
-// maxEndRounds is far more than the tasks need to come to rest.
+// maxEndRounds guards against endless loops. Tasks normally finish in far fewer rounds.
 const maxEndRounds = 1000
 
-// EndInput does what a program does at the end of its input, see stream.App.EndInput. All partitions are idle at once, so
-// watermarks move to the greatest partition time. The windows that are still open then emit provisional results, which have the
-// header "leat.provisional". The test can send more records afterwards, as in a later run.
+// EndInput simulates the end of a finite input; see stream.App.EndInput. All partitions immediately become idle, so
+// watermarks advance to the latest event time in any partition. Windows that remain open emit provisional results
+// with the header "leat.provisional". You can send more records afterwards, to simulate a later run.
 func (d *Driver) EndInput() {
 	d.t.Helper()
 	d.cluster.Ended = true
@@ -36,37 +36,37 @@ func (d *Driver) EndInput() {
 	d.Commit()
 }
 
-// LateRecord is a record that a window or a join of streams has dropped, because its partition had got too far ahead of it.
+// LateRecord describes a record that a window or stream-stream join dropped because it arrived after the grace period.
 type LateRecord struct {
-	// Partition and Offset are those of the record in its input topic, also behind a repartition.
+	// Partition and Offset locate the record in its original input topic, even downstream of a repartition.
 	Partition int32
 	Offset    int64
-	// Time is its event time.
+	// Time is the record's event time.
 	Time time.Time
-	// MissingGrace is how much more grace would have kept it.
+	// MissingGrace is the additional grace period that would have admitted the record.
 	MissingGrace time.Duration
 }
 
 // Late returns the records that an operator has dropped as late so far, in order.
 func (d *Driver) Late(operator string) []LateRecord { return slices.Clone(d.observer.late[operator]) }
 
-// OutOfOrder returns the number of records of a topic that have reached a join or another ordered operator after their turn, as
-// in the metric leat_stream_out_of_order_records_total. Each Send is processed at once, so these are the records that the test
-// has sent after later ones of other partitions or topics.
+// OutOfOrder returns how many of a topic's records reached a join or other ordered operator out of order. It
+// corresponds to the metric leat_stream_out_of_order_records_total. Each Send is processed immediately, so a record
+// is out of order if you have already sent a newer one to another partition or topic.
 func (d *Driver) OutOfOrder(topic string) int { return d.observer.outOfOrder[topic] }
 
-// Watermark is the event time that all partitions in front of an operator have reached, apart from the idle ones.
+// Watermark is the event time that all non-idle partitions upstream of an operator have reached.
 type Watermark struct {
-	// Time is zero while a partition has had no record and is not idle yet.
+	// Time is zero until every partition has either received a record or become idle.
 	Time time.Time
-	// Topic and Partition name the partition that holds it back. Topic is "" if all partitions are idle, or if no result
-	// depends on the watermark.
+	// Topic and Partition identify the partition that is holding the watermark back. Topic is "" if all partitions are
+	// idle, or if no result depends on the watermark.
 	Topic     string
 	Partition int32
 }
 
-// Watermark returns the watermark of an operator as of the last commit, as the console shows it. It explains why a window has
-// not closed. The test fails if the topology has no such operator.
+// Watermark returns an operator's watermark as of the last commit. Use it to find out why a window hasn't closed. It
+// fails the test if there is no such operator.
 func (d *Driver) Watermark(operator string) Watermark {
 	d.t.Helper()
 	g := status.NewGraph(d.plan, appID)

@@ -15,10 +15,10 @@ type Input[K, V any] struct {
 	driver    *Driver
 	topic     topology.Topic[K, V]
 	partition int32 // partition of the next record without a key
-	fixed     bool  // all records go to that partition
+	fixed     bool  // send all records to partition, regardless of key
 }
 
-// Input returns an input for a topic.
+// Input returns an Input for sending records to topic.
 func (d *Driver) Input[K, V any](topic topology.Topic[K, V]) *Input[K, V] {
 	d.t.Helper()
 	d.check(topic.Name)
@@ -43,15 +43,16 @@ func (d *Driver) check(topic string) {
 	}
 }
 
-// Send writes a record with a timestamp and processes it. The partition is that of its key, which depends on topology.PartitionedBy. A
-// nil key or value is null. In a topic with topology.AppendTime, such as the commands of an entity, the timestamp is [Driver.Now].
+// Send writes a record with the given timestamp and processes it. The key determines the partition, honoring
+// topology.PartitionedBy. A nil key or value is sent as null. If the topic uses topology.AppendTime, as entity
+// command topics do, [Driver.Now] replaces the timestamp.
 func (in *Input[K, V]) Send(key K, value V, at time.Time, headers ...topology.Header) {
 	in.driver.t.Helper()
 	in.driver.must(in.TrySend(key, value, at, headers...))
 }
 
-// TrySend is [Input.Send] that returns the error of the topology. The topology has then stopped, and [Driver.Crash] starts it again at
-// its last commit.
+// TrySend is like [Input.Send], but returns a processing error instead of failing the test. After an error, the
+// topology is stopped. Call [Driver.Crash] to restart it from its last commit.
 func (in *Input[K, V]) TrySend(key K, value V, at time.Time, headers ...topology.Header) error {
 	in.driver.t.Helper()
 	return in.send(plan.Record{
@@ -59,13 +60,14 @@ func (in *Input[K, V]) TrySend(key K, value V, at time.Time, headers ...topology
 	})
 }
 
-// SendNull is [Input.Send] with a null value, which removes the key from a table.
+// SendNull sends a record with a null value, which deletes the key from a table.
 func (in *Input[K, V]) SendNull(key K, at time.Time) {
 	in.driver.t.Helper()
 	in.driver.must(in.send(plan.Record{Timestamp: at.UnixMilli(), Key: encode(in.driver, in.topic.Key, key)}))
 }
 
-// SendRaw is [Input.TrySend] for bytes, such as bytes that the serdes of the topic cannot decode.
+// SendRaw sends a key and value without encoding them, which lets you test malformed input. Like [Input.TrySend], it
+// returns any processing error.
 func (in *Input[K, V]) SendRaw(key, value []byte, at time.Time) error {
 	in.driver.t.Helper()
 	return in.send(plan.Record{Timestamp: at.UnixMilli(), Key: key, Value: value})
@@ -93,7 +95,7 @@ func (in *Input[K, V]) send(r plan.Record) error {
 	return d.settle(false)
 }
 
-// partitionerOf returns the partitioner of the producers of a topic.
+// partitionerOf returns the partitioner that the topology declares for a topic's producers.
 func (d *Driver) partitionerOf(topic string) plan.Partitioner {
 	for i := range d.plan.SubTopologies {
 		for _, s := range d.plan.SubTopologies[i].Sources {
@@ -105,7 +107,7 @@ func (d *Driver) partitionerOf(topic string) plan.Partitioner {
 	return plan.KafkaHash
 }
 
-// Record is a record of an [Output].
+// Record is a decoded record read from an [Output].
 type Record[K, V any] struct {
 	Key   K
 	Value V
@@ -133,10 +135,11 @@ func (r Record[K, V]) String() string {
 type Output[K, V any] struct {
 	driver *Driver
 	topic  topology.Topic[K, V]
-	next   []int // by partition, the offset of the next record to read
+	next   []int // the next offset to read in each partition
 }
 
-// Output returns an output for a topic. Each output begins with the oldest record, so keep it to read only new ones.
+// Output returns a reader for topic. Each new Output starts at the oldest record, so reuse one if you only want new
+// records.
 func (d *Driver) Output[K, V any](topic topology.Topic[K, V]) *Output[K, V] {
 	d.t.Helper()
 	d.check(topic.Name)
@@ -156,7 +159,7 @@ func (out *Output[K, V]) Read() []Record[K, V] {
 	return list
 }
 
-// ReadStrings is [Output.Read] that returns the String of each record.
+// ReadStrings is like [Output.Read], but formats each record with [Record.String].
 func (out *Output[K, V]) ReadStrings() []string {
 	out.driver.t.Helper()
 	var list []string
@@ -199,7 +202,7 @@ func (out *Output[K, V]) decode(partition int32, raw *plan.Record) []Record[K, V
 	return records
 }
 
-// encode returns the bytes of a key or value. They are nil for a nil value, which is null.
+// encode serializes a key or value. It returns nil, meaning null, if v is nil.
 func encode[T any](d *Driver, s topology.Serde[T], v T) []byte {
 	d.t.Helper()
 	switch r := reflect.ValueOf(&v).Elem(); r.Kind() {
@@ -210,7 +213,7 @@ func encode[T any](d *Driver, s topology.Serde[T], v T) []byte {
 	}
 	encoded, err := s.Append([]byte{}, v)
 	if err != nil {
-		d.t.Fatalf("streamtest: %v does not encode: %v", v, err)
+		d.t.Fatalf("streamtest: cannot encode %v: %v", v, err)
 	}
 	return encoded
 }

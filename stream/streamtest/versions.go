@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// VersionedStore reads a versioned store, such as the store of a ToVersionedTable. For a time before the history of the store, it
-// finds only versions that are still the latest.
+// VersionedStore reads a versioned store, such as a ToVersionedTable's. If you ask about a time older than the
+// retained history, it only finds versions that are still current.
 type VersionedStore[K, V any] struct{ view[K, V] }
 
 // VersionedStore returns the versioned store of an operator.
@@ -28,7 +28,8 @@ func (s *VersionedStore[K, V]) Get(key K) (topology.VersionedValue[V], bool) {
 	return s.asOf(key, math.MaxInt64)
 }
 
-// GetAsOf returns the version of a key that was valid at a time, in whole milliseconds. It returns false if the key had no value.
+// GetAsOf returns the version of a key that was valid at the given time, with millisecond precision. It returns false
+// if the key had no value then.
 func (s *VersionedStore[K, V]) GetAsOf(key K, at time.Time) (topology.VersionedValue[V], bool) {
 	s.driver.t.Helper()
 	return s.asOf(key, at.UnixMilli())
@@ -55,17 +56,17 @@ func (s *VersionedStore[K, V]) asOf(key K, at int64) (topology.VersionedValue[V]
 	})
 }
 
-// VersionEntry is a key of a store with one of its versions.
+// VersionEntry pairs a key with one of its versions.
 type VersionEntry[K, V any] struct {
 	Key K
 	topology.VersionedValue[V]
 }
 
-// All returns all versions, partition by partition, in the order of the encoded keys and then of time. They include versions that
-// are older than the history but not deleted yet.
+// All returns all versions, ordered by partition, encoded key and time. It includes expired versions that haven't
+// been deleted yet.
 func (s *VersionedStore[K, V]) All() (list []VersionEntry[K, V]) {
 	s.driver.t.Helper()
-	var last []byte // key of the last version, if that was not a removal
+	var last []byte // the previous version's key, or nil if that version was a deletion
 	s.scan(func(raw []byte, key K, value V, timestamp int64, found bool) {
 		from := time.UnixMilli(timestamp).UTC()
 		prefix, _ := statekey.VersionPrefix(raw)
