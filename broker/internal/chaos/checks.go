@@ -48,7 +48,7 @@ func (c contents) sorted() []topicPartition {
 	return slices.SortedFunc(maps.Keys(c), func(a, b topicPartition) int { return strings.Compare(a.String(), b.String()) })
 }
 
-// violations collects what the checkers find. It keeps the text of the first ones.
+// violations collects the problems that the checkers find. Beyond mostViolations, they are only counted.
 type violations struct {
 	list []string
 	more int
@@ -122,7 +122,7 @@ func checkWritten(v *violations, ops []operation, log contents) {
 	}
 }
 
-// number splits a value PRODUCER/NUMBER.
+// number parses a record value of the form PRODUCER/NUMBER.
 func number(value string) (string, int) {
 	producer, n, _ := strings.Cut(value, "/")
 	i, err := strconv.Atoi(n)
@@ -132,8 +132,8 @@ func number(value string) (string, int) {
 	return producer, i
 }
 
-// checkOrder finds duplicates, and records of a producer that are out of order in a partition. It is for
-// idempotent producers.
+// checkOrder checks a topic written by idempotent producers. It reports duplicates, and records from one producer
+// that were reordered within a partition.
 func checkOrder(v *violations, log contents, topic string) {
 	where := map[string]string{}
 	for _, p := range log.sorted() {
@@ -196,9 +196,9 @@ func checkTransactions(v *violations, ops []operation, readCommitted contents, t
 	}
 }
 
-// checkOffsets finds committed offsets of a group that went back, that no client committed, or that are beyond
-// the end. A commit with an unknown outcome can take effect at any time after its call, and so can the first
-// attempt of a repeated one.
+// checkOffsets reports committed offsets that moved backward, that no client committed, or that are past the end of
+// the partition. It allows for commits that take effect late, which can happen if the outcome is unknown or the
+// request was retried.
 func checkOffsets(v *violations, ops []operation, group string, ends map[topicPartition]int64) {
 	commits := map[topicPartition][]operation{}
 	for _, op := range ops {

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// checkCopied finds records of one topic that are missing, duplicated or out of order in another one with the
-// same partitions.
+// checkCopied compares a topic with its copy, partition by partition, and reports missing, duplicated and reordered
+// records.
 func checkCopied(v *violations, log contents, from, to string) {
 	for _, p := range log.of(from) {
 		copied := log[topicPartition{to, p.partition}]
@@ -51,7 +51,8 @@ func checkCopied(v *violations, log contents, from, to string) {
 // windowSize is the size of the app's windows in milliseconds.
 const windowSize = 5000
 
-// countWords counts the word after the blank in each value of a topic, in total and for each window.
+// countWords computes the expected word counts for a topic, in total and per window. Each record's word is the text
+// after the first space in its value.
 func countWords(log contents, topic string) (words, windows map[string]int64) {
 	words, windows = map[string]int64{}, map[string]int64{}
 	for _, p := range log.of(topic) {
@@ -72,8 +73,8 @@ func (e entry) count() int64 {
 	return int64(binary.BigEndian.Uint64([]byte(e.value[len(e.value)-8:])))
 }
 
-// checkCounts finds counts that do not increase, which happens if a record counts twice or a store goes back, and
-// counts that are wrong at the end.
+// checkCounts reports wrong final counts, and updates that fail to increase a count. These appear if a record is
+// processed twice or a store is rolled back.
 func checkCounts(v *violations, log contents, topic string, want map[string]int64) {
 	last := map[string]int64{}
 	for _, p := range log.of(topic) {
@@ -87,8 +88,8 @@ func checkCounts(v *violations, log contents, topic string, want map[string]int6
 	compareCounts(v, topic, last, want)
 }
 
-// checkReplay finds keys whose count is wrong after reading a changelog from its beginning. It ignores the app's
-// own rows, which have no word.
+// checkReplay replays a changelog from the start and reports keys whose count is wrong. It skips the app's
+// bookkeeping rows, whose keys aren't words.
 func checkReplay(v *violations, log contents, changelog string, want map[string]int64) {
 	table := map[string]int64{}
 	for _, p := range log.of(changelog) {
@@ -118,7 +119,7 @@ func compareCounts(v *violations, topic string, got, want map[string]int64) {
 	}
 }
 
-// checkProgress finds committed offsets of a group that went back. It returns each partition's last offset.
+// checkProgress reports committed offsets that moved backward. It returns the group's last offset for each partition.
 func checkProgress(v *violations, ops []operation, group string) map[topicPartition]int64 {
 	last := map[topicPartition]int64{}
 	for _, op := range ops {

@@ -29,11 +29,11 @@ const (
 	groupName        = "readers"
 )
 
-// partitions maps the topics of clients and of the stream app to their number of partitions.
+// partitions maps each topic used by the clients or the stream app to its partition count.
 var partitions = map[string]int32{plainTopic: 3, idempotentTopic: 3, transactionTopic: 3, registerTopic: 1,
 	inputTopic: 3, copiedTopic: 3, countsTopic: 3, windowsTopic: 3}
 
-// workloads maps names to what client processes do until they get SIGTERM.
+// workloads maps each workload name to the function that a client process runs until SIGTERM.
 var workloads = map[string]func(*worker){
 	"plain":         func(w *worker) { w.several(2, w.producePlain) },
 	"idempotent":    func(w *worker) { w.several(2, w.produceIdempotent) },
@@ -56,15 +56,15 @@ type worker struct {
 	brokers []string
 	seed    uint64
 	*recorder
-	running context.Context // ends with SIGTERM
-	patient context.Context // ends later, for operations in progress
+	running context.Context // canceled on SIGTERM
+	patient context.Context // canceled later, so that in-flight operations can finish
 }
 
-// patience limits the wait for operations in progress at the end, when all faults are over.
+// patience is how long in-flight operations may take to finish at the end of a round, once all faults are over.
 const patience = 40 * time.Second
 
-// requestTime limits the wait for a response. The client then repeats the request over another connection, and
-// the first one can still arrive later.
+// requestTime is how long a client waits for a response before retrying on another connection. The original request
+// may still reach the broker afterward.
 const requestTime = 3 * time.Second
 
 func clientOptions(brokers []string) []kgo.Opt {
@@ -165,7 +165,7 @@ func (w *worker) producePlain(name string, random *rand.Rand) {
 		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	defer client.Close()
 	for n := 0; w.running.Err() == nil; w.pause(5 * time.Millisecond) {
-		_ = w.produce(w.patient, client, name, plainTopic, numbered(name, &n, 1+random.IntN(20))) // send records errors
+		_ = w.produce(w.patient, client, name, plainTopic, numbered(name, &n, 1+random.IntN(20))) // errors are recorded in the history
 	}
 }
 
@@ -180,11 +180,11 @@ func (w *worker) feed(name string, random *rand.Rand) {
 			records = append(records, &kgo.Record{Topic: inputTopic, Key: fmt.Appendf(nil, "key-%d", random.IntN(50)),
 				Value: fmt.Appendf(nil, "%s word-%d", value, random.IntN(30))})
 		}
-		_ = w.send(w.patient, client, name, records) // send records errors
+		_ = w.send(w.patient, client, name, records) // errors are recorded in the history
 	}
 }
 
-// produceIdempotent uses a new producer id after an error.
+// produceIdempotent writes records with an idempotent producer, switching to a new producer ID after each error.
 func (w *worker) produceIdempotent(name string, random *rand.Rand) {
 	var client *kgo.Client
 	for n := 0; w.running.Err() == nil; w.pause(5 * time.Millisecond) {
@@ -207,7 +207,7 @@ func (w *worker) register(name string, _ *rand.Rand) {
 	client := w.connect(kgo.DisableIdempotentWrite(), kgo.RecordDeliveryTimeout(time.Second), kgo.RecordRetries(0), kgo.ProduceRequestTimeout(time.Second), kgo.ProducerLinger(0))
 	defer client.Close()
 	for n := 0; w.running.Err() == nil; w.pause(10 * time.Millisecond) {
-		_ = w.produce(w.patient, client, name, registerTopic, numbered(name, &n, 1)) // produce records errors
+		_ = w.produce(w.patient, client, name, registerTopic, numbered(name, &n, 1)) // errors are recorded in the history
 	}
 }
 
@@ -257,8 +257,8 @@ func (w *worker) oneTransaction(client *kgo.Client, op *operation, commit bool) 
 	return nil
 }
 
-// createAndDelete creates and deletes topics that other clients also create and delete. It sends each request
-// once, because a repeated request would see its own effect.
+// createAndDelete races with other clients to create and delete the same topics. It never retries a request, because
+// the retry would observe the first attempt's effect.
 func (w *worker) createAndDelete(name string, random *rand.Rand) {
 	client := w.connect()
 	defer client.Close()

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// consume is a member of the group. It reads and commits, and sometimes leaves and returns.
+// consume runs a group member that reads and commits, and occasionally leaves and rejoins.
 func (w *worker) consume(name string, random *rand.Rand) {
 	for w.running.Err() == nil {
 		stay, cancel := context.WithTimeout(w.running, time.Duration(3000+random.IntN(10000))*time.Millisecond)
@@ -22,8 +22,9 @@ func (w *worker) consume(name string, random *rand.Rand) {
 	}
 }
 
-// membership ends early if a partition cannot be read. It never resets an offset: a node that does not know the
-// new leader yet can report an offset as out of range, and a reset would read everything again.
+// membership joins the group and consumes until stay is canceled or a partition can't be read. It never resets an
+// offset. A node with stale metadata can wrongly report an offset as out of range, and a reset would then reread the
+// whole partition.
 func (w *worker) membership(stay context.Context, name string) {
 	client := w.connect(kgo.ConsumerGroup(groupName), kgo.ConsumeTopics(plainTopic, idempotentTopic), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
 		kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()), kgo.ConsumeResetOffset(kgo.NoResetOffset()), kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(500*time.Millisecond), kgo.FetchMaxWait(200*time.Millisecond))

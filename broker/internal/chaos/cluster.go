@@ -36,7 +36,7 @@ type node struct {
 
 // cluster contains the nodes of a round and the stream app.
 type cluster struct {
-	dir, app   string // the directory for all files, and the program of the stream app
+	dir, app   string // the round's directory, and the path of the stream app's binary
 	network    *network
 	nodes      []*node
 	processors []*processor
@@ -80,7 +80,7 @@ func startCluster(binary, dir string, network *network, size int) (*cluster, err
 	return c, nil
 }
 
-// process returns a process in a namespace of the network.
+// process returns a process that will run in the given member's network namespace.
 func (c *cluster) process(name string, member int, command ...string) *procs.Process {
 	return &procs.Process{Name: name, Log: filepath.Join(c.dir, name+".log"), Command: func() *exec.Cmd {
 		return c.network.command(member, command[0], command[1:]...)
@@ -110,7 +110,7 @@ func (c *cluster) remove() {
 	}
 }
 
-// await calls what until it succeeds, and returns how long that took.
+// await retries a function until it succeeds or limit has passed, and returns how long it waited.
 func await(limit time.Duration, what func(context.Context) error) (time.Duration, error) {
 	began := time.Now()
 	for {
@@ -178,7 +178,7 @@ func (c *cluster) controller() (*node, error) {
 	})
 }
 
-// find waits until which returns the id of a node.
+// find retries a lookup until it yields a valid node ID, and returns that node.
 func (c *cluster) find(which func(context.Context) (int32, error)) (*node, error) {
 	var found *node
 	_, err := await(time.Minute, func(ctx context.Context) error {

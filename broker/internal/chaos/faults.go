@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/procs"
 )
 
-// fault is something that happens to a cluster. It is over when inject returns.
+// fault is a failure that can be injected into a cluster. The failure is over when inject returns.
 type fault struct {
 	name   string
 	inject func(c *cluster, random *rand.Rand) error
@@ -23,7 +23,7 @@ type fault struct {
 	app    bool // it affects the stream app, which must then catch up
 }
 
-// faults contains all kinds in a fixed order, so that a seed always has the same meaning.
+// faults lists every fault. The order is fixed, so that a seed always selects the same faults.
 var faults = slices.Concat(nodeFaults, replicaFaults, processorFaults)
 
 // nodeFaults affect the brokers.
@@ -60,7 +60,7 @@ var nodeFaults = []fault{
 	{name: "pause and late wake", inject: func(c *cluster, random *rand.Rand) error {
 		n, err := anyLeader(c, random)
 		if err == nil {
-			suspend(n.Process, random, 4000, 7000) // longer than the session of 3 s
+			suspend(n.Process, random, 4000, 7000) // longer than the 3 s session timeout
 		}
 		return err
 	}},
@@ -100,19 +100,19 @@ var nodeFaults = []fault{
 	}, calm: true},
 }
 
-// rest waits between least and most milliseconds.
+// rest sleeps for a random number of milliseconds in [least, most).
 func rest(random *rand.Rand, least, most int) {
 	time.Sleep(time.Duration(least+random.IntN(most-least)) * time.Millisecond)
 }
 
-// restart kills a process, waits between least and most milliseconds, and starts it again.
+// restart kills a process and restarts it after a random number of milliseconds in [least, most).
 func restart(p *procs.Process, random *rand.Rand, least, most int) error {
 	p.Kill()
 	rest(random, least, most)
 	return p.Start()
 }
 
-// suspend suspends a process for between least and most milliseconds.
+// suspend pauses a process for a random number of milliseconds in [least, most).
 func suspend(p *procs.Process, random *rand.Rand, least, most int) {
 	p.Signal(syscall.SIGSTOP)
 	rest(random, least, most)
@@ -144,7 +144,7 @@ func cutNode(c *cluster, random *rand.Rand, sends, gets bool) error {
 	return c.network.cutFor(random, links...)
 }
 
-// fillDisk fills a node's disk until left bytes are free, and makes room again.
+// fillDisk fills a random node's disk for a few seconds, leaving only the given number of bytes free.
 func fillDisk(c *cluster, random *rand.Rand, left int) error {
 	free, err := procs.FillDisk(c.nodes[random.IntN(len(c.nodes))].dir, left)
 	if err != nil {
@@ -212,7 +212,7 @@ func used(data []byte) int {
 	return 0
 }
 
-// tearTail cuts a segment in the middle of its last batches.
+// tearTail simulates a torn write by truncating a segment at a random point near its end.
 func tearTail(file string, random *rand.Rand) error {
 	data, err := os.ReadFile(file)
 	if err != nil {

@@ -21,7 +21,7 @@ import (
 // processorFaults affect the processes of the stream app.
 var processorFaults = []fault{
 	{name: "kill a processor", app: true, inject: func(c *cluster, random *rand.Rand) error {
-		return restart(anyProcessor(c, random).Process, random, 0, 5000) // shorter or longer than its session of 3 s
+		return restart(anyProcessor(c, random).Process, random, 0, 5000) // may or may not exceed the 3 s session timeout
 	}},
 	{name: "processor wakes as a zombie", app: true, inject: func(c *cluster, random *rand.Rand) error {
 		p := anyProcessor(c, random)
@@ -91,8 +91,8 @@ func damageState(c *cluster, random *rand.Rand) error {
 	return p.Start()
 }
 
-// takeID suspends a processor and starts another one with the same id. When the first one wakes up, it must
-// notice this and end.
+// takeID suspends a processor and starts a replacement with the same instance ID. When the original wakes up, it must
+// notice that it was replaced and exit.
 func takeID(c *cluster, random *rand.Rand) error {
 	p := anyProcessor(c, random)
 	var before string
@@ -125,7 +125,7 @@ func takeID(c *cluster, random *rand.Rand) error {
 	}
 	rest(random, 0, 2000)
 	p.Signal(syscall.SIGCONT)
-	// If the first one was about to join when it was suspended, it takes its id back, and the other one ends.
+	// If the original was about to join when it was suspended, it takes its ID back, and the replacement exits instead.
 	select {
 	case <-p.Ended():
 	case <-heir.Ended():
@@ -140,7 +140,8 @@ func takeID(c *cluster, random *rand.Rand) error {
 	return p.Start()
 }
 
-// storm starts and ends more processors several times per second. Some leave the group, and others die.
+// storm starts and stops extra processors several times per second. Some leave the group cleanly, and others are
+// killed.
 func storm(c *cluster, random *rand.Rand) error {
 	var running, leaving []*procs.Process
 	defer func() {

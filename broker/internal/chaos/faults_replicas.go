@@ -20,8 +20,8 @@ var replicaFaults = []fault{
 	{name: "node loses its disk", calm: true, inject: loseDisk},
 }
 
-// moveReplicas moves all partitions of a topic to two nodes, and then to three. Replicas are copied while clients
-// write and the next fault happens. The topic can be an internal one of coordinators or the stream app.
+// moveReplicas reassigns every partition of a random topic to two nodes, and then to three. The copying overlaps with
+// client writes and with the next fault. The topic may be an internal topic of a coordinator or of the stream app.
 func moveReplicas(c *cluster, random *rand.Rand) error {
 	topics := append(sortedKeys(partitions), "__consumer_offsets", "__transaction_state", repartitionTopic, countsChangelog, windowsChangelog)
 	topic := topics[random.IntN(len(topics))]
@@ -30,7 +30,7 @@ func moveReplicas(c *cluster, random *rand.Rand) error {
 			return err
 		}
 		if count == 3 {
-			return nil // do not wait for them
+			return nil // don't wait for the new replicas to catch up
 		}
 		_, err := await(healing, func(ctx context.Context) error {
 			there, err := c.admin.ListTopics(ctx, topic)
@@ -75,8 +75,8 @@ func (c *cluster) assign(topic string, count int, random *rand.Rand) error {
 	return err
 }
 
-// loseDisk kills a node, waits until other nodes have replaced it, deletes its disk, and starts it again. As
-// docs/operations/brokers.md says, it is then a new member with the same id.
+// loseDisk kills a node, waits for its partitions to fail over, wipes its disk and restarts it. The node rejoins as a
+// new member with the same ID, as described in docs/operations/brokers.md.
 func loseDisk(c *cluster, random *rand.Rand) error {
 	n := c.nodes[random.IntN(len(c.nodes))]
 	var before [16]byte
@@ -106,7 +106,8 @@ func loseDisk(c *cluster, random *rand.Rand) error {
 	return err
 }
 
-// vote returns the directory id with which a node is in the quorum. The first three nodes must be voters.
+// vote returns the directory ID that the quorum lists for a node. It expects the first three nodes to be voters, and
+// the rest to be observers.
 func (c *cluster) vote(ctx context.Context, n *node) ([16]byte, error) {
 	quorum, err := c.quorum(ctx)
 	if err != nil {

@@ -13,13 +13,13 @@ import (
 	"sync"
 )
 
-// outcome is the client's knowledge of an operation.
+// outcome is the result of an operation, as far as the client knows.
 type outcome string
 
 const (
 	succeeded outcome = "ok"
-	failed    outcome = "failed"  // it has no effect
-	unknown   outcome = "unknown" // it can have had an effect, or have one later
+	failed    outcome = "failed"  // definitely had no effect
+	unknown   outcome = "unknown" // may have taken effect, or may still do so
 )
 
 // kind is the type of an operation. The comments name the fields that it uses.
@@ -82,7 +82,7 @@ func (r *recorder) record(ops ...operation) {
 	}
 }
 
-// Close returns the first error of all calls.
+// Close flushes and closes the file. It also reports any earlier write error.
 func (r *recorder) Close() error {
 	return errors.Join(r.out.Flush(), r.file.Close())
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// linearizationTime limits the search of porcupine. A longer search is reported as undecided.
+// linearizationTime is the timeout for Porcupine's linearizability check. A check that times out is reported as
+// undecided.
 const linearizationTime = 30 * time.Second
 
 // checkAppends checks that the offsets of acknowledged appends match the order of the calls. It models the
@@ -31,7 +32,7 @@ func checkAppends(v *violations, ops []operation, topic string) {
 	decide(v, model, history, "appends to "+topic)
 }
 
-// answer is the response to a request for a topic.
+// answer is the outcome of a request to create or delete a topic.
 type answer int
 
 const (
@@ -46,16 +47,16 @@ type topicRequest struct {
 	topic string
 }
 
-// Like Apache Kafka, a broker repeats a request that it forwards if the controller moves or does not answer: at
-// the earliest after forwardPause, and at the latest after forwardTime. If another request reverted the first
-// attempt in between, the request takes effect twice.
+// Like Apache Kafka, a broker retries a forwarded request if the controller moves or doesn't answer. The retry
+// happens between forwardPause and forwardTime after the first attempt. If another request undid the first attempt in
+// the meantime, the request takes effect twice.
 const (
 	forwardPause = 20 * time.Millisecond
 	forwardTime  = 30 * time.Second
 )
 
-// checkTopics finds creations and deletions of topics that no order explains. A request that may have been
-// repeated can take effect twice.
+// checkTopics checks that topic creations and deletions are linearizable. A request that may have been retried is
+// allowed to take effect twice.
 func checkTopics(v *violations, ops []operation) {
 	possible := porcupine.NondeterministicModel{
 		Init:  func() []any { return []any{false} },
@@ -95,7 +96,7 @@ func checkTopics(v *violations, ops []operation) {
 	}
 }
 
-// stepTopic returns the possible states after a request: whether the topic exists.
+// stepTopic returns the model's possible states after a request. A state is a bool that is true if the topic exists.
 func stepTopic(state, input, output any) []any {
 	there := state.(bool)
 	told := output.(answer)

@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/internal/testenv/procs"
 )
 
-// checkMachine returns an error if this machine cannot run the harness, for example because a container must not
-// create networks or a firewall blocks them.
+// checkMachine returns an error if this machine can't run the harness. For example, a container may not be allowed to
+// create networks, or a firewall may block their traffic.
 func checkMachine() error {
 	self, err := os.Executable()
 	if err != nil {
@@ -45,7 +45,8 @@ func checkMachine() error {
 	return nil
 }
 
-// reach returns an error if packets do not reach an address on which no program listens.
+// reach checks that packets arrive at an address. Nothing should be listening there, so "connection refused" means
+// success.
 func reach(address string) error {
 	c, err := net.DialTimeout("tcp", address+":9092", 5*time.Second)
 	switch {

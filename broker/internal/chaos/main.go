@@ -45,8 +45,8 @@ func runHarness(args []string) error {
 	rounds := flags.Int("rounds", 1, "number of rounds, each with a new cluster and the next seed")
 	seed := flags.Uint64("seed", uint64(time.Now().UnixNano()%1_000_000), "seed of the first round")
 	duration := flags.Duration("duration", 60*time.Second, "how long faults are injected in a round")
-	nodes := flags.Int("nodes", 3, "nodes of the cluster, 3 to 5")
-	only := flags.String("fault", "", "inject only faults whose name contains this")
+	nodes := flags.Int("nodes", 3, "number of nodes in the cluster, from 3 to 5")
+	only := flags.String("fault", "", "inject only faults whose name contains this string")
 	binary := flags.String("leat", "", "the leat command (default: built from this module)")
 	app := flags.String("app", "", "the stream app, stream/internal/tally (default: built from this module)")
 	keep := flags.String("keep", "", "directory for histories and logs of failed rounds (default: a temporary one)")
@@ -119,10 +119,10 @@ type result struct {
 	faults      map[string]int
 	recoveries  map[string][]time.Duration // from the end of a fault until the cluster, or the app, has recovered
 	operations  map[kind]map[outcome]int
-	restarts    int            // of nodes that stopped because their disk was full
-	appRestarts int            // of processors that ended with an error
-	errors      map[string]int // of operations with an unknown outcome, and of the app
-	batches     int            // compared between replicas
+	restarts    int            // restarts of nodes that stopped because their disk was full
+	appRestarts int            // restarts of processors that exited with an error
+	errors      map[string]int // counts of errors from the app and from operations with an unknown outcome
+	batches     int            // number of batches compared between replicas
 	violations  violations
 }
 

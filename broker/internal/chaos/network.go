@@ -16,19 +16,19 @@ import (
 // silently.
 type network struct {
 	name    string   // name of the bridge, and prefix of the namespaces
-	subnet  string   // first three numbers of all addresses
+	subnet  string   // first three octets of every address
 	members []string // namespaces
 	cables  []string // interfaces at the bridge
 }
 
-// networks counts the networks of this process. The kernel needs some time to remove old ones.
+// networks counts the networks that this process has created. Each uses a different subnet, because the kernel takes
+// a while to remove an old network.
 var networks int
 
 // subnets is the number of available subnets, 10.64.0 to 10.127.255.
 const subnets = 64 * 256
 
-// clients is the number of the clients' namespace. Nodes have the numbers from 1 on, and processors the numbers
-// after the clients.
+// clients is the number of the clients' network namespace. Nodes are numbered from 1, and processors from clients+1.
 const clients = 100
 
 func ip(args ...string) error {
@@ -39,8 +39,8 @@ func ip(args ...string) error {
 	return nil
 }
 
-// newNetwork creates the bridge and a namespace for each member. The program that creates the bridge of a subnet
-// owns the subnet, because other harnesses may run on the machine.
+// newNetwork creates a bridge, and a namespace for each member. Other harnesses may be running on the same machine,
+// so the bridge doubles as a lock: whoever creates it owns the subnet.
 func newNetwork(members []int) (*network, error) {
 	networks++
 	for i := range subnets {
@@ -60,7 +60,7 @@ func newNetwork(members []int) (*network, error) {
 		}
 		return n, nil
 	}
-	return nil, errors.New("all subnets are in use: remove old bridges, ip link show type bridge")
+	return nil, errors.New("all subnets are in use: list leftover bridges with `ip link show type bridge` and delete them")
 }
 
 func (n *network) build(members []int) error {
@@ -91,7 +91,7 @@ func (n *network) namespace(member int) string { return fmt.Sprintf("%s-%d", n.n
 
 func (n *network) address(member int) string { return fmt.Sprintf("%s.%d", n.subnet, member) }
 
-// link is a connection in one direction, between the numbers of two members.
+// link is a one-way connection between two network members, identified by number.
 type link struct{ from, to int }
 
 // cutFor drops all packets on some links for a few seconds.
@@ -110,7 +110,8 @@ func (n *network) cutFor(random *rand.Rand, links ...link) error {
 	return nil
 }
 
-// unplug disconnects a member for good. Otherwise its kernel keeps sending data of processes that have ended.
+// unplug permanently disconnects a member. Otherwise the kernel would keep sending data buffered by processes that
+// have exited.
 func (n *network) unplug(member int) error {
 	return ip("-n", n.namespace(member), "link", "set", "eth0", "down")
 }

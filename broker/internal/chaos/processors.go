@@ -34,7 +34,7 @@ const (
 	processorCount = 2
 	firstProcessor = clients + 1 // number of its namespace
 	stormNamespace = firstProcessor + processorCount
-	// processorDisk is larger than a node's disk, because stores need twice their size.
+	// processorDisk is larger than a node's disk, because a store needs disk space for twice its size.
 	processorDisk = 2 << 30
 )
 
@@ -151,7 +151,7 @@ func (r *round) stopProcessors() error {
 		if err != nil {
 			return err
 		}
-		if status != 0 { // although no fault is active
+		if status != 0 { // unexpected, since no fault is active
 			return fmt.Errorf("%s was stopped and ended with status %d: %s", p.Name, status, p.LastWords())
 		}
 	}

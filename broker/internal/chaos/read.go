@@ -90,7 +90,7 @@ func (c contents) without(topics ...string) contents {
 	return rest
 }
 
-// withoutProbes returns the contents without records of the harness.
+// withoutProbes filters out the probe records that the harness itself wrote.
 func withoutProbes(log contents) contents {
 	rest := contents{}
 	for p, list := range log {

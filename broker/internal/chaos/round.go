@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/procs"
 )
 
-// healing limits the time in which a cluster must recover.
+// healing is how long a cluster may take to recover.
 const healing = 90 * time.Second
 
 // round runs one cluster under faults.
@@ -126,7 +126,7 @@ func (r *round) stopClients() error {
 	return nil
 }
 
-// burn injects one fault after the other until the time is over, and then waits until the cluster has recovered.
+// burn injects faults one after another for the round's duration, and then waits for the cluster to recover.
 func (r *round) burn() error {
 	random := rand.New(rand.NewPCG(r.seed, 0))
 	var kinds []fault
@@ -153,7 +153,7 @@ func (r *round) burn() error {
 		if err := r.supervise(); err != nil {
 			return fmt.Errorf("%s: %w", f.name, err)
 		}
-		// Every other fault affects a cluster that has not recovered from the previous one.
+		// Only wait for recovery half of the time, so that some faults hit a cluster that is still recovering.
 		if i%2 == 0 {
 			recovered := r.whole
 			if f.app {
@@ -173,7 +173,7 @@ func (r *round) burn() error {
 // recover waits until the cluster has recovered, and returns how long that took.
 func (r *round) recover() (time.Duration, error) { return r.until(r.whole) }
 
-// until waits until what succeeds, and returns how long that took.
+// until retries a check until it succeeds, supervising the processes meanwhile, and returns how long it waited.
 func (r *round) until(what func(context.Context) error) (time.Duration, error) {
 	var ended error
 	took, err := await(healing, func(ctx context.Context) error {
@@ -264,7 +264,7 @@ func (r *round) check() error {
 	if err != nil {
 		return err
 	}
-	// Nodes can still repair damage. If they do not finish, the check at the end reports it.
+	// Give the nodes time to finish repairing damaged segments. The final check reports any damage that remains.
 	var first error
 	took, _ := await(healing, func(context.Context) error {
 		var damage violations
@@ -306,7 +306,7 @@ func (r *round) check() error {
 	return r.checkFiles(v, ends, false)
 }
 
-// checkFiles compares the segment files of the nodes. Nodes may run if no client writes.
+// checkFiles compares segment files across nodes. The nodes may be running, as long as no client is writing.
 func (r *round) checkFiles(v *violations, ends map[topicPartition]int64, running bool) error {
 	for p, end := range ends {
 		replicas := map[string][]batch{}

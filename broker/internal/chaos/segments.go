@@ -27,9 +27,9 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// readSegments reads all batches of a partition from its directory. It follows Kafka's documentation of record
-// batches and shares no code with the broker. Zeros end a preallocated file. A running node keeps a sync point behind
-// them.
+// readSegments reads all batches from a partition's directory. It is based on Kafka's documentation of the batch
+// format and shares no code with the broker. A preallocated file ends in zeros, which on a running node are followed
+// by a sync point.
 func readSegments(dir string, running bool) ([]batch, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.log"))
 	if err != nil {

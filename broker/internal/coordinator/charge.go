@@ -9,21 +9,21 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// Charge says against the share of which client a group or a transactional id counts.
+// Charge identifies the client whose share of a broker limit a group or transactional ID counts against.
 //
-// A limit falls on the heaviest client, so the next coordinator must know the clients too. Otherwise a failover would
-// give a flood a new share, and let it displace what others had before. Kafka's keys and values have no field for this.
-// So records carry it in a header, which Kafka and its tools ignore.
+// Limits stop the heaviest client first, so this attribution must survive a failover. Otherwise a flooding client
+// would start over with a fresh share, and could displace other clients' state. Kafka's record formats have no field
+// for the charge, so it is stored in a record header, which Kafka and its tools ignore.
 type Charge struct {
 	Client wire.Client
-	// Bytes is the room of a group. It is 0 for a transactional id.
+	// Bytes is the memory reserved for a group. It is 0 for a transactional ID.
 	Bytes int
 }
 
-// ChargingShard is a [Shard] that does not set Record.Charge itself.
+// ChargingShard is a [Shard] that lets the runtime fill in Record.Charge.
 type ChargingShard interface {
 	Shard
-	// Charge returns the charge for a record with this key. The runtime asks before it appends the record.
+	// Charge returns the charge for the record with this key. The runtime calls it just before appending the record.
 	Charge(key []byte) Charge
 }
 
@@ -34,7 +34,7 @@ const (
 	chargeOverhead = 100
 )
 
-// size returns the largest size of the record in a batch.
+// size returns an upper bound on the record's encoded size.
 func (r *Record) size() int {
 	size := len(r.Key) + len(r.Value) + recordOverhead
 	if r.Charge != (Charge{}) {
@@ -43,7 +43,8 @@ func (r *Record) size() int {
 	return size
 }
 
-// chargeCodec converts between charges and headers. It remembers the last one, which neighboring records mostly share.
+// chargeCodec converts between charges and record headers. It caches the last conversion, because consecutive records
+// usually have the same charge.
 type chargeCodec struct {
 	last   Charge
 	header [1]record.Header
@@ -63,8 +64,8 @@ func (c *chargeCodec) headers(charge Charge) []record.Header {
 	return c.header[:]
 }
 
-// record converts a record of the log. An invalid header counts as none, because no limit is worth a partition that
-// cannot be loaded.
+// record converts a log record to a Record. An invalid charge header is ignored, because miscounting a limit is
+// better than failing to load the partition.
 func (c *chargeCodec) record(r *record.Record) Record {
 	out := Record{Key: r.Key, Value: r.Value}
 	if len(r.Headers) == 0 || r.Headers[0].Key != chargeHeader {
@@ -85,7 +86,7 @@ func (c *chargeCodec) record(r *record.Record) Record {
 	return out
 }
 
-// charge completes the records of a [ChargingShard]. Tombstones need no charge.
+// charge fills in each record's Charge if the shard is a [ChargingShard]. Tombstones aren't charged.
 func (h *host) charge(records []Record) {
 	if shard, ok := h.shard.(ChargingShard); ok {
 		for i, r := range records {
@@ -96,8 +97,9 @@ func (h *host) charge(records []Record) {
 	}
 }
 
-// build returns the batch of the records. Headers must never be the reason why a commit is too large. So only the last record
-// of a large batch gets one, and none does if even that is too much. The other records of the group still have theirs.
+// build encodes records as a batch. Charge headers must never push a commit over the size limit, so in a large batch
+// only the last record carries one. If the batch is still too large, that header is dropped too. The charge can still
+// be recovered from the group's other records.
 func (h *host) build(records []Record, transaction *Transaction, timestamp int64) []byte {
 	from := 0
 	if len(h.prefix(records)) < len(records) {

@@ -7,13 +7,12 @@ import (
 
 // Check for these errors with errors.Is.
 var (
-	// ErrNotCoordinator says that this node does not lead the partition.
+	// ErrNotCoordinator means that this node does not lead the partition.
 	ErrNotCoordinator = errors.New("coordinator: this node does not lead the partition")
-	// ErrLoading says that the partition is still being loaded.
+	// ErrLoading means that the partition is still being loaded.
 	ErrLoading = errors.New("coordinator: the partition is being loaded")
-	// ErrTransactionEnded is passed to Result.Done if a transaction of the producer ended after
-	// this one was verified. Nothing was appended. The caller can verify the transaction again and
-	// retry.
+	// ErrTransactionEnded is passed to Result.Done if one of the producer's transactions ended between verification and
+	// the append. Nothing was appended. The caller can verify the transaction again and retry.
 	ErrTransactionEnded = errors.New("coordinator: another transaction of the producer ended after this one was verified")
 	// ErrTooLarge is passed to Result.Done if the records do not fit into a batch. Nothing was
 	// appended.
@@ -27,38 +26,39 @@ type Record struct {
 	Charge Charge
 }
 
-// Result is the result of an event.
+// Result tells the runtime what to do after an event: which records to append, and what to call once they are
+// committed.
 type Result struct {
 	// Records are appended as one batch. There may be none.
 	Records []Record
-	// Several allows several batches.
+	// Several allows Records to be split across several batches.
 	Several bool
-	// Lazy says that no client waits for the records, so a [LazyLog] may sync them together with the next ones.
+	// Lazy means that no client is waiting for the records, so a [LazyLog] may delay their sync until the next append.
 	Lazy bool
-	// Certain requires that this node is still the coordinator when Done is called with nil,
-	// because its answer would be outdated otherwise. If the node is not sure, it first writes
-	// Shard.Nothing, which only the coordinator can commit.
+	// Certain marks a response that must not come from a stale coordinator. If this node may have lost leadership, the
+	// runtime appends a no-op record (Shard.Nothing) before calling Done. Only the current coordinator can commit that
+	// record.
 	Certain bool
-	// Transaction is the transaction of the records, or nil. It requires a TransactionalShard and a
-	// TransactionalLog, and excludes Several.
+	// Transaction is the transaction that the records belong to, or nil. It requires a TransactionalShard and a
+	// TransactionalLog, and can't be combined with Several.
 	Transaction *Transaction
-	// Done, if set, is called once while the lock of the shard is held: with nil when the records
-	// and all earlier ones are committed, or with an error. now is the time of the call, which may
-	// be long after the event. Done may return another result.
+	// Done, if set, is called exactly once with the shard's lock held. err is nil if these records and all earlier
+	// records are committed. now is the time of the call, which may be long after the event. Done may return a follow-up
+	// result.
 	Done func(now time.Time, err error) Result
 }
 
-// Shard is the state of one partition. A lock is held during all calls.
+// Shard is the coordinator state stored in one partition. The runtime holds a lock during every method call.
 type Shard interface {
-	// Replay applies a record, during loading and after each append. at is the time of the record.
-	// During loading it is the timestamp, which may come from another clock. Otherwise it is the
-	// current time, so that deadlines do not depend on clock changes.
+	// Replay applies a record to the in-memory state. While the shard is loading, at is the record's timestamp, which may
+	// come from another broker's clock. For newly appended records, at is the current time, so that deadlines aren't
+	// affected by clock adjustments.
 	Replay(r Record, at time.Time) error
 	// Loaded is called after the whole log was replayed.
 	Loaded(now time.Time) Result
-	// NextDeadline returns when to call Expire next, or false.
+	// NextDeadline returns when Expire should next be called, or false if there is no deadline.
 	NextDeadline() (time.Time, bool)
-	// Expire handles deadlines up to now.
+	// Expire handles the deadlines that have passed.
 	Expire(now time.Time) Result
 	// Nothing returns a record that has no effect.
 	Nothing() Record
@@ -75,49 +75,50 @@ type Transaction struct {
 	Ended uint32
 }
 
-// TransactionalShard is a [Shard] with records in transactions, which count only after a commit
-// marker.
+// TransactionalShard is a [Shard] that supports transactional records, which only take effect when their commit
+// marker arrives.
 type TransactionalShard interface {
 	Shard
-	// ReplayInTransaction is Replay for a record of an open transaction.
+	// ReplayInTransaction stages a record that belongs to an open transaction.
 	ReplayInTransaction(r Record, producerID int64, epoch int16) error
-	// ReplayMarker ends the transaction of a producer, if there is one.
+	// ReplayMarker commits or aborts the producer's open transaction, if any.
 	ReplayMarker(producerID int64, epoch int16, commit bool)
 }
 
 // TransactionalLog is a [Log] that accepts batches in transactions.
 type TransactionalLog interface {
 	Log
-	// AppendInTransaction is Append for a batch in a transaction. If it returns an error, it has
-	// appended nothing and does not call done: the producer is fenced, or ErrTransactionEnded
-	// because another transaction ended in the meantime and none is open.
+	// AppendInTransaction appends a transactional batch, and calls done once the batch is committed or has failed.
+	//
+	// It returns an error if the producer is fenced. It returns ErrTransactionEnded if the producer has ended a
+	// transaction since verification and has none open. In both cases nothing is appended and done is not called.
 	AppendInTransaction(batch []byte, ended uint32, done func(err error)) error
 	// TransactionState reports whether the producer has an open transaction here in the given
 	// epoch, and how many of its transactions have ended here.
 	TransactionState(producerID int64, epoch int16) (open bool, ended uint32)
 }
 
-// LazyLog is a [Log] that can put off a sync. A batch is still committed only after its sync.
+// LazyLog is a [Log] that can delay a sync. A batch is still not committed until it has been synced.
 type LazyLog interface {
 	Log
 	// AppendLazily is like Append, but requests no sync until the next Append or Hurry, or until a short time has passed.
 	AppendLazily(batch []byte, done func(err error))
-	// Hurry begins any sync that was put off.
+	// Hurry starts any delayed sync immediately.
 	Hurry()
 }
 
-// Log is the partition with the records of a shard.
+// Log is the partition that stores a shard's records.
 type Log interface {
 	// Append appends a record batch, and does not keep the slice. It calls done once when the batch
 	// is committed, which means synced on every in-sync replica, or has failed. done may be called
 	// on any goroutine and before Append returns. A failed batch may still be committed later.
 	Append(batch []byte, done func(err error))
-	// Read appends whole committed batches from offset on to dst: at most maxBytes, but at least
-	// one batch if there is one.
+	// Read appends whole committed batches to dst, starting at offset. It reads at most maxBytes, except that the first
+	// batch is returned regardless of its size.
 	Read(dst []byte, offset int64, maxBytes int) ([]byte, error)
 	// Offsets returns the first offset and the end of the log, including records that are not
 	// committed yet.
 	Offsets() (start, end int64)
-	// Current reports whether this node can take for granted that no other one has replaced it as the leader of the partition.
+	// Current reports whether this node can safely assume that it still leads the partition.
 	Current() bool
 }

@@ -15,8 +15,8 @@ import (
 const (
 	// loadBytes is the size of the reads while a partition is loaded.
 	loadBytes = 1 << 20
-	// tailPoll is the time between two checks whether the end of the log is committed, which may
-	// take a moment on a new leader.
+	// tailPoll is how often a loading shard checks whether the tail of the log has been committed, which can take a
+	// moment on a new leader.
 	tailPoll = 10 * time.Millisecond
 	// maxReloadPause limits the pause before a shard with failing appends is loaded again.
 	maxReloadPause = time.Second
@@ -52,13 +52,13 @@ type Runtime struct {
 	hosts  map[int32]*host
 }
 
-// host is a shard with its log and its open results.
+// host runs one shard. It holds the shard's lock and log, and the results that are waiting to be committed.
 type host struct {
 	runtime   *Runtime
 	partition int32
 	epoch     int32
 	log       Log
-	// loadingSince is when the leadership began, until a log with records is loaded. Otherwise it is nil.
+	// loadingSince is when this node became leader. It is nil once loading has finished, or if the log was empty.
 	loadingSince atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
@@ -74,16 +74,16 @@ type host struct {
 	builder *record.Builder
 	charges chargeCodec
 
-	// markers have ended transactions but have not been applied yet, for example because the shard
-	// is being loaded.
-	markersMu sync.Mutex // take it after mu or alone
+	// markers queues the transaction markers that haven't been applied to the shard yet, for example because it is still
+	// loading.
+	markersMu sync.Mutex // lock order: mu first
 	markers   []marker
 
-	outcomesMu sync.Mutex // take it after mu or alone
+	outcomesMu sync.Mutex // lock order: mu first
 	outcomes   []*outcome // in the order of their events
 	releasing  bool
-	// refused is the error of the first append that has failed, from the moment the log reports it. Earlier outcomes may still be open
-	// then, so the shard is dropped only later. It must not append in the meantime, see [host.refusal].
+	// refused is the first append error, set as soon as the log reports it. The shard isn't dropped until earlier
+	// outcomes have settled, and it must not append in the meantime. See [host.refusal].
 	refused error
 }
 
@@ -155,14 +155,15 @@ func (r *Runtime) Partitions() []int32 {
 	return list
 }
 
-// Count returns the length of [Runtime.Partitions].
+// Count returns the number of partitions that this node leads.
 func (r *Runtime) Count() int {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return len(r.hosts)
 }
 
-// Loading reports whether a partition with records is being loaded. It ignores one that has taken longer than patience.
+// Loading reports whether any non-empty partition is still loading, ignoring loads that have taken longer than
+// patience.
 func (r *Runtime) Loading(patience time.Duration) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -197,8 +198,8 @@ func (r *Runtime) Do(partition int32, event func(shard Shard, now time.Time) Res
 	return nil
 }
 
-// load replays the log up to the end that it had when the leadership began. It waits until all of
-// that is committed, because the state must include these records.
+// load replays every record that was in the log when this node became leader. The state must include all of them, so
+// load waits for any that aren't committed yet.
 func (h *host) load() {
 	var err error
 	if !mutant.Is(mutant.CoordinatorLoadsNothing) {
@@ -211,7 +212,7 @@ func (h *host) load() {
 	case h.gone:
 	case err != nil:
 		cfg.Logger.Error().Err(err).Int32("partition", h.partition).
-			Msg("cannot read the partition of a coordinator. Its groups or transactions are not available. Check the log of the partition and restart the node")
+			Msg("cannot read a coordinator's partition, so its groups or transactions are unavailable. Check the partition's log and restart the node")
 		h.leave()
 	case h.next < h.end && !mutant.Is(mutant.CoordinatorLoadsNothing):
 		h.stop = cfg.AfterFunc(tailPoll, func() { cfg.Go(h.load) })
@@ -327,7 +328,7 @@ func (h *host) fail(done func(time.Time, error) Result, err error) {
 	}
 }
 
-// prefix returns as many of the first records as fit into a batch, but at least one.
+// prefix returns the longest prefix of records that fits in one batch. It always includes the first record.
 func (h *host) prefix(records []Record) []Record {
 	size := record.HeaderSize
 	for i, r := range records {
@@ -378,8 +379,9 @@ func (h *host) cannotReplay(err error) error {
 	return err
 }
 
-// refusal returns the error of the first append that has failed, or nil. All later ones must fail with it. A full disk may have room for
-// a short batch but not for the long one before it. The short one would be committed, and its answer would confirm state that is in no log.
+// refusal returns the first append error, or nil. Once an append has failed, all later appends must fail too. For
+// example, a nearly full disk might reject a large batch and accept the small batch after it. The response to the
+// small batch would then confirm state that never reached the log.
 func (h *host) refusal() error {
 	if mutant.Is(mutant.CoordinatorAppendsAfterFailure) {
 		return nil
@@ -389,14 +391,14 @@ func (h *host) refusal() error {
 	return h.refused
 }
 
-// expect adds an outcome to the open ones.
+// expect adds o to the queue of pending outcomes.
 func (h *host) expect(o *outcome) {
 	h.outcomesMu.Lock()
 	h.outcomes = append(h.outcomes, o)
 	h.outcomesMu.Unlock()
 }
 
-// follow releases an outcome after the earlier ones. It returns false if there are none.
+// follow queues o behind the pending outcomes. If none are pending, it does nothing and returns false.
 func (h *host) follow(o *outcome) bool {
 	h.outcomesMu.Lock()
 	defer h.outcomesMu.Unlock()
@@ -407,8 +409,8 @@ func (h *host) follow(o *outcome) bool {
 	return true
 }
 
-// settle marks an outcome as finished. The log may call it while this goroutine holds the lock, so
-// another goroutine releases it.
+// settle marks an outcome as finished. The log may call settle synchronously, with the shard's lock held, so the Done
+// function runs on another goroutine.
 func (h *host) settle(o *outcome, err error) {
 	h.outcomesMu.Lock()
 	defer h.outcomesMu.Unlock()
@@ -423,7 +425,8 @@ func (h *host) settle(o *outcome, err error) {
 	}
 }
 
-// releaseAll releases the finished outcomes up to the first one that is not finished.
+// releaseAll runs the Done functions of settled outcomes in order, stopping at the first outcome that is still
+// pending.
 func (h *host) releaseAll() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -435,8 +438,8 @@ func (h *host) releaseAll() {
 	}
 }
 
-// settled returns the first outcome if it is finished. The outcome stays in the list until then, so
-// that no event overtakes a failure.
+// settled pops the oldest outcome, or returns nil if that outcome is still pending. Outcomes stay queued until this
+// point so that a later event can't overtake a failure.
 func (h *host) settled() *outcome {
 	h.outcomesMu.Lock()
 	defer h.outcomesMu.Unlock()
@@ -451,7 +454,7 @@ func (h *host) settled() *outcome {
 }
 
 func (h *host) release(o *outcome) {
-	if o.err == nil && !h.gone { // afterwards the count belongs to reload
+	if o.err == nil && !h.gone { // once the shard is gone, reload owns the counter
 		h.reloads = 0
 	}
 	switch {
@@ -468,7 +471,7 @@ func (h *host) release(o *outcome) {
 	}
 }
 
-// drop ends the shard, because its state may be ahead of the log. The partition is loaded again.
+// drop discards the shard, whose state may be ahead of the log, and schedules a reload.
 func (h *host) drop(err error, done func(time.Time, error) Result) {
 	h.failed = err
 	if done != nil {
@@ -508,7 +511,7 @@ func (h *host) unload() {
 	h.leave()
 }
 
-// leave ends the shard and answers its waiting requests.
+// leave unloads the shard, which answers its waiting requests.
 func (h *host) leave() {
 	if h.gone {
 		return

@@ -7,7 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// On is [Runtime.Do] for shards of type S. It returns the error code for clients.
+// On runs an event on a partition's shard, which must have type S. It converts errors from [Runtime.Do] to Kafka
+// error codes.
 func On[S Shard](r *Runtime, partition int32, event func(shard S, now time.Time) Result) *kerr.Error {
 	err := r.Do(partition, func(shard Shard, now time.Time) Result { return event(shard.(S), now) })
 	switch {
@@ -19,7 +20,7 @@ func On[S Shard](r *Runtime, partition int32, event func(shard S, now time.Time)
 	return kerr.NotCoordinator
 }
 
-// Code returns the number of an error code, or 0 for nil.
+// Code returns err's numeric code, or 0 if err is nil.
 func Code(err *kerr.Error) int16 {
 	if err == nil {
 		return 0

@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// errNotTransactional says that a shard or a log does not support transactions.
+// errNotTransactional means that a shard or log does not support transactions.
 var errNotTransactional = errors.New("coordinator: this partition does not support transactions")
 
 type marker struct {
@@ -17,9 +17,9 @@ type marker struct {
 	commit     bool
 }
 
-// TransactionState reports whether a producer has an open transaction in a partition in the given
-// epoch, and how many have ended there. Result.Transaction needs this count. It fails with
-// ErrNotCoordinator.
+// TransactionState reports whether a producer has an open transaction in a partition at the given epoch. It also
+// returns how many of the producer's transactions have ended there, for use in Transaction.Ended. It returns
+// ErrNotCoordinator if this node doesn't lead the partition.
 func (r *Runtime) TransactionState(partition int32, producerID int64, epoch int16) (open bool, ended uint32, err error) {
 	h := r.host(partition)
 	if h == nil {
@@ -33,10 +33,11 @@ func (r *Runtime) TransactionState(partition int32, producerID int64, epoch int1
 	return open, ended, nil
 }
 
-// CompleteTransaction tells the shard of a partition that a marker was appended to its log. Call it
-// before a client learns that the transaction ended. If this node does not lead the partition,
-// nothing is necessary, because the next leader reads the marker. CompleteTransaction does not wait
-// for the lock of the shard, which the caller may hold. Later events see the marker.
+// CompleteTransaction notifies a partition's shard that a marker was appended to its log. Call it before any client
+// learns that the transaction has ended. All later events will see the marker.
+//
+// It never waits for the shard's lock, so the caller may hold that lock. If this node doesn't lead the partition, the
+// call does nothing, and the next leader will read the marker from the log.
 func (r *Runtime) CompleteTransaction(partition int32, producerID int64, epoch int16, commit bool) {
 	h := r.host(partition)
 	if h == nil {
@@ -59,9 +60,8 @@ func (r *Runtime) host(partition int32) *host {
 	return r.hosts[partition]
 }
 
-// replayMarkers applies the markers of CompleteTransaction. If loading has already applied one, the
-// second time has no effect, because the producer cannot have begun another transaction since. The
-// caller holds the lock.
+// replayMarkers applies the markers queued by CompleteTransaction. Reapplying a marker that was already read during
+// loading is harmless, because the producer can't have begun another transaction since. The caller must hold the lock.
 func (h *host) replayMarkers() {
 	h.markersMu.Lock()
 	markers := h.markers
@@ -98,8 +98,8 @@ func (h *host) replayTransactional(batch record.Batch) error {
 	})
 }
 
-// appendInTransaction appends a batch in a transaction and replays its records. The log decides
-// first, so that a fenced producer does not invalidate the state of the shard.
+// appendInTransaction appends a transactional batch and then replays its records. Appending first means that the
+// shard's state is untouched if the log rejects a fenced producer.
 func (h *host) appendInTransaction(batch []byte, records []Record, transaction *Transaction, o *outcome) error {
 	shard, isShard := h.shard.(TransactionalShard)
 	log, isLog := h.log.(TransactionalLog)
@@ -116,7 +116,7 @@ func (h *host) appendInTransaction(batch []byte, records []Record, transaction *
 	}
 	for _, r := range records {
 		if err := shard.ReplayInTransaction(r, transaction.ProducerID, transaction.Epoch); err != nil {
-			o.done = nil // the caller calls it
+			o.done = nil // the caller will invoke Done
 			return h.cannotReplay(err)
 		}
 	}

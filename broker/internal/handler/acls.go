@@ -15,7 +15,8 @@ import (
 
 var errNoAuthorizer = wire.Errorf(kerr.SecurityDisabled, "The broker does not check ACLs. Set authorizer.class.name on all nodes.")
 
-// alterACLs refuses ACLs that would have no effect.
+// alterACLs forwards CreateAcls and DeleteAcls to the controller. It rejects them if authorization is disabled, since
+// the ACLs would have no effect.
 func alterACLs(h *Handler, ctx context.Context, request *wire.Request, respond wire.Responder) {
 	if !h.Config.Authorization.Enable && !h.Nodes {
 		refuse(request, errNoAuthorizer, respond)

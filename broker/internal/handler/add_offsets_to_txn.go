@@ -27,7 +27,7 @@ func addOffsetsToTxn(h *Handler, _ context.Context, request *wire.Request, respo
 	case body.TransactionalID == "":
 		answer(kerr.InvalidRequest)
 	case !ok || len(topic.Partitions) == 0:
-		// No client has looked for a group yet. This one tries again.
+		// No group has been used yet. Create the offsets topic and make the client retry.
 		h.createInternalTopic(request, metadata.OffsetsTopic, func() { answer(kerr.CoordinatorNotAvailable) })
 	default:
 		partition := h.Groups.PartitionFor(body.Group, int32(len(topic.Partitions)))

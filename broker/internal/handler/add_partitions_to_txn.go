@@ -102,8 +102,7 @@ func (h *Handler) enlistIn(r *kmsg.AddPartitionsToTxnRequestTransaction, version
 	}
 }
 
-// enlistedTopics returns the topics with the error of each partition. err is the error of all
-// partitions, if there is one.
+// enlistedTopics builds the per-partition results of a response. If err is set, it applies to every partition.
 func enlistedTopics(r *kmsg.AddPartitionsToTxnRequestTransaction, err *kerr.Error, each []*kerr.Error) []kmsg.AddPartitionsToTxnResponseTransactionTopic {
 	var list []kmsg.AddPartitionsToTxnResponseTransactionTopic
 	n := 0

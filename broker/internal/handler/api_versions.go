@@ -20,7 +20,7 @@ func apiVersions(h *Handler, _ context.Context, request *wire.Request, respond w
 	namesNode := body.Version >= 5 && body.ClusterID != nil
 	switch {
 	case request.Unsupported:
-		// The client finds a supported version of ApiVersions in this row.
+		// Tell the client which versions of ApiVersions it can retry with.
 		response.ErrorCode = kerr.UnsupportedVersion.Code
 		if row, ok := h.table.Lookup(wire.APIVersionsKey); ok {
 			response.ApiKeys = append(response.ApiKeys, versionRange(row))
@@ -30,7 +30,7 @@ func apiVersions(h *Handler, _ context.Context, request *wire.Request, respond w
 	case body.Version >= 5 && (body.ClusterID == nil) != (body.NodeID == -1):
 		response.ErrorCode = kerr.InvalidRequest.Code
 	case namesNode && (*body.ClusterID != h.Image().ClusterID() || body.NodeID != h.NodeID):
-		// The address belongs to another node than the client's metadata says, for example after pods have exchanged addresses.
+		// The client expected a different node at this address. This can happen when pods swap addresses.
 		response.ErrorCode = kerr.RebootstrapRequired.Code
 	default:
 		request.Conn.SetSoftware(wire.Software{Name: body.ClientSoftwareName, Version: body.ClientSoftwareVersion})
@@ -78,8 +78,8 @@ func (h *Handler) addFeatures(response *kmsg.ApiVersionsResponse) {
 	}
 }
 
-// softwareText reports whether the name or version of a client is valid: it has letters, digits,
-// '.' and '-', and begins and ends with a letter or digit.
+// softwareText reports whether s is a valid client software name or version. It may contain letters, digits, '.' and
+// '-', and must start and end with a letter or digit.
 func softwareText(s string) bool {
 	if s == "" {
 		return false

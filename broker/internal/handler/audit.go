@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// decideFor passes a request to the controller for the client that sent cause, and audits the changes.
-// That includes changes that are committed after the client has given up.
+// decideFor sends request to the controller and audits the resulting changes, even if they are committed after the
+// client has given up. cause is the client request that the changes are attributed to.
 func (h *Handler) decideFor(cause *wire.Request, request kmsg.Request, done func(kmsg.Response)) {
 	if h.Audit == nil {
 		h.Controller.Decide(request, done)
@@ -120,7 +120,7 @@ func eachConfigChange(request kmsg.Request, response kmsg.Response, note changeF
 	}
 	codes := map[resource]int16{}
 	noteKey := func(x resource, op kmsg.IncrementalAlterConfigOp, key string, value *string) {
-		// Unknown keys change nothing. A request can have any number of them, and with secrets.
+		// Don't log unknown keys. They change nothing, may contain secrets, and are unlimited in number.
 		_, ofTopics := metadata.LookupTopicKey(key)
 		if _, ofBrokers := metadata.LookupDynamicKey(key); ofTopics || ofBrokers {
 			note(codes[x], x.name, "%s configuration: %s %s", x.kind, op, configText(key, value))
@@ -157,7 +157,7 @@ func configText(name string, value *string) string {
 	return name + "=" + *value
 }
 
-// eachAccessChange is eachChange for ACLs, quotas and users.
+// eachAccessChange calls note for each change to ACLs, quotas or users in a request.
 func eachAccessChange(request kmsg.Request, response kmsg.Response, note changeFunc) {
 	noteACL := func(code int16, verb string, a metadata.ACL) {
 		note(code, a.Name, "%s the ACL %s %s on %s %s from %s for %s", verb, a.Permission, a.Operation, a.Pattern, a.Resource, a.Host, a.Principal)

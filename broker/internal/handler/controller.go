@@ -15,13 +15,15 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// Controller is the active controller of the cluster. With [Dependencies.Nodes] it is the
-// controller of this node.
+// Controller sends requests to the cluster's active controller. If [Dependencies.Nodes] is set, it sends them to this
+// node's own controller instead.
 type Controller interface {
-	// Decide answers a request. The request must have the meaning of the highest version of its
-	// API, and Decide may change its version. Decide returns at once. It calls done exactly once,
-	// on any goroutine, when the changes are committed or refused. done must not block. The
-	// response may have another version. The image of this node may not contain the changes yet.
+	// Decide submits a request and returns immediately. It calls done exactly once, on any goroutine, when the changes
+	// have been committed or rejected. done must not block. This node's metadata image may not reflect the changes yet
+	// when done runs.
+	//
+	// The request is interpreted as the latest version of its API. Decide may change the request's version, and the
+	// response may use a different version.
 	Decide(request kmsg.Request, done func(response kmsg.Response))
 }
 
@@ -32,7 +34,8 @@ func forward(h *Handler, _ context.Context, request *wire.Request, respond wire.
 	})
 }
 
-// decide is forward for APIs with a timeout.
+// decide forwards a request to the controller, and responds with REQUEST_TIMED_OUT if the request's timeout expires
+// first.
 func decide(h *Handler, ctx context.Context, request *wire.Request, respond wire.Responder) {
 	finish := h.deadline(request.Body.(kmsg.TimeoutRequest).Timeout(), func() { refuse(request, kerr.RequestTimedOut, respond) })
 	forward(h, ctx, request, func(response wire.Response) {
@@ -42,7 +45,7 @@ func decide(h *Handler, ctx context.Context, request *wire.Request, respond wire
 	})
 }
 
-// deleteTopics is decide if delete.topic.enable is true.
+// deleteTopics forwards DeleteTopics to the controller, unless delete.topic.enable is false.
 func deleteTopics(h *Handler, ctx context.Context, request *wire.Request, respond wire.Responder) {
 	switch {
 	case h.Config.DeleteTopics:
@@ -58,8 +61,7 @@ func refuse(request *wire.Request, err *kerr.Error, respond wire.Responder) {
 	respond(wire.Response{Body: wire.AnswerAt(request.Body, wire.Refuse(wire.Latest(request.Body), err))})
 }
 
-// deadline calls expired after a time, unless finish is called earlier. finish reports whether it
-// was.
+// deadline calls expired after the timeout, unless finish is called first. finish reports whether it beat the timeout.
 func (h *Handler) deadline(timeoutMillis int32, expired func()) (finish func() bool) {
 	var over atomic.Bool
 	at := h.Now().Add(time.Duration(max(timeoutMillis, 0)) * time.Millisecond)
@@ -74,8 +76,8 @@ func (h *Handler) deadline(timeoutMillis int32, expired func()) (finish func() b
 	}
 }
 
-// creating is the set of topics that are being created because clients asked for them. The
-// controller gets only one request for each, although clients ask repeatedly.
+// creating is the set of topics that are being auto-created. Clients ask for a missing topic repeatedly, and this set
+// ensures that the controller receives only one request for it.
 type creating struct {
 	mu    sync.Mutex
 	names map[string]bool
@@ -83,7 +85,7 @@ type creating struct {
 
 const maxCreating = 1000
 
-// begin returns the names that were not in the set, and adds them.
+// begin adds names to the set, and returns the names that were newly added.
 func (c *creating) begin(names []string) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -107,8 +109,7 @@ func (c *creating) end(names []string) {
 	}
 }
 
-// createMissing starts to create topics that clients asked for, and returns at once. The clients
-// ask again.
+// createMissing starts auto-creating topics. It doesn't wait for the result, because clients will retry.
 func (h *Handler) createMissing(cause *wire.Request, names []string) {
 	names = h.creating.begin(names)
 	if account, ok := h.Quotas.Account(metadata.MutationQuota, cause.Conn.Principal, cause.ClientID); ok {

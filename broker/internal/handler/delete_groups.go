@@ -22,10 +22,10 @@ func deleteGroups(h *Handler, _ context.Context, request *wire.Request, respond 
 	})
 }
 
-// OffsetDelete (key 47), version 0: KIP-496. A request gets only one line in the audit log, because it
-// succeeds for any number of offsets that do not exist.
+// OffsetDelete (key 47), version 0: KIP-496. Each request is audited in a single line. Deleting a nonexistent offset
+// succeeds, so a line per offset would let clients flood the audit log.
 func offsetDelete(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	const named = 20 // partitions in the line
+	const named = 20 // maximum number of partitions named in the audit line
 	body := request.Body.(*kmsg.OffsetDeleteRequest)
 	h.Groups.OffsetDelete(body, func(response *kmsg.OffsetDeleteResponse) {
 		detail := "delete the offsets of"

@@ -48,7 +48,7 @@ func deleteRecords(h *Handler, _ context.Context, request *wire.Request, respond
 	})
 }
 
-// trimmedSuffixes end the names of the topics that a Leat app trims, apart from repartition topics.
+// trimmedSuffixes lists the name suffixes of the topics that a Leat app trims, other than repartition topics.
 var trimmedSuffixes = []string{"-changelog", "-sink", "-source", "-redrive", "-samples", "-pass"}
 
 // isHousekeeping reports whether a stream app is trimming one of its own topics. A Leat app's client ID is the prefix of those
@@ -59,7 +59,8 @@ func isHousekeeping(clientID, topic string) bool {
 	return isOwn || endsIn("-repartition")
 }
 
-// deleteBefore returns the new start offset of a partition, and reports whether it has moved.
+// deleteBefore deletes a partition's records before the requested offset. It returns the new start offset, and
+// whether the start offset moved.
 func (h *Handler) deleteBefore(image *metadata.Image, topic string, p *kmsg.DeleteRecordsRequestTopicPartition) (int64, bool, *kerr.Error) {
 	partition, err := h.partition(image, topic, p.Partition)
 	if err == nil {
@@ -74,9 +75,8 @@ func (h *Handler) deleteBefore(image *metadata.Image, topic string, p *kmsg.Dele
 	return start, err == nil && start > before.Offset, err
 }
 
-// mayDelete returns an error if clients must not delete records of the topic. As in Kafka, these
-// are internal topics and those that are only compacted. With an empty cleanup.policy clients can
-// delete records.
+// mayDelete returns an error if clients may not delete records from the topic. As in Kafka, deletion is refused for
+// internal topics and compact-only topics, but allowed if cleanup.policy is empty.
 func (h *Handler) mayDelete(image *metadata.Image, name string) *kerr.Error {
 	if metadata.IsInternal(name) {
 		return kerr.InvalidTopicException

@@ -46,7 +46,7 @@ func quotaFilter(body *kmsg.DescribeClientQuotasRequest) (func(metadata.QuotaEnt
 		case c.EntityType != "" && wanted.Part(c.EntityType) == nil:
 			return nil, wire.Errorf(kerr.UnsupportedVersion, "Unknown entity type %.100q. Use user, client-id or ip.", c.EntityType)
 		case c.MatchType < kmsg.QuotasMatchTypeExact || c.MatchType > kmsg.QuotasMatchTypeAny || (c.MatchType == kmsg.QuotasMatchTypeExact) != (c.Match != nil):
-			return nil, wire.Errorf(kerr.InvalidRequest, "Invalid match type %d. An exact match needs a name, and the others have none.", c.MatchType)
+			return nil, wire.Errorf(kerr.InvalidRequest, "Invalid match type %d. An exact match needs a name, and other match types must not have one.", c.MatchType)
 		}
 		if err := wanted.Add(c.EntityType, c.Match); err != nil {
 			return nil, wire.Errorf(kerr.InvalidRequest, "%v", err)

@@ -24,7 +24,7 @@ func describeConfigs(h *Handler, _ context.Context, request *wire.Request, respo
 		kind kmsg.ConfigResourceType
 		name string
 	}
-	seen := map[key]bool{} // one short item of a request could otherwise ask repeatedly for a long answer
+	seen := map[key]bool{} // skip duplicates, or a small request could produce a huge response
 	for i := range body.Resources {
 		asked := &body.Resources[i]
 		if seen[key{asked.ResourceType, asked.ResourceName}] {

@@ -20,7 +20,7 @@ import (
 // LogDir is a directory with logs.
 type LogDir struct {
 	Path string // absolute
-	// Failed means that the directory is not used any more after an error.
+	// Failed means that the directory was taken out of service after an error.
 	Failed bool
 	// Total and Usable are the sizes of its file system in bytes, -1 if unknown.
 	Total, Usable int64
@@ -55,7 +55,7 @@ func describeLogDirs(h *Handler, _ context.Context, request *wire.Request, respo
 	})
 }
 
-// checkLogs serves the extension of package logcheck.
+// checkLogs serves Leat's DescribeLogDirs extension, which is defined in package logcheck.
 func (h *Handler) checkLogs(request *wire.Request, body *kmsg.DescribeLogDirsRequest, action logcheck.Action) logcheck.Report {
 	var partitions []metadata.TopicPartition
 	seen := map[metadata.TopicPartition]bool{}
@@ -77,7 +77,7 @@ func (h *Handler) checkLogs(request *wire.Request, body *kmsg.DescribeLogDirsReq
 	return report
 }
 
-// wantedLogs returns the logs in the request, nil for all.
+// wantedLogs returns the set of requested partitions, or nil if the request asks for all of them.
 func wantedLogs(body *kmsg.DescribeLogDirsRequest) map[metadata.TopicPartition]bool {
 	if body.Topics == nil {
 		return nil

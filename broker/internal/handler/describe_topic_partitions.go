@@ -76,7 +76,7 @@ func describeTopicPartitions(h *Handler, _ context.Context, request *wire.Reques
 	respond(wire.Response{Body: response})
 }
 
-// describedNames returns the names in the request, or those of all topics, sorted.
+// describedNames returns the requested topic names in sorted order. An empty request means all topics.
 func describedNames(image *metadata.Image, body *kmsg.DescribeTopicPartitionsRequest) []string {
 	var names []string
 	if len(body.Topics) == 0 {
@@ -100,7 +100,7 @@ func missingTopic(name string, code int16) kmsg.DescribeTopicPartitionsResponseT
 	return t
 }
 
-// describePartitions returns the partitions from to to-1 of a topic.
+// describePartitions describes a topic's partitions in the range [from, to).
 func describePartitions(image *metadata.Image, listener string, topic *metadata.Topic, from, to int) kmsg.DescribeTopicPartitionsResponseTopic {
 	t := kmsg.NewDescribeTopicPartitionsResponseTopic()
 	t.Topic = &topic.Name

@@ -15,20 +15,19 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// Fetch (key 1), versions 4 to 18: sessions (KIP-227), epochs (KIP-320, KIP-595), topic ids
-// (KIP-516), the current leader (KIP-951), and consumers that read from followers (KIP-392).
-// fetch_replica.go serves the followers.
+// Fetch (key 1), versions 4 to 18: sessions (KIP-227), epochs (KIP-320, KIP-595), topic IDs (KIP-516), leader hints
+// (KIP-951) and fetching from followers (KIP-392). Replication fetches are served by fetch_replica.go.
 //
-// The partitions are read in the order of the request, or in turn if there is a session. Each is
-// read up to its own limit and the rest of the limit of the request. The first partition with
-// records returns at least one batch of any size.
+// Partitions are read in request order, or round-robin if there is a session. Each read is limited by the partition's
+// byte limit and by the space left in the response. The first partition that has records returns at least one batch,
+// however large.
 //
-// If there are fewer than min.bytes, the fetch waits. The partitions report how many bytes become
-// readable. When there are enough, or at the deadline, a worker reads all partitions again and
-// responds. A session leaves its idle partitions out of all this (fetch_idle.go).
+// If fewer than min.bytes are available, the fetch waits, and its partitions report new bytes as they become
+// readable. When there are enough, or the deadline passes, a worker rereads the partitions and responds. A session's
+// idle partitions skip all of this (fetch_idle.go).
 //
-// Records are sent from the file of the log to the socket, or through a pooled buffer if they are
-// few.
+// Records are sent straight from the log file to the socket, except that small ranges are copied through a pooled
+// buffer.
 
 // maxFetchBytes bounds a response if fetch.max.bytes is not set.
 const maxFetchBytes = 55 << 20
@@ -41,12 +40,12 @@ type fetchOp struct {
 	body     *kmsg.FetchRequest
 	session  fetchContext
 	items    []fetchItem
-	pooled   *[]fetchItem // the memory of items
+	pooled   *[]fetchItem // backing array of items, from itemsPool
 	maxBytes int32
-	near     []int32 // brokers in the rack of the client, if it should read from them
+	near     []int32 // brokers in the client's rack, if the client should be redirected to them
 }
 
-// itemsPool has unused slices of items.
+// itemsPool recycles fetchItem slices.
 var itemsPool = sync.Pool{New: func() any { return new([]fetchItem) }}
 
 func fetch(h *Handler, ctx context.Context, request *wire.Request, respond wire.Responder) {
@@ -87,8 +86,8 @@ func fetch(h *Handler, ctx context.Context, request *wire.Request, respond wire.
 	op.wait(ctx, op.minBytes()-bytes, now.Add(time.Duration(body.MaxWaitMillis)*time.Millisecond))
 }
 
-// near returns the brokers in the rack of a consumer, if consumers read from replicas in their rack
-// and this broker is in another one (KIP-392).
+// near returns the active brokers in the consumer's rack (KIP-392). It returns nil if rack-aware fetching is
+// disabled, or if this broker is already in that rack.
 func (h *Handler) near(body *kmsg.FetchRequest) (ids []int32) {
 	if !h.Config.RackAware || body.Rack == "" {
 		return nil
@@ -155,7 +154,7 @@ func (item *fetchItem) read(op *fetchOp, who authorize.Caller, image *metadata.I
 		item.partition, err = op.h.Partitions.Partition(id, item.fetchKey.partition)
 	}
 	if err == kerr.UnknownTopicOrPartition && partitionExists(image, id, item.fetchKey.partition) {
-		err = kerr.NotLeaderForPartition // as in Kafka; apps notice added partitions by this difference
+		err = kerr.NotLeaderForPartition // as in Kafka; apps rely on the distinction to detect new partitions
 		item.leaderID, item.result.LeaderEpoch = leaderOf(image, id, item.fetchKey.partition)
 	}
 	if err != nil {
@@ -177,11 +176,11 @@ func partitionExists(image *metadata.Image, id metadata.UUID, index int32) bool 
 	return ok && index >= 0 && int(index) < len(t.Partitions)
 }
 
-// fetchWait is a fetch that waits. Its partitions, the deadline and the end of its connection can
-// wake it. Only the first one that does has an effect.
+// fetchWait is a fetch that is waiting for records. It is woken by its partitions, its deadline or the closing of its
+// connection, whichever comes first.
 type fetchWait struct {
 	op      *fetchOp
-	missing atomic.Int64 // bytes that are missing to min.bytes
+	missing atomic.Int64 // bytes still needed to reach min.bytes
 	done    atomic.Bool
 
 	mu     sync.Mutex // held while the fetch registers with its partitions

@@ -13,18 +13,18 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// sendfileFrom is the size in bytes from which records are sent directly from the file. Smaller
-// ones are copied through a buffer, which is faster.
+// sendfileFrom is the smallest range, in bytes, that is sent directly from the file. For smaller ranges, copying
+// through a buffer is faster.
 const sendfileFrom = 64 << 10
 
-// maxPooledBuffer bounds the buffers that are reused.
+// maxPooledBuffer is the size of the largest buffer that is kept for reuse.
 const maxPooledBuffer = 1 << 20
 
-// maxCopied bounds the records in all responses that consumers have not read yet. Beyond it,
-// responses refer to files even for few records, and the server reads them piece by piece.
+// maxCopied limits the total bytes of records buffered in unsent responses. Above the limit, even small ranges stay
+// in their files, and the server reads them piece by piece as it sends.
 const maxCopied = 8 << 20
 
-// fetchBuffers is the memory of a response.
+// fetchBuffers holds the reusable buffers for one Fetch response.
 type fetchBuffers struct {
 	body    []byte // encoded response without records
 	records []byte // records that were read from files
@@ -32,7 +32,7 @@ type fetchBuffers struct {
 	chunks  []wire.Chunk
 	slices  []storage.Slice // released after the response was sent
 	release func()
-	copied  *atomic.Int64 // counts the capacity of records, or nil
+	copied  *atomic.Int64 // the counter that cap(records) was added to, or nil
 }
 
 // logRange is a range of a log file that is sent directly.
@@ -55,7 +55,7 @@ func newFetchBuffers() *fetchBuffers {
 	return b
 }
 
-// free releases the slices and reuses the buffers.
+// free releases the log slices and returns the buffers to the pool.
 func (b *fetchBuffers) free() {
 	for i := range b.slices {
 		b.slices[i].Release()
@@ -124,7 +124,7 @@ func (op *fetchOp) answer() {
 	op.respond(wire.Response{Chunks: b.chunks, Release: b.release})
 }
 
-// leaders returns the endpoints of the leaders in the items.
+// leaders returns the new leaders' endpoints for items whose leadership has moved.
 func (op *fetchOp) leaders(items []fetchItem) []endpoint {
 	var ids []int32
 	if op.body.Version >= 16 {
@@ -140,8 +140,8 @@ func (op *fetchOp) leaders(items []fetchItem) []endpoint {
 	return endpointsOf(op.h.Image(), op.request, ids)
 }
 
-// readSmall reads the records that are not sent directly from their file into the buffer. If
-// copied is not nil, maxCopied and maxPooledBuffer apply.
+// readSmall fills b.records with the ranges that won't be sent directly from their files. If copied is non-nil, the
+// read is skipped when it would exceed maxCopied or maxPooledBuffer.
 func (b *fetchBuffers) readSmall(items []fetchItem, copied *atomic.Int64) {
 	total := 0
 	for i := range items {
@@ -176,7 +176,7 @@ func (b *fetchBuffers) readSmall(items []fetchItem, copied *atomic.Int64) {
 	}
 }
 
-// small reports whether there are records that must be read into memory.
+// small reports whether s should be copied through memory, because it is short or its file has no descriptor.
 func small(s *storage.Slice) bool {
 	if s.Size == 0 {
 		return false
@@ -188,8 +188,7 @@ func small(s *storage.Slice) bool {
 	return !sendable
 }
 
-// assemble creates the chunks of the response: the parts of the body, with the records between
-// them.
+// assemble builds the response's chunks by interleaving the encoded body with the records.
 func (b *fetchBuffers) assemble(items []fetchItem) {
 	at, cut := 0, 0
 	for i := range items {

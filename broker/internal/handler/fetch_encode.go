@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/partition"
 )
 
-// fetchHead is the part of a Fetch response that does not concern a partition.
+// fetchHead holds the top-level fields of a Fetch response.
 type fetchHead struct {
 	version   int16
 	err       *kerr.Error
@@ -16,11 +16,11 @@ type fetchHead struct {
 	brokers   []endpoint // endpoints of the leaders in the items (KIP-951)
 }
 
-// appendFetchResponse appends the body of a Fetch response without the records. For each item with
-// records, cuts gets the position of the records in the result. The encoding is that of
-// kmsg.FetchResponse, which would need the records in memory.
+// appendFetchResponse encodes a Fetch response body, leaving out the records. For each item that has records, it
+// appends to cuts the position where they belong. The encoding matches kmsg.FetchResponse, which we can't use because
+// it needs the records in memory.
 //
-//	throttle, error, session id,
+//	throttle, error, session ID,
 //	[topic, [partition, error, offsets, aborted, preferred replica, RECORDS, tags]], tags
 func appendFetchResponse(dst []byte, head *fetchHead, items []fetchItem, cuts []int) ([]byte, []int) {
 	flexible := head.version >= 12
@@ -155,7 +155,7 @@ func appendFetchPartitionTags(dst []byte, version int16, item *fetchItem) []byte
 	return dst
 }
 
-// movedLeader reports whether the response to err contains the current leader.
+// movedLeader reports whether err indicates a leadership change, in which case the response names the current leader.
 func movedLeader(err *kerr.Error) bool {
 	return err == kerr.NotLeaderForPartition || err == kerr.FencedLeaderEpoch
 }
@@ -184,7 +184,7 @@ func appendFetchTail(dst []byte, head *fetchHead) []byte {
 	return append(dst, brokers...)
 }
 
-// topicEnd returns the end of the items that have the same topic as items[at].
+// topicEnd returns the index just past the run of items that share items[at]'s topic.
 func topicEnd(items []fetchItem, at int) int {
 	end := at + 1
 	for end < len(items) && items[end].id == items[at].id && items[end].name == items[at].name {

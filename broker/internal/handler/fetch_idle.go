@@ -7,29 +7,30 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// This file keeps the idle partitions of a session from costing anything.
+// This file lets fetch sessions skip their idle partitions.
 //
-// A consumer of 1,000 partitions that gets one record at a time sends a fetch for each record. Reading all partitions before and
-// after the wait, and registering with each of them, takes more than a millisecond. So a partition that a fetch has read to
-// its end becomes idle: it moves to a second ring, which fetches skip, and the session watches it. It moves back when it
-// changes, or when the client mentions it. The partition reports a change before any request can see it. So a fetch finds
-// every record that was acknowledged before, as if it had read all partitions.
+// A consumer of 1,000 quiet partitions may send a fetch for every single record. Registering with all of those
+// partitions, and reading them before and after the wait, would take over a millisecond per fetch. So once a fetch
+// has read a partition to its end, the partition becomes idle: the session moves it to a second ring, which fetches
+// skip, and watches it for changes. It moves back when it changes or the client mentions it. A partition reports a
+// change before any request can observe it, so a fetch still finds every previously acknowledged record.
 //
-// The result of a read also depends on things that no partition reports. So all partitions are read again if the metadata or
-// the isolation level has changed, and after idleTime, which is how the client learns of a new log start.
+// Partitions don't report everything that affects a read. All partitions are therefore reread when the metadata or
+// the isolation level changes. They are also reread every idleTime, which is how clients learn about a new log start
+// offset.
 //
-// No partition becomes idle if the fetch wants more than one byte, because it then has to count the bytes of all of them,
-// or if the client may be sent to a follower.
+// Partitions never become idle if min.bytes is greater than 1, because the fetch must then count bytes across all
+// partitions. The same goes for clients that may be redirected to a follower.
 const idleTime = time.Second
 
-// fetchView is what the results of a fetch depend on, besides its partitions.
+// fetchView holds everything that affects a fetch's results, other than the partitions' contents.
 type fetchView struct {
 	image     *metadata.Image
 	committed bool
 	all       bool // no partition may be idle
 }
 
-// watch is the registration of a partition of a session.
+// watch is a session's subscription to changes in one partition.
 type watch struct {
 	partition partition.Watched
 	cached    *cachedPartition
@@ -51,7 +52,7 @@ func (c *cachedPartition) Changed() {
 	}
 }
 
-// activate moves a partition to the end of those that are read. The caller holds mu.
+// activate moves a partition to the end of the active ring. The caller must hold mu.
 func (s *fetchSession) activate(c *cachedPartition) {
 	unlink(c)
 	c.idle = false
@@ -91,7 +92,7 @@ func (c *fetchContext) await(wake func()) {
 	s.wake = wake
 }
 
-// again returns the items of a fetch after its wait.
+// again returns the partitions to read after a fetch has waited, including any that are no longer idle.
 func (c *fetchContext) again(items []fetchItem, view fetchView, now time.Time) []fetchItem {
 	if !c.incremental {
 		return items
@@ -106,8 +107,8 @@ func (c *fetchContext) again(items []fetchItem, view fetchView, now time.Time) [
 	return s.items(items[:0], view, now)
 }
 
-// rest makes the partition of an item idle, if it has been read to its end. It reports whether the caller must call watchAll
-// with it. The caller holds mu.
+// rest marks the item's partition as idle if it has been read to its end. If rest returns true, the caller must pass
+// the item to watchAll. The caller must hold mu.
 func (s *fetchSession) rest(item *fetchItem) (unwatched bool) {
 	r := &item.result
 	c := item.cached
@@ -132,14 +133,14 @@ func (s *fetchSession) rest(item *fetchItem) (unwatched bool) {
 	return unwatched
 }
 
-// watchAll registers items with their partitions. The caller holds no lock.
+// watchAll starts watching the items' partitions. The caller must not hold any locks.
 func (s *fetchSession) watchAll(items []fetchItem) {
 	for i := range items {
 		item := &items[i]
 		p := item.partition.(partition.Watched)
 		p.Watch(item.cached, item.result.HighWatermark, item.result.LeaderEpoch)
 		s.mu.Lock()
-		removed := item.cached.next == nil // by another request, whose Unwatch may have come too early
+		removed := item.cached.next == nil // another request may have removed it, and called Unwatch before our Watch
 		s.mu.Unlock()
 		if removed {
 			p.Unwatch(item.cached)
@@ -147,12 +148,12 @@ func (s *fetchSession) watchAll(items []fetchItem) {
 	}
 }
 
-// unwatchRemoved ends the registrations of the partitions that have left the session. If it has ended, all of them leave. The
-// caller holds no lock.
+// unwatchRemoved stops watching the partitions that were removed from the session. If ended is set, it removes all
+// partitions first. The caller must not hold any locks.
 func (s *fetchSession) unwatchRemoved(ended bool) {
 	s.mu.Lock()
 	if ended {
-		// A fetch that is under way must fail. Its client would conclude that the idle partitions have not changed.
+		// Fail any in-flight fetch. Otherwise its client would conclude that the idle partitions haven't changed.
 		s.epoch = finalEpoch
 		if s.wake != nil {
 			s.wake()
@@ -169,7 +170,7 @@ func (s *fetchSession) unwatchRemoved(ended bool) {
 	}
 }
 
-// tidy ends the registrations that a fetch has made obsolete. The caller holds no lock.
+// tidy cancels the watches of partitions and sessions that a fetch has removed. The caller must not hold any locks.
 func (s *fetchSessions) tidy(c *fetchContext) {
 	if c.session != nil {
 		c.session.unwatchRemoved(false)

@@ -15,32 +15,35 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// Fetch requests of followers, on the inter-node listener. They have version 15 or newer and a
-// session (KIP-227), and differ from those of consumers:
-//   - The fetch offset is the end of what the follower has on disk, so it acknowledges the records
-//     before it. The offset -1 means that the log is lost. The answer is OFFSET_OUT_OF_RANGE with
-//     the log start from which to copy.
-//   - If compaction has removed tombstones or markers that the follower may need, the records come
-//     with the tagged field partition.RemovalsTag.
-//   - After records, a diverging epoch or an error, the leader does not mention a partition again
-//     until the follower has.
-//   - The next fetch of a session ends the wait of the one before.
+// This file serves followers' Fetch requests on the inter-node listener. They use version 15 or later, always have a
+// session (KIP-227), and differ from consumer fetches in these ways:
 //
-// Idle partitions cost nothing. The partitions notify the session when they have something, and a
-// fetch reads only these and the ones that it mentions. New records end the wait of a fetch as soon
-// as they are written, so that leader and followers sync at the same time. A new high watermark is
-// sent with the next response.
+//   - The fetch offset is the end of the follower's log on disk, so it acknowledges all earlier records. Offset -1
+//     means that the follower has lost its log. The leader then responds with OFFSET_OUT_OF_RANGE and the log start
+//     offset to copy from.
+//   - If compaction has removed tombstones or markers that the follower may need, the response carries the tagged
+//     field partition.RemovalsTag.
+//   - After sending records, a diverging epoch or an error, the leader omits the partition until the follower
+//     requests it again.
+//   - A new fetch completes the session's previous fetch, if that is still waiting.
+//
+// Idle partitions cost nothing: partitions notify the session when they change, and a fetch reads only the changed
+// partitions and those it names. New records wake a fetch as soon as they are written, so the leader and its
+// followers sync in parallel. A new high watermark is piggybacked on the next response.
 
-// highWatermarkDelay is how long a fetch waits for records if it could only report high watermarks. After a response, the
-// leader cannot send anything until the next fetch arrives. And a write often follows the acknowledgement of another one,
-// as in the steps of a transaction. So an immediate response would delay that write by a round trip. There is no delay
-// if consumers read from followers, because they wait for the high watermark.
+// highWatermarkDelay is how long a follower's fetch keeps waiting for records when it has only high watermarks to
+// report.
+//
+// Once the leader responds, it can't send anything until the next fetch arrives. An acknowledgement is often followed
+// by another write, for example within a transaction, so responding immediately would delay that write by a round
+// trip. There is no delay if consumers read from followers, because those consumers are waiting for the high
+// watermark.
 const highWatermarkDelay = 50 * time.Millisecond
 
 // maxFollowerSessions bounds the number of sessions. Each follower needs one.
 const maxFollowerSessions = 1000
 
-// followerSessions are the sessions of all followers. They are safe for concurrent use.
+// followerSessions holds the fetch sessions of all followers. It is safe for concurrent use.
 type followerSessions struct {
 	h *Handler
 
@@ -54,8 +57,7 @@ type followerKey struct {
 	partition int32
 }
 
-// followerSession is the state of the fetches of one follower. Lock order: serving, the lock of a
-// partition, mu.
+// followerSession is one follower's fetch session. Lock order: serving, then a partition's lock, then mu.
 type followerSession struct {
 	h           *Handler
 	id          int32
@@ -73,14 +75,14 @@ type followerSession struct {
 	parked *followerFetch
 }
 
-// followerItem is a partition of a session. serving guards all fields except dirty, which mu
-// guards.
+// followerItem is one partition in a follower's session. dirty is guarded by session.mu, and all other fields by
+// session.serving.
 type followerItem struct {
 	session   *followerSession
-	fetch     fetchItem           // the last request for it
-	awaiting  bool                // it was answered, and the follower must mention it before the next answer
+	fetch     fetchItem           // the latest request for this partition
+	awaiting  bool                // omit the partition until the follower requests it again
 	told      int64               // the high watermark that the follower knows
-	partition partition.Partition // with which it is registered, nil for none
+	partition partition.Partition // the partition being watched, or nil
 	tail      uint64              // tokens of the registrations
 	high      uint64
 	dirty     bool
@@ -103,9 +105,9 @@ type (
 func (w *tailWaiter) Readable(int64) { (*followerItem)(w).mark(true) }
 func (w *tailWaiter) Interrupted()   { (*followerItem)(w).mark(true) }
 func (w *highWaiter) Readable(int64) { (*followerItem)(w).mark(false) }
-func (w *highWaiter) Interrupted()   {} // tailWaiter does this
+func (w *highWaiter) Interrupted()   {} // handled by tailWaiter
 
-// mark marks the item for reading. If urgent is true, it ends the wait of the parked fetch.
+// mark queues the item to be read. If urgent is set, it also wakes the parked fetch.
 func (i *followerItem) mark(urgent bool) {
 	s := i.session
 	s.mu.Lock()
@@ -212,7 +214,7 @@ func (f *followerSessions) drop(s *followerSession) {
 	}
 }
 
-// update applies the partitions that a fetch mentions or forgets. The caller holds serving.
+// update adds, updates and removes the session's partitions as the fetch requests. The caller must hold s.serving.
 func (s *followerSession) update(body *kmsg.FetchRequest) {
 	for i := range body.Topics {
 		t := &body.Topics[i]
@@ -230,7 +232,7 @@ func (s *followerSession) update(body *kmsg.FetchRequest) {
 			item.fetch = fetchItem{fetchKey: fetchKey{id: t.TopicID, partition: p.Partition}, offset: p.FetchOffset, maxBytes: p.PartitionMaxBytes,
 				currentLeaderEpoch: p.CurrentLeaderEpoch, lastFetchedEpoch: p.LastFetchedEpoch, follower: true}
 			item.awaiting = false
-			item.told = -1 // the follower may not have received the last one
+			item.told = -1 // the follower may have missed the last high watermark
 			item.mark(false)
 		}
 	}
@@ -257,13 +259,13 @@ func (i *followerItem) unregister() {
 	i.high = 0
 }
 
-// serve responds with what there is, or parks the fetch until there is something. The caller holds
-// serving, and serve unlocks it.
+// serve responds with the available data, or parks the fetch until data arrives. The caller must hold
+// session.serving, which serve unlocks.
 func (f *followerFetch) serve(wait bool, deadline time.Time) {
 	s := f.session
 	var items []fetchItem
-	var quiet []*followerItem     // those of items that have only a high watermark
-	var postponed []*followerItem // have records that this response can't take
+	var quiet []*followerItem     // items with only a high watermark to report
+	var postponed []*followerItem // items whose records must wait for a later response
 	left := f.body.MaxBytes
 	first := true
 	for {
@@ -330,8 +332,8 @@ func (s *followerSession) readNextLocked(items []*followerItem) {
 	}
 }
 
-// look reads the item. tell reports whether the response must contain it, and withheld whether it
-// has records that don't fit or are throttled.
+// look reads the item's partition. tell is true if the response must include the partition. withheld is true if
+// records were left out because they didn't fit or were throttled.
 func (i *followerItem) look(left int32, first bool) (tell, withheld bool) {
 	s := i.session
 	q := &i.fetch
@@ -384,8 +386,8 @@ func (f *followerFetch) finish() {
 	s := f.session
 	s.serving.Lock()
 	if s.epoch != nextFetchEpoch(f.body.SessionEpoch) {
-		// The next fetch was served while this one waited for a worker. The follower would ignore
-		// what this response says about the partitions of that fetch, and never get it again.
+		// A newer fetch was served while this fetch was waiting for a worker. Send an empty response: the follower would
+		// discard results for partitions that the newer fetch named, and we would never resend them.
 		s.serving.Unlock()
 		f.answer(nil, &fetchHead{version: f.body.Version, sessionID: s.id})
 		return

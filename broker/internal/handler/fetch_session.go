@@ -11,15 +11,15 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/partition"
 )
 
-// Bounds of the sessions: their number (max.incremental.fetch.session.cache.slots), the partitions
-// of all sessions (about 200 bytes each), and the time before a session can be replaced.
+// Limits on fetch sessions: the total number of partitions across all sessions (about 200 bytes each), and how long a
+// session is safe from eviction.
 const (
 	maxFetchSessionPartitions = 500_000
 	minFetchSessionLife       = 2 * time.Minute
 )
 
-// With initialEpoch a client asks for a new session, with finalEpoch it closes its session or wants
-// none (KIP-227).
+// Special session epochs (KIP-227). A client sends initialEpoch to request a new session. It sends finalEpoch to
+// close its session, or to fetch without one.
 const (
 	initialEpoch int32 = 0
 	finalEpoch   int32 = -1
@@ -35,15 +35,15 @@ func nextFetchEpoch(epoch int32) int32 {
 	return epoch + 1
 }
 
-// fetchKey identifies a partition in the way of the client: by topic name up to version 12 of
-// Fetch, by topic id from version 13 on.
+// fetchKey identifies a partition the way the client does: by topic name up to Fetch version 12, and by topic ID in
+// later versions.
 type fetchKey struct {
 	name      string
 	id        [16]byte
 	partition int32
 }
 
-// fetchItem is a partition of a fetch: the request for it and the result.
+// fetchItem holds the request and the result for one partition in a fetch.
 type fetchItem struct {
 	fetchKey
 	offset             int64
@@ -55,12 +55,13 @@ type fetchItem struct {
 	partition partition.Partition // nil if it was not found
 	leaderID  int32
 	committed bool // the reader wants committed records only
-	follower  bool // the reader is a follower, which gets LogStart also after an error
+	follower  bool // the reader is a follower, which needs LogStart even after an error
 	result    partition.ReadResult
 	records   []byte // read from result.Slice, nil if they are sent from the file
 }
 
-// cachedPartition is a partition of a session: the last request for it and the last answer.
+// cachedPartition is a session's memory of one partition: the latest request parameters, and the offsets last sent to
+// the client.
 type cachedPartition struct {
 	fetchItem     // only the fields of the request are set
 	highWatermark int64
@@ -71,11 +72,11 @@ type cachedPartition struct {
 	watched       partition.Watched // the partition that will call Changed, or nil
 }
 
-// answer reports whether an incremental response must contain the partition, and stores the result
-// as the last answer.
+// answer reports whether an incremental response must include the partition, and remembers r's offsets for the next
+// comparison.
 func (c *cachedPartition) answer(r *partition.ReadResult) bool {
 	if r.Err != nil || r.DivergingEpoch >= 0 {
-		c.highWatermark = -1 // the next result is always an answer
+		c.highWatermark = -1 // makes sure that the next result is sent too
 		return true
 	}
 	news := r.Slice.Size > 0 || r.Preferred != 0 || c.highWatermark != r.HighWatermark || c.logStart != r.LogStart
@@ -84,26 +85,26 @@ func (c *cachedPartition) answer(r *partition.ReadResult) bool {
 	return news
 }
 
-// fetchSession is the session of a client (KIP-227). Its partitions form a ring around root. Those
-// that returned records move to the end, so that all are served if the responses are full. Idle
-// partitions are in a ring of their own (fetch_idle.go).
+// fetchSession is a consumer's fetch session (KIP-227). Its active partitions are in a circular list headed by root.
+// A partition that returns records moves to the end, so that none is starved when responses are full. Idle partitions
+// are in a separate ring (fetch_idle.go).
 type fetchSession struct {
 	id       int32
-	owner    string // principal; others could guess the id, and would learn the topics
+	owner    string // only this principal may use the session, since IDs can be guessed
 	byID     bool   // the client uses topic ids
 	created  time.Time
 	lastUsed time.Time    // guarded by fetchSessions.mu
 	size     atomic.Int32 // number of partitions; both locks are held to change it
 
-	mu         sync.Mutex // take the lock of a partition before
+	mu         sync.Mutex // lock order: partition locks first
 	epoch      int32
 	root, idle cachedPartition
 	partitions map[fetchKey]*cachedPartition
 	view       fetchView
 	viewed     time.Time // when all partitions were last read
 	missed     bool      // an idle partition has changed since the last call of items
-	wake       func()    // ends the wait of the present fetch, or nil
-	removed    []watch   // of partitions that have left
+	wake       func()    // wakes the waiting fetch, or nil
+	removed    []watch   // watches to cancel, for removed partitions
 }
 
 func (s *fetchSession) add(item *fetchItem) *cachedPartition {
@@ -150,8 +151,8 @@ func (s *fetchSession) remove(key fetchKey) {
 // fetchSessions is the bounded set of sessions. It is safe for concurrent use. Lock order:
 // fetchSession.mu, fetchSessions.mu.
 type fetchSessions struct {
-	limit          int // of sessions
-	partitionLimit int // of the partitions of all sessions
+	limit          int // maximum number of sessions
+	partitionLimit int // maximum number of partitions across all sessions
 
 	mu         sync.Mutex
 	sessions   map[int32]*fetchSession
@@ -168,14 +169,14 @@ func newFetchSessions(limit, partitionLimit int) *fetchSessions {
 type fetchContext struct {
 	session     *fetchSession // nil for none, or if the response creates it
 	create      bool          // the response creates a session
-	owner       string        // of the session to create
+	owner       string        // principal that will own the new session
 	incremental bool          // the response omits unchanged partitions
 	epoch       int32         // the session must still have this epoch when the response is made
-	sessionID   int32         // in the response
-	err         *kerr.Error   // of the whole response
+	sessionID   int32         // session ID to send in the response
+	err         *kerr.Error   // top-level error
 }
 
-// open finds the session of a fetch and appends the partitions that it has to read to items.
+// open looks up a fetch's session, and appends to items the partitions that must be read.
 func (s *fetchSessions) open(r *kmsg.FetchRequest, principal string, view fetchView, now time.Time, items []fetchItem) (fetchContext, []fetchItem) {
 	if r.Version < 7 {
 		return fetchContext{}, appendFetchItems(items, r)
@@ -255,9 +256,8 @@ func appendFetchItems(items []fetchItem, r *kmsg.FetchRequest) []fetchItem {
 	return items
 }
 
-// close ends the use of a session by a fetch. It creates a new session if the client wants one and
-// there is space. For an incremental fetch it returns only the items that the response must
-// contain.
+// close updates the session with a fetch's results, or creates a session if the client asked for one and there is
+// room. For an incremental fetch, it returns only the items that belong in the response.
 func (s *fetchSessions) close(c *fetchContext, items []fetchItem, byID bool, now time.Time) []fetchItem {
 	if c.create {
 		c.sessionID = s.create(items, c.owner, byID, now)
@@ -294,8 +294,8 @@ func (s *fetchSessions) close(c *fetchContext, items []fetchItem, byID bool, now
 	return kept
 }
 
-// resized counts the partitions that an update added or removed. It removes the session and returns
-// false if there is no space. The client then creates a new one.
+// resized updates the total partition count after a session has changed size. If the total exceeds the limit, it
+// removes the session and returns false. The client will then create a new session.
 func (s *fetchSessions) resized(session *fetchSession) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -367,9 +367,9 @@ func (s *fetchSessions) newID(now time.Time) int32 {
 	}
 }
 
-// evict makes space for a session of size partitions, as KIP-227 defines. It removes the session
-// that was not used for the longest time, if that is more than two minutes. Otherwise it removes
-// the smallest session that is older than that and smaller than the new one.
+// evict tries to make room for a new session with the given number of partitions, following KIP-227. It evicts the
+// least recently used session if that has been idle for over two minutes. Otherwise it evicts the smallest session
+// that is both over two minutes old and smaller than the new session.
 func (s *fetchSessions) evict(size int, now time.Time) bool {
 	var idle, small *fetchSession
 	for _, e := range s.sessions {

@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// FindCoordinator (key 10), versions 0 to 6, with several keys since version 4 (KIP-699). The first
-// request creates the topic of the coordinators.
+// FindCoordinator (key 10), versions 0 to 6. Since version 4, a request can contain several keys (KIP-699). The
+// coordinator's internal topic is created on first use.
 func findCoordinator(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
 	body := request.Body.(*kmsg.FindCoordinatorRequest)
 	keys := body.CoordinatorKeys
@@ -42,7 +42,8 @@ func findCoordinator(h *Handler, _ context.Context, request *wire.Request, respo
 	h.createInternalTopic(request, topic, answer)
 }
 
-// withoutController reports whether an attempt to create a topic would only keep the client waiting.
+// withoutController reports whether the cluster has lost its controller. Trying to create a topic would then only
+// keep the client waiting.
 func (h *Handler) withoutController() bool { return h.LostController != nil && h.LostController() }
 
 // coordinatorTopics are the topics in which the coordinators store their state.
@@ -100,5 +101,5 @@ func (h *Handler) coordinator(kind int8, key, listener string) kmsg.FindCoordina
 			return out
 		}
 	}
-	return fail(kerr.CoordinatorNotAvailable, "the partition of the coordinator has no leader")
+	return fail(kerr.CoordinatorNotAvailable, "the coordinator's partition has no leader")
 }

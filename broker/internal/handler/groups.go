@@ -10,25 +10,24 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// Groups is the group coordinator. Most handlers pass their requests on to it. Its methods return
-// at once. They call respond exactly once with a response at the version of the request, possibly
-// much later and on another goroutine. respond must not block.
+// Groups is the group coordinator, to which the group API handlers delegate. Its methods return immediately. They
+// call respond exactly once, possibly much later and on another goroutine. The response has the same version as the
+// request. respond must not block.
 type Groups interface {
 	JoinGroup(r *kmsg.JoinGroupRequest, clientID, clientHost string, respond func(*kmsg.JoinGroupResponse))
 	SyncGroup(r *kmsg.SyncGroupRequest, respond func(*kmsg.SyncGroupResponse))
 	Heartbeat(r *kmsg.HeartbeatRequest, respond func(*kmsg.HeartbeatResponse))
 	LeaveGroup(r *kmsg.LeaveGroupRequest, respond func(*kmsg.LeaveGroupResponse))
-	// OffsetCommit gets only partitions that exist. It returns their error codes, in the order of the
-	// request.
+	// OffsetCommit commits offsets for partitions that the caller has verified to exist. respond receives their error
+	// codes in request order.
 	OffsetCommit(r *kmsg.OffsetCommitRequest, respond func(codes []int16))
-	// TxnOffsetCommit is OffsetCommit in a transaction. It uses topics instead of r.Topics. enlist
-	// verifies that the transaction includes a partition of `__consumer_offsets`, or adds the
-	// partition to it.
+	// TxnOffsetCommit commits the offsets in topics as part of a transaction, ignoring r.Topics. It calls enlist to add
+	// the group's `__consumer_offsets` partition to the transaction, or to verify that the partition was already added.
 	TxnOffsetCommit(r *kmsg.TxnOffsetCommitRequest, topics []kmsg.OffsetCommitRequestTopic, enlist func(partition int32, add bool, done func(*kerr.Error)), respond func(codes []int16))
 	OffsetFetch(r *kmsg.OffsetFetchRequest, respond func(*kmsg.OffsetFetchResponse))
 	OffsetDelete(r *kmsg.OffsetDeleteRequest, respond func(*kmsg.OffsetDeleteResponse))
-	// ConsumerGroupHeartbeat matches regular expressions only with topics for which describable is true.
-	// It is nil without authorization.
+	// ConsumerGroupHeartbeat handles a consumer-protocol heartbeat. Regex subscriptions only match topics that
+	// describable accepts. describable is nil if authorization is disabled.
 	ConsumerGroupHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, clientID, clientHost string, describable func(*metadata.Image, string) bool, respond func(*kmsg.ConsumerGroupHeartbeatResponse))
 	ConsumerGroupDescribe(r *kmsg.ConsumerGroupDescribeRequest, respond func(*kmsg.ConsumerGroupDescribeResponse))
 	DescribeGroups(r *kmsg.DescribeGroupsRequest, respond func(*kmsg.DescribeGroupsResponse))
@@ -40,7 +39,7 @@ type Groups interface {
 	PartitionFor(group string, partitions int32) int32
 }
 
-// bodyOf converts a responder to a function for one type of response.
+// bodyOf adapts a Responder to a callback that takes a concrete response type.
 func bodyOf[R kmsg.Response](respond wire.Responder) func(R) {
 	return func(r R) { respond(wire.Response{Body: r}) }
 }

@@ -1,10 +1,9 @@
-// Package handler answers requests. The table in table.go lists the APIs that are served, with
-// their versions. The controller answers some of them; each other API has a file, which names the
-// KIPs that it implements.
+// Package handler serves Kafka protocol requests. table.go lists the supported APIs and versions. Some APIs are
+// simply passed to the controller or a coordinator. The others are implemented in files that name the relevant KIPs.
 //
-// A handler runs on the goroutine that reads the connection and must not block. If it has to wait,
-// it keeps the Responder and answers later. It sees the cluster through the immutable
-// [metadata.Image] and changes it through the interfaces of [Dependencies].
+// A handler runs on the connection's reader goroutine and must not block. If it has to wait, it holds on to the
+// Responder and responds later. Handlers read cluster state from the immutable [metadata.Image], and make changes
+// through the interfaces in [Dependencies].
 package handler
 
 import (
@@ -31,9 +30,9 @@ type Dependencies struct {
 	// InterNode is the name of the listener that only nodes of the cluster can use. Followers must
 	// fetch from it. If it is empty, no followers are served.
 	InterNode string
-	Image     func() *metadata.Image // as published on this node
-	// AwaitImage calls call with the first image that is wanted, possibly at once. After atMost it
-	// calls it with the latest image. Neither function may block.
+	Image     func() *metadata.Image // returns this node's current metadata
+	// AwaitImage waits for a metadata image that satisfies wanted, and passes it to call, possibly before returning. If
+	// atMost elapses first, call receives the latest image. Neither callback may block.
 	AwaitImage   func(wanted func(*metadata.Image) bool, atMost time.Duration, call func(*metadata.Image))
 	Controller   Controller
 	Partitions   Partitions
@@ -43,8 +42,8 @@ type Dependencies struct {
 	LostController func() bool
 	// ProducerIDs can be shared, for example with the transaction coordinator.
 	ProducerIDs *ProducerIDs
-	// Nodes means that the handler serves the inter-node listener, with additional APIs. Controller
-	// is then the one of this node, because other nodes look for the active controller themselves.
+	// Nodes is set if the handler serves the inter-node listener, which has additional APIs. Controller must then be this
+	// node's own controller, because other nodes locate the active controller themselves.
 	Nodes bool
 	// Audit and Quotas may be nil.
 	Audit  *audit.Log
@@ -60,8 +59,7 @@ type Dependencies struct {
 	Config Config
 }
 
-// Config contains the settings that the handlers use. The comments name the configurations of the
-// broker.
+// Config holds the broker settings that the handlers use. The comments give each setting's name.
 type Config struct {
 	AutoCreateTopics   bool  // auto.create.topics.enable
 	DeleteTopics       bool  // delete.topic.enable
@@ -69,17 +67,17 @@ type Config struct {
 	DefaultReplication int16 // default.replication.factor, or 0 if it is unset
 	OffsetsPartitions  int32 // offsets.topic.num.partitions
 	OffsetsReplication int16 // offsets.topic.replication.factor, or 0 if it is unset
-	// TransactionsPartitions and TransactionsReplication are transaction.state.log.num.partitions
-	// and transaction.state.log.replication.factor, with the same meaning of 0.
+	// TransactionsPartitions is transaction.state.log.num.partitions. TransactionsReplication is
+	// transaction.state.log.replication.factor, or 0 if it is unset.
 	TransactionsPartitions  int32
 	TransactionsReplication int16
 	TransactionsMinISR      int16 // transaction.state.log.min.isr, or 0 if it is unset
 	FetchMaxBytes           int32 // fetch.max.bytes
 	RackAware               bool  // replica.selector.class selects replicas by rack
 	FetchSessions           int   // max.incremental.fetch.session.cache.slots
-	// TopicDefaults are the defaults that the broker sets, by the names of topic configurations.
+	// TopicDefaults holds the broker's defaults for topic settings, keyed by the topic-level name.
 	TopicDefaults map[string]string
-	// GroupDefaults are the times of groups without a configuration.
+	// GroupDefaults holds the default session timeout and heartbeat interval for groups.
 	GroupDefaults metadata.GroupTimes
 	Authorization authorize.Config
 	Limits        Limits
@@ -88,7 +86,7 @@ type Config struct {
 	Broker []BrokerSetting
 }
 
-// BrokerSetting is a setting of the broker.
+// BrokerSetting describes a static broker setting for DescribeConfigs.
 type BrokerSetting struct {
 	Name, Value, Default, Doc string
 	Type                      metadata.ConfigType
@@ -138,7 +136,7 @@ func New(d Dependencies) *Handler {
 	}
 	table, err := wire.NewTable(rows)
 	if err != nil {
-		panic(fmt.Sprintf("handler: table of APIs: %v", err)) // a mistake of apis, seen by every test
+		panic(fmt.Sprintf("handler: table of APIs: %v", err)) // a bug in the apis table, which any test will catch
 	}
 	h.table = table
 	return h

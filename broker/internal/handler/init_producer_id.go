@@ -40,15 +40,15 @@ func initProducerID(h *Handler, _ context.Context, request *wire.Request, respon
 	}
 }
 
-// maxProducerIDWaiters bounds the requests that wait for a block of producer ids.
+// maxProducerIDWaiters limits how many requests may wait for a block of producer IDs.
 const maxProducerIDWaiters = 10_000
 
-// ProducerIDs returns producer ids from blocks that the controller gives to this broker. Ids that
-// are left when the broker stops are never used. It is safe for concurrent use.
+// ProducerIDs hands out producer IDs from blocks that the controller allocates to this broker. When the broker stops,
+// the rest of its block is discarded. It is safe for concurrent use.
 type ProducerIDs struct {
 	Controller Controller
 	NodeID     int32
-	Epoch      func() int64 // of the registration of the broker
+	Epoch      func() int64 // returns the broker's registration epoch
 
 	mu      sync.Mutex
 	first   int64 // next id of the block
@@ -87,7 +87,8 @@ func (p *ProducerIDs) take() int64 {
 	return id
 }
 
-// ask gets a block for the calls that wait, and another one if the block is too small.
+// ask requests a block of IDs from the controller and serves the waiting callers. If the block runs out, it asks
+// again.
 func (p *ProducerIDs) ask() {
 	request := kmsg.NewPtrAllocateProducerIDsRequest()
 	request.BrokerID = p.NodeID

@@ -11,20 +11,20 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// Limits limit what clients can make the broker keep.
+// Limits configures the checks on client-supplied data.
 type Limits struct {
 	TrustBatches bool // the opposite of batch.validation.enable
 }
 
 const (
-	// maxProtocols bounds the protocols of a member, which the coordinator compares with each other.
+	// maxProtocols limits how many protocols a member may list, because the coordinator compares them pairwise.
 	maxProtocols = 32
-	// maxPattern bounds the instructions of a compiled regular expression.
+	// maxPattern limits the number of instructions in a compiled regular expression.
 	maxPattern = 10_000
 )
 
-// limited applies the limits to a request that is authorized. The handlers of commits
-// do that themselves.
+// limited wraps serve with resource limit checks, which run after authorization. The offset commit handlers do their
+// own checks.
 func limited(serve serveFunc) serveFunc {
 	return func(h *Handler, ctx context.Context, request *wire.Request, respond wire.Responder) {
 		if err := h.checkLimits(request); err != nil {
@@ -61,12 +61,12 @@ func (h *Handler) admitToGroup(request *wire.Request, group string, body kmsg.Re
 	return h.Groups.Admit(group, request.Conn.Client(), request.ClientID, body)
 }
 
-// admitOffsets reports whether the client may commit offsets. Otherwise it calls refuse with the error
-// codes of the partitions.
+// admitOffsets reports whether the offsets fit in the client's share of group memory. If not, it calls refuse with an
+// error code for each partition.
 func (h *Handler) admitOffsets(request *wire.Request, group string, topics []kmsg.OffsetCommitRequestTopic, refuse func(codes []int16)) bool {
 	err := h.admitToGroup(request, group, &kmsg.OffsetCommitRequest{Topics: topics})
 	if r, ok := request.Body.(*kmsg.TxnOffsetCommitRequest); ok && r.Version < 2 && err == kerr.CoordinatorLoadInProgress {
-		err = kerr.CoordinatorNotAvailable // producers before 2.0 do not handle the other error
+		err = kerr.CoordinatorNotAvailable // producers before 2.0 don't handle COORDINATOR_LOAD_IN_PROGRESS
 	}
 	if err != nil {
 		partitions := 0
@@ -78,8 +78,8 @@ func (h *Handler) admitOffsets(request *wire.Request, group string, topics []kms
 	return err == nil
 }
 
-// checkPattern refuses a regular expression that is short but expensive, such as many (a|b){1000}.
-// The coordinators report other mistakes.
+// checkPattern rejects regular expressions that are expensive to compile, such as several repetitions of (a|b){1000}.
+// Syntax errors are left for the coordinators to report.
 func checkPattern(pattern *string) *kerr.Error {
 	if pattern == nil {
 		return nil
@@ -100,8 +100,8 @@ func patternSize(r *syntax.Regexp) int {
 	return min(size, maxPattern+1) * max(1, r.Min, r.Max)
 }
 
-// removeRepetitions removes repeated items from requests in which a short item can ask for a long
-// answer. So a response is never larger than the state of the broker.
+// removeRepetitions deduplicates the items in requests where a small item can produce a large result. This keeps a
+// response from growing larger than the broker's state.
 func removeRepetitions(request kmsg.Request) {
 	switch r := request.(type) {
 	case *kmsg.DescribeGroupsRequest:
@@ -133,7 +133,7 @@ func removeRepetitions(request kmsg.Request) {
 
 type seen[K comparable] map[K]bool
 
-// again reports whether it was called with key before.
+// again adds key to the set, and reports whether it was already present.
 func (s seen[K]) again(key K) bool {
 	before := s[key]
 	s[key] = true
@@ -142,7 +142,7 @@ func (s seen[K]) again(key K) bool {
 
 type seenPartitions map[string]seen[int32]
 
-// others returns the partitions of a topic that it has not returned before.
+// others filters out the partitions that have been seen before, and marks the rest as seen.
 func (s seenPartitions) others(topic string, partitions []int32) []int32 {
 	if s[topic] == nil {
 		s[topic] = seen[int32]{}

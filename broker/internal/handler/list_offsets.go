@@ -15,11 +15,11 @@ import (
 // and latest tiered offset (KIP-405, KIP-1005). There is no tiered storage, so the earliest local
 // offset is the earliest one, and there is no latest tiered one.
 
-// listSince is the first version that allows a special timestamp.
+// listSince maps each special timestamp to the first ListOffsets version that supports it.
 var listSince = map[int64]int16{-1: 1, -2: 1, -3: 7, -4: 8, -5: 9, -6: 11}
 
-// listOffsets uses a worker, because a search by time reads files. If this broker does not know the
-// topic yet, it waits: sarama gives up after the second error.
+// listOffsets runs on a worker, because looking up a timestamp reads from disk. If this broker doesn't know a topic
+// yet, it briefly waits for newer metadata, because sarama gives up after two errors.
 func listOffsets(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
 	body := request.Body.(*kmsg.ListOffsetsRequest)
 	wanted := make([]wantedTopic, len(body.Topics))

@@ -17,12 +17,12 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// The level of the log is a configuration of the resource type BROKER_LOGGER (KIP-412). As in Kafka, the client sends
-// its request to the node itself, and the change lasts until that node stops. A node has only one logger.
+// The log level is exposed as a setting of the BROKER_LOGGER resource type (KIP-412). As in Kafka, the client sends
+// its request directly to the node, and the change lasts until that node stops. A node has only one logger.
 
 const rootLogger = "root"
 
-// levelNames has Kafka's name of each level that a client can set.
+// levelNames maps each level that a client can set to its Kafka name.
 var levelNames = map[zerolog.Level]string{zerolog.TraceLevel: "TRACE", zerolog.DebugLevel: "DEBUG", zerolog.InfoLevel: "INFO",
 	zerolog.WarnLevel: "WARN", zerolog.ErrorLevel: "ERROR", zerolog.FatalLevel: "FATAL", zerolog.Disabled: "OFF"}
 
@@ -92,7 +92,7 @@ func (h *Handler) alterLogger(request *wire.Request, r *kmsg.IncrementalAlterCon
 			continue
 		}
 		if !validateOnly {
-			// The audit log may be part of this log, so its line comes first.
+			// Audit first, because the new level might suppress the audit line.
 			h.Audit.Changed(authorize.AuditClient(request), audit.Change{API: wire.Name(request.Key), Name: r.ResourceName, Detail: "set the log level to " + name})
 			h.Config.LogLevel.Set(level)
 		}

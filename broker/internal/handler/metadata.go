@@ -43,8 +43,8 @@ func topicMetadata(h *Handler, _ context.Context, request *wire.Request, respond
 	respond(wire.Response{Body: response})
 }
 
-// metadataNamesAllowed reports whether the request names its topics as its version allows.
-// Responses have ids since version 10, requests since version 12.
+// metadataNamesAllowed reports whether the request identifies topics in a way that its version supports. Topic IDs
+// appear in responses since version 10, but requests may only use them since version 12.
 func metadataNamesAllowed(body *kmsg.MetadataRequest) bool {
 	for i := range body.Topics {
 		t := &body.Topics[i]
@@ -227,14 +227,14 @@ func offlineReplicas(image *metadata.Image, listener string, p *metadata.Partiti
 	return offline
 }
 
-// cachedMetadata contains the encoded responses for all topics of an image.
+// cachedMetadata caches the encoded all-topics Metadata responses for one image.
 type cachedMetadata struct {
 	image *metadata.Image
 	mu    sync.Mutex
 	bytes map[metadataKey][]byte
 }
 
-// metadataKey is everything else that the response depends on.
+// metadataKey holds the request properties that a cached response depends on.
 type metadataKey struct {
 	version        int16
 	listener       string

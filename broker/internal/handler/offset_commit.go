@@ -29,10 +29,10 @@ func offsetCommit(h *Handler, _ context.Context, request *wire.Request, respond 
 
 // offsetCommitOp is a request to commit offsets.
 type offsetCommitOp struct {
-	who     authorize.Caller // for topic ids; the rule of the API checks names
+	who     authorize.Caller // authorizes topics given by ID; the API's rule checks topics given by name
 	topics  []kmsg.OffsetCommitRequestTopic
 	byID    bool                              // the topics have ids instead of names
-	code    func(topic, partition int) *int16 // error code in the response, at first that of an unknown partition
+	code    func(topic, partition int) *int16 // locates a partition's error code in the response, initially UNKNOWN_TOPIC_OR_PARTITION
 	respond func()
 }
 
@@ -48,7 +48,7 @@ func (h *Handler) commitOffsets(c *offsetCommitOp, commit func(known []kmsg.Offs
 	}
 	h.whenKnown(wanted, func(image *metadata.Image) {
 		var known []kmsg.OffsetCommitRequestTopic
-		var codes []*int16 // of the partitions in known
+		var codes []*int16 // error codes of the partitions in known
 		for i, t := range c.topics {
 			topic, ok := image.Topic(t.Topic)
 			refusal := kerr.UnknownTopicID

@@ -32,8 +32,7 @@ func offsetFetch(h *Handler, _ context.Context, request *wire.Request, respond w
 	})
 }
 
-// withNames returns the request for a group with the names of its topics, without those that do not
-// exist.
+// withNames returns a copy of a group's request with topic IDs resolved to names. Unknown topics are dropped.
 func withNames(asked *kmsg.OffsetFetchRequestGroup, image *metadata.Image) kmsg.OffsetFetchRequestGroup {
 	named := *asked
 	if asked.Topics == nil {
@@ -49,8 +48,8 @@ func withNames(asked *kmsg.OffsetFetchRequestGroup, image *metadata.Image) kmsg.
 	return named
 }
 
-// withIDs sets the topic ids in a response and adds the topics that do not exist. It removes the
-// offsets of deleted topics, which have no id.
+// withIDs fills in a response's topic IDs, and adds entries for requested topics that don't exist. It drops the
+// offsets of deleted topics, which no longer have an ID.
 func withIDs(group *kmsg.OffsetFetchResponseGroup, asked *kmsg.OffsetFetchRequestGroup, image *metadata.Image) {
 	known := group.Topics
 	group.Topics = nil

@@ -24,8 +24,8 @@ import (
 // the order of the request. The request is then parked until the records are on disk, while the
 // connection continues with the next Produce request.
 
-// adminClientID is the client id that may write to internal topics in Kafka. Any client can claim
-// it, so with ACLs Leat also requires the permission of a broker.
+// adminClientID is the client ID that Kafka allows to write to internal topics. Any client can claim it, so when ACLs
+// are enabled Leat also requires the ClusterAction permission.
 const adminClientID = "__admin_client"
 
 // produceOp is a Produce request in progress.
@@ -35,9 +35,9 @@ type produceOp struct {
 	respond   wire.Responder
 	acks      int16
 	response  *kmsg.ProduceResponse
-	flat      []kmsg.ProduceResponseTopicPartition // of all topics; the tag of an append is its index here
+	flat      []kmsg.ProduceResponseTopicPartition // results for all topics; an append's tag is its index in this slice
 	waiting   atomic.Int32                         // appends without a result, plus one until all were started
-	asking    unverified                           // until all appends were started
+	asking    unverified                           // collects batches to verify until all appends have started
 	unwritten atomic.Int32                         // transactional batches that wait to be verified, plus one until all appends were started
 }
 
@@ -67,7 +67,7 @@ func produce(h *Handler, _ context.Context, request *wire.Request, respond wire.
 			op.flat[tag].Partition = p.Partition
 			at := sequencePlaceOf(body.Version, t, p, now)
 			switch target := op.check(err, name, id, p, tag); {
-			case err == kerr.TopicAuthorizationFailed, err == kerr.TransactionalIDAuthorizationFailed: // this client must not hold up a producer
+			case err == kerr.TopicAuthorizationFailed, err == kerr.TransactionalIDAuthorizationFailed: // an unauthorized client must not be able to block a producer
 			case target == nil:
 				h.refusedFirsts.note(at, nil)
 			case record.Batch(p.Records).IsTransactional():
@@ -109,7 +109,8 @@ func newProduceOp(h *Handler, request *wire.Request, body *kmsg.ProduceRequest, 
 	return op
 }
 
-// check returns the partition for some records, or refuses them and returns nil. topicErr is why their topic cannot be written, or nil.
+// check validates one partition's records and returns the partition to append them to. If it rejects the records, it
+// sets their error and returns nil. A non-nil topicErr rejects them outright.
 func (op *produceOp) check(topicErr *kerr.Error, name string, id metadata.UUID, p *kmsg.ProduceRequestTopicPartition, tag int) partition.Partition {
 	if topicErr != nil {
 		op.refuse(tag, topicErr, "")
@@ -142,8 +143,8 @@ func (op *produceOp) check(topicErr *kerr.Error, name string, id metadata.UUID, 
 }
 
 var (
-	errNoBatch     = errors.New("the records of a partition must be one record batch, but there is none")
-	errManyBatches = errors.New("the records of a partition must be one record batch, but there are more")
+	errNoBatch     = errors.New("expected exactly one record batch per partition, but found none")
+	errManyBatches = errors.New("expected exactly one record batch per partition, but found several")
 	errBaseOffset  = errors.New("the base offset of a produced batch must be 0")
 	errZstd        = errors.New("zstd requires Produce version 7 or newer")
 )
@@ -208,15 +209,15 @@ func (op *produceOp) Appended(tag int, err *kerr.Error, baseOffset, logAppendTim
 	op.done()
 }
 
-// written counts a part of the request whose records are in the log or refused. After the last one, the request only
-// waits for disks and replicas. That can take long, so its memory must be free for other requests meanwhile.
+// written notes that one part of the request has been appended or rejected. After the last part, it releases the
+// request's record buffer, so that other requests can use the memory during the wait for syncs and replication.
 func (op *produceOp) written() {
 	if op.unwritten.Add(-1) == 0 && op.request.Frame != nil {
 		op.request.Frame.ReleaseRecords()
 	}
 }
 
-// done counts a finished part of the request. The last one sends the response.
+// done notes that one part of the request has finished, and sends the response after the last part.
 func (op *produceOp) done() {
 	if op.waiting.Add(-1) > 0 {
 		return

@@ -14,33 +14,39 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// This file keeps the first batches of a producer in order.
+// This file keeps a producer's first batches in order.
 //
-// A log that knows a producer refuses a gap in its sequence numbers. But it must let an unknown producer start with any number,
-// because it may have forgotten that producer. Suppose that a new producer sends batches A and B without waiting, and that the broker
-// refuses A, because the topic is a moment too new or the disk a few bytes too full. If B were appended, A could never follow. Some
-// clients then give A up, and others take a new epoch and send both again, which leaves B, A, B.
+// A log rejects sequence gaps from producers that it knows. But it has to let an unknown producer start at any
+// sequence number, because that producer's state may have expired. Suppose a new producer pipelines batches A and B,
+// and the broker rejects A because it hasn't heard of the topic yet or the disk is nearly full. If B were appended, A
+// could never be. Some clients would then drop A. Others would bump their epoch and resend both batches, leaving B,
+// A, B in the log.
 //
-// So the broker remembers a refused batch until the log knows its producer, and refuses the batches that were sent behind it.
+// So the broker remembers a rejected batch until the log knows its producer, and also rejects the batches that were
+// in flight after it.
 //
-// A may also have gone to another broker. If the log has never had a record, it can't have forgotten the producer, so a sequence number
-// above 0 is suspicious (KAFKA-15591). But the topic may have been deleted and created again while the producer was running. To tell
-// the two cases apart, the broker refuses B once. A producer retries its oldest unacknowledged batch first, so either A arrives next,
-// or B arrives again and is accepted. Insisting on 0, as Kafka does, would be a fatal error for librdkafka in a recreated topic.
+// Batch A may also have been sent to a different broker. A log that has never held a record can't have forgotten the
+// producer, so a sequence number above 0 is suspicious (KAFKA-15591). It is legitimate, though, if the topic was
+// deleted and recreated while the producer was running. To tell the cases apart, the broker rejects B once. A
+// producer retries its oldest unacknowledged batch first, so either A arrives next, or B arrives again and is
+// accepted. Insisting on sequence 0, as Kafka does, would be a fatal error for librdkafka after a topic is recreated.
 //
-// Transactions of version 2 don't need any of this: they start at sequence number 0, and every leader enforces that
-// (see partition.Verification).
+// Version 2 transactions need none of this. They always start at sequence 0, and every leader enforces that (see
+// partition.Verification).
 const (
-	// maxSentBehind is how many batches can be in flight behind a refused one: a producer has at most five in flight. The broker
-	// stops waiting for the refused batch after that many, because the producer has moved on. Another leader may have taken the batch.
+	// maxSentBehind is how many batches can be in flight after a rejected batch, given that a producer has at most five
+	// in flight. If more arrive, the producer has moved on, perhaps because another leader accepted the batch, so the
+	// broker stops waiting for it.
 	maxSentBehind = 4
-	// maxTimeBehind is how much later they can arrive.
+	// maxTimeBehind is how long a rejected batch keeps blocking later batches.
 	maxTimeBehind = time.Minute
-	// maxRefusedFirsts bounds the memory. An entry is needed only for a moment, so all are dropped when there are so many.
+	// maxRefusedFirsts limits how many rejected batches are remembered. Entries are only needed briefly, so the map is
+	// simply cleared when it is full.
 	maxRefusedFirsts = 1 << 16
 )
 
-// sequencePlace says where a batch belongs in the sequence of a producer. The zero value stands for a batch that needs no tracking.
+// sequencePlace is a batch's position in its producer's sequence. The zero value means that the batch needs no
+// tracking.
 type sequencePlace struct {
 	tracked    bool
 	stream     uint64 // hash of the partition, the producer id and the epoch
@@ -51,7 +57,8 @@ type sequencePlace struct {
 
 var streamSeed = maphash.MakeSeed()
 
-// sequencePlaceOf uses the topic as the request names it, because this broker may not know it yet.
+// sequencePlaceOf returns a batch's position in its producer's sequence. It takes the topic name or ID straight from
+// the request, because this broker may not know the topic yet.
 func sequencePlaceOf(version int16, t *kmsg.ProduceRequestTopic, p *kmsg.ProduceRequestTopicPartition, now time.Time) sequencePlace {
 	b := record.Batch(p.Records)
 	if len(b) < record.HeaderSize || b.ProducerID() < 0 {
@@ -71,7 +78,8 @@ func sequencePlaceOf(version int16, t *kmsg.ProduceRequestTopic, p *kmsg.Produce
 	return sequencePlace{tracked: true, stream: hash, producerID: b.ProducerID(), sequence: b.BaseSequence(), arrival: now}
 }
 
-// refusedFirsts has the refused batches of producers that the log does not know. Safe for concurrent use.
+// refusedFirsts remembers rejected batches from producers that the log doesn't know yet. It is safe for concurrent
+// use.
 type refusedFirsts struct {
 	mu       sync.Mutex
 	byStream map[uint64]refusedFirst
@@ -80,10 +88,11 @@ type refusedFirsts struct {
 type refusedFirst struct {
 	sequence int32
 	when     time.Time
-	behind   int // how many batches were refused because of it
+	behind   int // number of later batches that this batch has blocked
 }
 
-// isOvertakenBy reports whether a batch may have been sent behind the refused one. Sequence numbers wrap around.
+// isOvertakenBy reports whether a batch comes after the rejected batch r and may have been in flight along with it.
+// It allows for sequence numbers wrapping around.
 func (r refusedFirst) isOvertakenBy(at sequencePlace) bool {
 	distance := record.AddSequence(at.sequence, -r.sequence)
 	return distance > 0 && distance < math.MaxInt32/2 && r.behind < maxSentBehind && at.arrival.Sub(r.when) < maxTimeBehind
@@ -101,7 +110,8 @@ func (f *refusedFirsts) blocks(at sequencePlace, p partition.Partition) bool {
 	return !isRetry && at.sequence > 0 && p.LeadsNewLog()
 }
 
-// note is called when a batch has been appended or refused. p is nil if it has not reached its partition.
+// note records that a batch was appended or rejected. p is nil if the batch was rejected before it reached its
+// partition.
 func (f *refusedFirsts) note(at sequencePlace, p partition.Partition) {
 	if !at.tracked {
 		return
@@ -127,7 +137,8 @@ func knows(p partition.Partition, at sequencePlace) bool {
 	return p.TransactionState(at.producerID, record.NoProducerEpoch).Known
 }
 
-// refuseOvertaking refuses a batch that may have overtaken its producer's first batch, and reports whether it has.
+// refuseOvertaking rejects a batch that may have overtaken its producer's first batch. It returns true if it rejected
+// the batch.
 func (op *produceOp) refuseOvertaking(at sequencePlace, p partition.Partition, tag int) bool {
 	if !at.tracked || !op.h.refusedFirsts.blocks(at, p) {
 		return false

@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// implicitAddVersion is the first version of Produce with which the broker adds the partition to
-// the transaction. Older clients send AddPartitionsToTxn before (KIP-890).
+// implicitAddVersion is the first Produce version in which the broker adds the partition to the transaction
+// (KIP-890). Older clients send AddPartitionsToTxn first.
 const implicitAddVersion = 12
 
 // transactionalAppend is a transactional batch that is being appended. If the producer has no open
@@ -32,33 +32,34 @@ type transactionalAppend struct {
 	deadline  time.Time
 	tag       int
 	add       bool   // the coordinator adds the partition if necessary
-	ended     uint32 // number of ended transactions of the producer when this one was verified
+	ended     uint32 // how many of the producer's transactions had ended at verification time
 	verified  bool
 	tries     int
 }
 
-// producerPlace is a producer in a partition. Its batches stay in order while one of them is being
-// verified.
+// producerPlace identifies one producer's writes to one partition. Batches with the same producerPlace queue up
+// behind a batch that is being verified, so they stay in order.
 type producerPlace struct {
 	topic      metadata.UUID
 	partition  int32
 	producerID int64
 }
 
-// verifying contains the batches that are being verified, and those that wait for them.
+// verifying holds the batches that are being verified, and the batches queued behind them.
 //
-// The request that creates a queue owns it until appendWaiting deletes it. A queue still has its owner while it is empty,
-// which happens for a moment after a refusal.
+// The request that creates a queue owns it until appendWaiting deletes it. This holds even if the queue is empty, as
+// it briefly is after a rejection.
 type verifying struct {
 	mu     sync.Mutex
 	queues map[producerPlace][]*transactionalAppend
 }
 
-// unverified collects batches for which the coordinator must be asked, so that all of a request share one question.
+// unverified collects the batches that need verification, so that a Produce request needs only one call to the
+// coordinator.
 type unverified []*transactionalAppend
 
-// verifyTries bounds how often a batch is verified if other transactions of the producer end
-// meanwhile.
+// verifyTries limits the verification attempts for a batch. Verification is repeated if one of the producer's
+// transactions ends in the meantime.
 const verifyTries = 5
 
 func (op *produceOp) appendTransactional(body *kmsg.ProduceRequest, name string, id metadata.UUID, partition partition.Partition, p *kmsg.ProduceRequestTopicPartition, at sequencePlace, tag int, deadline time.Time) {
@@ -84,8 +85,8 @@ func (op *produceOp) appendTransactional(body *kmsg.ProduceRequest, name string,
 	}
 }
 
-// appendWaiting appends the batches of a producer up to the first one that must be verified, and adds that to ask. Only
-// one goroutine at a time may call it for a place.
+// appendWaiting appends a producer's queued batches until it reaches a batch that needs verification, which it adds
+// to ask. It must not be called concurrently for the same place.
 func (h *Handler) appendWaiting(place producerPlace, ask *unverified) {
 	v := &h.verifying
 	v.mu.Lock()
@@ -132,7 +133,7 @@ func (a *transactionalAppend) try() bool {
 		if a.partition.AppendVerified(a.batch, verification, a.acks, a.deadline, a.tag, a.op) {
 			return true
 		}
-		// A transaction has ended meanwhile, and this may be a late batch of it.
+		// A transaction ended in the meantime, and this batch may be a straggler from it. Verify again.
 		a.verified = false
 		a.tries--
 		if a.tries == 0 {
@@ -142,7 +143,7 @@ func (a *transactionalAppend) try() bool {
 	}
 }
 
-// verify asks the coordinators about batches, once for each transaction, and then appends or refuses them.
+// verify sends one verification request per transaction, and then appends or rejects the batches.
 func (h *Handler) verify(batches unverified) {
 	type question struct {
 		id         string
@@ -175,7 +176,7 @@ func (h *Handler) verify(batches unverified) {
 	}
 }
 
-// verified continues with the coordinator's answers about batches.
+// verified appends or rejects each batch according to the coordinator's answer.
 func (h *Handler) verified(batches unverified, answers []*kerr.Error) {
 	var next unverified
 	for i, a := range batches {
@@ -191,7 +192,7 @@ func (h *Handler) verified(batches unverified, answers []*kerr.Error) {
 	h.verify(next)
 }
 
-// skipWaiting continues after a batch that was refused.
+// skipWaiting drops the rejected batch at the head of a queue, and continues with the batches behind it.
 func (h *Handler) skipWaiting(place producerPlace, ask *unverified) {
 	v := &h.verifying
 	v.mu.Lock()
@@ -215,7 +216,7 @@ func (a *transactionalAppend) refusal(err *kerr.Error) *kerr.Error {
 	case kerr.NetworkException, kerr.CoordinatorLoadInProgress, kerr.CoordinatorNotAvailable, kerr.NotCoordinator:
 		return kerr.NotEnoughReplicas // all producers retry after this error
 	case kerr.OperationNotAttempted:
-		return kerr.NotEnoughReplicas // the coordinator does not know another partition of the request
+		return kerr.NotEnoughReplicas // another partition in the request is unknown to the coordinator
 	case kerr.TransactionAbortable:
 		if a.op.response.Version < 11 {
 			return kerr.InvalidTxnState

@@ -16,10 +16,11 @@ type api struct {
 	serve    serveFunc
 }
 
-// apis are the APIs that clients can use. The lowest versions are those of Kafka 4 (KIP-896), the
-// highest those of Kafka 4.4. Produce is advertised from version 0 on, because clients with
-// librdkafka before 2.0 silently disable compression otherwise. Requests below version 3 close the
-// connection. Each API also needs a rule in package authorize.
+// apis lists the APIs that clients can use. Each also needs a rule in package authorize. The minimum versions match
+// Kafka 4 (KIP-896), and the maximum versions match Kafka 4.4.
+//
+// Produce is advertised from version 0, because otherwise librdkafka before 2.0 silently disables compression.
+// Actually sending a version below 3 closes the connection.
 var apis = []api{
 	{0, 3, 13, produce},
 	{1, 4, 18, fetch},
@@ -79,7 +80,7 @@ var apis = []api{
 	{81, 0, 0, forward}, // RemoveRaftVoter: KIP-853
 }
 
-// nodeAPIs are also served on the inter-node listener.
+// nodeAPIs lists the additional APIs served on the inter-node listener.
 var nodeAPIs = []api{
 	{56, 3, 3, forward}, // AlterPartition: KIP-497, KIP-841, KIP-903
 	{62, 4, 4, forward}, // BrokerRegistration: KIP-500, KIP-631

@@ -12,22 +12,22 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// A response that exceeds a quota is sent at once, and tells the client how long to wait (KIP-219).
-// If the client does not wait, its next request of that kind does. The first request of a connection
-// waits for the debt of the quota, so that reconnecting gains nothing.
+// When a client exceeds a quota, the broker responds immediately and tells the client how long to back off (KIP-219).
+// If the client ignores this, the broker delays its next request of the same kind. A new connection's first request
+// is delayed until the quota's debt is paid off, so reconnecting doesn't help.
 
-// throttleStep is the time after which a waiting request looks at its quota again. It may have been
-// raised, or the connection may have ended.
+// throttleStep is how often a delayed request rechecks its quota, in case the quota was raised or the connection was
+// closed.
 const throttleStep = 500 * time.Millisecond
 
-// throttle is the quota of a request.
+// throttle applies one quota to a request.
 type throttle struct {
 	limit.Account
 	h     *Handler
-	until *time.Time // in the connection
+	until *time.Time // when throttling ends; points into the connection's state
 }
 
-// throttle returns the quota of a request, and whether it has one.
+// throttle returns the request's throttle for one kind of quota, or false if no such quota applies.
 func (h *Handler) throttle(kind metadata.QuotaKind, request *wire.Request) (throttle, bool) {
 	account, ok := h.Quotas.Account(kind, request.Conn.Principal, request.ClientID)
 	if !ok {
@@ -45,7 +45,7 @@ func (h *Handler) throttle(kind metadata.QuotaKind, request *wire.Request) (thro
 	return throttle{account, h, until}, true
 }
 
-// wait returns 0 if the request can be served, or else the time after which to ask again.
+// wait returns 0 if the request can be served now. Otherwise it returns how long to wait before checking again.
 func (t throttle) wait() time.Duration {
 	now := t.h.Now()
 	delay := t.Delay()
@@ -55,10 +55,10 @@ func (t throttle) wait() time.Duration {
 	return max(0, min(t.until.Sub(now), delay, throttleStep))
 }
 
-// charge uses an amount of the quota, and returns the throttle time of the response.
+// charge deducts amount from the quota, and returns the throttle time to report in the response.
 func (t throttle) charge(amount int) (millis int32) {
 	delay := t.Use(amount)
-	// A request with another client id must not end the wait.
+	// Never shorten the wait, or a client could escape it by switching client IDs.
 	if until := t.h.Now().Add(delay); until.After(*t.until) {
 		*t.until = until
 	}
@@ -80,9 +80,9 @@ func (t throttle) postpone(ctx context.Context, request *wire.Request, respond w
 	return true
 }
 
-// Admit applies request_percentage, and producer_byte_rate to a Produce request. It returns 0, or a time after which
-// the server must ask again. The server waits, because it must also stop reading meanwhile. A request without a Body is
-// not charged.
+// Admit enforces the request_percentage quota and, for Produce requests, producer_byte_rate. It returns 0 if the
+// request may proceed. Otherwise the server must stop reading from the connection for the returned duration, and then
+// call Admit again. A request with a nil Body is not charged.
 func (h *Handler) Admit(request *wire.Request) (wait time.Duration) {
 	work, timed := h.throttle(metadata.RequestQuota, request)
 	if timed {
@@ -97,23 +97,23 @@ func (h *Handler) Admit(request *wire.Request) (wait time.Duration) {
 		}
 	}
 	if timed && wait == 0 && request.Body != nil {
-		// The time of this request is known only afterwards, so its response reports the debt of the earlier ones.
+		// This request's cost isn't known yet, so its response reports the debt from earlier requests.
 		request.Timed = true
 		request.ThrottleMillis = max(request.ThrottleMillis, work.charge(0))
 	}
 	return wait
 }
 
-// Worked charges the time that a request has taken to request_percentage (KIP-124).
+// Worked charges a request's processing time to the request_percentage quota (KIP-124).
 func (h *Handler) Worked(request *wire.Request, took time.Duration) {
 	if account, ok := h.Quotas.Account(metadata.RequestQuota, request.Conn.Principal, request.ClientID); ok {
 		account.Use(int(took.Microseconds()) + 1)
 	}
 }
 
-// mutation applies the quota for created and deleted partitions to an API (KIP-599). From the version
-// strictSince on, topics are refused while the quota has a debt. Older clients do not know that
-// error, so their requests wait.
+// mutation wraps serve with the quota on creating and deleting partitions (KIP-599). While the quota is exceeded,
+// requests of version strictSince or later fail with THROTTLING_QUOTA_EXCEEDED. Older clients don't know that error,
+// so their requests are delayed instead.
 func mutation(strictSince int16, serve serveFunc) serveFunc {
 	return func(h *Handler, ctx context.Context, request *wire.Request, respond wire.Responder) {
 		t, limited := h.throttle(metadata.MutationQuota, request)
@@ -133,8 +133,8 @@ func mutation(strictSince int16, serve serveFunc) serveFunc {
 // maxMutation bounds the charge for a topic. The controller refuses to create more partitions.
 const maxMutation = 10_000
 
-// mutationOp charges topics before the controller decides, so that concurrent requests see the debt.
-// It refunds those that the controller refuses.
+// mutationOp charges the quota for each topic before the request is forwarded, so that concurrent requests see the
+// debt. If the controller rejects a topic, its charge is refunded.
 type mutationOp struct {
 	throttle
 	strict  bool
@@ -153,7 +153,7 @@ func (m *mutationOp) take(topic string, partitions int) *kerr.Error {
 	return nil
 }
 
-// settle keeps the charge for a topic that may have changed.
+// settle makes a topic's charge final if the change succeeded or may have succeeded.
 func (m *mutationOp) settle(topic string, code int16) {
 	if code == 0 || uncertain(code) {
 		delete(m.charged, topic)

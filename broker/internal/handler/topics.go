@@ -18,9 +18,8 @@ import (
 // transactions, Java in OffsetCommit, sarama in ListOffsets.
 const metadataLag = time.Second
 
-// whenKnown calls call with an image that contains the topics and partitions, or after metadataLag
-// with the latest image. It does not wait if there is only one broker, because no other node can be
-// ahead.
+// whenKnown waits up to metadataLag for the given topics and partitions to appear in the metadata, and then passes
+// the latest image to call. A single-broker cluster doesn't wait, because no other broker can have newer metadata.
 func (h *Handler) whenKnown(topics []wantedTopic, call func(*metadata.Image)) {
 	if image := h.Image(); len(image.Brokers()) < 2 || !slices.ContainsFunc(topics, wantedTopic.mayCome) {
 		call(image)
@@ -31,14 +30,14 @@ func (h *Handler) whenKnown(topics []wantedTopic, call func(*metadata.Image)) {
 	}, metadataLag, call)
 }
 
-// wantedTopic is a topic in a request, with its name or its id.
+// wantedTopic is a topic that a request refers to, by name or by ID.
 type wantedTopic struct {
 	name    string
 	id      metadata.UUID
 	highest int32 // highest partition
 }
 
-// mayCome reports whether such a topic can exist.
+// mayCome reports whether the topic is worth waiting for, which requires an ID or a valid name.
 func (w wantedTopic) mayCome() bool {
 	return w.id != metadata.UUID{} || metadata.ValidateTopicName(w.name) == nil
 }
@@ -74,8 +73,8 @@ func resolveTopic(image *metadata.Image, byID bool, name string, id [16]byte) (m
 	return metadata.UUID{}, "", kerr.UnknownTopicOrPartition
 }
 
-// resolveTopicFor is resolveTopic for a caller that needs a permission. The error for a name does not reveal
-// whether the topic exists.
+// resolveTopicFor looks up a topic and checks that the caller may perform operation on it. For a lookup by name, an
+// unauthorized caller can't tell from the error whether the topic exists.
 func resolveTopicFor(who authorize.Caller, operation kmsg.ACLOperation, image *metadata.Image, byID bool, name string, id [16]byte) (metadata.UUID, string, *kerr.Error) {
 	found, known, err := resolveTopic(image, byID, name, id)
 	if who.Unrestricted() || (byID && err != nil) {
@@ -90,7 +89,7 @@ func resolveTopicFor(who authorize.Caller, operation kmsg.ACLOperation, image *m
 	return found, known, err
 }
 
-// partition returns a partition of the topic with a name.
+// partition looks up a local partition by topic name and index.
 func (h *Handler) partition(image *metadata.Image, topic string, index int32) (partition.Partition, *kerr.Error) {
 	id, _, err := resolveTopic(image, false, topic, [16]byte{})
 	if err != nil {

@@ -14,17 +14,20 @@ import (
 // respond or done exactly once, possibly later and on another goroutine. These functions must not
 // block.
 type Transactions interface {
-	// InitProducerID gets only requests with a transactional id.
+	// InitProducerID initializes a transactional producer. The request must have a transactional ID.
 	InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client, respond func(*kmsg.InitProducerIDResponse))
-	// AddPartitions adds partitions to a transaction. byBroker reports that a broker adds them when it
-	// receives records (KIP-890).
+	// AddPartitions adds partitions to a transaction. byBroker is set if the request comes from a partition leader on the
+	// producer's behalf (KIP-890).
 	AddPartitions(r *kmsg.AddPartitionsToTxnRequestTransaction, byBroker bool, done func(*kerr.Error))
-	// VerifyPartitions checks whether the transaction includes the partitions. err is an error for
-	// all of them, each has one result per partition.
+	// VerifyPartitions checks that partitions belong to the transaction. done receives either an error for the whole
+	// request, or one result per partition.
 	VerifyPartitions(r *kmsg.AddPartitionsToTxnRequestTransaction, done func(err *kerr.Error, each []*kerr.Error))
-	// Enlist asks the coordinator of a transaction, which may be on another node, to add partitions to it and to begin it if
-	// necessary (KIP-890). With r.VerifyOnly it only asks whether the transaction is open and includes them. done gets nil or
-	// an error for each partition, in the order of r. TRANSACTION_ABORTABLE means that the transaction does not include it.
+	// Enlist asks the transaction's coordinator, which may be on another node, to add partitions to the transaction and
+	// begin it if necessary (KIP-890). If r.VerifyOnly is set, it only checks that the partitions belong to an open
+	// transaction.
+	//
+	// done receives one result per partition, in request order. TRANSACTION_ABORTABLE means that the partition isn't part
+	// of the transaction.
 	Enlist(r *kmsg.AddPartitionsToTxnRequestTransaction, done func(each []*kerr.Error))
 	EndTxn(r *kmsg.EndTxnRequest, respond func(*kmsg.EndTxnResponse))
 	DescribeTransactions(r *kmsg.DescribeTransactionsRequest, respond func(*kmsg.DescribeTransactionsResponse))
@@ -40,8 +43,8 @@ type Marker struct {
 	Epoch            int16
 	Commit           bool
 	CoordinatorEpoch int32
-	// Raised means that no record of the transaction has this epoch. If one does, the marker is
-	// refused with INVALID_PRODUCER_EPOCH (KIP-1228).
+	// Raised means that Epoch was bumped when the transaction ended, so the transaction's records have an older epoch. If
+	// the open transaction has records with Epoch itself, the marker is rejected with INVALID_PRODUCER_EPOCH (KIP-1228).
 	Raised bool
 }
 
@@ -52,12 +55,13 @@ func byTransactions[Q kmsg.Request, R kmsg.Response](answer func(Transactions, Q
 	}
 }
 
-// SparesOwnEpoch reports whether records with the marker's epoch belong to the producer's next transaction. No transaction follows
-// a marker with the highest epoch. Such a marker also ends a transaction that Leat 0.1.0 has let begin in that epoch.
+// SparesOwnEpoch reports whether records with the marker's epoch belong to the producer's next transaction. This is
+// false for the maximum epoch, in which no transaction may begin. Pre-release versions of Leat did allow such
+// transactions, and the marker must end them.
 func (m Marker) SparesOwnEpoch() bool { return m.Raised && m.Epoch < math.MaxInt16 }
 
-// LastEpoch returns the newest epoch whose records the marker ends. A marker that is written twice can be committed after the producer
-// has begun its next transaction behind it, and must not end that one.
+// LastEpoch returns the latest producer epoch that the marker applies to. This matters for a duplicate marker, which
+// may be committed after the producer has begun its next transaction, and must not end that transaction.
 func (m Marker) LastEpoch() int16 {
 	if m.SparesOwnEpoch() {
 		return m.Epoch - 1

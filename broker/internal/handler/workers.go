@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// workers runs functions on at most limit goroutines. They exist only while there is work, so
-// workers need not be closed. The connections bound the number of requests in the queue.
+// workers is a pool of at most limit goroutines. The goroutines exit when there is no work, so the pool needs no
+// Close method. The queue has no limit of its own, because each connection limits its in-flight requests.
 type workers struct {
 	limit  int
 	start  func(func()) // default: the go statement
@@ -27,8 +27,8 @@ type job struct {
 	respond wire.Responder
 }
 
-// submit calls f soon and does not block. f must use respond. If f panics, the connection of the
-// request is closed, and the node continues.
+// submit queues f without blocking. f must eventually call respond. If f panics, the request's connection is closed
+// and the node keeps running.
 func (w *workers) submit(respond wire.Responder, f func()) {
 	w.mu.Lock()
 	w.queue = append(w.queue, job{f, respond})

@@ -18,8 +18,8 @@ type admin struct {
 	asker      *client  // asks whether topics exist
 	writer     *client  // writes to the topics
 	last       string   // the topic that was created or deleted last
-	steps      int      // changes when a change of it begins or ends
-	recoveries int      // of the quorum, when the last change began
+	steps      int      // incremented when a creation or deletion starts or finishes
+	recoveries int      // number of quorum recoveries when the last change started
 	exists     []string // topics whose creation was acknowledged
 	gone       []string // topics whose deletion was acknowledged
 }
@@ -48,8 +48,8 @@ func (x *admin) run() {
 	}
 }
 
-// create creates a topic. In half of the cases the topic existed before. TOPIC_ALREADY_EXISTS
-// counts as an acknowledgement, too.
+// create creates a topic, reusing a deleted topic's name half of the time. TOPIC_ALREADY_EXISTS also counts as an
+// acknowledgement.
 func (x *admin) create() {
 	c := x.client.c
 	x.made++
@@ -97,7 +97,8 @@ func (x *admin) remove() {
 	}
 }
 
-// begin and end enclose a change of a topic. A change that is not acknowledged has no end.
+// begin marks a topic's state as unknown while it is being created or deleted. end is only called if the change is
+// acknowledged.
 func (x *admin) begin(name string) {
 	x.last = name
 	x.recoveries = x.client.c.recoveries()
@@ -112,7 +113,7 @@ func (x *admin) end(exists bool) {
 	}
 }
 
-// creation asks for a topic with a replica on each node.
+// creation returns a request to create a topic with a replica on every node.
 func creation(name string, partitions int32, minISR int, configs ...[2]string) *kmsg.CreateTopicsRequest {
 	r := kmsg.NewPtrCreateTopicsRequest()
 	r.SetVersion(7)
@@ -131,8 +132,8 @@ func creation(name string, partitions int32, minISR int, configs ...[2]string) *
 	return r
 }
 
-// look validates the creation of the topic that was changed last, again and again, to find out
-// whether it exists. No active controller may answer with an outdated state.
+// look repeatedly checks whether the most recently changed topic exists, using validate-only CreateTopics requests. A
+// controller must never answer from stale state.
 func (x *admin) look() {
 	c := x.client.c
 	for {
@@ -160,8 +161,8 @@ func (x *admin) look() {
 	}
 }
 
-// suspended returns a node that is suspended, because it may answer with an outdated state when it
-// resumes. Without one it returns any node.
+// suspended picks a suspended node, since it is the most likely to answer from stale state when it resumes. If no
+// node is suspended, it picks a random node.
 func (x *admin) suspended() int32 {
 	for id := int32(1); id <= guestID; id++ {
 		if p := x.client.c.nodes[id].process; p != nil && p.life.paused {
@@ -171,7 +172,7 @@ func (x *admin) suspended() int32 {
 	return x.asker.anyNode()
 }
 
-// move asks for other replicas of a partition.
+// move requests a random partition reassignment.
 func (x *admin) move() {
 	c := x.client.c
 	r := kmsg.NewPtrAlterPartitionAssignmentsRequest()
@@ -199,8 +200,7 @@ func (x *admin) move() {
 	}
 }
 
-// topicsAreAs checks that each node knows the topics whose creation was acknowledged, and none of
-// those whose deletion was acknowledged (I8).
+// topicsAreAs checks that every node's metadata reflects all acknowledged topic creations and deletions (I8).
 func (k *checks) topicsAreAs() {
 	for id := int32(1); id <= nodeCount; id++ {
 		image := k.c.nodes[id].Log.Published()

@@ -14,10 +14,10 @@ import (
 
 const (
 	appName       = "app"
-	appPartitions = 2 // of each topic
+	appPartitions = 2 // partitions per topic
 )
 
-// streamApp is an app with the settings that all of its processes share.
+// streamApp is a simulated stream app. It holds the state that all of the app's processes share.
 type streamApp struct {
 	*watchedGroup
 	c       *Cluster
@@ -25,17 +25,17 @@ type streamApp struct {
 	plan    *plan.Physical
 	layout  *assign.Layout
 	hosts   []*appHost
-	// processes are all that were started.
+	// processes lists every process that has been started.
 	processes []*appProcess
 	// clock returns the clock of a new process.
 	clock func() func() time.Time
 	away  bool // no process may start
 	// listeners is nil unless the program has entities.
 	listeners worker.Listeners
-	// reportedEnds has the last end of each changelog that a process has looked up.
+	// reportedEnds holds the end offset last reported to any process, for each changelog partition.
 	reportedEnds map[kafka.Partition]int64
 
-	// The seed chooses these.
+	// These settings are derived from the seed.
 	commitInterval time.Duration
 	goal           assign.Goal
 }
@@ -49,9 +49,10 @@ type program interface {
 	refused(topic, value string) bool
 	// mayDrop reports whether an operator is expected to drop a record.
 	mayDrop(operator string, reason plan.DropReason, err error) bool
-	// needsOrder reports whether a record that comes after its turn is a violation.
+	// needsOrder reports whether processing a record out of order counts as a violation.
 	needsOrder() bool
-	// lacks describes the input or output that is still to come although all tasks are idle, or returns "".
+	// lacks describes any input or output that is still outstanding even though all tasks are idle. It returns "" if
+	// there is none.
 	lacks() string
 	// checkOutput compares the committed output with a batch computation over the input.
 	checkOutput()
@@ -117,7 +118,7 @@ func (c *Cluster) startApp() {
 	}
 	a.commitInterval = s.between(300*time.Millisecond, 1500*time.Millisecond)
 	if s.chance(250) {
-		a.commitInterval /= 10 // a commit takes a large part of that, so a backlog postpones the next one
+		a.commitInterval /= 10 // commits take up much of this interval, so a backlog will postpone the next commit
 	}
 	a.goal = assign.Goal{Tasks: a.layout.Tasks, Standbys: s.random.IntN(2), WarmUps: 2, AcceptableLag: 20 << s.random.IntN(8)}
 	a.watchedGroup = c.watchGroup(appName, 0, a.sources()...)
@@ -139,7 +140,7 @@ func (a *streamApp) startHosts(count int) {
 	}
 }
 
-// deliverAll repeats batches of input until they are acknowledged.
+// deliverAll sends input batches, retrying until all are acknowledged.
 func (x *client) deliverAll(batches ...*outgoing) {
 	for s := x.c.s; len(batches) > 0; s.sleep(s.between(time.Millisecond, 50*time.Millisecond)) {
 		batches, _ = x.deliver(nil, batches)

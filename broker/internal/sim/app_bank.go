@@ -17,18 +17,20 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// bank is the program that tests event sourcing, with the entities and checks of package bankcase. Its callers write commands and read
-// replies in the format of the topics, as a program in another language would. app_bank_time.go has its own faults.
+// bank is the program that tests event sourcing, using the entities and checks from package bankcase. Its callers
+// write commands and read replies in the raw topic format, as a program in another language would. Faults specific to
+// the bank are in app_bank_time.go.
 type bank struct {
 	*streamApp
 	entities bankcase.Bank
 	remember time.Duration
-	skipped  time.Duration // by the calendar
+	skipped  time.Duration // total time that the calendar has skipped
 
 	calls, final []bankcase.Call
-	// replies has an entry for each call that waits, by the value of its header.
+	// replies has an entry for each pending call, keyed by the call header's value.
 	replies map[string]*bankReply
-	// busy counts the callers that are in a call, and holds those for which the calendar must not skip time.
+	// busy counts the callers with a call in progress. holds counts the callers that currently keep the calendar from
+	// skipping ahead.
 	busy, holds int
 	reading     bool // the final reads have begun
 }
@@ -75,7 +77,8 @@ func (a *bank) refused(string, string) bool { return false }
 
 func (a *bank) needsOrder() bool { return false }
 
-// mayDrop allows an entity to refuse a record for its timestamp. If that was a message of a saga that it had not seen, the saga never ends.
+// mayDrop lets an entity reject a record whose timestamp is too old. If the record was a saga message that hadn't
+// been handled yet, the saga will never finish, which fails the run.
 func (a *bank) mayDrop(_ string, _ plan.DropReason, err error) bool {
 	if !strings.Contains(fmt.Sprint(err), "outcomes of that time are not known") {
 		return false
@@ -84,7 +87,7 @@ func (a *bank) mayDrop(_ string, _ plan.DropReason, err error) bool {
 	return true
 }
 
-// lacks begins the final reads when the callers and sagas are done.
+// lacks implements program. It also starts the final reads once all callers and sagas are done.
 func (a *bank) lacks() string {
 	if a.busy > 0 {
 		return fmt.Sprintf("%d callers wait", a.busy)
@@ -153,7 +156,7 @@ func (a *bank) readReplies(x *client, tp topicPartition) {
 	}
 }
 
-// takeReply passes a reply to its call, if that still waits.
+// takeReply delivers a reply, if its call is still waiting.
 func (a *bank) takeReply(call string, value []byte, committed map[topicPartition]int64) {
 	if earlier, waits := a.replies[call]; !waits || earlier != nil {
 		return
@@ -165,7 +168,8 @@ func (a *bank) takeReply(call string, value []byte, committed map[topicPartition
 	a.replies[call] = reply
 }
 
-// headersOf returns a call's headers. Each try chooses the path of its reply anew, so retries cross from one path to another.
+// headersOf returns a call's headers. Each attempt picks its reply path at random, so a retry may use a different
+// path.
 func (a *bank) headersOf(call string) []record.Header {
 	random := a.c.s.random
 	headers := []record.Header{{Key: worker.CallHeader, Value: []byte(call)}}
@@ -189,7 +193,7 @@ func (l bankListeners) Find(id string) (worker.Listener, bool) {
 	return l, waits
 }
 
-// Send loses some replies.
+// Send delivers a direct reply, but drops one in 20 until the cluster heals.
 func (l bankListeners) Send(r worker.Reply) {
 	if c := l.bank.c; c.healed || c.s.random.IntN(20) > 0 {
 		c.stats.DirectReplies++
@@ -200,12 +204,12 @@ func (l bankListeners) Send(r worker.Reply) {
 // Cut does nothing, because the callers retry after a while anyway.
 func (l bankListeners) Cut() {}
 
-// bankCaller makes one call after the other.
+// bankCaller is a client that calls the bank's entities, one call at a time.
 type bankCaller struct {
 	*producer
 	bank  *bank
 	tries int
-	// lastID is the id of its latest command, and firstSent the correct time of the first try.
+	// lastID is the ID of the latest command. firstSent is the calendar time of that command's first attempt.
 	lastID    string
 	firstSent time.Time
 }
@@ -226,7 +230,7 @@ func (x *bankCaller) run(caller *bankcase.Caller) {
 	}
 }
 
-// call repeats a call until it has a reply. It gives up when the entity need not remember the command any more.
+// call retries a call until it receives a reply. It gives up once the entity may have forgotten the command's outcome.
 func (x *bankCaller) call(c bankcase.Call) bankcase.Call {
 	a := x.bank
 	s := x.bank.c.s
@@ -301,7 +305,7 @@ func (a *bank) checkCommitted(command *outgoing, reply *bankReply) {
 	}
 }
 
-// write repeats a record until it is acknowledged.
+// write produces a record, retrying until it is acknowledged.
 func (x *bankCaller) write(topic string, r record.Record) *outgoing {
 	tp := topicPartition{topic, kafka.PartitionOf(r.Key, appPartitions)}
 	b := record.NewBuilder(record.CodecNone)

@@ -9,27 +9,29 @@ import (
 	"github.com/leatlog/leat/internal/testenv/bankcase"
 )
 
-// An entity remembers outcomes for much longer than a simulation runs. So the bank has a calendar that skips time, for its callers and
-// processes together. Brokers do not follow that calendar, so the senders set the timestamps of commands in their place. The faults stay within a
-// limit that package eventsource documents: a retry or a message of a saga reaches its topic within the time of Remember.
+// An entity remembers outcomes for much longer than a simulation runs. To exercise expiry, the bank's callers and
+// processes share a calendar that sometimes skips ahead. Brokers don't follow the calendar, so commands are
+// timestamped by their senders instead. The faults respect the limit that package eventsource documents: a retry or
+// saga message reaches its topic within the Remember period.
 const (
-	// clockError is by how much a clock may be ahead of the calendar, or behind it.
+	// clockError is the most that a clock may differ from the calendar, in either direction.
 	clockError = 2 * time.Minute
-	// inTransit is more than the faults of a run can delay a record, by the clock of any process.
+	// inTransit is an upper bound on how long faults can delay a record, as measured by any process's clock.
 	inTransit = 5*time.Minute + clockError
 )
 
-// now returns the time of the calendar.
+// now returns the current calendar time.
 func (a *bank) now() time.Time { return a.c.s.time().Add(a.skipped) }
 
-// newClock returns a clock that jumps back and forth around the calendar, until the cluster heals. It has two readings, like [machine.time].
+// newClock returns a clock that jumps back and forth around the calendar time until the cluster heals. Like time.Now,
+// it provides both a wall and a monotonic reading.
 func (a *bank) newClock() func() time.Time {
 	c := a.c
 	s := a.c.s
 	var wrong, nextJump time.Duration
 	return func() time.Time {
 		if c.healed {
-			wrong = clockError // no timeout that is set has to wait long
+			wrong = clockError // run ahead, so that pending timeouts fire soon
 		} else if c.wrongClocks && s.now >= nextJump {
 			wrong = s.between(-clockError, clockError)
 			nextJump = s.now + s.between(time.Second, time.Minute)
@@ -38,7 +40,8 @@ func (a *bank) newClock() func() time.Time {
 	}
 }
 
-// passTime skips up to several times Remember. The first try of a command can be on its way meanwhile.
+// passTime periodically advances the calendar by up to four Remember periods. A command's first attempt may be in
+// flight during a skip.
 func (a *bank) passTime() {
 	c := a.c
 	s := a.c.s
@@ -81,8 +84,8 @@ func (a *bank) stayAway() {
 	}
 }
 
-// repeatOldRecords copies commands and messages of sagas to the end of their topics, with their timestamps. To an entity, that is the same as
-// reading the topic again after its offsets were lost.
+// repeatOldRecords appends copies of old commands and saga messages, keeping their timestamps. To an entity, this
+// looks like rereading the topic after losing its offsets.
 func (x *bankCaller) repeatOldRecords() {
 	c := x.bank.c
 	s := x.bank.c.s

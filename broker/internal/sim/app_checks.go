@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// waitsFor says why the app may still write something, or returns "". Whether it has read all input
-// is a matter of its group, see [watchedGroup.settled].
+// waitsFor explains why the app may still produce output, or returns "" if it is idle. [watchedGroup.settled]
+// separately checks that all input has been read.
 func (a *streamApp) waitsFor() string {
 	if a == nil {
 		return ""
@@ -109,14 +109,14 @@ func (a *streamApp) committed(topic string) (all []record.Record) {
 	return all
 }
 
-// results are what a topic or store has for each key.
+// results maps each key in a topic or store to its values.
 type results map[string][]string
 
 func (r results) add(key []byte, value any, timestamp int64) {
 	r[string(key)] = append(r[string(key)], fmt.Sprintf("%s at %d", value, timestamp))
 }
 
-// byKey returns the records of each key in their order.
+// byKey groups records by key, preserving their order.
 func byKey(records []record.Record) results {
 	out := results{}
 	for _, r := range records {
@@ -184,11 +184,12 @@ func (a *streamApp) checkStore(store state.Reader, spec state.Spec, id plan.Task
 	a.compare(fmt.Sprintf("store %s of task %v", spec.Name, id), got, want)
 }
 
-// firstLive returns the time of the first rows of a changelog that have not expired. It goes by the time of the operator, with
-// which the row at time -1 begins. The time of the task would hide live rows, because one partition can be far ahead.
+// firstLive returns the earliest window time in a changelog that hasn't expired. It uses the operator's clock, which
+// is stored in a special row at time -1. Using the task's time would hide live rows, because one input partition can
+// be far ahead.
 //
-// Sessions and sliding windows include their end, so they are still needed at the moment when their retention ends. All other
-// windows have expired at that moment.
+// Sessions and sliding windows include their end time, so they are still live at the exact moment their retention
+// ends. Other windows have expired by then.
 func firstLive(rows results, spec state.Spec, sliding bool) int64 {
 	now := int64(-1)
 	clockRow := string(statekey.WindowKey(nil, -1, nil))

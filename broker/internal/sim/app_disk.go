@@ -8,15 +8,14 @@ import (
 	"github.com/leatlog/leat/state/memory"
 )
 
-// appDisk is the state directory of the processes of a host. It keeps no more than [state.Engine]
-// promises: a store that is opened again has its last checkpoint, and any number of the writes
-// after it.
+// appDisk is a host's state directory. It is only as durable as [state.Engine] promises: a reopened store contains
+// its last checkpoint, plus an arbitrary number of later writes.
 type appDisk struct {
 	process string // the id of the processes that use it
 	stores  map[string]*storeFile
 }
 
-// storeFile has all writes to a store since it was cleared.
+// storeFile records every write to a store since the store was last cleared.
 type storeFile struct {
 	writes   []*state.Batch
 	durable  int             // number of writes before the checkpoint
@@ -78,7 +77,7 @@ type diskEngine struct {
 	c    *Cluster
 }
 
-// Apply sometimes finds that the store is damaged. It is then empty when it is opened again.
+// Apply writes a batch, but occasionally simulates corruption instead. A corrupted store is empty when reopened.
 func (e diskEngine) Apply(b *state.Batch) error {
 	if !e.c.healed && e.c.s.chance(5) {
 		e.c.stats.StoresDamaged++

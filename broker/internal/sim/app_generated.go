@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// generated is a program with input from package generate. Its results must be those of the reference interpreter, whether the
-// app runs live or finds a backlog, in one process or in three, and whatever the faults do to single partitions.
+// generated is a random program and input from package generate. Its results must match the reference interpreter's,
+// regardless of backlog, the number of processes or faults in individual partitions.
 type generated struct {
 	*streamApp
 	generate.Case
@@ -29,7 +29,8 @@ func newGenerated(a *streamApp) *generated {
 	return &generated{streamApp: a, Case: c, unsent: c.Writes()}
 }
 
-// canSimulate reports whether a program has no global table, which package stream would read, and only topics of the usual size.
+// canSimulate reports whether the simulator can run a generated program. Every topic must have appPartitions
+// partitions. Global tables are unsupported, because they are read by package stream, which the simulator replaces.
 func canSimulate(c generate.Case) bool {
 	for id, s := range c.Program {
 		if s.Op == model.Global || c.PartitionsOf(id) != appPartitions {
@@ -80,14 +81,16 @@ func (a *generated) writeNext() {
 
 func (a *generated) refused(string, string) bool { return false }
 
-// mayDrop allows the reasons that the model has too. The comparison shows whether they were the right records.
+// mayDrop allows the drop reasons that also exist in the model. Comparing the output will show whether the right
+// records were dropped.
 func (a *generated) mayDrop(_ string, reason plan.DropReason, _ error) bool {
 	return reason != plan.DropClosed
 }
 
 func (a *generated) needsOrder() bool { return true }
 
-// lacks waits for the right results, because windows can close after the idle time, when all tasks have long been idle.
+// lacks reports outstanding work until the results match the model. Idle tasks aren't enough, because the idle
+// timeout can close windows much later.
 func (a *generated) lacks() string {
 	if len(a.unsent) > 0 {
 		return fmt.Sprintf("%d input records are not written", len(a.unsent))

@@ -7,8 +7,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// appHost is a machine that runs one process of the app after the other, and injects faults into
-// them. After healing it keeps its process.
+// appHost is a machine that runs one app process at a time, injects faults into it and restarts it. Once the cluster
+// has healed, the process is left alone.
 type appHost struct {
 	app    *streamApp
 	client *client
@@ -48,8 +48,8 @@ func (h *appHost) live() {
 	}
 }
 
-// replaceDisk gives the host an empty disk. A dynamic member keeps its id on its disk, so its next
-// process cannot abort the transactions of the last one. They stay open until their timeout.
+// replaceDisk gives the host an empty disk. A dynamic member stores its ID on disk, so the next process can't abort
+// its predecessor's transactions, which stay open until they time out.
 func (h *appHost) replaceDisk() {
 	h.disks++
 	h.disk = &appDisk{process: h.name, stores: map[string]*storeFile{}}
@@ -88,7 +88,8 @@ func (h *appHost) disturb(p *appProcess) (ended bool) {
 			p.life.resume()
 			return false
 		}
-		// Another process has its place when it resumes. That one cannot lock the same disk.
+		// The process will have been replaced when it resumes. It still holds the disk's lock, so the replacement needs a new
+		// disk.
 		c.outside.after(s.between(0, 3*time.Second), p.life.resume)
 		c.outside.after(6*time.Second, p.life.kill)
 		h.replaceDisk()
@@ -105,8 +106,8 @@ func (h *appHost) disturb(p *appProcess) (ended bool) {
 	return true
 }
 
-// catchInCommit waits until the process is paused at a failpoint of a commit, or runs shortly after
-// one, when its requests are under way. It gives up if the process does not commit soon.
+// catchInCommit waits until the process is in the middle of a commit: either paused at a failpoint, or just past one
+// with requests in flight. It gives up if no commit starts soon.
 func (p *appProcess) catchInCommit() {
 	s := p.life.s
 	steps := s.random.IntN(7)
@@ -134,10 +135,9 @@ func (p *appProcess) catchInCommit() {
 	}
 }
 
-// abandonTransactions acts like former owners of tasks that wake up, write to a changelog, and die
-// before the group refuses their offsets. Such a transaction stays open until its timeout, and holds
-// the last stable offset before records that the present owner commits. The faults of the processes
-// cause this, too, but seldom.
+// abandonTransactions imitates a task's previous owner that wakes up, writes to a changelog, and dies before the
+// group rejects its offsets. The transaction stays open until it times out, which holds the last stable offset below
+// records that the current owner has committed. Ordinary process faults can cause this too, but only rarely.
 func (a *streamApp) abandonTransactions(x *client) {
 	c := a.c
 	s := a.c.s

@@ -19,12 +19,11 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// stopTimeout limits the commit before tasks move or a process stops.
+// stopTimeout is the time limit for the final commit before tasks move or a process stops.
 const stopTimeout = 4 * time.Second
 
-// appProcess is a process of the app. It is to the engine what package stream is in a real
-// process: it is a member of the group, and tells its workers which tasks they run. The leader
-// of the group and each process decide that with package assign.
+// appProcess is one simulated process of the app. It stands in for package stream: it joins the consumer group and
+// hands tasks to its workers. The assignment itself is computed by the real package assign.
 type appProcess struct {
 	app    *streamApp
 	client *client
@@ -39,10 +38,10 @@ type appProcess struct {
 	standbys  map[plan.TaskID]*appStandby
 	progress  map[int]plan.Progress // by sub-topology
 	watch     stallWatch
-	stalls    []symptom.Stall // those that its health would show
+	stalls    []symptom.Stall // the stalls that its health report would show
 	asked     uint64          // number of rebalances that it has requested
 
-	applying       bool // it applies an assignment. Heartbeats continue, but it does not join again.
+	applying       bool // an assignment is being applied; heartbeats continue, but rejoining has to wait
 	fenced         bool // the group has refused the offsets of a worker
 	rejoin         bool // it wants another assignment
 	stopping, gone bool
@@ -75,8 +74,8 @@ func (h *appHost) start() *appProcess {
 		UncommittedBytes:   1024 << s.random.IntN(10),
 		RestartTask:        func(report.TaskFailure) bool { return true },
 		Backend:            func(state.Spec) state.Backend { return p.stores },
-		CacheBytes:         func() int { return 256 << s.random.IntN(8) },  // small caches also overflow
-		SortBytes:          func() int { return 2048 << s.random.IntN(8) }, // and so do small sorters
+		CacheBytes:         func() int { return 256 << s.random.IntN(8) },  // sometimes small enough to overflow
+		SortBytes:          func() int { return 2048 << s.random.IntN(8) }, // sometimes small enough to overflow
 		Spill:              func() apptask.Spill { return &faultySpill{p: p} },
 		Sparing:            apptask.Sparing{PausePerTask: apptask.DefaultSparing.PausePerTask, RecordsPerWatermark: 1 << s.random.IntN(8)},
 		Alignment:          &worker.Alignment{Lead: 16 << s.random.IntN(8)},
@@ -144,8 +143,8 @@ func (p *appProcess) timeout(ctx context.Context, d time.Duration) (context.Cont
 	return ctx, cancel
 }
 
-// onWorkers has each worker call f between two steps, and waits for all of them. It interrupts
-// workers that do not get there in time.
+// onWorkers runs f on each worker between steps, and waits for all of them. If the process is stopping, workers that
+// take longer than stopTimeout are interrupted.
 func (p *appProcess) onWorkers(f func(w *appWorker, index int)) {
 	left := len(p.workers)
 	done := &bell{s: p.life.s}
@@ -166,8 +165,8 @@ func (p *appProcess) onWorkers(f func(w *appWorker, index int)) {
 	}
 }
 
-// fail stops the process because a worker cannot continue. A process may give up after its producer
-// or its stores have failed several times in a row. No other error has a cause in a simulation.
+// fail stops the process because a worker can't continue. Giving up after repeated producer or store failures is
+// legitimate. Any other error is a violation.
 func (p *appProcess) fail(w *appWorker, err error) {
 	c := p.app.c
 	if !errors.Is(err, kafka.ErrProducerFailed) && !errors.Is(err, state.ErrDamaged) {
@@ -252,8 +251,8 @@ func (p *appProcess) assign(joined []kmsg.JoinGroupResponseMember) []kmsg.Consum
 	return list
 }
 
-// changelogEnds returns the sum of the changelog ends of each task. The ends only tell where a task
-// would start soonest, so the leader takes them from the checker instead of asking the cluster.
+// changelogEnds returns the sum of each task's changelog end offsets. The sums only serve to estimate where a task
+// would restore fastest, so they are taken from the checker instead of the cluster.
 func (p *appProcess) changelogEnds() map[plan.TaskID]uint64 {
 	ends := map[plan.TaskID]uint64{}
 	for _, id := range p.app.layout.Tasks {
@@ -293,7 +292,8 @@ func (p *appProcess) assigned(userData []byte) {
 	})
 }
 
-// faultySpill sometimes finds that a block is damaged. The task must then read its records from the topic again.
+// faultySpill is a spill area that occasionally reports a damaged block, forcing the task to reread those records
+// from the topic.
 type faultySpill struct {
 	apptask.MemorySpill
 	p *appProcess

@@ -21,12 +21,12 @@ import (
 const (
 	// fullBatch is the number of records at which a batch is sent without waiting for the commit.
 	fullBatch = 16
-	// deliveryTimeout limits the retries of a batch.
+	// deliveryTimeout is how long a batch is retried.
 	deliveryTimeout = 10 * time.Second
 )
 
-// appProducer implements [worker.Producer] with the second version of the transaction protocol
-// (KIP-890). It retries the same errors as [kafka.Producer], and returns the same ones.
+// appProducer implements [worker.Producer] using version 2 of the transaction protocol (KIP-890). It handles errors
+// the same way as [kafka.Producer].
 type appProducer struct {
 	w     *appWorker
 	id    int64
@@ -35,13 +35,14 @@ type appProducer struct {
 	sequences map[topicPartition]int32
 	open      map[topicPartition]*record.Builder
 	next      map[topicPartition]int64 // the offsets after the acknowledged records
-	refusal   error                    // what the cluster answers to the open batches, or nil
+	refusal   error                    // the error that the open batches will be rejected with, or nil
 	deferring bool
 	sending   bool
 	changed   bell  // rings when a delivery has ended
 	err       error // why the producer has failed
 
-	// offsets belong to the open transaction, and promised are the committed ones from before them.
+	// offsets holds the open transaction's offsets. promised holds the group's committed offsets from just before they
+	// were sent.
 	offsets  map[kafka.Partition]kafka.Offset
 	promised map[topicPartition]int64
 }
@@ -69,8 +70,8 @@ func (w *appWorker) ReplaceProducer(ctx context.Context) (worker.Producer, error
 	})
 }
 
-// askCoordinator sends a request to the transaction coordinator until it succeeds. read gets each
-// response and returns its error code.
+// askCoordinator sends a request to the transaction coordinator, retrying temporary errors. read extracts the error
+// code from each response.
 func (p *appProducer) askCoordinator(ctx context.Context, r kmsg.Request, read func(kmsg.Response) int16) error {
 	x := p.w.p.client
 	key := coordinated{transactionKey, p.w.name}
@@ -98,15 +99,15 @@ func (p *appProducer) fail(err error) error {
 func (p *appProducer) Output(topic string) worker.Output { return appOutput{p, topic} }
 func (p *appProducer) Defer(on bool)                     { p.deferring = on }
 
-// Send sends only sometimes, like a producer whose last request is still in flight. That saves most
-// of the requests of a simulated app.
+// Send only sends one time in ten, as if the previous request were usually still in flight. This greatly reduces the
+// number of requests to simulate.
 func (p *appProducer) Send() {
 	if !p.deferring && len(p.open) > 0 && p.w.p.life.s.chance(100) {
 		p.send()
 	}
 }
 
-// send delivers the open batches in the background, unless others are under way.
+// send delivers the open batches in the background, unless other batches are in flight.
 func (p *appProducer) send() {
 	if p.sending || p.err != nil {
 		return
@@ -162,15 +163,15 @@ func (p *appProducer) Flush(ctx context.Context) error {
 			return err
 		}
 		p.send()
-		stop := p.w.p.life.AfterFunc(500*time.Millisecond, p.changed.Ring) // to look at ctx
+		stop := p.w.p.life.AfterFunc(500*time.Millisecond, p.changed.Ring) // wake up to check ctx
 		p.changed.Wait()
 		stop()
 	}
 	return p.err
 }
 
-// CommitOffsets uses the generation that the process has at each attempt. So a task that stays in
-// the process can commit across a rebalance.
+// CommitOffsets adds offsets to the transaction. Each attempt uses the process's current generation, so a task that
+// stays in the process can commit across a rebalance.
 func (p *appProducer) CommitOffsets(ctx context.Context, offsets map[kafka.Partition]kafka.Offset) error {
 	process := p.w.p
 	m := p.w.p.member
@@ -240,7 +241,7 @@ func (p *appProducer) sendOffsets() error {
 	return nil
 }
 
-// committing returns the partitions of the offsets in order.
+// committing returns the sorted list of partitions whose offsets are being committed.
 func (p *appProducer) committing() []kafka.Partition {
 	return slices.SortedFunc(maps.Keys(p.offsets), func(a, b kafka.Partition) int { return fromKafka(a).compare(fromKafka(b)) })
 }
@@ -274,8 +275,7 @@ func (p *appProducer) CommitTransaction(ctx context.Context) error {
 	return nil
 }
 
-// appOutput implements [worker.Output]. It also stands in for the cluster where that refuses a
-// record, see [streamApp.refused].
+// appOutput implements [worker.Output]. It also simulates the cluster rejecting certain records (see program.refused).
 type appOutput struct {
 	*appProducer
 	topic string

@@ -66,8 +66,8 @@ func (t appTopics) Positions(ctx context.Context, _ plan.TaskID, partitions []ka
 	})
 }
 
-// Bounds sometimes repeats an earlier answer, as a broker does that has not noticed that another one leads. The faults of the
-// cluster lead to that too, but only once in hundreds of runs.
+// Bounds returns a changelog's end offset. It sometimes returns a stale value, like a broker that hasn't noticed
+// losing leadership. Cluster faults can cause this too, but only once in hundreds of runs.
 func (t appTopics) Bounds(ctx context.Context, p kafka.Partition) (bounds changelog.Bounds, err error) {
 	if earlier, ok := t.app.reportedEnds[p]; ok && !t.app.c.healed && t.life.s.chance(100) {
 		return changelog.Bounds{End: earlier}, nil
@@ -98,7 +98,7 @@ func (p *appProcess) track(sub int) {
 	}
 }
 
-// readSnapshot reads the committed offsets of partitions, and then their ends, in the way of kafka.Client.Standing.
+// readSnapshot reads the partitions' committed offsets and then their end offsets, as kafka.Client.Standing does.
 func (p *appProcess) readSnapshot(partitions []topicPartition) (*progress.Snapshot, error) {
 	ctx, cancel := p.timeout(context.Background(), 5*time.Second)
 	defer cancel()
@@ -167,21 +167,21 @@ func (w *appWorker) FetchChangelog(p kafka.Partition, _ [16]byte, from int64) wo
 	return w.p.fetch(fromKafka(p), from, &w.wake)
 }
 
-// appFeed implements [worker.Feed]. It fetches the next chunk when the last one was taken.
+// appFeed implements [worker.Feed]. It fetches the next chunk once the previous chunk has been consumed.
 type appFeed struct {
 	ready    *worker.Chunk // fetched and not taken, or nil
 	taken    bell
 	next     int64 // the offset to fetch
-	epoch    int32 // of the last batch
+	epoch    int32 // leader epoch of the last batch
 	caughtUp bool
 	closed   bool
 }
 
-// fetch begins to read the committed records of a partition. It rings arrived after each fetch.
+// fetch starts reading a partition's committed records in the background. It rings the given bell after each fetch.
 func (p *appProcess) fetch(tp topicPartition, from int64, arrived *bell) *appFeed {
 	s := p.life.s
 	f := &appFeed{taken: bell{s: s}, next: from, epoch: -1}
-	slow := s.chance(200) // it gets a backlog in small parts, during which its worker postpones commits
+	slow := s.chance(200) // a slow feed delivers a backlog in small pieces, which makes the worker postpone commits
 	p.life.Go(func() {
 		for wait := time.Duration(0); !f.closed; {
 			got := p.client.read(tp, f.next, readCommitted, wait)
@@ -229,8 +229,8 @@ func (f *appFeed) Close() {
 	f.taken.Ring()
 }
 
-// sourceFeed also tells its task that a partition has no further records, so that the other sources
-// of the task need not wait for it.
+// sourceFeed is an appFeed that also reports when its partition has caught up, so that the task's other sources
+// needn't wait for it.
 type sourceFeed struct{ *appFeed }
 
 func (f sourceFeed) Next() (*worker.Chunk, error) {

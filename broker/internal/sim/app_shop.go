@@ -28,7 +28,7 @@ const (
 )
 
 const (
-	// payWithin is the greatest distance in event time between an order and a payment that are joined.
+	// payWithin is the join window: the maximum event-time difference between an order and a payment.
 	payWithin = time.Second
 	// countWindow is the size of the windows in which orders are counted.
 	countWindow = 5 * time.Second
@@ -44,11 +44,10 @@ var countKeys = serde.Windowed(serde.String, countWindow)
 type shop struct {
 	*streamApp
 
-	// The seed chooses these, so that some runs are not dominated by the recovery from one kind of
-	// trouble.
-	failures int  // of 1,000 calls of a function that return an error
-	panics   int  // of 1,000 calls that panic
-	stalls   int  // of 1,000 calls that take about as long as a transaction may
+	// These vary with the seed, so that no single kind of failure dominates every run.
+	failures int  // errors per 1,000 calls
+	panics   int  // panics per 1,000 calls
+	stalls   int  // stalls per 1,000 calls, each lasting about one transaction timeout
 	refusals bool // the cluster refuses some records of paidTopic
 }
 
@@ -105,7 +104,7 @@ func invalid(order string) bool {
 	return n%50 == 0
 }
 
-// refused picks some results of the join. The app skips them.
+// refused selects the join results that the cluster will reject. The app skips them.
 func (a *shop) refused(topic, pair string) bool {
 	return a.refusals && topic == paidTopic && strings.HasSuffix(pair, "7") && strings.HasPrefix(pair, "red")
 }
@@ -117,7 +116,7 @@ func validate(r *topology.Record[string, string]) (string, error) {
 	return r.Value, nil
 }
 
-// callService is what user functions do: it can take long, fail and panic, until the cluster heals.
+// callService simulates an unreliable call from a user function. Until the cluster heals, it may stall, fail or panic.
 func (a *shop) callService() error {
 	c := a.c
 	s := a.c.s
@@ -255,7 +254,7 @@ func (x *customer) run() {
 		for range 1 + s.random.IntN(4) {
 			x.written++
 			colour := []string{"red", "green", "blue", "black", "white"}[s.random.IntN(5)]
-			at := s.time().Add(-s.between(0, 3*time.Second)) // so records are out of order
+			at := s.time().Add(-s.between(0, 3*time.Second)) // makes timestamps arrive out of order
 			b.Append(at.UnixMilli(), key, fmt.Appendf(nil, "%s %d", colour, x.written), nil)
 		}
 		p.sequences[tp] += int32(b.Count())

@@ -10,26 +10,28 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// Each process looks for stalls with the code of a real one. The simulator checks that with a much simpler rule: if the input of a task waits
-// and the task has committed none of it for a long time, its process must report a stall. Once the app is at rest, it must report none.
+// Each simulated process runs the production stall detector, which the simulator checks against a much simpler rule.
+// If a task has pending input and commits none of it for a long time, its process must report a stall. Once the app
+// is idle, no process may report one.
 
 const (
-	// patience is short, because few faults last for the default.
+	// patience is shorter than the production default, which few simulated faults would outlast.
 	patience   = 1500 * time.Millisecond
 	watchEvery = patience / 6
 )
 
-// stallWatch has what a process knows about its tasks.
+// stallWatch holds a process's stall detection state for each task.
 type stallWatch map[plan.TaskID]*watchedTask
 
 type watchedTask struct {
 	symptom.Task
-	// still is the time for which its input has waited while progress has had this value.
+	// still is how long the task has had pending input without any change in progress.
 	progress int64
 	still    time.Duration
-	// opening is the time for which it has not run.
+	// opening is how long the task has been waiting to start.
 	opening time.Duration
-	// reported is set if the process has reported a stall since the last progress. A real one lists that for a while.
+	// reported is set if the process has reported a stall since the task last made progress. A real process keeps such a
+	// report visible for a while.
 	reported bool
 }
 
@@ -40,7 +42,7 @@ func (w stallWatch) of(id plan.TaskID) *watchedTask {
 	return w[id]
 }
 
-// watchStalls runs until the process ends.
+// watchStalls runs the stall detector periodically until the process exits.
 func (p *appProcess) watchStalls() {
 	a := p.app
 	finder := symptom.NewStalls(a.plan, symptom.Limits{Patience: patience, Commit: a.commitInterval, Session: memberSession, Idle: progress.DefaultLimits.Idle})
@@ -67,7 +69,7 @@ func (p *appProcess) watchStalls() {
 	}
 }
 
-// offsets returns the offsets as the checks know them, so that looking for stalls does not change what happens.
+// offsets returns the checker's view of the offsets. It sends no requests, so stall detection doesn't affect the run.
 func (a *streamApp) offsets(now time.Time) symptom.Offsets {
 	o := symptom.Offsets{At: now, Topics: map[string][]symptom.Partition{}}
 	for _, tp := range a.partitions() {
@@ -78,8 +80,8 @@ func (a *streamApp) offsets(now time.Time) symptom.Offsets {
 	return o
 }
 
-// checkStall reports a task that stands still without a problem. In front of ordered operators, records may wait for their turn as
-// long as any partition moves, and then for the idle time.
+// checkStall fails the run if a task is stuck and its process hasn't reported a stall. Tasks with ordered operators
+// get more slack: their records may wait as long as any partition is advancing, plus the idle timeout.
 func (p *appProcess) checkStall(t *watchedTask, topics map[string][]symptom.Partition) {
 	a := p.app
 	limit := 4*patience + 2*a.commitInterval
@@ -97,7 +99,7 @@ func (p *appProcess) checkStall(t *watchedTask, topics map[string][]symptom.Part
 			}
 		}
 	}
-	// A process has more patience with calls and with stores that are written to disk.
+	// The detector allows more time for external calls, and for writing restored stores to disk.
 	excused := (t.Standing != nil && t.Standing.Blocked) ||
 		(len(t.Restores) > 0 && !slices.ContainsFunc(t.Restores, func(r report.RestoreProgress) bool { return r.Restored < r.Total }))
 	t.opening += watchEvery

@@ -23,8 +23,8 @@ type appStandby struct {
 	wake   bell
 }
 
-// keepStandbys ends the standbys that are not wanted, and starts those that are. The stores of a
-// standby whose task is placed in this process stay open for [appProcess.promote].
+// keepStandbys starts and stops standbys to match wanted. If a standby's task has been assigned to this process, its
+// stores stay open for [appProcess.promote].
 func (p *appProcess) keepStandbys(wanted []assign.Standby, placed assign.Placement) {
 	for _, id := range p.app.layout.Tasks {
 		n := slices.IndexFunc(wanted, func(w assign.Standby) bool { return w.Task == id })
@@ -97,7 +97,7 @@ func (b *appStandby) follow(ctx context.Context) error {
 	return nil
 }
 
-// reached returns the sum of the changelog offsets that the stores have.
+// reached returns the sum of the changelog offsets that the stores have been restored to.
 func (b *appStandby) reached() (sum uint64) {
 	for _, store := range b.stores {
 		next, _, _ := store.RestoreFrom()

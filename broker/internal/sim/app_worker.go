@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// appWorker runs a worker of the engine on a task of the scheduler. It is the [worker.Host] and the
-// [worker.Cluster] of that worker.
+// appWorker runs a real engine worker under the simulator's scheduler. It implements [worker.Host] and
+// [worker.Cluster].
 type appWorker struct {
 	*worker.Worker
 	p    *appProcess
@@ -35,7 +35,7 @@ func (p *appProcess) newWorker(name string) *appWorker {
 	return w
 }
 
-// run is the loop of the package comment of the engine.
+// run is the worker's main loop. It alternates between running posted functions and stepping the worker.
 func (w *appWorker) run() {
 	l := w.p.life
 	s := w.p.life.s
@@ -71,14 +71,14 @@ func (w *appWorker) run() {
 	}
 }
 
-// post has the worker call f after its present step.
+// post schedules f to run on the worker after its current step.
 func (w *appWorker) post(f func()) {
 	w.posted = append(w.posted, f)
 	w.Yield()
 	w.wake.Ring()
 }
 
-// interrupt ends the present call of the worker.
+// interrupt cancels the worker's current operation.
 func (w *appWorker) interrupt() {
 	w.cancel()
 	if w.producer != nil {
@@ -86,7 +86,7 @@ func (w *appWorker) interrupt() {
 	}
 }
 
-// tasks returns the tasks of the worker, which may be in the middle of closing some.
+// tasks returns the worker's tasks. It is safe to call while the worker is closing some of them.
 func (w *appWorker) tasks() (list []*worker.Task) {
 	for _, t := range w.Tasks() {
 		if t != nil {
@@ -154,7 +154,7 @@ func (j *job) Wait() {
 	}
 }
 
-// appObserver counts what workers do, and reports what must not happen to the app.
+// appObserver collects worker statistics, and reports events that should never occur as violations.
 type appObserver struct {
 	worker.Unobserved
 	p *appProcess

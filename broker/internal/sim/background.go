@@ -12,24 +12,25 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// Compaction and retention run often. Compaction is also slow, and sleeps between its reads. So topics
-// are deleted, replicas are moved and logs are truncated in the middle of it.
+// Compaction and retention run often, and compaction is heavily throttled. This makes it likely that topic deletions,
+// replica moves and log truncations happen in the middle of a compaction.
 const (
 	cleanerInterval       = 300 * time.Millisecond
 	cleanerBytesPerSecond = 50 << 10
 	retentionInterval     = time.Second
 )
 
-// scratchPrefix begins the names of the topics that the admin creates, moves and deletes. Their records
-// only give compaction and retention something to do.
+// scratchPrefix is the name prefix of the topics that the admin creates, moves and deletes. Their records exist only
+// to give compaction and retention something to do.
 const scratchPrefix = "made"
 
-// scratchConfig makes every time limit of a topic pass within seconds.
+// scratchConfig shortens all of a topic's time limits to a few seconds.
 var scratchConfig = [][2]string{{"cleanup.policy", "compact,delete"}, {"segment.bytes", "2048"}, {"segment.ms", "2000"},
 	{"retention.bytes", "6000"}, {"retention.ms", "10000"}, {"delete.retention.ms", "200"}, {"min.cleanable.dirty.ratio", "0.1"},
 	{"min.compaction.lag.ms", "100"}, {"max.compaction.lag.ms", "3000"}}
 
-// keepsAllRecords reports whether the replicas of a topic must have the same batches for ever.
+// keepsAllRecords reports whether a topic is exempt from compaction and retention, so that its replicas must hold
+// identical batches.
 func (c *Cluster) keepsAllRecords(topic string) bool {
 	return topic != tableTopic && !strings.HasPrefix(topic, scratchPrefix) && !(c.compactsAll && metadata.IsInternal(topic))
 }
@@ -72,8 +73,8 @@ type tightDisk struct{ vfs.FS }
 
 func (tightDisk) Space(string) (free, total uint64, err error) { return 8 << 20, 1 << 40, nil }
 
-// checkBackground checks that a node whose disk has refused nothing has not fenced its directory, and
-// that compaction and retention have neither failed nor fenced a log (I11).
+// checkBackground checks that compaction and retention cause no failures on a healthy disk (I11). Unless a disk
+// operation has failed, compaction must succeed, and no directory or log may be fenced.
 func (c *Cluster) checkBackground(n *machine) {
 	compaction := n.Replicas.Compaction()
 	recopies := n.Replicas.Recopies()

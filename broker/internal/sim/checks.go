@@ -26,7 +26,7 @@ type checks struct {
 	controllers map[int32]int32 // by epoch of the metadata log
 	leaders     map[leadership]int32
 	partitions  map[topicPartition]*partitionSeen
-	ids         map[int64]address // of producers
+	ids         map[int64]address // the client that received each producer ID
 	topics      map[string]bool   // true if their creation was acknowledged, false if their deletion was
 
 	transactions *transactions
@@ -38,7 +38,7 @@ type entrySeen struct {
 	hash  uint64
 }
 
-// leadership is an epoch of a partition.
+// leadership identifies one leader epoch of a partition.
 type leadership struct {
 	topicPartition
 	epoch int32
@@ -47,7 +47,7 @@ type leadership struct {
 type partitionSeen struct {
 	acked     map[int64]string    // by offset
 	committed map[int64]batchSeen // by base offset
-	end       int64               // of committed
+	end       int64               // end offset of the committed batches
 
 	firstSequences map[int64]int32 // by producer id, for producers that don't start at 0
 }
@@ -122,14 +122,14 @@ func (c *Cluster) answered(n *machine, request *wire.Request, r *wire.Response) 
 	alone := len(response.Topics) == 1 && len(response.Topics[0].Partitions) == 1
 	for _, t := range response.Topics {
 		known, ok := n.Log.Published().Topic(t.Topic)
-		if !ok || strings.HasPrefix(t.Topic, scratchPrefix) { // these names return, with the same epochs
+		if !ok || strings.HasPrefix(t.Topic, scratchPrefix) { // scratch topics are recreated, which reuses their epochs
 			continue
 		}
 		for _, p := range t.Partitions {
 			here, err := n.Replicas.Replica(known.ID, p.Partition)
 			acknowledged := err == nil && p.ErrorCode == 0
 			if !acknowledged || (!alone && here.Role() != replica.Leader) {
-				continue // or it was the leader when it appended the batch, and the response was waiting for other replicas
+				continue // the node may have lost leadership while the response was waiting for other replicas
 			}
 			_, epoch := here.Leader()
 			c.checks.leads(n.id, leadership{topicPartition{t.Topic, p.Partition}, epoch})
@@ -222,7 +222,8 @@ func (c *Cluster) compareSome() {
 	c.outside.after(compareEvery, c.compareSome)
 }
 
-// compare reads the log of a replica from an offset up to high, and returns where it ended.
+// compare checks a replica's batches in the offset range [from, high) against the known committed batches. It returns
+// the offset that it reached.
 func (k *checks) compare(node int32, r *replica.Replica, from, high int64) int64 {
 	tp := topicPartition{r.Topic(), r.Index()}
 	if k.c.suspect(node, tp) {

@@ -63,13 +63,13 @@ func (n clientSide) alive() *life {
 	return n.life
 }
 
-// anyNode draws a node.
+// anyNode returns a random node's ID.
 func (x *client) anyNode() int32 { return x.c.anyNode().id }
 
 // refresh asks a node for the leaders of all partitions.
 func (x *client) refresh() { x.refreshFrom(x.anyNode()) }
 
-// refreshFrom is refresh with a certain node. It reports whether that has answered.
+// refreshFrom asks the given node for all partition leaders, and reports whether the node responded.
 func (x *client) refreshFrom(node int32) bool {
 	r := kmsg.NewPtrMetadataRequest()
 	r.SetVersion(12)
@@ -133,7 +133,7 @@ func (x *client) makeTopic(name string, partitions int32, minISR int, timestamps
 	x.create(creation(name, partitions, minISR, [][2]string{{"segment.bytes", "16384"}, {"message.timestamp.type", timestamps}, {"retention.ms", "-1"}}...))
 }
 
-// create sends a request for a topic until it succeeds.
+// create retries a CreateTopics request until the topic exists.
 func (x *client) create(r *kmsg.CreateTopicsRequest) {
 	for code := int16(-1); code != 0 && code != kerr.TopicAlreadyExists.Code; {
 		code = -1

@@ -21,17 +21,17 @@ const nodeCount = 3
 
 // Config configures a simulation.
 type Config struct {
-	// Seed determines the run: the same program with the same seed does the same.
+	// Seed determines the run. The same binary with the same seed always behaves identically.
 	Seed uint64
-	// Duration is the virtual time under faults. Healing and the last comparison follow. Default 2
-	// minutes.
+	// Duration is how long faults are injected, in virtual time. Healing and the final comparison come afterward. The
+	// default is 2 minutes.
 	Duration time.Duration
-	// OnlyApp leaves out the other clients and their topics, so that the stream engine gets more of
-	// the time. Without it, the clusters with odd seeds have an app.
+	// OnlyApp runs a stream app and no other clients, so that more of the simulation is spent in the stream engine. By
+	// default, only clusters with odd seeds run an app.
 	OnlyApp bool
-	// Bank is OnlyApp with an app of event-sourced entities.
+	// Bank runs an app with event-sourced entities. It implies OnlyApp.
 	Bank bool
-	// Log, if it is set, gets the logs of the nodes and of the simulation.
+	// Log, if set, receives the output of the nodes and the simulator.
 	Log io.Writer
 	// Progress, if it is set, is called once in each second of virtual time.
 	Progress func()
@@ -55,7 +55,7 @@ type Cluster struct {
 	nodes   map[int32]*machine
 	checks  *checks
 	stats   Stats
-	outside *life // of clients and faults
+	outside *life // runs the clients and the fault injector
 	errs    []string
 
 	minISR      int
@@ -67,11 +67,11 @@ type Cluster struct {
 	tightDisks  bool   // disks report little free space
 	strike      string // the fault that follows the next acknowledgement
 	damaged     []damaged
-	newest      *metadata.Image // of any node
-	flipped     *flippedVote    // nil without one
+	newest      *metadata.Image // the latest metadata that any node has
+	flipped     *flippedVote    // the undetected bit flip in a quorum file, or nil
 	rolling     bool            // the nodes are being restarted, one after the other
 	topics      []string
-	diskSlow    time.Duration // bounds a sync
+	diskSlow    time.Duration // maximum duration of a sync
 	healAfter   time.Duration // see controller.Config
 	healed      bool
 	oneAway     bool // one node stays away
@@ -120,7 +120,7 @@ func (c *Cluster) start() {
 	c.tightDisks = c.s.random.IntN(2) == 0
 	c.compactsAll = c.s.random.IntN(3) == 0
 	if c.s.random.IntN(3) == 0 {
-		c.bulkBytes = 200 // the writes of the simulator are small, and would all go through the journal
+		c.bulkBytes = 200 // simulated writes are small, and would otherwise all go through the journal
 	}
 	if c.s.random.IntN(4) == 0 {
 		c.journalLogs = 3 // as with a low limit of open files
@@ -137,7 +137,7 @@ func (c *Cluster) start() {
 	c.guest = c.newGuest()
 }
 
-// anyNode draws a node.
+// anyNode returns a random node.
 func (c *Cluster) anyNode() *machine {
 	id := 1 + c.s.random.Int32N(guestID)
 	if id == guestID && !c.guest.stays {
@@ -249,7 +249,7 @@ func (w lineWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// syncTime draws how long a sync takes.
+// syncTime returns a random duration for a sync.
 func (c *Cluster) syncTime() time.Duration { return c.s.between(100*time.Microsecond, c.diskSlow) }
 
 // describe describes the state of the cluster.

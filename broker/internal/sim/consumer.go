@@ -102,8 +102,8 @@ func (x *consumer) take(leader int32, tp topicPartition, p *kmsg.FetchResponseTo
 	}
 }
 
-// committedFilter drops the records of aborted transactions like consumers that read committed
-// records: by the list that comes with the records (KIP-98).
+// committedFilter drops aborted records the way a read-committed consumer does, using the Fetch response's list of
+// aborted transactions (KIP-98).
 type committedFilter struct {
 	aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction // in the order of their first offsets
 	open    map[int64]bool                                       // producers whose transaction here was aborted
@@ -111,7 +111,7 @@ type committedFilter struct {
 
 func newCommittedFilter(aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction) *committedFilter {
 	slices.SortFunc(aborted, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
-		return cmp.Compare(a.FirstOffset, b.FirstOffset) // they come in the order of their ends
+		return cmp.Compare(a.FirstOffset, b.FirstOffset) // the broker lists them by end offset
 	})
 	return &committedFilter{aborted: aborted, open: map[int64]bool{}}
 }

@@ -17,8 +17,8 @@ type coordinated struct {
 	key  string
 }
 
-// askCoordinator sends a request to the coordinator, as far as the client knows it, and waits for
-// the response. If that says that the coordinator is another node, the caller must call forget.
+// askCoordinator sends a request to the last known coordinator and waits for the response. If the response shows that
+// the coordinator has moved, the caller must call forget.
 func (x *client) askCoordinator(of coordinated, request kmsg.Request) (kmsg.Response, error) {
 	node, err := x.findCoordinator(of)
 	if err != nil {

@@ -11,16 +11,15 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// Times of the coordinators. They are shorter than the broker's defaults, so that many sessions and
-// transactions time out.
+// Coordinator timeouts. They are shorter than the broker's defaults, so that sessions and transactions often expire.
 const (
 	memberSession      = 6 * time.Second
 	memberHeartbeat    = 500 * time.Millisecond
 	transactionTimeout = 5 * time.Second
 )
 
-// topicDefaults returns the settings of topics that are created without any. The topics of the
-// coordinators must be as safe as the others.
+// topicDefaults returns the default topic settings. They make the coordinators' internal topics as durable as the
+// workload's topics.
 func (c *Cluster) topicDefaults() map[string]string {
 	defaults := map[string]string{"min.insync.replicas": fmt.Sprint(c.minISR)}
 	if c.compactsAll {

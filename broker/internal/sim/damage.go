@@ -42,8 +42,8 @@ func (c *Cluster) flip(n *machine, kinds []string) {
 	}
 }
 
-// flipEnd cuts the power, and flips a bit at the end of a log: in its sync point, or in its last batch, whose sync the
-// sync point may not know of yet.
+// flipEnd crashes a node and flips a bit near the end of a log. The bit is either in the sync point, or in the last
+// batch, which the sync point may not cover yet.
 func (c *Cluster) flipEnd(n *machine) {
 	c.crashForDamage(n)
 	file, tp := c.anyFile(n, segmentFiles)
@@ -62,8 +62,8 @@ func (c *Cluster) flipEnd(n *machine) {
 // syncPointSize is the size of the sync point at the end of a segment.
 const syncPointSize = 40
 
-// flipAddressBook flips a bit in the file that has the last epoch of a broker, with which it proves that it has
-// kept its logs.
+// flipAddressBook flips a bit in members.json. That file stores the broker's last epoch, which the broker uses to
+// prove that it still has its logs.
 func (c *Cluster) flipAddressBook(n *machine) {
 	c.crashForDamage(n)
 	if _, err := n.disk.Stat("data/members.json"); err == nil {
@@ -71,7 +71,7 @@ func (c *Cluster) flipAddressBook(n *machine) {
 	}
 }
 
-// anyFile draws a file of a node's partitions.
+// anyFile picks a random file with one of the given suffixes from a node's partition directories.
 func (c *Cluster) anyFile(n *machine, kinds []string) (file string, tp topicPartition) {
 	names, err := n.disk.List("data")
 	if err != nil {
@@ -144,7 +144,7 @@ func (c *Cluster) flipAt(n *machine, file string, at int64) {
 	c.overwrite(n, file, at, func(b []byte) { b[0] ^= 1 << bit })
 }
 
-// overwrite changes up to a block of a file from a position on, durably.
+// overwrite durably modifies up to one block of a file, starting at the given position.
 func (c *Cluster) overwrite(n *machine, file string, at int64, change func([]byte)) {
 	f, err := n.disk.OpenReadWrite(file)
 	if err != nil {
@@ -166,9 +166,9 @@ func (c *Cluster) overwrite(n *machine, file string, at int64, change func([]byt
 	}
 }
 
-// tear kills a node. When others are in sync without it, tear truncates one of its segments. If
-// that is the last one, it looks like a tail that was never synced, and the node can only detect
-// the loss with the leader's log.
+// tear kills a node, waits for it to drop out of the ISR, and truncates one of its segments. Truncating the last
+// segment looks like a tail that was never synced, so the node can only detect the loss by comparing its log with the
+// leader's.
 func (c *Cluster) tear(n *machine) {
 	n.kill(false)
 	file, tp := c.anyFile(n, segmentFiles)
@@ -184,8 +184,8 @@ func (c *Cluster) tear(n *machine) {
 	})
 }
 
-// enoughWithout reports whether a replica is neither in sync nor eligible, and two others are in
-// sync.
+// enoughWithout reports whether a partition no longer depends on a node: the node is neither in sync nor eligible to
+// lead, and at least two other replicas are in sync.
 func (c *Cluster) enoughWithout(node int32, tp topicPartition) bool {
 	t, ok := c.newest.Topic(tp.topic)
 	if !ok || int(tp.partition) >= len(t.Partitions) {
@@ -216,7 +216,7 @@ func (c *Cluster) cutOff(n *machine, file string) {
 	}
 }
 
-// repaired reports whether no replica is damaged. It forgets those that are repaired.
+// repaired removes repaired replicas from c.damaged, and reports whether the list is now empty.
 func (c *Cluster) repaired() bool {
 	c.damaged = slices.DeleteFunc(c.damaged, func(d damaged) bool {
 		p := c.nodes[d.node].process

@@ -9,14 +9,14 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// round is a round of a journal on a disk. The simulator knows only as much of the format as it needs to aim
-// at each part of a round.
+// round locates one group commit in a node's journal. The simulator parses just enough of the format to corrupt
+// specific parts.
 type round struct {
 	file     string
 	sequence uint64
 	position int64
-	// parts has the positions in the round of the fixed fields of its header, its entries, the copy of the header
-	// before, and its batches, and then the end of its content.
+	// parts holds five positions within the round: the header's fixed fields, the header's entries, the copy of the
+	// previous header, the batches, and the end of the content.
 	parts [5]int64
 }
 
@@ -40,8 +40,9 @@ func (n *machine) rounds() (all []round) {
 	return all
 }
 
-// crashForDamage stops a node before its newest records are damaged. Usually the power fails, so that the journal
-// has their only copy. Mostly it fails for all nodes, because only then the damaged one can be elected.
+// crashForDamage stops a node so that its newest records can be damaged. It usually cuts the power, which leaves the
+// journal with the only copy of those records. Most of the time it does so on every node, because only then can the
+// damaged node be elected leader.
 func (c *Cluster) crashForDamage(n *machine) {
 	switch c.s.random.IntN(6) {
 	case 0:
@@ -69,8 +70,9 @@ func (c *Cluster) flipJournal(n *machine) {
 	}
 }
 
-// flipHeaders cuts the power of all nodes, and flips a bit in a header of each, but not in the last one. The next
-// round has a copy, so this must cost nothing in any cluster. It spares nodes whose last round may be torn.
+// flipHeaders cuts the power to all nodes, and flips a bit in one journal header on each. It avoids the last round,
+// so the following round always has a copy of the header, and no data may be lost. Nodes whose last round may be torn
+// are skipped.
 func (c *Cluster) flipHeaders(*machine) {
 	for id := int32(1); id <= guestID; id++ {
 		n := c.nodes[id]
@@ -86,8 +88,8 @@ func (c *Cluster) flipHeaders(*machine) {
 	}
 }
 
-// flipLastRounds cuts the power of all nodes, and flips a bit in the last round of two of them. These may be the
-// only ones that are eligible when the cluster is back.
+// flipLastRounds cuts the power to all nodes, and flips a bit in the last journal round on two nodes. Those two may
+// be the only eligible leaders after the restart.
 func (c *Cluster) flipLastRounds(n *machine) {
 	c.stopAll(true)
 	for _, n := range []*machine{n, c.nodes[1+n.id%nodeCount]} {
@@ -97,8 +99,8 @@ func (c *Cluster) flipLastRounds(n *machine) {
 	}
 }
 
-// loseRounds overwrites the first block of up to three successive rounds with zeros. It spares the last round,
-// because a disk that loses all of its last write looks as if there had been none.
+// loseRounds zeroes the first block of up to three consecutive journal rounds. It avoids the last round, because a
+// completely lost final write can't be told apart from a write that never happened.
 func (c *Cluster) loseRounds(n *machine) {
 	c.crashForDamage(n)
 	all := n.rounds()

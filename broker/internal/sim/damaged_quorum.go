@@ -8,8 +8,8 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// flippedVote is a flipped bit in the quorum's files of a node, with the bytes around it, that no
-// start has detected yet.
+// flippedVote records a bit flip in a node's quorum files that hasn't been detected yet. The surrounding bytes are
+// kept so that we can tell whether the spot has since been overwritten.
 type flippedVote struct {
 	node   *machine
 	file   string
@@ -18,10 +18,9 @@ type flippedVote struct {
 	around []byte
 }
 
-// flipQuorum kills a node and flips a bit in its metadata log, a checkpoint or its vote. Either the
-// node detects this when it starts, refuses to start and is wiped by its operator, or it does not
-// read the bit, and the bit does no harm. The bit is flipped back after a while, because a later
-// start could detect it when another node has just lost its disk.
+// flipQuorum kills a node and flips a bit in its metadata log, a checkpoint or its vote. If the node detects the
+// damage, it refuses to start and is wiped. Otherwise it never read the bit, and no harm is done. The bit is restored
+// after a while, so that a later restart can't detect it just when another node has lost its disk.
 func (c *Cluster) flipQuorum(n *machine) {
 	n.kill(false)
 	files := filesIn(n.disk, "data/quorum")
@@ -82,7 +81,7 @@ func around(disk *vfs.Mem, file string, at int64) []byte {
 	return b[:n]
 }
 
-// flipBack flips the bit of flipQuorum back, unless it was overwritten.
+// flipBack undoes flipQuorum's bit flip, unless that part of the file has been overwritten.
 func (c *Cluster) flipBack() {
 	v := c.flipped
 	c.flipped = nil

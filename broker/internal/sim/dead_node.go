@@ -8,8 +8,9 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// In some clusters, the controller gives up on a node after a few seconds, and recreates its replicas on the other
-// nodes. The fourth node provides the room. Most faults are about that long, so the node often returns in the middle.
+// In some clusters, the controller gives up on an absent node after a few seconds and recreates its replicas
+// elsewhere, using the fourth node as a spare. Most faults also last a few seconds, so the node often returns while
+// its replicas are being moved.
 
 // controllerMoves are low limits, so that healing takes several rounds and has to wait for its throttle.
 var controllerMoves = controller.Moves{AtOnce: 6, Rate: 512 << 10}
@@ -22,8 +23,8 @@ func (c *Cluster) drawHealAfter() time.Duration {
 	return c.s.between(100*time.Millisecond, 3*time.Second)
 }
 
-// checkMoves compares the next metadata with the newest so far. It counts the replicas that were healed, which are the
-// only throttled moves of the simulation, and checks that no throttle outlives its move (I14).
+// checkMoves checks a new metadata image for throttles that have outlived their replica move (I14). It also counts
+// healed replicas, which it can recognize because only healing moves are throttled in the simulation.
 func (c *Cluster) checkMoves(next *metadata.Image) {
 	for t, p := range next.Partitions() {
 		if p.MoveRate > 0 && !p.Moving() {
@@ -39,7 +40,8 @@ func (c *Cluster) checkMoves(next *metadata.Image) {
 	}
 }
 
-// awaitRecreated checks that the only node that is away loses its replicas to the others, if there is a spare node (I14).
+// awaitRecreated checks that the dead node's replicas are recreated on other nodes, provided that there is a spare
+// node (I14).
 func (c *Cluster) awaitRecreated(dead int32, wrong func() bool) {
 	if c.healAfter == 0 || !c.guest.stays || wrong() {
 		return

@@ -10,7 +10,7 @@ type outgoing struct {
 	topicPartition
 	batch   []byte
 	records int
-	offset  int64 // of its first record, after it was accepted
+	offset  int64 // base offset, set once the batch is accepted
 }
 
 // deliver sends batches to the leaders of their partitions, once. It returns those that were not

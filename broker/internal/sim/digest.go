@@ -6,13 +6,13 @@ import "encoding/binary"
 // processes eight bytes at a time. It is not safe against attackers.
 type digest uint64
 
-// word adds a number.
+// word mixes v into the hash.
 func (d *digest) word(v uint64) {
 	x := (uint64(*d)^v)*0x9e3779b97f4a7c15 + 1
 	*d = digest(x ^ x>>32)
 }
 
-// bytes adds bytes and their number.
+// bytes mixes b and its length into the hash.
 func (d *digest) bytes(b []byte) {
 	d.word(uint64(len(b)))
 	for ; len(b) >= 8; b = b[8:] {

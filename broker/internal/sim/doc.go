@@ -1,72 +1,69 @@
-// Package sim simulates whole clusters in virtual time, from a seed. A cluster has three nodes, and
-// at times a fourth. Each node runs package node, as the broker does, on a disk in memory that can
-// lose its power. Clients exchange encoded frames with the nodes over a simulated network, and
-// faults happen to all of them. The simulator also replaces gossip, clocks and the scheduling of
-// goroutines. Bugs in the real ones are found by the tests of package broker and by the processes
-// under faults (broker/internal/chaos).
+// Package sim deterministically simulates whole clusters in virtual time.
 //
-// Only one goroutine runs at any moment, so that a seed always gives the same run. Result.Trace is a
-// hash of every request, response and metadata record with its time, and must repeat.
+// A cluster has three nodes, and sometimes a fourth. Each runs the production code in package node, on an in-memory
+// disk that can simulate power loss. Clients exchange encoded frames with the nodes over a simulated network, and
+// faults are injected throughout. Gossip, clocks and goroutine scheduling are simulated too. Their real
+// implementations are covered by package broker's tests and by broker/internal/chaos.
 //
-// After a crash of all nodes, any file of one node can lose a block or its tail, or be empty or
-// missing (lost_file.go). That node may refuse to start. The others must lose nothing.
+// Only one goroutine runs at a time, so a seed always produces the same run. Result.Trace verifies this: it is a hash
+// of every request, response and metadata record, along with its time.
 //
-// Two nodes can be lost at once, after which the quorum is recovered from the third one's stale
-// metadata (lost_quorum.go). That fences transactional producers, and may undo the last creations and
-// deletions of topics.
+// After all nodes crash, any file on one node may lose a block, be truncated or disappear (lost_file.go). That node
+// may refuse to start, but the others must lose nothing.
 //
-// One run in three starts producer epochs, sequence numbers and producer ids close to their limits (near_limits.go).
+// Two nodes can also be lost at once, after which the quorum is recovered from the third node's stale metadata
+// (lost_quorum.go). Recovery fences transactional producers, and may undo recent topic creations and deletions.
+//
+// One run in three starts producer epochs, sequence numbers and producer IDs close to their limits (near_limits.go).
 //
 // # The app
 //
-// Half of the clusters also run a stream app (app.go) in two or three processes with one or two
-// workers each. The workers, tasks, operators, changelogs and the assignment are the code that we
-// ship. The simulator replaces what package stream and the Kafka client put around them, because
-// those use goroutines and sockets:
+// Half of the clusters also run a stream app (app.go) in up to three processes, each with one or two workers.
+// Workers, tasks, operators, changelogs and task assignment are production code. Package stream and the Kafka client
+// use real goroutines and sockets, so the simulator replaces them:
 //
-//	app_process.go   membership of the group, and applying an assignment to the workers
-//	app_worker.go    the loop that steps a worker, its jobs and its calls
-//	app_reading.go   fetching, and the lookups of offsets and changelog ends
+//	app_process.go   group membership, and applying an assignment to the workers
+//	app_worker.go    the loop that drives a worker, its jobs and its calls
+//	app_reading.go   fetching, and looking up offsets and changelog ends
 //	app_producer.go  the transactional producer
-//	app_standby.go   the loop of a standby
-//	app_disk.go      stores that outlive their process, with some of the writes after their checkpoint
+//	app_standby.go   the standby loop
+//	app_disk.go      stores that survive a restart, with some of the writes since their checkpoint
 //
-// app_host.go kills, pauses, stops and adds processes, often in the middle of a commit, and wipes
-// their disks. User functions return errors, panic and take longer than a transaction may. The app
-// uses exactly-once. Its topics keep all records, and are never deleted or resized.
+// app_host.go kills, pauses, stops and adds processes, often in the middle of a commit, and wipes their disks. User
+// functions return errors, panic and exceed the transaction timeout. The app runs with exactly-once semantics. Its
+// topics keep all records, and are never deleted or resized.
 //
-// Half of the apps are a shop (app_shop.go). The others are programs of package generate, whose results must be those of
-// the reference interpreter (app_generated.go).
+// Half of the apps run a fixed shop topology (app_shop.go). The others run random programs from package generate,
+// whose results must match the reference interpreter's (app_generated.go).
 //
-// With Config.Bank, the app has event-sourced entities and a saga instead (app_bank.go). Callers retry their
-// commands, old commands come again, clocks jump, and the app is away for longer than it remembers outcomes.
+// If Config.Bank is set, the app consists of event-sourced entities and a saga instead (app_bank.go). Callers retry
+// commands, old commands are redelivered, clocks jump, and the app stays down for longer than it remembers outcomes.
 //
-// # What is checked
+// # Invariants
 //
-//   - I1: after healing, each acknowledged record is at its offset on every replica.
-//   - I2: a record that was committed, because a consumer has read it or because it was below the high
-//     watermark of a replica, never changes and is the same on all replicas.
-//   - I3: the records of each producer are in the log once and in order, and no idempotent producer
-//     is refused the sequence number that follows the acknowledged ones.
-//   - I4 and I5: transactions are atomic, readers of committed records see what the markers say, a
-//     producer whose transactional id was taken over is fenced, and no transaction stays open.
-//   - I6: the committed offset of a group never decreases and never exceeds the high watermark. No
-//     partition has two members. A static member is fenced only if another one has joined with its
-//     instance id. After healing each partition has a member, and all records are consumed.
-//   - I7: the committed output of the app equals a batch computation over its input, and each of its
-//     stores equals the replay of its changelog. No worker fails without a cause.
-//   - I8: all nodes apply the same metadata. At the end they know the topics whose creation was
-//     acknowledged, and none whose deletion was. An epoch of the quorum has one leader, and in each
-//     leader epoch at most one node acknowledges records.
-//   - I9: producers make progress while a minority of the nodes is away for good. A node whose disk
-//     hangs is fenced in time. After healing all replicas are in sync. A process of the app reports
-//     a stall if one of its tasks leaves its input waiting, and none once the app is at rest.
-//   - I10 and I11: no panic, no node that does not start, no log that cannot be read, and no fenced
-//     directory or failed compaction on a disk that works.
-//   - I12: each replica of a compacted topic has the last committed value of each key. No deleted key
-//     and no aborted record returns.
-//   - I13: the calls of the bank are linearizable. Each accepted command has its event once, versions have no
-//     gaps, each transfer ends, and the sum of the balances is right. No direct reply precedes its command's commit.
-//   - I14: if one node stays away and there is a spare node, the controller recreates its replicas (dead_node.go).
-//     No throttle outlives its move.
+//   - I1: After healing, every replica has each acknowledged record at the acknowledged offset.
+//   - I2: A committed record never changes, and is identical on all replicas. A record counts as committed once a
+//     consumer has read it or it is below any replica's high watermark.
+//   - I3: Each producer's records appear in the log exactly once and in order. An idempotent producer's next sequence
+//     number is never rejected.
+//   - I4 and I5: Transactions are atomic, and read-committed consumers agree with the markers. A producer whose
+//     transactional ID is taken over is fenced. No transaction stays open.
+//   - I6: A group's committed offset never decreases or exceeds the high watermark. No partition has two owners. A
+//     static member is only fenced if another member has joined with its instance ID. After healing, every partition
+//     has an owner and all records are consumed.
+//   - I7: The app's committed output equals a batch computation over its input, and each store matches its changelog.
+//     No worker fails without cause.
+//   - I8: All nodes apply the same metadata, which ends up reflecting every acknowledged topic creation and deletion.
+//     Each quorum epoch has one leader, and at most one node acknowledges records in each leader epoch.
+//   - I9: Producers make progress while a minority of nodes is down. A node with a hung disk is fenced in time. After
+//     healing, all replicas are in sync. An app process reports a stall if a task leaves its input waiting, and
+//     reports none once the app is idle.
+//   - I10 and I11: Nothing panics, every node starts and every log is readable. On a healthy disk, no directory is
+//     fenced and no compaction fails.
+//   - I12: Every replica of a compacted topic has each key's last committed value. Deleted keys and aborted records
+//     never reappear.
+//   - I13: The bank's calls are linearizable. Each accepted command produces its event exactly once, versions have no
+//     gaps, every transfer finishes, and the balances add up. No direct reply precedes its command's commit.
+//   - I14: If one node stays down and there is a spare node, the controller recreates the missing replicas
+//     (dead_node.go). No throttle outlives its move.
 package sim

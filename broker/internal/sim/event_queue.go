@@ -2,7 +2,7 @@ package sim
 
 import "time"
 
-// event happens at a time. It may belong to a life.
+// event is a function scheduled to run at a virtual time. If life is set, the event belongs to that process.
 type event struct {
 	at    time.Duration
 	order int
@@ -10,13 +10,12 @@ type event struct {
 	run   func()
 }
 
-// eventQueue returns events in the order of their times, then in the order in which they were
-// added. It is a heap of entries without pointers, so that moving them does not burden the garbage
-// collector.
+// eventQueue is a priority queue of events, ordered by time and then by insertion order. The heap entries contain no
+// pointers, so moving them creates no work for the garbage collector.
 type eventQueue struct {
 	heap []queued
 	what []happening
-	free []int32 // of what
+	free []int32 // indexes of unused slots
 }
 
 type queued struct {

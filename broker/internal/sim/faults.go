@@ -5,10 +5,10 @@ import "time"
 // fault is a kind of fault that happens to a cluster or to one of its nodes.
 type fault struct {
 	name   string
-	weight int // how often it happens, beside the others that may happen
+	weight int // relative probability among the faults that are currently possible
 	may    func(c *Cluster, n *machine) bool
 	inject func(c *Cluster, n *machine)
-	armed  bool // inject only prepares it, and it is counted when it happens
+	armed  bool // inject only arms the fault, which is counted when it triggers
 }
 
 // Names of faults that are counted when they take effect.
@@ -19,7 +19,7 @@ const (
 	leftAlone = "minority away for good"
 )
 
-// faults lists all kinds of faults. Their order is part of what a seed means.
+// faults lists every kind of fault. Reordering the list changes the run that each seed produces.
 var faults = []fault{
 	{name: "power lost", weight: 8, may: isUp, inject: func(c *Cluster, n *machine) { c.stop(n, true) }},
 	{name: "kill", weight: 4, may: isUp, inject: func(c *Cluster, n *machine) { c.stop(n, false) }},
@@ -110,11 +110,11 @@ func mayLoseFile(c *Cluster, _ *machine) bool { return c.mayDamage() && c.quorum
 
 func (c *Cluster) mayDamage() bool { return c.losesDisks && c.flipped == nil && c.allInSync() }
 
-// mayWipe reports whether a node may be lost with its vote.
+// mayWipe reports whether the cluster can afford to lose a node's whole disk, including its quorum state.
 func mayWipe(c *Cluster, n *machine) bool { return mayLose(c, n) && c.quorumWhole() }
 func hasRoom(_ *Cluster, n *machine) bool { return !n.full }
 
-// disturb injects a fault, again and again.
+// disturb injects faults at random intervals until the cluster heals.
 func (c *Cluster) disturb() {
 	if c.healed {
 		return
@@ -140,7 +140,7 @@ func (c *Cluster) disturb() {
 		pause = c.s.between(3*time.Second, 8*time.Second)
 	}
 	if c.cfg.OnlyApp && c.s.chance(250) {
-		c.calmDown() // an app that only waits for its cluster does not race with itself
+		c.calmDown() // an app that is stuck waiting for the cluster won't expose its own races
 		pause = c.s.between(3*time.Second, 12*time.Second)
 	}
 	c.outside.after(pause, c.disturb)

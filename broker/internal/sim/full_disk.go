@@ -10,31 +10,32 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// fill fills the disk of a node's partitions except for some bytes, until empty is called. The
-// process may restart meanwhile.
+// fill fills a node's data disk for a few seconds, leaving only the given number of bytes free. The disk stays full
+// if the process restarts.
 func (c *Cluster) fill(n *machine, left int64) {
 	n.full = true
 	n.quota.Set(left)
 	c.outside.after(c.s.between(100*time.Millisecond, 8*time.Second), n.empty)
 }
 
-// refuseLongBatches makes the disk of a node refuse writes to segments from a certain size on, until empty is called. A real disk does
-// so when it is full and a preallocated file has a few bytes left. An append can then succeed after the one before it has failed.
+// refuseLongBatches temporarily makes a node's disk reject segment writes above a certain size. A real disk behaves
+// like this when it is full but a preallocated file has a few bytes left. An append can then succeed even though the
+// previous append failed.
 func (c *Cluster) refuseLongBatches(n *machine) {
 	c.fill(n, math.MaxInt64)
 	n.longestWrite = 80 + c.s.random.Int64N(80)
 }
 
-// empty frees the disk of a node.
+// empty ends a full-disk fault.
 func (n *machine) empty() {
 	n.full = false
 	n.longestWrite = 0
 	n.quota.Set(math.MaxInt64)
 }
 
-// room is called before each disk operation of a process.
+// room returns an error if a disk operation should fail for lack of space.
 func (n *machine) room(o vfs.Operation) error {
-	if !n.full || (o.Kind == vfs.KindMkdir && o.Path == "data") { // it exists
+	if !n.full || (o.Kind == vfs.KindMkdir && o.Path == "data") { // the directory already exists
 		return nil
 	}
 	err := n.quota.Before(o)

@@ -8,8 +8,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/net/gossip"
 )
 
-// gossipView is the list of nodes that gossip has told a process. A node that cannot be seen any
-// more disappears from it after a while.
+// gossipView simulates one process's gossip membership list. Unreachable nodes drop off the list after a while.
 type gossipView struct {
 	p         *process
 	meta      gossip.Meta

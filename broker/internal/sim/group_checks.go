@@ -9,10 +9,11 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// groupChecks remembers what the members of a group were told, and checks it (I6). The committed
-// offset of a partition only grows: a member starts at the committed offset, and its coordinator
-// refuses its commits once another member has the partition. So every answer must be at least the
-// highest offset whose commit was acknowledged before the request.
+// groupChecks checks the responses that a group's members receive (I6).
+//
+// A partition's committed offset can only grow, because each owner starts at the committed offset, and the
+// coordinator rejects commits from previous owners. A fetched offset must therefore be at least the highest offset
+// that was acknowledged before the request was sent.
 type groupChecks struct {
 	c         *Cluster
 	group     string
@@ -21,9 +22,9 @@ type groupChecks struct {
 	claimed   map[string][]*claim // by instance id
 }
 
-// lease is the time for which the coordinator considers a member the owner of a partition. It is
-// one session after the last heartbeat with a response. Responses of an old coordinator that does
-// not know its successor do not count: the commits of the member fail then.
+// lease is a period during which the coordinator must regard a member as a partition's owner. It ends one session
+// timeout after the last acknowledged heartbeat. Responses from a stale coordinator don't extend it, since commits
+// sent to that coordinator would fail.
 type lease struct {
 	member string
 	until  time.Duration
@@ -33,7 +34,7 @@ func newGroupChecks(c *Cluster, group string) *groupChecks {
 	return &groupChecks{c: c, group: group, committed: map[topicPartition]int64{}, leases: map[topicPartition]lease{}, claimed: map[string][]*claim{}}
 }
 
-// holds stores the partitions that a member was assigned, and checks that no other member has them.
+// holds records that a member owns the given partitions, and checks that no other member does.
 func (k *groupChecks) holds(member string, partitions []topicPartition, until time.Duration) {
 	if until <= k.c.s.now {
 		return // the response is too old
@@ -46,18 +47,18 @@ func (k *groupChecks) holds(member string, partitions []topicPartition, until ti
 	}
 }
 
-// released stores that a member has given up a partition.
+// released records that a member has given up a partition.
 func (k *groupChecks) released(member string, tp topicPartition) {
 	if k.leases[tp].member == member {
 		delete(k.leases, tp)
 	}
 }
 
-// promised returns the lowest offset that an answer to a request sent now may contain.
+// promised returns a snapshot of the acknowledged offsets. No request sent from now on may observe lower offsets.
 func (k *groupChecks) promised() map[topicPartition]int64 { return maps.Clone(k.committed) }
 
-// acknowledged stores that a commit was acknowledged. promised is the result of promised from
-// before the request.
+// acknowledged records and checks an acknowledged commit. promised holds the offsets that had been acknowledged
+// before the request was sent.
 func (k *groupChecks) acknowledged(member string, tp topicPartition, offset int64, promised map[topicPartition]int64) {
 	k.c.stats.OffsetsCommitted++
 	if offset < promised[tp] {
@@ -66,8 +67,8 @@ func (k *groupChecks) acknowledged(member string, tp topicPartition, offset int6
 	k.committed[tp] = max(k.committed[tp], offset)
 }
 
-// fetched checks a committed offset in a response, or -1 if there is none. promised is the result
-// of promised from before the request.
+// fetched checks an offset returned by OffsetFetch, where -1 means no offset. promised holds the offsets that had
+// been acknowledged before the request was sent.
 func (k *groupChecks) fetched(who address, tp topicPartition, offset int64, promised map[topicPartition]int64) {
 	k.c.stats.OffsetsFetched++
 	if least, ok := promised[tp]; ok && offset < least {
@@ -81,14 +82,14 @@ func (k *groupChecks) fetched(who address, tp topicPartition, offset int64, prom
 // claim is a join that may replace a member with the same instance id.
 type claim struct {
 	sent time.Duration
-	over time.Duration // after that it cannot arrive any more
+	over time.Duration // the latest time at which the request can arrive
 }
 
 // underWay is longer than any request takes to reach a coordinator.
 const underWay = 10 * time.Second
 
-// claims stores that a new member is about to join with an instance id. From the arrival of the
-// request on, other members may get the partitions of its predecessor.
+// claims records that a new member is about to join with an instance ID. The predecessor's leases end now, because
+// its partitions may be reassigned as soon as the request arrives.
 func (k *groupChecks) claims(instance string) *claim {
 	maps.DeleteFunc(k.leases, func(_ topicPartition, l lease) bool { return l.member == instance })
 	one := &claim{sent: k.c.s.now, over: k.c.s.now + underWay}
@@ -96,14 +97,13 @@ func (k *groupChecks) claims(instance string) *claim {
 	return one
 }
 
-// contested reports whether another member may have got an instance id after a time. It ignores the
-// given claim.
+// contested reports whether a claim other than the given one may have taken over the instance ID after the given time.
 func (k *groupChecks) contested(instance string, by *claim, since time.Duration) bool {
 	return slices.ContainsFunc(k.claimed[instance], func(other *claim) bool { return other != by && other.over > since })
 }
 
-// replaced is called when a member was fenced because another one has its instance id. It checks
-// that there is another one.
+// replaced is called when a member receives FENCED_INSTANCE_ID. It checks that another member really did claim the
+// instance ID.
 func (k *groupChecks) replaced(instance string, by *claim) {
 	if !k.contested(instance, by, by.sent) {
 		k.c.fail("I6: member %s of group %s was fenced, but no other member joined with its instance id", instance, k.group)

@@ -14,8 +14,8 @@ import (
 type classicProtocol struct {
 	*membership
 	assignor assignor
-	joined   bool   // and it has its assignment
-	claim    *claim // by which a static member got its id
+	joined   bool   // the member has joined and received its assignment
+	claim    *claim // the join that gave a static member its ID
 }
 
 // assignor is the part of the classic protocol that the members agree on among themselves.
@@ -26,7 +26,7 @@ type assignor interface {
 	// assign is called on the leader. It returns an assignment for each of the members, which are
 	// ordered by id.
 	assign([]kmsg.JoinGroupResponseMember) []kmsg.ConsumerMemberAssignment
-	// assigned gets the user data of each assignment of the member.
+	// assigned is called with the user data of each assignment that the member receives.
 	assigned(userData []byte)
 }
 
@@ -69,14 +69,15 @@ func (m *classicProtocol) beat() {
 	}
 }
 
-// hold is the hold of all protocols, unless another member may have taken the place since.
+// hold renews the member's leases, unless another member may have taken over its instance ID since the request was
+// sent.
 func (m *classicProtocol) hold(asked time.Duration, authority coordinatorship) {
 	if m.instance == nil || !m.checks.contested(*m.instance, m.claim, asked) {
 		m.membership.hold(asked, authority)
 	}
 }
 
-// refused reacts to an error.
+// refused handles a response's error code, and reports whether it was an error.
 func (m *classicProtocol) refused(code int16) bool {
 	c := m.client.c
 	failure := kerr.ErrorForCode(code)
@@ -149,7 +150,7 @@ func (m *classicProtocol) join() {
 	}
 	if !m.refused(answer.ErrorCode) {
 		if len(m.owned) > 0 && answer.Generation > m.epoch+1 {
-			m.drop() // others may have got its partitions in the generation that it has missed
+			m.drop() // its partitions may have been reassigned in the generation that it missed
 			return
 		}
 		m.id = answer.MemberID
@@ -158,7 +159,7 @@ func (m *classicProtocol) join() {
 	}
 }
 
-// sync gets the partitions of the member. The leader also sends those of the others.
+// sync sends SyncGroup to obtain the member's partitions. The leader's request includes every member's assignment.
 func (m *classicProtocol) sync(join *kmsg.JoinGroupResponse) {
 	x := m.client
 	s := m.client.c.s
@@ -232,7 +233,7 @@ func (m eagerAssignor) joining() (userData []byte, ok bool) {
 	if len(m.owned) > 0 {
 		m.losing(m.owned)
 		if m.id != id {
-			return nil, false // the membership has begun again
+			return nil, false // the member has restarted with a new ID
 		}
 		m.release()
 	}

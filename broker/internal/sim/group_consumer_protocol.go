@@ -10,12 +10,12 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// consumerProtocol is the protocol of KIP-848. The coordinator assigns the partitions, and members
-// follow by their heartbeats.
+// consumerProtocol implements the client side of KIP-848. The coordinator assigns the partitions, and members learn
+// their assignment from heartbeat responses.
 type consumerProtocol struct {
 	*membership
 	told    bool // the coordinator has the full description of the member
-	changed bool // but not which partitions it has now
+	changed bool // the owned partitions have changed since they were last reported
 }
 
 func (m *consumerProtocol) doubt() {
@@ -75,8 +75,8 @@ func (m *consumerProtocol) beat() {
 	m.hold(asked, authority)
 }
 
-// heartbeat sends a heartbeat. It contains everything if the coordinator may not know it, and
-// otherwise only changes.
+// heartbeat builds the next heartbeat request. It contains only changes, unless the coordinator may lack the member's
+// full state.
 func (m *consumerProtocol) heartbeat() *kmsg.ConsumerGroupHeartbeatRequest {
 	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	r.SetVersion(1)
@@ -139,7 +139,7 @@ func (m *consumerProtocol) take(assigned []topicPartition, epoch int32) {
 	if len(less) > 0 {
 		m.losing(less)
 		if m.id != id {
-			return // the membership has begun again
+			return // the member has restarted with a new ID
 		}
 	}
 	for _, tp := range less {
@@ -151,9 +151,9 @@ func (m *consumerProtocol) take(assigned []topicPartition, epoch int32) {
 	m.client.c.say("member %s of group %s has %v in epoch %d", m.id, m.checks.group, m.owned, epoch)
 }
 
-// fenced makes the member join again, because its session has ended. If it is refused again, the
-// coordinator has given it an epoch that it never received. Then it joins with another id instead
-// of waiting for a whole session, like a process that is restarted.
+// fenced makes the member rejoin after its session has expired. If the rejoin is fenced too, the member must have
+// missed a response with a new epoch. It then joins under a new ID, like a restarted process, instead of waiting out
+// the session timeout.
 func (m *consumerProtocol) fenced() {
 	m.client.c.stats.MembersFenced++
 	m.client.c.say("member %s of group %s is fenced", m.id, m.checks.group)

@@ -21,8 +21,8 @@ type membership struct {
 	protocol     groupProtocol
 
 	id       string
-	instance *string          // of a static member (KIP-345), nil for none
-	epoch    int32            // or generation
+	instance *string          // instance ID of a static member (KIP-345), or nil
+	epoch    int32            // member epoch, or generation in the classic protocol
 	owned    []topicPartition // sorted
 	due      time.Duration    // when the next heartbeat is due
 	replaced bool             // another member has its instance id, so it must end
@@ -30,16 +30,15 @@ type membership struct {
 
 // groupProtocol is the protocol between a member and its coordinator.
 type groupProtocol interface {
-	// begin turns it into a new member. The earlier one keeps its partitions until its session
-	// ends.
+	// begin starts over as a new member. The previous member keeps its partitions until its session expires.
 	begin()
-	// beat sends a heartbeat if one is due, and follows the answer.
+	// beat sends a heartbeat if one is due, and acts on the response.
 	beat()
-	// doubt makes the next heartbeat come soon and contain everything.
+	// doubt schedules an immediate heartbeat with the member's full state.
 	doubt()
-	// leave leaves the group. It tries once, because the coordinator also notices by itself.
+	// leave leaves the group. It doesn't retry, because the session will expire anyway.
 	leave()
-	// asker adds the member to a request for offsets.
+	// asker adds the member's identity to an OffsetFetch request.
 	asker(*kmsg.OffsetFetchRequestGroup)
 }
 
@@ -59,8 +58,8 @@ func (g *watchedGroup) newMember(x *client, instance string, losing, lost func([
 
 func (m *membership) key() coordinated { return coordinated{groupKey, m.checks.group} }
 
-// holder returns the key under which partitions are held: a static member inherits those of its
-// predecessor.
+// holder returns the name under which the member holds leases. A static member uses its instance ID, so that it
+// inherits its predecessor's leases.
 func (m *membership) holder() string {
 	if m.instance != nil {
 		return *m.instance
@@ -83,8 +82,8 @@ func (m *membership) release() {
 	m.owned = nil
 }
 
-// hold notes that an answer confirmed the member. asked is when the request was sent, and authority
-// is the coordinator at that time.
+// hold renews the member's leases after a successful response. asked is when the request was sent, and authority was
+// the coordinator at that time.
 func (m *membership) hold(asked time.Duration, authority coordinatorship) {
 	if authority.node == m.client.coordinators[m.key()] && authority == m.client.c.groupCoordinator(m.checks.group) {
 		m.checks.holds(m.holder(), m.owned, asked+memberSession)

@@ -6,17 +6,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// readersGroup is the group that reads the topics t0 and t1, and its number of members without
-// faults.
+// readersGroup is the group that reads topics t0 and t1. It has readerCount members when there are no faults.
 const (
 	readersGroup = "readers"
 	readerCount  = 3
 )
 
-// readers are the members of that group.
+// readers holds the state shared by the members of readersGroup.
 type readers struct {
 	*watchedGroup
-	storm time.Duration // until when members join and leave all the time
+	storm time.Duration // when the current rebalance storm ends
 }
 
 func (c *Cluster) startReaders() {
@@ -42,14 +41,14 @@ func (g *readers) storms() {
 
 func (g *readers) stormy() bool { return g.checks.c.s.now < g.storm && !g.checks.c.healed }
 
-// groupReader joins the group again and again.
+// groupReader runs one member of readersGroup, restarting its process after each fault.
 type groupReader struct {
 	group    *readers
 	client   *client
-	instance string // of a static member, if the group's protocol has them
+	instance string // instance ID of a static member; only used with the classic protocol
 }
 
-// live joins with a new process and injects faults into it. After healing the member stays.
+// live repeatedly starts a process and injects a fault into it, until the cluster heals.
 func (m *groupReader) live() {
 	c := m.client.c
 	s := m.client.c.s
@@ -87,8 +86,8 @@ func (m *groupReader) live() {
 	}
 }
 
-// pause suspends the process, and ends it soon after it has resumed: a process must do no harm in
-// this time. The successor of a static member may have joined before.
+// pause suspends the process, then lets it run briefly before killing it. The resumed process must do no harm, even
+// if it is a static member whose successor has already joined.
 func (p *readingProcess) pause() {
 	c := p.client.c
 	s := p.client.c.s
@@ -108,8 +107,8 @@ func (p *readingProcess) pause() {
 	c.end(p.life)
 }
 
-// end kills a process of a client. Only events may call it, not tasks, because the tasks that wait
-// end in it.
+// end schedules a client process to be killed. Killing unwinds the process's waiting tasks, so it has to happen in a
+// scheduler event and not in the calling task.
 func (c *Cluster) end(l *life) { c.s.after(0, l.kill) }
 
 func (m *groupReader) start() *readingProcess {
@@ -119,14 +118,14 @@ func (m *groupReader) start() *readingProcess {
 	return p
 }
 
-// readingProcess reads the partitions that it is assigned, from their committed offsets on.
+// readingProcess consumes its assigned partitions, starting at their committed offsets.
 type readingProcess struct {
 	*membership
 	life      *life
 	client    *client
 	at        map[topicPartition]int64 // what to read next
 	committed map[topicPartition]int64 // as far as it knows
-	// doubt is a node that may still receive a commit that the process gave up, 0 for none.
+	// doubt is the node that may still receive an abandoned commit request, or 0.
 	doubt         int32
 	leaving, gone bool
 	woken         bool // it was suspended, so its first requests may be far too late
@@ -175,7 +174,7 @@ func (p *readingProcess) lost(partitions []topicPartition) {
 	}
 }
 
-// read continues to read a partition, at first from the committed offset.
+// read fetches a partition's next records. The first read starts at the committed offset.
 func (p *readingProcess) read(tp topicPartition) {
 	if _, known := p.at[tp]; !known {
 		offsets := p.committedOffsets([]topicPartition{tp})
@@ -191,9 +190,9 @@ func (p *readingProcess) read(tp topicPartition) {
 	}
 }
 
-// commit commits what was read. A commit without an answer may still arrive. Later commits on the
-// same connection arrive after it. If they go to another node, the earlier commit could undo them,
-// so the member joins again with another id.
+// commit commits the current read positions. An earlier commit that timed out may still be in flight. That is
+// harmless on the same connection, which preserves order. But it could undo a commit sent to a different node, so in
+// that case the member rejoins under a new ID.
 func (p *readingProcess) commit() {
 	r := kmsg.NewPtrOffsetCommitRequest()
 	r.SetVersion(9)

@@ -14,11 +14,11 @@ import (
 type watchedGroup struct {
 	checks  *groupChecks
 	topics  []string
-	classic bool // of the classic protocol
-	members int  // without faults
+	classic bool // the group uses the classic protocol
+	members int  // expected number of members when there are no faults
 	watcher *client
 	seen    map[topicPartition]kafka.Offset // the last known committed offsets
-	state   string                          // of the group, after healing
+	state   string                          // the group's state, polled after healing
 }
 
 func (c *Cluster) watchGroup(name string, members int, topics ...string) *watchedGroup {
@@ -51,7 +51,7 @@ func (g *watchedGroup) watch() {
 	}
 }
 
-// ask asks for the state of the group. After healing it reports an unexpected number of members.
+// ask returns the group's state. If the group has the wrong number of members, the result includes that number.
 func (g *watchedGroup) ask() string {
 	key := coordinated{groupKey, g.checks.group}
 	response, err := g.watcher.askCoordinator(key, g.description())

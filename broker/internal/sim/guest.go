@@ -15,7 +15,7 @@ import (
 // guestID is the id of the fourth node, which comes and goes.
 const guestID = nodeCount + 1
 
-// Its faults, as they are counted.
+// Names under which the fourth node's arrivals and departures are counted in Stats.Faults.
 const (
 	nodeAdded   = "node added"
 	nodeRemoved = "node removed"

@@ -8,7 +8,7 @@ import (
 // healAll ends all faults and waits until the cluster has recovered.
 func (c *Cluster) healAll(wrong func() bool) {
 	c.heal()
-	var next time.Duration // not after each event, because that would be slow
+	var next time.Duration // check periodically, since checking after every event would be slow
 	if !c.s.run(c.s.now+healTime, func() bool {
 		if c.s.now < next {
 			return wrong()
@@ -61,8 +61,8 @@ func (c *Cluster) reviveGuest() {
 	}
 }
 
-// minority ends the faults of all nodes but one. All producers must make progress then. One node is
-// no minority if the fourth one has stopped and still has its vote.
+// minority keeps one node down, ends all other faults, and checks that every producer makes progress. It is skipped
+// while the fourth node is being removed, because two of four voters could then be down.
 func (c *Cluster) minority(wrong func() bool) {
 	if c.guest.drains {
 		return
@@ -116,8 +116,8 @@ func (c *Cluster) minority(wrong func() bool) {
 	}
 }
 
-// waitsFor reports whether a partition rightly has no leader until a node is back, because the other replicas that
-// were eligible have dropped a torn write after a power failure.
+// waitsFor reports whether some partition legitimately stays leaderless until the node returns. This happens if all
+// other eligible replicas discarded a torn write after a power failure.
 func (c *Cluster) waitsFor(node int32) bool {
 	for _, p := range c.newest.Partitions() {
 		sound := slices.ContainsFunc(p.LastKnownELR, func(id int32) bool { return id != node && !slices.Contains(p.Doubtful, id) })

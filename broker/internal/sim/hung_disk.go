@@ -7,14 +7,14 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// A real operation on a hung disk blocks with locks held, which would stop the whole simulation. So
-// the simulator holds back the work that syncs before it begins: the rounds of the group commit and,
-// in half of the cases, those of the quorum. Only the test write of the node really blocks.
+// On a real hung disk, operations block while holding locks, which would freeze the whole simulation. The simulator
+// therefore holds back sync work before it starts: always the group commits, and half of the time the metadata log's
+// writes too. Only the node's disk probe really blocks.
 
 // hang describes a disk that does not answer.
 type hang struct {
 	quorum bool     // the metadata log is on the same disk
-	held   []func() // run when it answers again
+	held   []func() // work to run when the disk recovers
 }
 
 func mayHang(_ *Cluster, n *machine) bool { return n.process != nil && n.hang == nil }
@@ -31,7 +31,7 @@ func (c *Cluster) hangDisk(n *machine) {
 	c.say("the disk of node %d hangs, with the metadata log: %v", n.id, n.hang.quorum)
 }
 
-// hangForAWhile is hangDisk for a time that may be shorter or longer than diskTimeout.
+// hangForAWhile hangs a node's disk for a random time, which may or may not exceed diskTimeout.
 func (c *Cluster) hangForAWhile(n *machine) {
 	c.hangDisk(n)
 	h := n.hang
@@ -42,8 +42,8 @@ func (c *Cluster) hangForAWhile(n *machine) {
 	})
 }
 
-// handOverTime is how long a node with a hung disk may keep its partitions: until its next test write
-// has timed out, and then for an election and a session if it is the active controller.
+// handOverTime is how long a node with a hung disk may keep its partitions. It allows for the next disk probe to time
+// out, plus an election and a session timeout in case the node is the active controller.
 const handOverTime = 2*diskTimeout + 2*time.Second + session
 
 // hangAlone makes a disk hang in a cluster that has no other faults and is idle. The node must be
@@ -56,7 +56,7 @@ func (c *Cluster) hangAlone(wrong func() bool) {
 	}
 }
 
-// thaw makes the disk of a node answer again.
+// thaw ends a disk hang, and runs the work that was held back.
 func (n *machine) thaw() {
 	if h := n.hang; h != nil {
 		n.hang = nil
@@ -67,7 +67,7 @@ func (n *machine) thaw() {
 	}
 }
 
-// onDisk runs work that syncs the logs, or the metadata log, after d or when the disk answers again.
+// onDisk runs sync work after d, or later if the disk is hung. quorum is set if the work is for the metadata log.
 func (p *process) onDisk(quorum bool, d time.Duration, work func()) {
 	p.life.after(d, func() {
 		if h := p.node.hang; h != nil && (h.quorum || !quorum) {
@@ -78,7 +78,7 @@ func (p *process) onDisk(quorum bool, d time.Duration, work func()) {
 	})
 }
 
-// awaitDisk blocks the test write of a node while its disk hangs.
+// awaitDisk blocks the node's disk probe while the disk is hung.
 func (n *machine) awaitDisk(o vfs.Operation) {
 	if h := n.hang; h != nil && o.Kind == vfs.KindSync && strings.Contains(o.Path, ".probe") {
 		n.c.s.park(func(wake func()) { h.held = append(h.held, wake) })

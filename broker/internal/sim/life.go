@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// life is the owner of events and tasks: a process from its start to its end. After it was killed,
-// none of them runs.
+// life is the lifetime of one simulated process. It owns the process's events and tasks, none of which run after it
+// is killed.
 type life struct {
 	s      *scheduler
 	dead   bool
 	paused bool
 	held   []func() // events that it missed while it was suspended
-	tasks  []*task  // that wait, in the order of their starts
+	tasks  []*task  // waiting tasks, in the order they were started
 }
 
 func (s *scheduler) newLife() *life {
@@ -61,7 +61,8 @@ func (l *life) kill() {
 	}
 }
 
-// Sleep ignores ctx, because no context of a simulation ends before its process.
+// Sleep blocks the current task for d. It ignores the context, which is never canceled while the simulated process is
+// alive.
 func (l *life) Sleep(_ context.Context, d time.Duration) { l.s.sleep(d) }
 
 // AfterFunc calls f after d unless it is stopped before.

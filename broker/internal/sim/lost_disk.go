@@ -2,8 +2,8 @@ package sim
 
 import "github.com/leatlog/leat/internal/kafka/metadata"
 
-// loseDisk gives a node an empty disk for its partitions. The quorum has a disk of its own, because
-// a voter that forgets its vote must be replaced.
+// loseDisk replaces a node's data disk with an empty disk. The quorum's files are kept, as if on a separate disk,
+// because a voter that forgets its vote would have to be replaced.
 func (c *Cluster) loseDisk(n *machine) {
 	c.stop(n, true)
 	names, err := n.disk.List("data")

@@ -11,9 +11,9 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// recoveryTimeout returns how long an election waits for absent replicas. After it, a replica that has lost records
-// without a trace may lead if it is the only one. So the others get more time than any fault lasts if files are lost.
-// In the other clusters the timeout often ends, and that must cost no records.
+// recoveryTimeout returns how long an election waits for absent replicas. Once it expires, a replica that has
+// silently lost records may become leader. Clusters that lose files therefore use a timeout that outlasts any fault.
+// Other clusters use a short timeout that often expires, which must not lose any records.
 func (c *Cluster) recoveryTimeout() time.Duration {
 	if c.losesDisks {
 		return 45 * time.Second
@@ -21,11 +21,11 @@ func (c *Cluster) recoveryTimeout() time.Duration {
 	return 2 * time.Second
 }
 
-// loseFile crashes all nodes, and then damages any file of one of them as a repair of the file system can. That
-// node may refuse to start. The others must lose nothing.
+// loseFile crashes all nodes, and then damages a random file on one node, as a file system repair might. That node
+// may refuse to start, but the others must lose nothing.
 func (c *Cluster) loseFile(n *machine) {
 	c.stopAll(c.s.random.IntN(2) == 0)
-	// Each kind of file gets the same chance, although most files are segments and their indexes.
+	// Pick the kind of file first. Otherwise we would almost always hit a segment or an index.
 	kinds := map[string][]string{}
 	for _, file := range filesIn(n.disk, "data") {
 		kind := strings.TrimLeft(path.Base(file), "0123456789-")
@@ -40,7 +40,7 @@ func (c *Cluster) loseFile(n *machine) {
 	}
 }
 
-// loseLastSegments is loseFile for the last segment of each log of a node.
+// loseLastSegments crashes all nodes, and then damages the last segment of every log on one node.
 func (c *Cluster) loseLastSegments(n *machine) {
 	c.stopAll(c.s.random.IntN(2) == 0)
 	last := map[string]string{}

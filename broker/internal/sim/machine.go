@@ -21,8 +21,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// Times of a node. They are the broker's defaults except for the session, which is shorter so that
-// there are many elections.
+// Node timeouts and intervals. The session timeout is much shorter than the broker's default, so that elections are
+// frequent.
 const (
 	tick           = 50 * time.Millisecond
 	session        = 1500 * time.Millisecond
@@ -40,14 +40,14 @@ const clientListener = "PLAINTEXT"
 type machine struct {
 	c          *Cluster
 	id         int32
-	replica    quorum.Replica // of the last process
+	replica    quorum.Replica // quorum identity of the latest process
 	directory  metadata.UUID
 	disk       *vfs.Mem
-	sick       bool // operations in fails fail, one in failsOften
+	sick       bool // operations listed in fails have a 1/failsOften chance of failing
 	fails      []vfs.Kind
 	failsOften int
 	failed     bool  // an operation has failed since the process was started
-	refused    bool  // an operation has failed since then, or has found the disk full
+	refused    bool  // since the process started, an operation has failed or run out of space
 	hang       *hang // nil while the disk answers
 	full       bool  // only quota bytes are free
 	// longestWrite is the size of the longest write to a segment that a full disk accepts, or 0 if only the quota counts.
@@ -60,15 +60,15 @@ type machine struct {
 	*process              // nil while it is down or starting
 }
 
-// process is a process, from its start to its end.
+// process is one run of a broker, from startup until it stops or is killed.
 type process struct {
 	node *machine
 	life *life
 	*node.Node
 	membership *node.Membership
 	gossip     *gossipView
-	listens    bool // for clients
-	leaving    bool // it stops when others lead its partitions
+	listens    bool // the client listener is open
+	leaving    bool // it will stop once it has handed over leadership
 	// missesMetadata drops the messages of the quorum, while the partitions are still replicated.
 	missesMetadata bool
 
@@ -79,7 +79,7 @@ type process struct {
 	syncing   bool
 	checked   map[topicPartition]int64 // records below these offsets were compared
 
-	compactions, recopies int64 // that Stats has counted
+	compactions, recopies int64 // already added to Stats
 }
 
 // endpoint is a listener.
@@ -111,8 +111,8 @@ func (n *machine) running() *process {
 	return n.process
 }
 
-// boot starts a process on what the disk holds. It forms a cluster or joins one first, if the disk
-// holds none.
+// boot starts a process from the disk's current contents. If the disk doesn't belong to a cluster yet, the process
+// first forms or joins one.
 func (n *machine) boot() error {
 	c := n.c
 	// the disk was replaced
@@ -161,7 +161,7 @@ func (p *process) openMembership(known func()) error {
 	return err
 }
 
-// begin starts the node, which knows its cluster.
+// begin starts the node once it has formed or joined a cluster.
 func (p *process) begin() error {
 	n := p.node
 	n.replica = quorum.Replica{Node: n.id, Directory: p.membership.Outcome().Directory}
@@ -227,7 +227,8 @@ func (p *process) registration() *kmsg.BrokerRegistrationRequest {
 		Listeners: []metadata.Listener{{Name: clientListener, Host: host, Port: 9092}, {Name: node.InterNode, Host: host, Port: 9093}}})
 }
 
-// fatal ends a process that cannot go on. It is started again if its disk is the reason.
+// fatal handles a fatal error in a process. After an injected disk fault the process is restarted, and an outdated
+// node rejoins. Any other error is a violation.
 func (p *process) fatal(err error) {
 	c := p.node.c
 	if errors.Is(err, node.ErrOldGeneration) {

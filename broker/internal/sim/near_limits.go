@@ -39,7 +39,8 @@ func (c *Cluster) firstSequence(producerID int64, tp topicPartition) int32 {
 	return first
 }
 
-// hasPassedLastEpoch reports whether the transactor has run out of epochs, and has since used a few of its new producer id.
+// hasPassedLastEpoch reports whether the transactor has run out of epochs, and has since used a few epochs under its
+// new producer ID.
 func (t *transactor) hasPassedLastEpoch() bool {
 	return t.client.c.nearLimits() && t.epoch >= 3 && t.epoch < txn.LastUsableEpoch/2
 }

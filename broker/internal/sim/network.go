@@ -14,8 +14,7 @@ import (
 // errUnreachable means that the request or its response was lost.
 var errUnreachable = errors.New("sim: no answer")
 
-// address is the id of a node, or that of a client, which is at least
-// firstClient.
+// address identifies a node or a client. Nodes use their node ID, and clients are numbered from firstClient.
 type address = int32
 
 const firstClient address = 1000
@@ -25,9 +24,9 @@ const firstClient address = 1000
 type network struct {
 	c       *Cluster
 	cut     map[[2]address]bool
-	loss    int           // of 1,000 messages
-	slow    int           // of 1,000 messages that take up to late
-	repeat  int           // of 1,000 messages that may arrive twice
+	loss    int           // lost messages per 1,000
+	slow    int           // delayed messages per 1,000
+	repeat  int           // duplicated messages per 1,000
 	late    time.Duration // the longest delay of a slow message
 	streams map[stream]*connection
 }
@@ -49,7 +48,7 @@ func newNetwork(c *Cluster) *network {
 	return &network{c: c, cut: map[[2]address]bool{}, streams: map[stream]*connection{}}
 }
 
-// reaches draws whether a message arrives, and after what time.
+// reaches randomly decides whether a message arrives, and with what delay.
 func (n *network) reaches(from, to address) (time.Duration, bool) {
 	s := n.c.s
 	stats := &n.c.stats
@@ -94,8 +93,7 @@ func (n *network) on(k stream) *connection {
 	return c
 }
 
-// inOrder returns when a message with the given delay arrives, which is after the last one on the
-// connection.
+// inOrder extends a message's delay as needed to keep it from overtaking the connection's previous message.
 func (n *network) inOrder(last *time.Duration, delay time.Duration) time.Duration {
 	*last = max(n.c.s.now+delay, *last+time.Microsecond)
 	return *last - n.c.s.now
@@ -117,15 +115,15 @@ type exchange struct {
 	request    kmsg.Request
 	frame      []byte
 	conn       *connection
-	generation int // of the connection when the request was sent
+	generation int // the connection's generation when the request was sent
 	done       func(kmsg.Response, error)
 	over       bool
 }
 
 var formatter = kmsg.NewRequestFormatter(kmsg.FormatterClientID("sim"))
 
-// call sends a request, and calls done with the response or with an error when there is none in
-// time. done is called outside of any life.
+// call sends a request, and calls done with the response or a timeout error. done doesn't belong to any process, so
+// it runs even if the caller has been killed.
 func (n *network) call(k stream, to server, internal bool, request kmsg.Request, timeout time.Duration, done func(kmsg.Response, error)) {
 	n.c.stats.Requests++
 	conn := n.on(k)
@@ -207,7 +205,7 @@ func repeatable(request kmsg.Request) bool {
 	return ok && r.TransactionID == nil
 }
 
-// wait is call for tasks.
+// wait sends a request, and blocks the current task until the response arrives or the timeout expires.
 func (n *network) wait(k stream, to server, internal bool, request kmsg.Request, timeout time.Duration) (response kmsg.Response, err error) {
 	n.c.s.park(func(wake func()) {
 		n.call(k, to, internal, request, timeout, func(r kmsg.Response, e error) {

@@ -12,7 +12,7 @@ import (
 
 var _ node.Network = (*process)(nil)
 
-// fetchTimeout bounds a fetch of a follower.
+// fetchTimeout is the timeout for a follower's fetch.
 const fetchTimeout = 2 * time.Second
 
 // Ask implements node.Network.
@@ -34,7 +34,7 @@ func (p *process) request(to int32, lane string, request kmsg.Request, timeout t
 	return c.net.wait(stream{p.node.id, to, lane}, peerListener{c.nodes[to], p}, true, request, timeout)
 }
 
-// peerListener is a node as a server for the requests of another process.
+// peerListener is a node's inter-node listener, as seen by one connecting process.
 type peerListener struct {
 	*machine
 	dialer *process

@@ -36,7 +36,7 @@ func (p *producer) run() {
 			continue
 		}
 		if s.chance(5) {
-			p.begin() // like after a restart
+			p.begin() // as if restarted
 		}
 		p.busy = true
 		p.produce(topicPartition{p.topics[s.random.IntN(len(p.topics))], s.random.Int32N(2)})

@@ -24,9 +24,8 @@ type portion struct {
 	stable  int64 // the last stable offset
 }
 
-// read fetches from a partition's leader, which may wait for records. It sends the leader epoch, so
-// that a former leader refuses. If the request fails, read returns nil, and the next call looks for
-// the leader again.
+// read fetches from a partition's leader, which may wait for records. The request includes the leader epoch, so a
+// previous leader will reject it. On failure, read returns nil, and the next call looks up the leader again.
 func (x *client) read(tp topicPartition, offset int64, isolation int8, wait time.Duration) *portion {
 	leader, ok := x.leader(tp)
 	if !ok {
@@ -72,10 +71,10 @@ func (x *client) read(tp topicPartition, offset int64, isolation int8, wait time
 		}
 		if x.c.suspect(leader, tp) && batch.Validate() != nil {
 			delete(x.leaders, tp)
-			return nil // the checksum shows it
+			return nil // a real client would detect the damage by its checksum
 		}
 		if seen, ok := x.c.checks.partition(tp).committed[batch.BaseOffset()]; ok && x.c.suspect(leader, tp) {
-			batch.SetLeaderEpoch(seen.LeaderEpoch()) // the checksum does not cover it, and the broker may not have found the damage yet
+			batch.SetLeaderEpoch(seen.LeaderEpoch()) // the checksum doesn't cover the epoch, and the broker may not have found the damage yet
 		}
 		if batch.BaseOffset() > offset && len(p.batches) == 0 {
 			x.c.fail("I1: client %d asked node %d for %v at %d and got a batch at %d", x.address, leader, tp, offset, batch.BaseOffset())
@@ -92,7 +91,7 @@ func (x *client) read(tp topicPartition, offset int64, isolation int8, wait time
 // next returns the offset after the records.
 func (p *portion) next() int64 { return p.batches[len(p.batches)-1].NextOffset() }
 
-// committed returns the records without those of aborted transactions.
+// committed returns the fetched records, leaving out aborted transactions.
 func (p *portion) committed() (records []plan.Record) {
 	filter := newCommittedFilter(p.aborted)
 	for _, b := range p.batches {

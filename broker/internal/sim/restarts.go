@@ -9,12 +9,12 @@ import (
 )
 
 const (
-	leaveTimeout = 12 * time.Second // until other brokers lead the partitions of a process that stops
-	backTimeout  = 15 * time.Second // until a restarted node serves clients
+	leaveTimeout = 12 * time.Second // time allowed for a stopping broker to hand over leadership
+	backTimeout  = 15 * time.Second // time allowed for a restarted node to start serving clients
 	checkEvery   = 5 * time.Millisecond
 )
 
-// until calls then when done returns true, or after limit.
+// until polls done until it returns true or limit has passed, and then runs the final callback.
 func (c *Cluster) until(done func() bool, limit time.Duration, then func()) {
 	end := c.s.now + limit
 	var again func()

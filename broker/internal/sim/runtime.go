@@ -27,7 +27,7 @@ func (p *process) runtime() node.Runtime {
 	}
 }
 
-// observedLog checks what the quorum tells the metadata log of a process.
+// observedLog wraps a process's metadata log, and checks the entries and leader changes that the quorum delivers.
 type observedLog struct {
 	*node.MetadataLog
 	p *process

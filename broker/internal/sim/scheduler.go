@@ -17,8 +17,8 @@ type scheduler struct {
 	events  eventQueue
 	current *task
 	idle    []*task
-	lives   []*life // that have not ended
-	trace   digest  // of all events
+	lives   []*life // processes that are still alive
+	trace   digest  // hash of all events
 	steps   int
 	failed  func(format string, args ...any)
 
@@ -32,12 +32,12 @@ func newScheduler(seed uint64, failed func(string, ...any)) *scheduler {
 // time returns the wall time.
 func (s *scheduler) time() time.Time { return epoch.Add(s.now) }
 
-// between draws a duration of [low, high).
+// between returns a random duration in [low, high).
 func (s *scheduler) between(low, high time.Duration) time.Duration {
 	return low + time.Duration(s.random.Int64N(int64(high-low)))
 }
 
-// chance is true in n of 1,000 cases.
+// chance returns true with probability n/1000.
 func (s *scheduler) chance(n int) bool { return s.random.IntN(1000) < n }
 
 // after calls run after d.
@@ -57,7 +57,8 @@ func (s *scheduler) note(kind string, values ...int64) {
 	}
 }
 
-// run runs events until end, until there are none, or until done returns true, which it reports.
+// run processes events until the end time, until the queue is empty, or until done returns true. It reports whether
+// done returned true.
 func (s *scheduler) run(end time.Duration, done func() bool) bool {
 	for at, ok := s.events.next(); ok && at <= end; at, ok = s.events.next() {
 		if s.progress != nil && at/time.Second != s.now/time.Second {

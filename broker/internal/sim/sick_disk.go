@@ -18,18 +18,16 @@ var (
 	failsToRead  = []vfs.Kind{vfs.KindRead, vfs.KindOpen}
 )
 
-// maySicken reports whether the disk of a node may fail. A replica counts as lost until it has been
-// copied again. So a cluster with such disks may make no progress while another node is away, and
-// must not lose a second disk.
+// maySicken reports whether a node's disk may start failing now. Replicas on a failing disk count as lost until they
+// are copied again. Meanwhile the cluster must not lose a second disk, and may stall if another node is down.
 func maySicken(c *Cluster, n *machine) bool {
 	healthy := n.process != nil && !n.sick
 	return healthy && (c.minISR == 1 || (c.losesDisks && c.allInSync()))
 }
 
-// sicken makes some operations on the disk of a node's partitions fail, always or sometimes. After
-// a while an operator replaces the disk and restarts the node. The disk may lose what was not
-// synced. The quorum has a disk of its own: a node that cannot store metadata ends, which is the
-// same as a kill.
+// sicken makes the given kinds of operation fail on a node's data disk, either always or intermittently. After a
+// while the disk is repaired and the node restarts, possibly losing unsynced data. The quorum's files are unaffected,
+// because a node that can't store metadata simply exits, which the kill fault already covers.
 func (c *Cluster) sicken(n *machine, fails []vfs.Kind) {
 	n.sick = true
 	n.fails = fails

@@ -19,13 +19,13 @@ func (c *Cluster) stop(n *machine, power bool) {
 	c.outside.after(back, func() { c.bootAgain(n) })
 }
 
-// stopForLong kills a node for much longer than any retention of the simulation.
+// stopForLong kills a node and keeps it down for 8 to 15 seconds, far longer than the simulation retains tombstones.
 func (c *Cluster) stopForLong(n *machine) {
 	n.kill(c.s.random.IntN(2) == 0)
 	c.outside.after(c.s.between(8*time.Second, 15*time.Second), func() { c.bootAgain(n) })
 }
 
-// bootAgain starts a node unless it runs.
+// bootAgain starts a node unless it is already running.
 func (c *Cluster) bootAgain(n *machine) {
 	if n.running() != nil || c.healed {
 		return

@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// tableTopic is a compacted topic whose tombstones and markers are removed so soon that most absences
-// of a node outlast them.
+// tableTopic is a compacted topic. Its tombstones and markers are removed so quickly that a node that goes down
+// usually misses some.
 const tableTopic = "table"
 
 var (
@@ -25,20 +25,20 @@ var (
 // table checks I12: each replica of tableTopic has the last committed value of each key, and no other key.
 type table struct {
 	c *Cluster
-	// possible has the values that a key may have, with "" for none. There are several after a commit
-	// without a response. A key that is not listed must have no value.
+	// possible lists the values that each key may have, where "" means absent. A key has several possible values after a
+	// commit with an unknown outcome. Unlisted keys must be absent.
 	possible map[string][]string
 }
 
-// tableKeys are the keys of one writer. A deleted key is never used again, so that no later record can
-// hide its return.
+// tableKeys generates one writer's keys. Deleted keys are never reused, so a later write can't hide a key that
+// wrongly reappears.
 type tableKeys struct {
 	table  *table
 	prefix string
 	oldest int
 }
 
-// draw returns a change: the deletion of the oldest key, with the value "", or a value for a later one.
+// draw returns a random change. It either deletes the oldest key, indicated by an empty value, or updates a live key.
 func (k *tableKeys) draw() (key, value string) {
 	s := k.table.c.s
 	if s.random.IntN(3) == 0 {
@@ -90,7 +90,7 @@ func (c *Cluster) startTable() {
 	c.outside.Go(func() { c.table.transact(t) })
 }
 
-// rest waits between two changes, and for ever after the faults have ended.
+// rest pauses between changes. Once the faults have ended, it blocks forever.
 func (t *table) rest(busy *bool) {
 	*busy = false
 	for t.c.s.sleep(t.c.s.between(time.Millisecond, 200*time.Millisecond)); t.c.healed; {

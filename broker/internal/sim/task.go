@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// task is a goroutine that the scheduler controls. At most one task runs while all others wait for
-// the scheduler, so that code that blocks is deterministic, too. A finished task is reused with the
-// stack that it has grown. Control passes as to an iterator, which is much faster than a channel.
+// task is a goroutine that the scheduler controls. Only one task runs at a time, which makes even blocking code
+// deterministic. Tasks are coroutines built on iter.Pull, which switches much faster than a channel. Finished tasks
+// are reused, so that their stacks don't have to grow again.
 type task struct {
 	s     *scheduler
 	life  *life
 	run   func()
-	waits int // changes when it blocks and when it continues
+	waits int // incremented when the task blocks and when it resumes
 	goOn  func()
 
 	next  func() (struct{}, bool)
@@ -22,7 +22,7 @@ type task struct {
 	stop  func()
 }
 
-// Go starts a task, soon.
+// Go starts f as a task after a short random delay.
 func (l *life) Go(f func()) { l.goAfter(l.s.between(0, 20*time.Microsecond), f) }
 
 func (l *life) goAfter(d time.Duration, f func()) {
@@ -53,8 +53,8 @@ func (t *task) work(yield func(struct{}) bool) {
 	t.yield = yield
 	defer func() {
 		if t.run != nil {
-			// The task was killed. If this goroutine ended now, the iterator would end the caller
-			// of next, too. So it waits until another goroutine calls stop.
+			// The task was killed with runtime.Goexit, which iter.Pull would propagate to the caller of next. Yield instead, and
+			// let a separate goroutine call stop.
 			t.run = nil
 			yield(struct{}{})
 		}
@@ -87,11 +87,11 @@ func (t *task) resume() {
 	t.s.current = before
 }
 
-// park blocks the current task until the function that arm gets is called.
+// park passes a wake function to arm, and blocks the current task until wake is called.
 func (s *scheduler) park(arm func(wake func())) {
 	t := s.current
 	if t == nil {
-		panic("sim: a function blocks that does not run on a task")
+		panic("sim: blocking call outside of a task")
 	}
 	if t.life.dead {
 		runtime.Goexit() // a deferred function wants to block
@@ -115,7 +115,7 @@ func (s *scheduler) sleep(d time.Duration) {
 	s.park(func(wake func()) { s.after(d, wake) })
 }
 
-// end ends all lives and tasks. Otherwise they would keep their cluster in memory.
+// end kills all processes and tasks, whose goroutines would otherwise keep the cluster in memory.
 func (s *scheduler) end() {
 	for len(s.lives) > 0 {
 		s.lives[0].kill()

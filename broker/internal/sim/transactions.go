@@ -16,12 +16,12 @@ const transactedPartitions = 3
 type outcome int
 
 const (
-	aborted   outcome = iota // or not ended
+	aborted   outcome = iota // aborted, or never ended
 	committed                // the commit was acknowledged
-	doubtful                 // the commit was sent
+	doubtful                 // the commit was sent, but not acknowledged
 )
 
-// transaction is what its producer knows of a transaction.
+// transaction is a producer's own record of a transaction.
 type transaction struct {
 	id      string
 	number  int
@@ -34,8 +34,8 @@ func (t *transaction) value(tp topicPartition, inBatch int) string {
 	return fmt.Sprintf("%s/%d/%d/%d", t.id, t.number, tp.partition, len(t.values[tp])+inBatch)
 }
 
-// transactions checks I4: readers of committed records get each committed transaction completely
-// and once, and no aborted one.
+// transactions checks I4: read-committed consumers see every committed transaction in full and exactly once, and
+// never see aborted records.
 type transactions struct {
 	c    *Cluster
 	all  []*transaction
@@ -108,8 +108,8 @@ func (k *transactions) replay(tp topicPartition, found map[string][]int64) {
 	}
 }
 
-// committedRecords returns the committed records of a partition, from the batches that were
-// committed and the markers of their transactions.
+// committedRecords returns a partition's committed records at the end of a run. Any transaction that is still open is
+// a violation.
 func (k *checks) committedRecords(tp topicPartition) []record.Record {
 	all, open := k.committedSoFar(tp)
 	if open > 0 {
@@ -118,7 +118,7 @@ func (k *checks) committedRecords(tp topicPartition) []record.Record {
 	return all
 }
 
-// committedSoFar is committedRecords before the end of a run. It also returns the number of open transactions.
+// committedSoFar returns the records committed to a partition so far, and the number of transactions still open.
 func (k *checks) committedSoFar(tp topicPartition) ([]record.Record, int) {
 	p := k.partition(tp)
 	var all []record.Record

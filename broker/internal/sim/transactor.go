@@ -19,14 +19,14 @@ const transactedTopic = "transacted"
 // the next one. Sometimes it dies in the middle, or another client takes over its transactional id.
 type transactor struct {
 	client *client
-	second bool // the protocol of KIP-890, in which brokers add partitions
-	starts int  // each with another transactional id
+	second bool // use protocol V2 (KIP-890), in which brokers add partitions
+	starts int  // number of transactional IDs used so far
 
 	id         string
 	producerID int64
 	epoch      int16
 	sequences  map[topicPartition]int32
-	number     int // of the last transaction of the id
+	number     int // number of the latest transaction under this ID
 
 	current *transaction
 	began   time.Duration // the earliest start of the current transaction
@@ -39,7 +39,7 @@ func (t *transactor) run() {
 	t.begin()
 	for {
 		t.busy = false
-		if t.client.c.healed || s.chance(500) { // otherwise it meets the markers of its last transaction
+		if t.client.c.healed || s.chance(500) { // without a pause, the next transaction races with the previous transaction's markers
 			s.sleep(s.between(time.Millisecond, 600*time.Millisecond))
 		}
 		if t.client.c.healed {
@@ -105,10 +105,10 @@ func (t *transactor) transact() {
 	}
 	switch {
 	case c.s.chance(30):
-		t.begin() // like after a restart, which aborts the open transaction
+		t.begin() // simulate a restart, which aborts the open transaction
 		return
 	case c.s.chance(30):
-		t.id = "" // it never returns, so that the coordinator aborts the open transaction
+		t.id = "" // abandon the ID, so that the open transaction times out
 		t.begin()
 		return
 	case c.s.chance(30):
@@ -129,8 +129,8 @@ func (t *transactor) transact() {
 	}
 }
 
-// over handles an error that ends the transaction. The transaction is aborted unless its commit was
-// sent. Only the coordinator can have aborted it, because it took too long or the quorum was recovered.
+// over handles an error that ends the transaction. Unless the commit was already sent, the transaction counts as
+// aborted. The only legitimate causes are a transaction timeout and a quorum recovery.
 func (t *transactor) over(err error) {
 	c := t.client.c
 	fencedByRecovery := t.producerID < c.newest.Generation().FirstProducerID
@@ -207,8 +207,7 @@ func (t *transactor) produceAtOnce(partitions []int) (err error) {
 	return err
 }
 
-// produce writes a batch. With the first version of the protocol it adds the partition to the
-// transaction before.
+// produce writes a batch. In protocol V1, it first adds the partition to the transaction.
 func (t *transactor) produce(tp topicPartition) error {
 	if _, added := t.current.values[tp]; !added && !t.second {
 		if err := t.until("to add a partition", func() error { return t.add(tp) }); err != nil {

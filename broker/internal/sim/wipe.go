@@ -24,9 +24,9 @@ func (c *Cluster) wipeAndReturn(n *machine) {
 	c.outside.after(c.s.between(10*time.Millisecond, 5*time.Second), func() { c.bootAgain(n) })
 }
 
-// quorumWhole reports whether all nodes are voters with their current disks, and all of them know
-// it. A new replica is not a voter while the votes of the old configuration also count. Until then
-// a second node that is away may stop the quorum.
+// quorumWhole reports whether every node is a voter with its current disk, and all nodes know it. A wiped node
+// doesn't count until its membership change is complete, because until then losing a second node could stall the
+// quorum.
 func (c *Cluster) quorumWhole() bool {
 	for id := int32(1); id <= nodeCount; id++ {
 		n := c.nodes[id]

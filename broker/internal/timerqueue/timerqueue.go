@@ -1,4 +1,4 @@
-// Package timerqueue orders things by the time at which they are due.
+// Package timerqueue provides a priority queue of items ordered by due time.
 package timerqueue
 
 import (
@@ -6,18 +6,17 @@ import (
 	"time"
 )
 
-// Item is an entry of a [Queue]. The zero value is in no queue.
+// Item is an entry in a [Queue]. The zero value is not queued.
 type Item[T any] struct {
 	Value T
-	At    time.Time // changed by Set only, while the item is in a queue
-	place int       // in the queue plus one
+	At    time.Time // due time; while the item is queued, only Set may change it
+	place int       // heap index plus one, or 0 if not queued
 }
 
-// Queue holds items in the order of their times. The zero value is empty. Not safe for concurrent
-// use.
+// Queue holds items ordered by due time. The zero value is an empty queue. It is not safe for concurrent use.
 type Queue[T any] struct{ items items[T] }
 
-// Set adds an item, or moves it if it is in the queue.
+// Set sets an item's due time, adding the item to the queue if necessary.
 func (q *Queue[T]) Set(e *Item[T], at time.Time) {
 	e.At = at
 	if e.place > 0 {
@@ -27,7 +26,7 @@ func (q *Queue[T]) Set(e *Item[T], at time.Time) {
 	}
 }
 
-// Remove takes an item out, if it is in the queue, and reports whether it was.
+// Remove removes an item from the queue, and reports whether it was queued.
 func (q *Queue[T]) Remove(e *Item[T]) bool {
 	if e.place == 0 {
 		return false
@@ -50,7 +49,7 @@ func (q *Queue[T]) First() *Item[T] {
 // Len returns the number of items.
 func (q *Queue[T]) Len() int { return len(q.items) }
 
-// Earlier returns the earlier of the first item's time and next. A zero next means never.
+// Earlier returns next or the first item's due time, whichever is earlier. A zero time means never.
 func (q *Queue[T]) Earlier(next time.Time) time.Time {
 	if first := q.First(); first != nil && (next.IsZero() || first.At.Before(next)) {
 		return first.At

@@ -2,9 +2,9 @@ package workqueue
 
 import "sync"
 
-// Gather collects the parts of an answer. The caller calls the returned function n times, on any
-// goroutine, with functions that fill in one part each. They run one at a time. Gather calls done
-// after the last one, or at once if n is 0.
+// Gather assembles a result from n parts that arrive concurrently. Call the returned function once per part, from any
+// goroutine, passing a function that stores the part. These fill functions run one at a time. done is called after
+// the last part, or immediately if n is 0.
 func Gather(n int, done func()) func(fill func()) {
 	if n == 0 {
 		done()

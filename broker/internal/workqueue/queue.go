@@ -3,9 +3,8 @@ package workqueue
 
 import "sync"
 
-// Queue runs functions one at a time, in the order of the calls of Put. It has a goroutine only
-// while there are functions to run. Its methods are safe for concurrent use. Set the fields before
-// the first call.
+// Queue runs functions one at a time, in the order they were added. It only uses a goroutine while it has work. Its
+// methods are safe for concurrent use. Set the exported fields before first use.
 type Queue struct {
 	// Go runs a function on a new goroutine. Default: the go statement.
 	Go func(f func())
@@ -19,8 +18,7 @@ type Queue struct {
 	closed  bool
 }
 
-// Put adds a function and returns at once. It returns false if the queue is closed. Then the
-// function does not run.
+// Put queues f and returns immediately. If the queue is closed, Put returns false and f never runs.
 func (q *Queue) Put(f func()) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -63,7 +61,7 @@ func (q *Queue) run() {
 	}
 }
 
-// Close runs the functions that were added before and then last. It returns after last has
+// Close closes the queue, with last as its final function. It waits until all queued functions, including last, have
 // returned.
 func (q *Queue) Close(last func()) {
 	done := make(chan struct{})

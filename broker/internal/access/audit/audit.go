@@ -1,8 +1,8 @@
-// Package audit writes the audit log: failed logins, denied requests, and changes of the cluster.
+// Package audit writes the audit log, which records failed logins, denied requests and changes to the cluster.
 //
-// Every change is logged. The handlers do that for all requests that they forward to the controller,
-// and for deletions of records, groups and offsets. Any client can cause refusals at any rate, so their
-// lines are limited.
+// Every change is logged: the handlers report each request that they forward to the controller, and each deletion of
+// records, groups or offsets. Failed logins and denied requests (together, refusals) are rate-limited, because any
+// client can cause them at will.
 package audit
 
 import (
@@ -15,12 +15,12 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// Limits of the lines about refusals. One client cannot use up the lines of the others.
+// Limits on logging refusals. The per-client limit keeps one client from crowding out the others.
 const (
 	period      = time.Minute
-	clientLines = 20   // in a period, for a principal on a host
-	allLines    = 1000 // in a period, for failed logins and for denied requests each
-	textBytes   = 1024 // of a field that a client chose
+	clientLines = 20   // per period, for one principal on one host
+	allLines    = 1000 // per period; failed logins and denied requests are counted separately
+	textBytes   = 1024 // maximum length of a client-supplied field
 )
 
 // Client is the sender of a request.
@@ -63,11 +63,11 @@ func (l *Log) Denied(c Client, api, operation, resource, name string) {
 // Change is a change that a client asked for.
 type Change struct {
 	API    string
-	Name   string // of what was changed
+	Name   string // name of the changed resource
 	Detail string // must not contain secrets
 	// Uncertain means that the controller did not answer. It may have made the change.
 	Uncertain bool
-	// Routine changes have the level debug, so they appear in an audit file, but not in the node's usual log.
+	// Routine changes are logged at debug level, so they appear in an audit file but not in the node's regular log.
 	Routine bool
 }
 
@@ -91,10 +91,10 @@ func (l *Log) Changed(c Client, change Change) {
 	e.Msg("change made")
 }
 
-// Denials returns the number of calls of [Log.Denied], including those that wrote no line.
+// Denials returns the number of calls to [Log.Denied], including calls that the rate limit suppressed.
 func (l *Log) Denials() int64 { return l.denied.total.Load() }
 
-// Flush ends the current period, and writes how many refusals were omitted in it.
+// Flush ends the current rate-limit period and logs how many refusals were suppressed.
 func (l *Log) Flush() {
 	l.logins.flush()
 	l.denied.flush()
@@ -104,7 +104,7 @@ func (c Client) describe(e *zerolog.Event) *zerolog.Event {
 	return e.Str("principal", printable(c.Principal)).Str("host", c.Host).Str("client_id", printable(c.ClientID))
 }
 
-// printable shortens a text and escapes what a terminal would interpret.
+// printable truncates text and escapes characters that a terminal would interpret.
 func printable(text string) string {
 	quoted := strconv.Quote(shorten(text))
 	return quoted[1 : len(quoted)-1]
@@ -123,17 +123,17 @@ type (
 	refusal [4]string
 )
 
-// refusals limits the lines of one kind.
+// refusals rate-limits the log lines for one kind of refusal: failed logins or denied requests.
 type refusals struct {
 	kind   string
 	logger zerolog.Logger
 	total  atomic.Int64
 
 	mu      sync.Mutex
-	end     *time.Timer // of the period, nil if none has begun
+	end     *time.Timer // fires when the current period ends; nil between periods
 	sources map[source]*tally
 	lines   int
-	others  int // omitted refusals of sources without any line
+	others  int // suppressed refusals from sources that were not logged at all
 }
 
 type tally struct {
@@ -141,7 +141,7 @@ type tally struct {
 	omitted int
 }
 
-// admit counts a refusal and reports whether it gets a line.
+// admit counts a refusal and reports whether it should be logged.
 func (r *refusals) admit(from source, what refusal) bool {
 	r.total.Add(1)
 	for i := range what {
@@ -180,11 +180,11 @@ func (r *refusals) flush() {
 	for from, t := range r.sources {
 		if t.omitted > 0 {
 			r.logger.Warn().Str("audit", r.kind).Str("principal", printable(from.principal)).Str("host", from.host).
-				Int("omitted", t.omitted).Msg("more refusals of this client were not logged")
+				Int("omitted", t.omitted).Msg("further refusals for this client were not logged")
 		}
 	}
 	if r.others > 0 {
-		r.logger.Warn().Str("audit", r.kind).Int("omitted", r.others).Msg("refusals of more clients were not logged")
+		r.logger.Warn().Str("audit", r.kind).Int("omitted", r.others).Msg("refusals for additional clients were not logged")
 	}
 	r.end = nil
 	r.sources = nil

@@ -1,10 +1,12 @@
-// Package authorize decides what a client may do, by the ACLs in the metadata of the cluster.
+// Package authorize checks client requests against the ACLs in the cluster metadata.
 //
-// Each API has a rule (rules.go) that runs before its handler. A rule refuses the whole request, or removes the items
-// that the client may not use and filters the response. So most handlers know nothing about ACLs. The few that need more
-// than the request to decide, or that must not allocate, ask a [Caller] about each resource themselves.
+// Each API has a rule (rules.go) that runs before its handler. A rule either rejects the whole request, or removes
+// the items that the client may not access and filters the response. Most handlers therefore know nothing about ACLs.
+// The exceptions are handlers that must not allocate, or that touch resources the request doesn't name. They check
+// each resource themselves, through a [Caller].
 //
-// The node that receives a request checks it, and nodes trust each other. If an API has no rule, the broker won't start.
+// Nodes trust each other, so a request is only checked by the node that receives it from the client. If an API has no
+// rule, the broker won't start.
 package authorize
 
 import (
@@ -29,15 +31,15 @@ type Config struct {
 // Authorizer applies the ACLs to requests. It is safe for concurrent use.
 type Authorizer struct {
 	Config
-	Image func() *metadata.Image // as published on this node
-	Audit *audit.Log             // gets the denials; may be nil
+	Image func() *metadata.Image // returns this node's current metadata
+	Audit *audit.Log             // records denials; may be nil
 }
 
 // Serve answers a request. It must not block.
 type Serve = func(context.Context, *wire.Request, wire.Responder)
 
-// Guard returns the function that serves an API under its rule. It panics if the API has no rule, even if ACLs are
-// disabled, so that every test notices.
+// Guard wraps serve with the API's authorization rule. It panics if the API has no rule. It does so even if ACLs are
+// disabled, so that any test will catch the omission.
 func (a *Authorizer) Guard(key int16, serve Serve) Serve {
 	check, ok := rules[kmsg.Key(key)]
 	if !ok {
@@ -56,16 +58,16 @@ func (a *Authorizer) Guard(key int16, serve Serve) Serve {
 	}
 }
 
-// screening is a request that a rule checks.
+// screening holds a request and its caller while a rule checks them.
 type screening struct {
 	Caller
 	wire.Screening
 }
 
-// rule checks a request before its handler gets it. An error refuses the whole request.
+// rule authorizes a request before its handler runs. Returning an error rejects the whole request.
 type rule func(*screening, kmsg.Request) *kerr.Error
 
-// screen returns the rule that calls check with the type of request that it wants.
+// screen turns a check for one concrete request type into a rule.
 func screen[Q kmsg.Request](check func(*screening, Q) *kerr.Error) rule {
 	return func(s *screening, request kmsg.Request) *kerr.Error { return check(s, request.(Q)) }
 }

@@ -32,8 +32,8 @@ const (
 	TheCluster = metadata.ClusterResource
 )
 
-// resources has for each type of resource the error of a denial, and the operations that exist as
-// bits (KIP-430).
+// resources maps each resource type to the error returned on denial, and to a bit set of the operations that apply to
+// the type (KIP-430).
 var resources = [...]struct {
 	denial     *kerr.Error
 	operations int32
@@ -46,14 +46,14 @@ var resources = [...]struct {
 	OnTransaction: {kerr.TransactionalIDAuthorizationFailed, 1<<Write | 1<<Describe},
 }
 
-// Caller decides what the sender of a request may do. It allocates nothing unless it denies.
+// Caller checks the permissions of a request's sender. It only allocates when access is denied.
 type Caller struct {
 	authorizer *Authorizer
 	request    *wire.Request
 	acls       *metadata.ACLs // nil if the caller may do everything
 }
 
-// Caller returns the sender of a request with the current ACLs.
+// Caller returns a Caller that checks the request's sender against the current ACLs.
 func (a *Authorizer) Caller(request *wire.Request) Caller {
 	c := Caller{authorizer: a, request: request}
 	if a.Enable && !slices.Contains(a.SuperUsers, request.Conn.Principal) {
@@ -73,8 +73,8 @@ func (c Caller) access(operation kmsg.ACLOperation, resource kmsg.ACLResourceTyp
 		Default: c.authorizer.AllowEveryone}
 }
 
-// required returns the permission that an operation needs. The metadata log contains all names, ACLs
-// and credentials, so a permission for all topics must not include it.
+// required returns the permission that an operation needs. The metadata log is a special case: it contains every
+// name, ACL and credential, so a wildcard topic ACL must not grant access to it.
 func required(operation kmsg.ACLOperation, resource kmsg.ACLResourceType, name string) (kmsg.ACLOperation, kmsg.ACLResourceType, string) {
 	if resource == OnTopic && name == metadata.ClusterTopic {
 		return ClusterAction, OnCluster, TheCluster
@@ -82,8 +82,8 @@ func required(operation kmsg.ACLOperation, resource kmsg.ACLResourceType, name s
 	return operation, resource, name
 }
 
-// May reports whether an operation is allowed. It is for filters and alternatives, which are not
-// audited.
+// May reports whether an operation is allowed, without auditing a denial. Use it to filter responses, or when another
+// permission could still allow the request.
 func (c Caller) May(operation kmsg.ACLOperation, resource kmsg.ACLResourceType, name string) bool {
 	if c.acls == nil {
 		return true
@@ -104,7 +104,8 @@ func (c Caller) Needs(operation kmsg.ACLOperation, resource kmsg.ACLResourceType
 	return err
 }
 
-// NeedsToCreate is Needs for the creation of a topic.
+// NeedsToCreate returns nil if the caller has Create permission on either the cluster or the topic. Otherwise it
+// audits the denial and returns an error.
 func (c Caller) NeedsToCreate(topic string) *kerr.Error {
 	if c.May(Create, OnCluster, TheCluster) {
 		return nil
@@ -126,8 +127,8 @@ func (c Caller) Operations(resource kmsg.ACLResourceType, name string) int32 {
 	return bits
 }
 
-// Describable returns a function that reports whether the caller may describe a topic according to a
-// later image. It is nil without authorization.
+// Describable returns a function that reports whether the ACLs in a metadata image let the caller describe a topic.
+// The function may outlive the request. Describable returns nil if authorization is disabled.
 func (c Caller) Describable() func(*metadata.Image, string) bool {
 	if !c.authorizer.Enable {
 		return nil
@@ -137,7 +138,7 @@ func (c Caller) Describable() func(*metadata.Image, string) bool {
 	return func(image *metadata.Image, topic string) bool { return super || image.ACLs().Allow(&access, topic) }
 }
 
-// AuditClient returns the sender of a request as the audit log names it.
+// AuditClient identifies a request's sender for the audit log.
 func AuditClient(request *wire.Request) audit.Client {
 	c := audit.Client{Principal: request.Conn.Principal, ClientID: request.ClientID}
 	if ip := request.Conn.IP(); ip.IsValid() {

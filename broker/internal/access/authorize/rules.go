@@ -13,17 +13,17 @@ var (
 	inHandler rule // the handler asks the [Caller] about each resource
 )
 
-// rules has the permissions that each API for clients needs. They are those of Kafka.
-// TestAuthorizationAsKafka in package brokertest checks every version of every API.
+// rules lists the permissions that each client API requires. They match Kafka's, which TestAuthorizationAsKafka in
+// package brokertest checks for every version of every API.
 //
-// The node that a client talks to authorizes its requests. Nodes trust each other.
+// Nodes trust each other, so requests are only authorized by the node that the client talks to.
 var rules = map[kmsg.Key]rule{
 	kmsg.ApiVersions:      everyone,
 	kmsg.SASLHandshake:    everyone,
 	kmsg.SASLAuthenticate: everyone,
 	kmsg.DescribeCluster:  everyone,
 
-	kmsg.Produce:                 inHandler, // must not allocate more
+	kmsg.Produce:                 inHandler, // a rule would add allocations
 	kmsg.Fetch:                   inHandler, // sessions have topics that the request does not name
 	kmsg.Metadata:                inHandler, // lists and creates topics
 	kmsg.DescribeTopicPartitions: inHandler, // the cursor must not name a hidden topic

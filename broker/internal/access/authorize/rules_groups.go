@@ -27,8 +27,8 @@ func screenFindCoordinator(s *screening, r *kmsg.FindCoordinatorRequest) *kerr.E
 	return nil
 }
 
-// screenConsumerGroupHeartbeat leaves regular expressions to the coordinator, see
-// [Caller.Describable].
+// screenConsumerGroupHeartbeat checks access to the group and to the topics subscribed by name. The coordinator
+// checks regex subscriptions, using [Caller.Describable].
 func screenConsumerGroupHeartbeat(s *screening, r *kmsg.ConsumerGroupHeartbeatRequest) *kerr.Error {
 	if err := s.Needs(Read, OnGroup, r.Group); err != nil {
 		return err
@@ -91,7 +91,8 @@ func screenDeleteGroups(s *screening, r *kmsg.DeleteGroupsRequest) *kerr.Error {
 	return nil
 }
 
-// screenOffsetCommit leaves topic ids to the handler, which may have to wait for their names.
+// screenOffsetCommit checks access to the group and to topics given by name. Topics given by ID are checked by the
+// handler, which may have to wait for metadata to resolve them.
 func screenOffsetCommit(s *screening, r *kmsg.OffsetCommitRequest) *kerr.Error {
 	err := s.Needs(Read, OnGroup, r.Group)
 	if err == nil && r.Version < 10 {
@@ -110,12 +111,12 @@ func screenOffsetDelete(s *screening, r *kmsg.OffsetDeleteRequest) *kerr.Error {
 		}
 	})
 	wire.Sift(&s.Screening, &r.Topics, func(t *kmsg.OffsetDeleteRequestTopic) *kerr.Error { return s.Needs(Read, OnTopic, t.Topic) })
-	s.NothingLeft = false // an error of the group takes precedence
+	s.NothingLeft = false // a group-level error takes precedence
 	return nil
 }
 
-// screenOffsetFetch refuses the topics that the request names. If it asks for all topics, the
-// response omits those that the caller may not describe.
+// screenOffsetFetch hides the offsets of topics that the caller may not describe. If the request names such a topic,
+// the response carries an error for it. If the request asks for all topics, the topic is omitted.
 func screenOffsetFetch(s *screening, r *kmsg.OffsetFetchRequest) *kerr.Error {
 	if r.Version >= 8 {
 		wire.Sift(&s.Screening, &r.Groups, func(g *kmsg.OffsetFetchRequestGroup) *kerr.Error { return s.Needs(Describe, OnGroup, g.Group) })

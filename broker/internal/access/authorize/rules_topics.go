@@ -48,8 +48,8 @@ func screenCreateTopics(s *screening, r *kmsg.CreateTopicsRequest) *kerr.Error {
 				t.NumPartitions = -1
 				t.ReplicationFactor = -1
 			case t.ErrorCode == kerr.InvalidTopicException.Code && s.acls != nil && metadata.ValidateTopicName(t.Topic) == nil:
-				// The message of the controller names the other topic.
-				t.ErrorMessage = new("The name collides with that of another topic, because '.' and '_' count as equal.")
+				// The controller's message would reveal the other topic's name.
+				t.ErrorMessage = new("The name collides with an existing topic, because '.' and '_' are treated as the same character.")
 			}
 		}
 	})
@@ -81,7 +81,7 @@ func screenDeleteTopics(s *screening, r *kmsg.DeleteTopicsRequest) *kerr.Error {
 		case t.Topic != nil:
 			return byName(t.Topic)
 		case !ok:
-			return kerr.UnknownTopicID // the controller may know the topic, and would not check
+			return kerr.UnknownTopicID // don't forward: the controller may know the topic, and doesn't check ACLs
 		default:
 			err := s.Needs(Delete, OnTopic, topic.Name)
 			if err != nil && s.May(Describe, OnTopic, topic.Name) {

@@ -21,7 +21,7 @@ func screenInitProducerID(s *screening, r *kmsg.InitProducerIDRequest) *kerr.Err
 	return s.Needs(IdempotentWrite, OnCluster, TheCluster)
 }
 
-// screenAddPartitionsToTxn lets the handler add all partitions or none.
+// screenAddPartitionsToTxn is all-or-nothing: if any topic is denied, no partitions are added.
 func screenAddPartitionsToTxn(s *screening, r *kmsg.AddPartitionsToTxnRequest) *kerr.Error {
 	if r.Version >= 4 { // only for brokers
 		return s.Needs(ClusterAction, OnCluster, TheCluster)

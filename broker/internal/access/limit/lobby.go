@@ -10,18 +10,18 @@ import (
 )
 
 const (
-	// places limits the number of connections.
+	// places is the maximum number of connections in a lobby.
 	places = 128
-	// LobbyBytes limits what has been read from all of them, which their readers may hold in memory.
+	// LobbyBytes limits the total bytes read from a lobby's connections, since readers may hold those bytes in memory.
 	LobbyBytes = 2 << 20
 )
 
-// Lobby limits what connections can cost before they have proved that they come from a node.
+// Lobby limits the resources that connections can consume before they have authenticated as a node.
 //
-// A full lobby closes an old connection instead of refusing a new one. Otherwise a few silent
-// connections would keep all nodes out.
+// A full lobby closes an old connection instead of refusing a new one. Otherwise a few idle connections could lock
+// every node out.
 //
-// The zero value is empty. It is safe for concurrent use.
+// The zero value is an empty lobby. It is safe for concurrent use.
 type Lobby struct {
 	cpu sync.Mutex // see Conn.Handshake
 
@@ -36,14 +36,15 @@ type Conn struct {
 	net.Conn
 	lobby *Lobby
 	host  netip.Prefix
-	first []byte // what Await has read and Read has not returned yet
+	first []byte // read by Await, but not yet returned by Read
 
-	// Guarded by mu of the lobby.
+	// Guarded by lobby.mu.
 	bytes int
 	left  bool
 }
 
-// Enter adds a connection. If there is no place, it closes the oldest one of the host with the most.
+// Enter adds a connection to the lobby. If the lobby is full, Enter finds the host with the most connections and
+// closes that host's oldest connection.
 func (l *Lobby) Enter(conn net.Conn) *Conn {
 	c := &Conn{Conn: conn, lobby: l, host: hostOf(conn.RemoteAddr())}
 	l.mu.Lock()
@@ -59,20 +60,20 @@ func (l *Lobby) Enter(conn net.Conn) *Conn {
 	return c
 }
 
-// hostOf returns the whole IP address, also for IPv6. Nodes share their network with other machines, whose floods must
-// not count against them.
+// hostOf identifies a host by its full IP address, even for IPv6. Nodes share their subnet with other machines, and a
+// flood from a neighbor must not count against a node.
 func hostOf(remote net.Addr) netip.Prefix {
 	address, _ := netip.ParseAddrPort(remote.String())
 	ip := address.Addr().Unmap()
 	return netip.PrefixFrom(ip, ip.BitLen())
 }
 
-// evict closes the first of the largest connections.
+// evict closes the connection that compare ranks highest. On a tie, it closes the oldest.
 func (l *Lobby) evict(compare func(a, b *Conn) int) {
 	c := slices.MaxFunc(l.conns, compare)
 	l.remove(c)
 	if tcp, ok := c.Conn.(*net.TCPConn); ok {
-		_ = tcp.SetLinger(0) // otherwise the kernel keeps the socket until the stranger closes it too
+		_ = tcp.SetLinger(0) // otherwise the kernel keeps the socket until the peer closes it too
 	}
 	c.Conn.Close()
 }
@@ -90,8 +91,8 @@ func (l *Lobby) remove(c *Conn) {
 	}
 }
 
-// Await waits until the other end sends something. Call it before the first Read, so that silent connections do not get
-// the memory for a handshake. The timeout also covers later reads and writes.
+// Await waits for the peer's first byte. Call it before the first Read, so that no handshake buffers are allocated
+// for idle connections. The timeout also covers later reads and writes.
 func (c *Conn) Await(timeout time.Duration) error {
 	_ = c.SetDeadline(time.Now().Add(timeout)) // if this fails, so does the read
 	first := make([]byte, 1)
@@ -120,7 +121,7 @@ func (c *Conn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Admit frees the connection from the limits.
+// Admit removes the connection from the lobby, which lifts its limits.
 func (c *Conn) Admit() {
 	c.lobby.mu.Lock()
 	defer c.lobby.mu.Unlock()

@@ -6,11 +6,11 @@ import (
 	"sync"
 )
 
-// Handshake performs a TLS handshake as the server. config must verify that the other end is a node. Call [Conn.Await]
-// first, which sets the deadline.
+// Handshake performs the server side of a TLS handshake. config must verify that the peer is a node. Call
+// [Conn.Await] first to set the deadline.
 //
-// Only one handshake of a lobby computes at a time, so a flood of them occupies at most one processor. A node waits for
-// at most one step of each other connection in the lobby.
+// A lobby's handshakes take turns on the CPU, so a flood occupies at most one core. A legitimate node waits for at
+// most one handshake step from each other connection in the lobby.
 func (c *Conn) Handshake(config *tls.Config) (*tls.Conn, error) {
 	socket := &yieldingConn{Conn: c, cpu: &c.lobby.cpu}
 	conn := tls.Server(socket, config)

@@ -13,17 +13,17 @@ import (
 )
 
 const (
-	// maxBuckets bounds the memory, because clients can invent client ids.
+	// maxBuckets bounds memory use, because clients can make up any number of client IDs.
 	maxBuckets = 50_000
-	// sharedBuckets is the number of additional buckets for clients that find no room. All client ids
-	// of a user then share one, so that a flood of them does not lift the quota.
+	// sharedBuckets is the number of overflow buckets, which are used once maxBuckets is reached. All of a user's client
+	// IDs share one overflow bucket, so making up IDs doesn't evade the quota.
 	sharedBuckets = 4096
-	// maxDelay is the longest time that a response can express.
+	// maxDelay is the longest throttle time that fits in a response.
 	maxDelay = math.MaxInt32 * time.Millisecond
 	// maxConnectionDelay is how long a new connection may wait before it is closed instead (KIP-612).
 	maxConnectionDelay = time.Second
-	// maxRequestDelay is the longest delay for request_percentage, as in Kafka. It also applies to heartbeats, and a
-	// longer one would end the sessions of consumers.
+	// maxRequestDelay caps the delay for the request_percentage quota, as in Kafka. Heartbeats are throttled too, so a
+	// longer delay could make consumer sessions expire.
 	maxRequestDelay = time.Second
 )
 
@@ -31,29 +31,29 @@ const (
 type MeterConfig struct {
 	Quotas func() *metadata.Quotas
 	Now    func() time.Time
-	// Burst is how long unused quota accumulates, by its kind.
+	// Burst is how long unused quota accumulates, for each kind of quota.
 	Burst [metadata.QuotaKinds]time.Duration
 	// Throttled is called when clients exceed their quota. It must not block.
 	Throttled func(kind metadata.QuotaKind, clients metadata.QuotaEntity, delay time.Duration)
 }
 
-// Meter measures how much of their quotas clients use on this broker.
+// Meter tracks clients' quota usage on this broker.
 //
-// The clients that share a quota have a token bucket. It fills at the rate of the quota, up to a
-// burst. A request may take more than the bucket has. The client then waits until this debt is paid.
+// Clients that share a quota share a token bucket, which refills at the quota's rate up to the burst size. A request
+// may overdraw the bucket. The client then waits until the debt is paid off.
 //
-// It is safe for concurrent use. A nil Meter limits nothing.
+// A Meter is safe for concurrent use. A nil Meter imposes no limits.
 type Meter struct {
 	cfg  MeterConfig
 	seed maphash.Seed
 
 	mu      sync.Mutex
-	buckets map[uint64]*bucket // by a hash, because names can be long
+	buckets map[uint64]*bucket // keyed by hash, because names can be long
 	swept   time.Time
 }
 
 type bucket struct {
-	used float64 // tokens that were missing at the time at
+	used float64 // tokens used as of the last update
 	rate float64
 	at   time.Time
 }
@@ -80,8 +80,8 @@ type key struct {
 	clients metadata.QuotaEntity
 }
 
-// Account returns the quota of a client, and whether it has one. As in Kafka, the clients that have
-// the same names in the parts of the entity of the quota share it.
+// Account returns the quota that applies to a client, or false if there is none. As in Kafka, the quota's entity
+// determines who shares it. For example, a user quota is shared by all of that user's client IDs.
 func (m *Meter) Account(kind metadata.QuotaKind, principal, clientID string) (Account, bool) {
 	if m == nil {
 		return Account{}, false
@@ -128,8 +128,8 @@ func (a Account) Burst() float64 { return a.rate * a.meter.cfg.Burst[a.key.kind]
 // Delay returns the time until the account has no debt.
 func (a Account) Delay() time.Duration { return a.Use(0) }
 
-// Use takes an amount, or gives it back if it is negative. It returns the new [Account.Delay]. The amount of
-// request_percentage is in microseconds.
+// Use charges amount to the account and returns the new [Account.Delay]. A negative amount is a refund. For
+// request_percentage, the amount is in microseconds.
 func (a Account) Use(amount int) time.Duration {
 	m := a.meter
 	m.mu.Lock()
@@ -138,7 +138,7 @@ func (a Account) Use(amount int) time.Duration {
 	*b = bucket{used: max(0, b.usedAt(now)+float64(amount)), rate: a.rate, at: now}
 	longest := maxDelay
 	if a.key.kind == metadata.RequestQuota {
-		// The measured time includes stalls of the disk, for which a client must not pay for hours.
+		// The measured time includes disk stalls. Cap the debt so that a stall doesn't throttle the client for hours.
 		b.used = min(b.used, 2*a.Burst())
 		longest = maxRequestDelay
 	}
@@ -151,7 +151,7 @@ func (a Account) Use(amount int) time.Duration {
 	return delay
 }
 
-// bucket finds or creates a bucket. It forgets only full ones, so that no debt is lost.
+// bucket finds or creates the bucket for k. Only full buckets are evicted to make room, so no debt is forgotten.
 func (m *Meter) bucket(k key, now time.Time) *bucket {
 	id := maphash.Comparable(m.seed, k)
 	if b := m.buckets[id]; b != nil {

@@ -2,33 +2,38 @@ package limit
 
 import "slices"
 
-// Shares counts how much of a budget each client holds, and decides which clients can have more.
+// Shares tracks how much of a budget each client holds, and decides whether a client may take more.
 //
-// The rule is that a client never holds more than it leaves free. Take a budget of 100. A client that is alone can have 50.
-// A second one that also wants all it can get then has 25, and a client that needs 1 still gets it at once. So nothing
-// is limited while half of the budget is free, and the heaviest client always reaches its limit first. Network switches
-// divide their buffers like this (Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches").
+// The rule is that a client may never hold more than it leaves free. With a budget of 100, a lone client can take 50.
+// A second greedy client can then take 25, and a client that needs only 1 is still served immediately. Nobody is
+// limited while half the budget is free, and the heaviest client always hits its limit first. Network switches share
+// their buffers the same way (Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet
+// switches").
 //
-// The zero value is an unused budget. It is not safe for concurrent use.
+// The zero value is an unused budget. Shares is not safe for concurrent use.
 type Shares[K comparable] struct {
 	used int
 	held map[K]int
 }
 
-// Allows reports whether a client can take an amount of a budget of total. The amount counts as at most a quarter of the
-// total, so that nothing is too large to ever be served. One such amount can therefore exceed the budget.
+// Allows reports whether client may take amount from a budget of size total. The check caps amount at a quarter of
+// total, so that even a huge request can eventually be served. A single huge request can therefore overshoot the
+// budget.
 func (s *Shares[K]) Allows(client K, amount, total int) bool {
 	amount = min(amount, total/4)
 	return s.held[client]+amount <= total-s.used-amount
 }
 
-// AllowsDespiteExcess is like [Shares.Allows], for what clients can bring along from another budget and never have to give back.
+// AllowsDespiteExcess reports whether client may take amount, without penalizing it for other clients that hold more
+// than their share. It is meant for resources that move here from another budget and can't be revoked, such as
+// consumer groups after a failover.
 //
-// Say a client arrives with 120 at a budget of 100. Nothing is free, so Allows refuses every other client too. Here a heavier
-// client counts only with what it could have got from this budget, which is 50. If all clients got here what they
-// hold, both methods decide alike. So the budget is never exceeded by more than was brought along.
+// Suppose the budget is 100, and a client arrives already holding 120. Nothing is free, so [Shares.Allows] would
+// refuse everyone. This method counts the heavy client as holding only 50, the most it could have obtained from this
+// budget. If nothing was carried over, the two methods agree. The budget is therefore never exceeded by more than the
+// amount carried over.
 //
-// It looks at all clients before it refuses a light one.
+// Refusing a light client requires a scan of all clients.
 func (s *Shares[K]) AllowsDespiteExcess(client K, amount, total int) bool {
 	if s.Allows(client, amount, total) {
 		return true
@@ -54,7 +59,7 @@ func (s *Shares[K]) AllowsDespiteExcess(client K, amount, total int) bool {
 	return wanted <= free-others-amount
 }
 
-// Add counts an amount that a client takes. A negative amount gives back.
+// Add records that client has taken amount, or has released it if amount is negative.
 func (s *Shares[K]) Add(client K, amount int) {
 	if s.held == nil {
 		s.held = map[K]int{}
@@ -66,10 +71,10 @@ func (s *Shares[K]) Add(client K, amount int) {
 	}
 }
 
-// Held returns what a client holds.
+// Held returns the amount that client holds.
 func (s *Shares[K]) Held(client K) int { return s.held[client] }
 
-// Heaviest returns a client that holds the most, and what it holds. It looks at all clients.
+// Heaviest returns the client that holds the largest amount, along with that amount. It scans all clients.
 func (s *Shares[K]) Heaviest() (client K, most int) {
 	for c, held := range s.held {
 		if held > most {
@@ -79,5 +84,5 @@ func (s *Shares[K]) Heaviest() (client K, most int) {
 	return client, most
 }
 
-// Used returns what all clients hold together.
+// Used returns the total amount held by all clients.
 func (s *Shares[K]) Used() int { return s.used }

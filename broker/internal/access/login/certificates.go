@@ -21,7 +21,8 @@ type rule struct {
 
 var (
 	ruleSyntax = regexp.MustCompile(`^\s*(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)`)
-	// references are the parts of a replacement that Java writes differently.
+	// references matches the escapes and group references in a replacement string, whose syntax differs between Java and
+	// Go.
 	references = regexp.MustCompile(`\\.|\$\d`)
 )
 
@@ -57,7 +58,7 @@ func ParseRules(text string) (Rules, error) {
 	return rules, nil
 }
 
-// User returns the user of a verified certificate, by the first rule that matches its subject.
+// User maps a verified certificate to a user name, using the first rule that matches its subject.
 func (rules Rules) User(certificate *x509.Certificate) (string, error) {
 	name, err := distinguishedName(certificate.RawSubject)
 	if err != nil {
@@ -87,14 +88,14 @@ var keywords = map[string]string{"2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.7": "L"
 
 var special = regexp.MustCompile(`[,=+<>#;"\\]|^ | $`)
 
-// attributeSET is a set for package asn1 because of its name.
+// attributeSET is one component of a distinguished name. The SET suffix makes encoding/asn1 decode it as a set.
 type attributeSET []struct {
 	Type  asn1.ObjectIdentifier
 	Value asn1.RawValue
 }
 
-// distinguishedName formats a subject as Java does, so that the ACLs of a Kafka cluster keep working.
-// pkix.Name changes the order of the attributes and has other keywords.
+// distinguishedName formats a subject the way Java does, so that ACLs copied from a Kafka cluster keep working.
+// pkix.Name won't do, because it reorders attributes and uses different keywords.
 func distinguishedName(subject []byte) (string, error) {
 	var sets []attributeSET
 	if _, err := asn1.Unmarshal(subject, &sets); err != nil {

@@ -11,35 +11,36 @@ import (
 	"time"
 )
 
-// The reasons for which a gate ends a login.
+// Errors returned when a gate aborts a login.
 var (
-	ErrCrowded = errors.New("too many connections wait for their login: see login.max.connections")
+	ErrCrowded = errors.New("too many connections are waiting to log in: see login.max.connections")
 	ErrTimeout = errors.New("the login took too long: see login.timeout.ms and login.max.cpu.percent")
-	ErrTooMuch = errors.New("the client sent too much before its login: see sasl.server.max.receive.size")
+	ErrTooMuch = errors.New("the client sent too much data before logging in: see sasl.server.max.receive.size")
 )
 
 const (
-	// burst is the CPU time that logins can use at once after a quiet time. It also limits their debt,
-	// because the gate measures elapsed time, which includes pauses of the process.
+	// burst is how much CPU time logins may use at once after a quiet period. It also caps their debt, because the gate
+	// measures wall time, and would otherwise charge logins for a long process pause.
 	burst = 100 * time.Millisecond
-	// longestWork is the time after which other logins stop waiting for a worker, which is probably blocked.
+	// longestWork is how long a login may hold a worker slot. After that it is presumed blocked, and the next login
+	// proceeds.
 	longestWork = 20 * time.Millisecond
-	// patience is the time after which a login can lose its place to another one from the same host.
-	// Time in [Ticket.Work] does not count. Otherwise a crowd would evict every login before its last step.
+	// patience is how long a login is safe from eviction by another login from the same host. Time spent waiting in
+	// [Ticket.Work] doesn't count, or under heavy load every login would be evicted before it finished.
 	patience = 2 * time.Second
 )
 
-// Gate limits the number, the duration and the CPU time of logins. It shares places and CPU time equally
-// between hosts, so that a flood from one host does not lock out the others. It is safe for concurrent use.
+// Gate limits the number of concurrent logins, their duration and their CPU time. Login slots and CPU time are shared
+// equally among hosts, so a flood from one host can't lock out the others. A Gate is safe for concurrent use.
 type Gate struct {
 	lock   chan struct{} // held while waiting for CPU time
-	vacant chan struct{} // wakes one call of Await when a place becomes free
+	vacant chan struct{} // wakes one Await call when a slot is freed
 
 	mu     sync.Mutex
 	limits *gateLimits // for new logins
 	hosts  map[netip.Prefix]*host
 	count  int
-	paid   time.Time // when the CPU time that was used so far is within the limit
+	paid   time.Time // when the CPU debt so far will be paid off
 }
 
 type gateLimits struct {
@@ -62,16 +63,16 @@ func NewGate(places int, timeout time.Duration, cores float64) *Gate {
 	return g
 }
 
-// SetLimits changes the arguments of [NewGate] for further logins.
+// SetLimits replaces the limits passed to [NewGate]. The change only affects new logins.
 func (g *Gate) SetLimits(places int, timeout time.Duration, cores float64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.limits = &gateLimits{places, timeout, cores, make(chan struct{}, int(math.Ceil(cores)))}
 }
 
-// Ticket is the place of one login. Its methods are not safe for concurrent use.
+// Ticket represents one login's slot in a [Gate]. It is not safe for concurrent use.
 type Ticket struct {
-	// Context ends when the login must. Its cause says why.
+	// Context is canceled when the login must be aborted. context.Cause returns the reason.
 	Context context.Context
 
 	gate    *Gate
@@ -84,9 +85,9 @@ type Ticket struct {
 	cancel  context.CancelCauseFunc
 	timer   *time.Timer
 
-	// The lock of the gate guards these.
-	queued bool          // whether Work waits now
-	waited time.Duration // in earlier calls of Work
+	// Guarded by gate.mu.
+	queued bool          // Work is currently waiting
+	waited time.Duration // total wait in earlier calls to Work
 }
 
 // networkOf returns the addresses that count as one host. An IPv6 host can choose its last 64 bits.
@@ -97,7 +98,7 @@ func networkOf(client net.Addr) netip.Prefix {
 	return network
 }
 
-// Enter returns a place, or [ErrCrowded]. The caller must call [Ticket.Leave].
+// Enter reserves a login slot, or returns [ErrCrowded]. The caller must release the slot with [Ticket.Leave].
 func (g *Gate) Enter(ctx context.Context, client net.Addr) (*Ticket, error) {
 	network := networkOf(client)
 	g.mu.Lock()
@@ -118,8 +119,8 @@ func (g *Gate) Enter(ctx context.Context, client net.Addr) (*Ticket, error) {
 	return t, nil
 }
 
-// Await is [Gate.Enter], but waits for a place for as long as a login may take. After a restart of the broker, thousands
-// of clients can connect at once.
+// Await reserves a login slot, waiting up to the login timeout for one to become free. Waiting matters after a broker
+// restart, when thousands of clients may connect at once.
 func (g *Gate) Await(ctx context.Context, client net.Addr) (*Ticket, error) {
 	g.mu.Lock()
 	deadline := time.Now().Add(g.limits.timeout)
@@ -131,16 +132,16 @@ func (g *Gate) Await(ctx context.Context, client net.Addr) (*Ticket, error) {
 		}
 		select {
 		case <-g.vacant:
-		case <-time.After(min(patience, time.Until(deadline))): // a stalled login can lose its place by now
+		case <-time.After(min(patience, time.Until(deadline))): // a stalled login may have become evictable
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
 	}
 }
 
-// evictFor ends the oldest login of the host with the most, and reports whether it did. It spares a
-// recent login unless that makes the shares more equal. Otherwise many honest clients that connect at
-// once would evict each other.
+// evictFor tries to free a slot by aborting the busiest host's oldest login, and reports whether it succeeded. A
+// recent login is only evicted if that evens out the hosts' shares. Otherwise legitimate clients that connect at the
+// same time would evict each other.
 func (g *Gate) evictFor(network netip.Prefix) bool {
 	var most, own []*Ticket
 	for n, h := range g.hosts {
@@ -176,7 +177,8 @@ func (g *Gate) Pending() int {
 	return g.count
 }
 
-// Work waits until the login may use the CPU. The time until Pause, Leave or the next Work counts as used.
+// Work waits until the login may use the CPU. The login is then charged for the time until the next call to Pause,
+// Leave or Work.
 func (t *Ticket) Work() error {
 	t.Pause()
 	defer t.dequeue(t.enqueue())
@@ -188,7 +190,7 @@ func (t *Ticket) Work() error {
 		return err
 	}
 	defer func() { <-t.gate.lock }()
-	t.limits.workers <- struct{}{} // for at most longestWork
+	t.limits.workers <- struct{}{} // blocks for at most longestWork
 	t.gate.mu.Lock()
 	wait := time.Until(t.gate.paid)
 	t.gate.mu.Unlock()
@@ -224,7 +226,7 @@ func (t *Ticket) dequeue(since time.Time) {
 	t.waited += time.Since(since)
 }
 
-// Pause ends the work, before the login waits for something.
+// Pause stops charging the login for CPU time. Call it before blocking.
 func (t *Ticket) Pause() {
 	if t.working.IsZero() {
 		return
@@ -242,7 +244,7 @@ func (t *Ticket) Pause() {
 	}
 }
 
-// Leave frees the place. Further calls have no effect.
+// Leave releases the slot. Further calls have no effect.
 func (t *Ticket) Leave() {
 	t.Pause()
 	t.timer.Stop()

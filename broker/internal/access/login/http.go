@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// Limits of the connections of an HTTP server. They apply until a connection closes, because HTTP
-// authenticates requests, not connections.
+// Connection limits for HTTP servers. HTTP authenticates each request separately, so the limits apply for a
+// connection's whole lifetime.
 const (
 	httpConnections = 256
 	httpLifetime    = 24 * time.Hour
@@ -21,9 +21,10 @@ const (
 
 var errNoCredentials = errors.New("the request has no credentials")
 
-// ServeHTTP is [http.Server.Serve] with the TLS and the limits of a policy, which may be nil. Handlers
-// decide which requests need a login, see [ConnOf]. So the handshake never requires a certificate.
-// ServeHTTP calls dropped, concurrently, for each connection that it closes because there are too many.
+// ServeHTTP runs server on listener, applying the TLS settings and limits of p, which may be nil. The handshake never
+// requires a client certificate, because handlers decide which requests need a login (see [ConnOf]).
+//
+// dropped is called, possibly concurrently, for each connection that is closed because of the connection limit.
 func ServeHTTP(server *http.Server, listener net.Listener, p *Policy, dropped func(client net.Addr)) error {
 	server.ConnContext = func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) }
 	l := &httpListener{Listener: listener, policy: p, places: NewGate(httpConnections, httpLifetime, 1), dropped: dropped}
@@ -89,7 +90,7 @@ func (l *httpListener) Accept() (net.Conn, error) {
 	}
 }
 
-// HTTPConn is a connection of [ServeHTTP].
+// HTTPConn is a connection accepted by [ServeHTTP].
 type HTTPConn struct {
 	net.Conn
 	policy    *Policy
@@ -99,7 +100,7 @@ type HTTPConn struct {
 
 type connKey struct{}
 
-// ConnOf returns the connection of a request to [ServeHTTP].
+// ConnOf returns the connection that r arrived on. The server must have been started with [ServeHTTP].
 func ConnOf(r *http.Request) *HTTPConn { return r.Context().Value(connKey{}).(*HTTPConn) }
 
 func (c *HTTPConn) Read(p []byte) (int, error) {
@@ -114,7 +115,7 @@ func (c *HTTPConn) Close() error {
 	return c.Conn.Close()
 }
 
-// TLS returns the state of TLS, nil without it.
+// TLS returns the connection's TLS state, or nil for a plaintext connection.
 func (c *HTTPConn) TLS() *tls.ConnectionState {
 	if secured, ok := c.Conn.(*tls.Conn); ok {
 		return new(secured.ConnectionState())
@@ -133,7 +134,7 @@ func (c *HTTPConn) Principal(r *http.Request) (string, error) {
 	case !p.Required():
 		return Anonymous, nil
 	case !certified && p.requiresCertificate(), r.Header.Get("Authorization") == "":
-		return "", errNoCredentials // not a failure: browsers always begin like this
+		return "", errNoCredentials // not a failed login: browsers always try without credentials first
 	default:
 		a.Err = p.checkHeader(r, &a)
 	}

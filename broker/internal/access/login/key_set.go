@@ -22,8 +22,8 @@ import (
 const (
 	keySetBytes   = 1 << 20
 	keySetTimeout = 5 * time.Second
-	// keySetPause is the least time between two loads that unknown keys cause, so that forged tokens
-	// cannot flood the issuer.
+	// keySetPause is the minimum interval between reloads triggered by unknown key IDs. It keeps forged tokens from
+	// flooding the issuer with requests.
 	keySetPause = 5 * time.Second
 )
 
@@ -34,12 +34,12 @@ type KeySet struct {
 	keys   atomic.Pointer[[]jose.JSONWebKey]
 
 	mu     sync.Mutex // held during a load
-	missed time.Time  // end of the last load that an unknown key caused
+	missed time.Time  // when the last reload triggered by an unknown key finished
 }
 
-// NewKeySet returns the keys at a file: or https: URL. A file must be valid at once. A server need not
-// be, because its outage must not prevent the start of a broker. failed gets the errors of later loads,
-// after which the previous keys stay in use.
+// NewKeySet returns the key set at a file: or https: URL. A file is loaded immediately and must be valid. A server is
+// only contacted later, so that an outage at the issuer can't keep the broker from starting. If a later load fails,
+// failed is called and the previous keys stay in use.
 func NewKeySet(source string, failed func(error)) (*KeySet, error) {
 	u, err := url.Parse(source)
 	if err != nil || (u.Scheme != "file" && !protected(u)) {
@@ -53,7 +53,7 @@ func NewKeySet(source string, failed func(error)) (*KeySet, error) {
 	return s, nil
 }
 
-// protected reports whether an attacker on the network cannot replace the keys.
+// protected reports whether keys fetched from u are safe from tampering on the network.
 func protected(u *url.URL) bool {
 	local := u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback()
 	return u.User == nil && (u.Scheme == "https" || (u.Scheme == "http" && local))
@@ -74,8 +74,8 @@ func (s *KeySet) Refresh(ctx context.Context, interval time.Duration) {
 	}
 }
 
-// find returns the keys with an id, or all keys for "". An unknown key may be a new one, so find loads
-// the set again.
+// find returns the keys with the given ID, or all keys if id is empty. An unknown ID triggers a reload, since the
+// issuer may have added a key.
 func (s *KeySet) find(id string) []jose.JSONWebKey {
 	known := func() []jose.JSONWebKey {
 		return slices.DeleteFunc(slices.Clone(*s.keys.Load()), func(k jose.JSONWebKey) bool { return id != "" && k.KeyID != id })
@@ -105,7 +105,7 @@ func (s *KeySet) load(ctx context.Context) error {
 	}
 	var keys []jose.JSONWebKey
 	for _, text := range set.Keys {
-		var key jose.JSONWebKey // RFC 7517 asks to ignore keys of unknown types
+		var key jose.JSONWebKey // RFC 7517 recommends ignoring keys of unknown types
 		if key.UnmarshalJSON(text) == nil && verifiesSignatures(&key) {
 			keys = append(keys, key)
 		}
@@ -119,7 +119,7 @@ func (s *KeySet) load(ctx context.Context) error {
 	return nil
 }
 
-// verifiesSignatures reports whether a key is public, and is not reserved for another use than signatures.
+// verifiesSignatures reports whether key is a public key that may be used to verify signatures.
 func verifiesSignatures(key *jose.JSONWebKey) bool {
 	return key.IsPublic() && (key.Use == "" || key.Use == "sig")
 }

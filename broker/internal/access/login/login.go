@@ -1,8 +1,8 @@
-// Package login authenticates clients by their certificates or with SASL. A [Gate]
-// limits what clients can cost until then.
+// Package login authenticates clients with TLS certificates or SASL. A [Gate] limits the resources that
+// unauthenticated clients can consume.
 //
-// The errors of this package are for the log of the broker. They never contain a password or token.
-// Clients must not see them, because they reveal which users exist.
+// This package's errors are meant for the broker's log, and never contain a password or token. Don't send them to
+// clients, because they reveal which users exist.
 package login
 
 import (
@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/scram"
 )
 
-// The mechanisms besides those of package scram.
+// SASL mechanism names. The SCRAM mechanisms are defined in package scram.
 const (
 	Plain       = "PLAIN"
 	OAuthBearer = "OAUTHBEARER"
@@ -30,7 +30,7 @@ const Anonymous = "User:ANONYMOUS"
 // Policy holds the TLS and SASL settings of one listener. It is safe for concurrent use, and its fields
 // must not change.
 type Policy struct {
-	TLS   *tls.Config // with GetConfigForClient; nil for no encryption
+	TLS   *tls.Config // must set GetConfigForClient; nil disables encryption
 	Rules Rules       // for client certificates
 	// CertificateSuffices means that a client with a certificate does not use SASL.
 	CertificateSuffices bool
@@ -38,12 +38,12 @@ type Policy struct {
 	Mechanisms []string // empty for no SASL
 	Credential func(user string, m scram.Mechanism) (scram.Credential, bool)
 	Tokens     *Tokens       // required for OAUTHBEARER
-	Session    time.Duration // after which a client must log in again (KIP-368); 0 for never
+	Session    time.Duration // how often a client must reauthenticate (KIP-368); 0 means never
 
 	Gate         *Gate
 	MessageBytes int           // maximum size of a request during a login
-	FailureDelay time.Duration // before a client learns that its login has failed
-	// Report is called for each attempt to log in, concurrently.
+	FailureDelay time.Duration // delay before a failed login is reported to the client
+	// Report is called for each login attempt, possibly concurrently.
 	Report func(Attempt)
 }
 
@@ -68,17 +68,17 @@ func (p *Policy) Passwords() bool {
 type Attempt struct {
 	Client    net.Addr
 	Mechanism string // "" if the client has not chosen a supported one
-	User      string // unchecked input of the client if Err is set
+	User      string // untrusted client input if Err is set
 	Err       error
 }
 
 // Exchange is the server's side of one SASL login.
 type Exchange struct {
 	Mechanism string
-	// User is only a claim of the client until Done is true.
+	// User is the name that the client claims. It is unverified until Done is true.
 	User    string
 	Done    bool
-	Expires time.Time // of the token; zero for a password
+	Expires time.Time // when the token expires; zero for a password
 
 	policy *Policy
 	next   func(message string) (reply string, err error)
@@ -101,7 +101,7 @@ func (p *Policy) Begin(mechanism string) *Exchange {
 	return e
 }
 
-// Step returns the reply to a message of the client. An error ends the exchange.
+// Step handles one client message and returns the reply. An error ends the exchange.
 func (e *Exchange) Step(message []byte) ([]byte, error) {
 	step := e.next
 	e.next = nil
@@ -116,7 +116,7 @@ func (e *Exchange) Step(message []byte) ([]byte, error) {
 // Principal returns the principal of a user.
 func Principal(user string) string { return "User:" + user }
 
-// checkUser checks a name from a certificate or a token, because it reaches logs and terminals.
+// checkUser checks that a user name from a certificate or token is safe to write to logs and terminals.
 func checkUser(name string) error {
 	if name == "" || len(name) > 1024 || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) {
 		return fmt.Errorf("invalid user name %.100q: it must be 1 to 1024 bytes of UTF-8 without control characters", name)

@@ -21,8 +21,8 @@ var (
 
 var decoySeed = rand.Text()
 
-// credential returns the credential of a user, and the error for a password that does not match it. An
-// unknown user gets a credential that nothing matches, so that its login takes the usual steps.
+// credential returns a user's credential, along with the error to report if the password doesn't match. For an
+// unknown user it returns a decoy that matches no password, so the login looks the same as for a real user.
 func (p *Policy) credential(user string, m scram.Mechanism) (c scram.Credential, mismatch error) {
 	if c, ok := p.Credential(user, m); ok {
 		return c, errPassword
@@ -95,8 +95,8 @@ func (e *Exchange) scramFirst(message string) (string, error) {
 		final, text, _ := strings.Cut(message, ",p=")
 		proof, err := base64.StdEncoding.DecodeString(text)
 		parts := strings.SplitN(final, ",", 3)
-		// librdkafka before 2.6.1 repeats its own part of the nonce. The proof covers the challenge, so
-		// that allows no replay.
+		// librdkafka before 2.6.1 repeats its own part of the nonce. Tolerating this doesn't enable replay attacks, because
+		// the client's proof covers the challenge.
 		if err != nil || len(parts) < 2 || parts[0] != binding || !strings.HasPrefix(parts[1], "r=") || !strings.HasSuffix(parts[1], nonce) {
 			return "", errMalformed
 		}

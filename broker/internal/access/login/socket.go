@@ -10,17 +10,18 @@ import (
 // HandshakeBytes is how much a client may send for its TLS handshake, including its certificates.
 const HandshakeBytes = 24 << 10
 
-// Socket is a connection whose login a gate limits. During [Socket.Guard], all time between two calls
-// of Read or Write counts as CPU time: TLS, decoding, hashing of passwords and checks of signatures.
+// Socket is a connection whose login is limited by a [Gate]. During [Socket.Guard], all time spent between Read and
+// Write calls is charged as CPU time. That covers TLS, decoding, password hashing and signature checks.
 type Socket struct {
 	net.Conn
 	ticket *Ticket // nil outside of Guard
 	left   int     // bytes that the client may still send
-	used   bool    // whether it has sent any
+	used   bool    // the client has sent at least one byte
 }
 
-// Guard calls login, which may read a number of bytes. It closes the connection if the login loses its
-// place or takes too long, or if ctx ends. Meanwhile no other goroutine may read or write.
+// Guard runs login under the gate's limits, and lets it read at most the given number of bytes. The connection is
+// closed if the login is evicted or times out, or if ctx is canceled. No other goroutine may read or write until
+// Guard returns.
 func (s *Socket) Guard(ctx context.Context, g *Gate, bytes int, login func(*Ticket) error) error {
 	t, err := g.Await(ctx, s.RemoteAddr())
 	if err != nil {
@@ -38,8 +39,8 @@ func (s *Socket) Guard(ctx context.Context, g *Gate, bytes int, login func(*Tick
 	return err
 }
 
-// Failed reports whether the result of Guard is a failed login. A connection that sends nothing is
-// not, because load balancers check a port like that.
+// Failed reports whether an error from Guard counts as a failed login. A client that disconnects without sending
+// anything doesn't count, because that is how load balancers check a port.
 func (s *Socket) Failed(err error) bool {
 	attempted := s.used || errors.Is(err, ErrCrowded) || errors.Is(err, ErrTimeout)
 	return err != nil && !errors.Is(err, context.Canceled) && attempted

@@ -10,7 +10,8 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 )
 
-// algorithms are those with a public key. With "none" or HMAC, every reader of the key set could sign.
+// algorithms lists the accepted signature algorithms, which are all asymmetric. With "none" or HMAC, anyone who can
+// read the key set could forge tokens.
 var algorithms = []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512,
 	jose.ES256, jose.ES384, jose.ES512, jose.EdDSA}
 
@@ -18,15 +19,15 @@ var algorithms = []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, j
 type Tokens struct {
 	Keys      *KeySet
 	Issuer    string
-	Audiences []string      // a token needs one of them
-	UserClaim string        // name of the claim with the user
+	Audiences []string      // a token must name at least one of these
+	UserClaim string        // the claim that holds the user name
 	Skew      time.Duration // allowed difference between the clocks of issuer and broker
 }
 
 // Check returns the user of a valid token, and the time at which the token becomes invalid.
 func (t *Tokens) Check(text string) (user string, expires time.Time, err error) {
 	token, err := jwt.ParseSigned(text, algorithms)
-	if err != nil { // it may quote the token
+	if err != nil { // don't wrap err, which may quote the token
 		return "", time.Time{}, errors.New("the token is not a JWT with an RSA, ECDSA or EdDSA signature")
 	}
 	var claims jwt.Claims

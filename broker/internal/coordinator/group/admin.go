@@ -37,8 +37,8 @@ func (s *Shard) List() []kmsg.ListGroupsResponseGroup {
 	return list
 }
 
-// Describe returns one group. A missing group has the state Dead and, from version 6 of the request
-// on, the error GROUP_ID_NOT_FOUND (KIP-1043).
+// Describe handles DescribeGroups for one group. An unknown group is reported as Dead. Since request version 6, it is
+// also reported with the error GROUP_ID_NOT_FOUND (KIP-1043).
 func (s *Shard) Describe(groupID string) kmsg.DescribeGroupsResponseGroup {
 	d := kmsg.NewDescribeGroupsResponseGroup()
 	g := s.groups[groupID]
@@ -58,7 +58,7 @@ func (s *Shard) Describe(groupID string) kmsg.DescribeGroupsResponseGroup {
 		one.InstanceID = m.instanceID
 		one.ClientID = m.clientID
 		one.ClientHost = m.clientHost
-		one.MemberAssignment = m.assignment // of the last generation, like Kafka
+		one.MemberAssignment = m.assignment // from the last generation, as in Kafka
 		if g.state == Stable {
 			one.ProtocolMetadata = m.metadata(g.protocol)
 		}
@@ -67,9 +67,8 @@ func (s *Shard) Describe(groupID string) kmsg.DescribeGroupsResponseGroup {
 	return d
 }
 
-// tombstones returns the records that remove the group, except its offsets. A classic group always
-// gets one, even if it has no record yet, because readers of the topic learn from it that the group
-// is deleted.
+// tombstones returns the records that delete the group, but not its offsets. A tombstone is written even for a
+// classic group that was never stored, because that is how readers of the topic learn about the deletion.
 func (g *group) tombstones() []coordinator.Record {
 	if g.consumer != nil {
 		return g.consumer.tombstones(g.id)

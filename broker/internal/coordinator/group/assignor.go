@@ -115,8 +115,8 @@ func assignRange(members []assignee, topics []assignedTopic) []map[int][]int32 {
 	return given
 }
 
-// assignEvenly is for members that all subscribe to the same topics. The numbers of their
-// partitions differ by at most one, and as few partitions as possible move.
+// assignEvenly handles groups whose members all subscribe to the same topics. The members' partition counts differ by
+// at most one, and as few partitions as possible move.
 func assignEvenly(members []assignee, topics []assignedTopic) []map[int][]int32 {
 	given := emptyShares(len(members))
 	if len(members) == 0 {
@@ -169,8 +169,8 @@ func assignEvenly(members []assignee, topics []assignedTopic) []map[int][]int32 
 	return given
 }
 
-// fill assigns the free partitions in turn: first to members below the quota, and then one more to
-// each of the next extra members.
+// fill hands out the unassigned partitions round-robin until every member reaches quota. The remaining extra
+// partitions each go to a different member.
 func fill(free []func(member int), load []int, quota, extra int) {
 	for len(free) > 0 {
 		handed := false
@@ -197,12 +197,12 @@ func fill(free []func(member int), load []int, quota, extra int) {
 // balancer assigns partitions to members that subscribe to different topics.
 type balancer struct {
 	topics  []assignedTopic
-	readers [][]int // members of each topic
+	readers [][]int // each topic's subscribers
 	load    []int
 	given   []map[int][]int32
 }
 
-// least returns the member of a topic with the fewest partitions.
+// least returns the topic's least loaded subscriber.
 func (b *balancer) least(topic int) int {
 	best := -1
 	for _, m := range b.readers[topic] {
@@ -213,8 +213,8 @@ func (b *balancer) least(topic int) int {
 	return best
 }
 
-// assignBalanced keeps the partitions of each member, assigns the others to the members with the
-// fewest partitions, and then moves partitions from members with more to members with fewer until
+// assignBalanced handles groups whose members have different subscriptions. It starts from the previous assignment
+// and gives each unassigned partition to the least loaded subscriber. It then moves partitions between members until
 // no move improves the balance.
 func assignBalanced(members []assignee, topics []assignedTopic) []map[int][]int32 {
 	b := &balancer{topics: topics, readers: make([][]int, len(topics)), load: make([]int, len(members)), given: emptyShares(len(members))}
@@ -238,7 +238,7 @@ func assignBalanced(members []assignee, topics []assignedTopic) []map[int][]int3
 	for t := range order {
 		order[t] = t
 	}
-	// Begin with the topics that have the fewest members.
+	// Start with the topics that have the fewest subscribers.
 	slices.SortStableFunc(order, func(x, y int) int { return cmp.Compare(len(b.readers[x]), len(b.readers[y])) })
 	for _, t := range order {
 		for p := range topics[t].partitions {
@@ -253,8 +253,8 @@ func assignBalanced(members []assignee, topics []assignedTopic) []map[int][]int3
 	return b.given
 }
 
-// improve moves partitions to members that have at least two fewer, and reports whether it moved
-// any. Each move reduces the sum of the squares of the loads, so this ends.
+// improve moves partitions to subscribers that have at least two partitions fewer than the current owner, and reports
+// whether it moved any. Each move reduces the sum of the squared loads, so repeated calls converge.
 func (b *balancer) improve() (moved bool) {
 	order := make([]int, len(b.load))
 	for i := range order {

@@ -28,9 +28,9 @@ func (s *Service) EachCommitted(visit func(Committed)) {
 	})
 }
 
-// EachUncommitted calls visit with the partitions that a member reads and for which its group has
-// not committed an offset. Only the members know where they begin to read such a partition. The
-// rules of EachCommitted apply.
+// EachUncommitted calls visit for each partition that is assigned to a group member but has no committed offset. Only
+// the member knows its position in such a partition. A shard is locked during the call, so visit must be quick and
+// must not call the service.
 func (s *Service) EachUncommitted(visit func(groupID string, p metadata.TopicPartition)) {
 	s.eachGroup(func(shard *Shard, g *group) {
 		shard.eachAssigned(g, func(p metadata.TopicPartition) {
@@ -54,8 +54,8 @@ func (s *Service) eachGroup(visit func(*Shard, *group)) {
 	}
 }
 
-// eachAssigned calls visit with the partitions that are assigned to members of a group. The
-// coordinator can read the assignments of classic groups only if they are groups of consumers.
+// eachAssigned calls visit for each partition assigned to a member of g. A classic group's assignments can only be
+// decoded if its protocol type is "consumer".
 func (s *Shard) eachAssigned(g *group, visit func(metadata.TopicPartition)) {
 	if g.consumer != nil {
 		image := s.cfg.Image()

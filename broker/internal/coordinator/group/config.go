@@ -8,7 +8,7 @@ import (
 
 // Config configures the group coordinator. The comments name Kafka's settings.
 type Config struct {
-	// Authorize means that regular expressions match only topics that their members may describe.
+	// Authorize restricts regex subscriptions to topics that the subscribers may describe.
 	Authorize bool
 
 	// MinSessionTimeout is group.min.session.timeout.ms.
@@ -20,7 +20,7 @@ type Config struct {
 	InitialRebalanceDelay time.Duration
 	// MaxSize is group.max.size.
 	MaxSize int
-	// Room is max.group.bytes, or nil for no limit.
+	// Room enforces max.group.bytes. If nil, there is no limit.
 	Room *Room
 	// OffsetsRetention is offsets.retention.minutes.
 	OffsetsRetention time.Duration
@@ -35,8 +35,8 @@ type Config struct {
 	ConsumerHeartbeatInterval time.Duration
 	// ConsumerMaxSize is group.consumer.max.size.
 	ConsumerMaxSize int
-	// ConsumerBatchFrom is the number of members from which a group gets at most one new assignment per second.
-	// With 0, every group gets it at once.
+	// ConsumerBatchFrom is the group size at which the coordinator starts to batch changes, computing at most one
+	// assignment per second. Zero disables batching.
 	ConsumerBatchFrom int
 	// ConsumerAssignors is group.consumer.assignors: the assignors that members may choose. The
 	// first one is the default.
@@ -45,11 +45,11 @@ type Config struct {
 	MigrationPolicy MigrationPolicy
 	// Image returns the newest metadata of this node.
 	Image func() *metadata.Image
-	// TopicExists reports whether a topic exists in the newest metadata of this node. Commits for
-	// other topics are refused. A shard removes the offsets of such topics after it was loaded,
-	// because they may have been deleted while it had no coordinator. nil: every topic exists.
+	// TopicExists reports whether a topic exists in this node's latest metadata. Commits for unknown topics are rejected.
+	// A newly loaded shard also deletes its offsets for unknown topics, which may have been deleted while there was no
+	// coordinator. If TopicExists is nil, every topic is assumed to exist.
 	TopicExists func(topic string) bool
-	// NewID returns a unique text, which ends new member ids.
+	// NewID returns a unique suffix for a new member ID.
 	NewID func() string
 }
 
@@ -73,17 +73,17 @@ func DefaultConfig() Config {
 	}
 }
 
-// times returns the times of a group in the consumer protocol. A change of its configuration reaches each member with
-// the next heartbeat.
+// times returns the session timeout and heartbeat interval of a consumer-protocol group. Members pick up a
+// configuration change with their next heartbeat.
 func (c *Config) times(groupID string) metadata.GroupTimes {
 	return c.Image().GroupTimes(groupID, metadata.GroupTimes{Session: c.ConsumerSessionTimeout, Heartbeat: c.ConsumerHeartbeatInterval})
 }
 
-// newMemberJoinTimeout limits the join of a new member, whatever its session timeout is.
+// newMemberJoinTimeout is how long a new member's join may take, regardless of its session timeout.
 const newMemberJoinTimeout = 5 * time.Minute
 
-// PartitionFor returns the partition of `__consumer_offsets` with a group: Java's hash code of its
-// id, modulo the number of partitions.
+// PartitionFor returns the `__consumer_offsets` partition that stores a group. As in Kafka, this is the Java hash
+// code of the group ID modulo the partition count.
 func PartitionFor(groupID string, partitions int32) int32 {
 	var hash int32
 	for _, r := range groupID {

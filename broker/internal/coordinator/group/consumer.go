@@ -9,11 +9,11 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// These are the states of a group of the consumer protocol, besides Empty and Stable.
+// States of a consumer-protocol group, in addition to Empty and Stable.
 const (
-	// Assigning says that the target assignment is older than the group epoch.
+	// Assigning means that the target assignment is older than the group epoch.
 	Assigning State = "Assigning"
-	// Reconciling says that some members do not have their target assignment yet.
+	// Reconciling means that some members have not reached their target assignment yet.
 	Reconciling State = "Reconciling"
 )
 
@@ -27,11 +27,11 @@ const (
 type memberState int8
 
 const (
-	// memberStable has the target assignment of its epoch.
+	// memberStable means that the member has reached the target assignment for its epoch.
 	memberStable memberState = 0
-	// memberUnrevoked must revoke partitions before it gets new ones.
+	// memberUnrevoked means that the member must revoke partitions before it can receive new ones.
 	memberUnrevoked memberState = 1
-	// memberUnreleased waits for partitions that other members must revoke.
+	// memberUnreleased means that the member is waiting for other members to release partitions.
 	memberUnreleased memberState = 2
 )
 
@@ -82,7 +82,7 @@ func (a assignment) split(b assignment) (both, rest assignment) {
 	return both, rest
 }
 
-// union returns the partitions of both, which must not overlap.
+// union returns the union of a and b, which must be disjoint.
 func (a assignment) union(b assignment) assignment {
 	all := assignment{}
 	for _, from := range []assignment{a, b} {
@@ -100,8 +100,8 @@ type partitionID struct {
 	partition int32
 }
 
-// consumerMember is a member of a group of the consumer protocol, as it is in the log. It is
-// immutable: changes replace it.
+// consumerMember is the durable state of a member of a consumer-protocol group. It is immutable: to change a member,
+// replace it with a modified copy.
 type consumerMember struct {
 	id                   string
 	instanceID, rackID   *string
@@ -117,7 +117,7 @@ type consumerMember struct {
 	state                memberState
 	assigned             assignment
 	revoking             assignment // partitions that the member must revoke
-	// left is the time of the record with which a static member left temporarily.
+	// left is when a static member left temporarily, according to its record.
 	left time.Time
 }
 
@@ -127,7 +127,7 @@ type classicMember struct {
 	protocols      []Protocol
 }
 
-// sameMetadata reports whether the two differ only in their epochs and assignments.
+// sameMetadata reports whether m and other are equal, ignoring their epochs and assignments.
 func (m *consumerMember) sameMetadata(other *consumerMember) bool {
 	same := func(a, b *string) bool { return a == b || (a != nil && b != nil && *a == *b) }
 	return same(m.instanceID, other.instanceID) && same(m.rackID, other.rackID) && m.clientID == other.clientID &&
@@ -158,7 +158,7 @@ type liveness struct {
 	// joinBy and syncBy are the deadlines of a member of the classic protocol for its next
 	// JoinGroup and SyncGroup, or zero.
 	joinBy, syncBy time.Time
-	// describable has the permissions of the last heartbeat of a member with a regular expression.
+	// describable holds the member's permissions as of its last heartbeat. It is only set for regex subscribers.
 	describable Describable
 }
 
@@ -169,8 +169,8 @@ type resolvedRegex struct {
 	timestamp int64    // ms
 }
 
-// consumerGroup is the state of a group of the consumer protocol (KIP-848). Only Replay changes it,
-// except for the last fields.
+// consumerGroup is the state of a group that uses the consumer protocol (KIP-848). Apart from alive, checked and
+// assigned, its fields are only changed by Replay.
 type consumerGroup struct {
 	epoch           int32
 	assignmentEpoch int32
@@ -179,7 +179,7 @@ type consumerGroup struct {
 	static          map[string]string     // instance id to member id
 	targets         map[string]assignment // by member id
 	regexes         map[string]resolvedRegex
-	owners          map[partitionID]string // members that have a partition or must revoke it
+	owners          map[partitionID]string // the member that holds each partition, or has yet to revoke it
 
 	alive map[string]*liveness // by member id
 	// checked is the version of the last metadata that was compared with the subscriptions.
@@ -255,7 +255,7 @@ func (c *consumerGroup) remove(id string) {
 	}
 }
 
-// subscribed reports whether a member reads the topic.
+// subscribed reports whether any member subscribes to the topic.
 func (c *consumerGroup) subscribed(topic string) bool {
 	for _, m := range c.members {
 		if _, ok := slices.BinarySearch(m.topics, topic); ok {
@@ -270,8 +270,8 @@ func (c *consumerGroup) subscribed(topic string) bool {
 	return false
 }
 
-// assignorOf returns the assignor that most members prefer, and the first by name if several have
-// as many. It returns "" if no member has a preference.
+// assignorOf returns the assignor that the most members prefer, breaking ties by name. It returns "" if no member has
+// a preference.
 func assignorOf(members map[string]*consumerMember) string {
 	votes := map[string]int{}
 	for _, m := range members {
@@ -288,7 +288,7 @@ func assignorOf(members map[string]*consumerMember) string {
 	return best
 }
 
-// nextDeadline returns the earliest deadline of a member, or zero.
+// nextDeadline returns the earliest deadline of any member, or the zero time.
 func (c *consumerGroup) nextDeadline() (next time.Time) {
 	for _, l := range c.alive {
 		for _, t := range []time.Time{l.expires, l.revokeBy, l.joinBy, l.syncBy} {

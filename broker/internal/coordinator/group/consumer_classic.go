@@ -10,9 +10,9 @@ import (
 	"github.com/leatlog/leat/broker/internal/coordinator"
 )
 
-// joinConsumers handles JoinGroup for a group of the consumer protocol. If the group has no
-// members, it becomes a classic group. Otherwise the member joins with the classic protocol. Its
-// generation is its member epoch, and the coordinator asks it to join again when something changes.
+// joinConsumers handles a classic JoinGroup request sent to a consumer-protocol group. An empty group is converted to
+// a classic group. Otherwise the client joins as a classic member: its member epoch serves as its generation, and the
+// coordinator asks it to rejoin whenever the group changes.
 func (s *Shard) joinConsumers(g *group, r *JoinRequest, now time.Time, respond func(*kmsg.JoinGroupResponse)) coordinator.Result {
 	fail := func(err *kerr.Error, memberID string) coordinator.Result {
 		return refused(err, func(err *kerr.Error) { respond(joinError(err, memberID)) })
@@ -75,8 +75,8 @@ func (s *Shard) joinConsumers(g *group, r *JoinRequest, now time.Time, respond f
 	}}
 }
 
-// accepts reports whether a member of the classic protocol can join: it must share a protocol with
-// all other such members.
+// accepts reports whether a classic member may join. It must support a protocol that all other classic members
+// support.
 func (c *consumerGroup) accepts(r *JoinRequest) bool {
 	if len(c.members) == 0 {
 		return true
@@ -123,7 +123,7 @@ func (e *edit) joiner(r *JoinRequest, id string) (*consumerMember, *kerr.Error) 
 	return &m, nil
 }
 
-// joined returns the member with the values of its JoinGroup request.
+// joined returns a copy of m, updated from its JoinGroup request.
 func (m *consumerMember) joined(r *JoinRequest, s *memberSubscription) *consumerMember {
 	next := *m
 	next.clientID = r.ClientID
@@ -140,7 +140,8 @@ func (m *consumerMember) joined(r *JoinRequest, s *memberSubscription) *consumer
 	return &next
 }
 
-// joinedClassic starts the deadline of a member of the classic protocol for its SyncGroup.
+// joinedClassic renews the session of a classic member that has just joined, and sets the deadline for its SyncGroup
+// request.
 func (s *Shard) joinedClassic(groupID string, m *consumerMember, now time.Time) {
 	g := s.groups[groupID]
 	if g == nil || g.consumer == nil || g.consumer.alive[m.id] == nil {
@@ -154,8 +155,7 @@ func (s *Shard) joinedClassic(groupID string, m *consumerMember, now time.Time) 
 	s.sooner(g, l.syncBy)
 }
 
-// classicSender returns the member of the classic protocol that sent a request. It checks the
-// generation.
+// classicSender looks up the classic member that sent a request, and checks its generation.
 func (c *consumerGroup) classicSender(id string, instanceID *string, generation int32) (*consumerMember, *kerr.Error) {
 	if instanceID != nil {
 		switch held, ok := c.static[*instanceID]; {
@@ -209,9 +209,9 @@ func (s *Shard) syncConsumers(g *group, r *kmsg.SyncGroupRequest, now time.Time,
 	}}
 }
 
-// heartbeatConsumers handles Heartbeat for a group of the consumer protocol. The member must join
-// again if the group has a newer epoch, if it must revoke partitions, or if the partitions that it
-// waits for are free.
+// heartbeatConsumers handles a classic Heartbeat request sent to a consumer-protocol group. The member is told to
+// rejoin if the group epoch has advanced, if it must revoke partitions, or if the partitions it was waiting for have
+// been released.
 func (s *Shard) heartbeatConsumers(g *group, memberID string, instanceID *string, generation int32, now time.Time) *kerr.Error {
 	c := g.consumer
 	m, err := c.classicSender(memberID, instanceID, generation)
@@ -229,7 +229,7 @@ func (s *Shard) heartbeatConsumers(g *group, memberID string, instanceID *string
 	return nil
 }
 
-// waits reports whether another member still has a partition of this member's target assignment.
+// waits reports whether another member still owns a partition in m's target assignment.
 func (c *consumerGroup) waits(m *consumerMember) bool {
 	_, missing := c.targets[m.id].split(m.assigned)
 	for topic, partitions := range missing {
@@ -242,7 +242,7 @@ func (c *consumerGroup) waits(m *consumerMember) bool {
 	return false
 }
 
-// joinAgain starts the deadline of a member for its next JoinGroup.
+// joinAgain sets the deadline for the member's next JoinGroup request, unless one is already set.
 func (s *Shard) joinAgain(g *group, m *consumerMember, now time.Time) {
 	if l := g.consumer.alive[m.id]; l != nil && l.joinBy.IsZero() {
 		l.joinBy = now.Add(max(m.rebalanceTimeout, time.Second))

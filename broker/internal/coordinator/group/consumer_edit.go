@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// edit computes the effect of an event on a group of the consumer protocol: the records, and the
-// state that the group will have after they are replayed.
+// edit is a pending change to a consumer-protocol group. It collects the records that an event produces, and tracks
+// the state that the group will have once they are replayed.
 type edit struct {
 	s       *Shard
 	group   *group
@@ -26,12 +26,12 @@ type edit struct {
 	members                map[string]*consumerMember
 	targets                map[string]assignment
 	regexes                map[string]resolvedRegex
-	owners                 map[partitionID]string // of the group before the edit
-	owned                  bool                   // members is a copy
+	owners                 map[partitionID]string // partition owners before the edit
+	owned                  bool                   // members, targets and regexes have been copied
 
-	// newcomer is a member whose permissions have not been applied to its regular expression yet.
+	// newcomer is the ID of a member whose regex subscription has not yet been filtered by its permissions.
 	newcomer    string
-	describable Describable // of the newcomer
+	describable Describable // the newcomer's permissions
 }
 
 // edit begins an edit. The group may still be a classic one.
@@ -95,7 +95,7 @@ func (e *edit) remove(id string) {
 	e.dropRegex(old.regex)
 }
 
-// replace replaces a static member by one with another member id.
+// replace swaps a static member for its successor, which has a new member ID.
 func (e *edit) replace(old, m *consumerMember) {
 	e.own()
 	e.add(leaveRecords(e.group.id, old.id)...)
@@ -126,8 +126,8 @@ func (e *edit) dropRegex(regex string) (dropped bool) {
 	return true
 }
 
-// refresh compares the subscriptions with newer metadata. It increases the group epoch if the
-// subscribed topics have changed, or with bump.
+// refresh re-evaluates the subscriptions against the latest metadata. It increments the group epoch if the subscribed
+// topics have changed or bump is set.
 func (e *edit) refresh(bump bool) {
 	version := e.image.Offset()
 	if c := e.group.consumer; !bump && c != nil && c.checked == version && e.newcomer == "" {
@@ -145,8 +145,8 @@ func (e *edit) refresh(bump bool) {
 	}
 }
 
-// resolve finds the topics of regular expressions that have not been compared with this version of
-// the metadata. The expression must match the whole name.
+// resolve updates the topics matched by each regex subscription that hasn't been evaluated against this metadata
+// version. A regex must match the whole topic name.
 func (e *edit) resolve(version int64) {
 	wanted := map[string]bool{}
 	for _, m := range e.members {
@@ -158,7 +158,7 @@ func (e *edit) resolve(version int64) {
 	for _, regex := range sortedKeys(wanted) {
 		compiled, err := compileRegex(regex)
 		if err != nil {
-			continue // only Kafka accepts its syntax
+			continue // the regex uses syntax that only Kafka accepts
 		}
 		found := resolvedRegex{topics: []string{}, version: version, timestamp: e.now.UnixMilli()}
 		for _, t := range e.image.Topics() {
@@ -222,11 +222,12 @@ func (e *edit) hashTopics() int64 {
 	return int64(h.Sum64())
 }
 
-// assignmentInterval is the shortest time between two target assignments of a large group.
+// assignmentInterval is the minimum time between target assignments in a large group.
 const assignmentInterval = time.Second
 
-// postponesAssignment reports whether a later heartbeat must compute the target assignment, so that many
-// joins share that work (KIP-1263). Until then, members follow the old one, and new members get no partitions.
+// postponesAssignment reports whether to leave computing the target assignment to a later heartbeat, so that a burst
+// of joins needs only one computation (KIP-1263). Meanwhile, existing members follow the previous target, and new
+// members have no partitions.
 func (e *edit) postponesAssignment() bool {
 	c := e.group.consumer
 	from := e.s.cfg.ConsumerBatchFrom

@@ -17,7 +17,7 @@ import (
 type ConsumerHeartbeatRequest struct {
 	*kmsg.ConsumerGroupHeartbeatRequest
 	ClientID, ClientHost string
-	Owned                *assignment // Topics
+	Owned                *assignment // the request's Topics field, decoded
 	Describable          Describable // required with Config.Authorize
 }
 
@@ -105,8 +105,8 @@ func (s *Shard) ConsumerHeartbeat(r *ConsumerHeartbeatRequest, now time.Time, re
 	}}
 }
 
-// consumerEdit begins an edit of the group of a heartbeat. With create, it creates a missing group.
-// It replaces a classic group without members, and may upgrade one with members.
+// consumerEdit starts an edit of the group named in a heartbeat. If create is set, a missing group is created, an
+// empty classic group is replaced, and a classic group with members is upgraded if possible.
 func (s *Shard) consumerEdit(groupID string, create bool, now time.Time) (*edit, *refusal) {
 	g := s.groups[groupID]
 	switch {
@@ -126,7 +126,7 @@ func (s *Shard) consumerEdit(groupID string, create bool, now time.Time) (*edit,
 	return e, nil
 }
 
-// consumerBeat handles the heartbeat of a member that joins or stays.
+// consumerBeat handles a heartbeat from a member that is joining or staying in the group.
 func (s *Shard) consumerBeat(r *ConsumerHeartbeatRequest, now time.Time) (coordinator.Result, ConsumerHeartbeatResponse, *refusal) {
 	var none ConsumerHeartbeatResponse
 	var nothing coordinator.Result
@@ -234,7 +234,7 @@ func (r *ConsumerHeartbeatRequest) retriesAfterLostResponse(m *consumerMember) b
 	return r.MemberEpoch == m.previousEpoch && r.Owned != nil && r.Owned.subsetOf(m.assigned)
 }
 
-// with returns the member with the values of its heartbeat.
+// with returns a copy of m, updated from its heartbeat.
 func (m *consumerMember) with(r *ConsumerHeartbeatRequest) (*consumerMember, *refusal) {
 	next := *m
 	next.clientID = r.ClientID
@@ -264,14 +264,15 @@ func (m *consumerMember) with(r *ConsumerHeartbeatRequest) (*consumerMember, *re
 	return &next, nil
 }
 
-// refuseStaticLeave refuses a dynamic member that leaves like a static one.
+// refuseStaticLeave returns the error for a dynamic member that sends the leave epoch reserved for static members.
 func refuseStaticLeave() *refusal {
 	return refuse(kerr.InvalidRequest, "the instance id is missing: only static members leave with epoch %d", leaveStaticEpoch)
 }
 
-// consumerLeave handles the heartbeat of a member that leaves. Kafka requires the instance id of a
-// static member here, which franz-go 1.22 does not send. On Kafka its place stays taken until the
-// session ends, even for the member itself. So Leat does not require it.
+// consumerLeave handles a heartbeat from a member that is leaving.
+//
+// Unlike Kafka, Leat doesn't require a static member to include its instance ID, because franz-go 1.22 omits it. On
+// Kafka, such a member can't rejoin until its old session expires.
 func (s *Shard) consumerLeave(r *ConsumerHeartbeatRequest, now time.Time) (coordinator.Result, ConsumerHeartbeatResponse, *refusal) {
 	var nothing coordinator.Result
 	answer := ConsumerHeartbeatResponse{MemberID: r.MemberID, MemberEpoch: r.MemberEpoch}
@@ -304,7 +305,8 @@ func (s *Shard) consumerLeave(r *ConsumerHeartbeatRequest, now time.Time) (coord
 	return s.fenceConsumers(e, []string{m.id}), answer, nil
 }
 
-// fence removes members. The others get their partitions with their next heartbeats.
+// fence removes members from the group. Their partitions are reassigned when the remaining members send their next
+// heartbeats.
 func (e *edit) fence(ids ...string) {
 	for _, id := range ids {
 		e.remove(id)
@@ -320,7 +322,7 @@ func (s *Shard) consumerHeard(g *group, id string, now time.Time) {
 	}
 	if l := g.consumer.alive[id]; l != nil {
 		l.expires = now.Add(s.cfg.times(g.id).Session)
-		s.sooner(g, l.expires) // the group may have got a shorter session timeout
+		s.sooner(g, l.expires) // the group's session timeout may have been shortened
 	}
 }
 
@@ -343,9 +345,9 @@ func (s *Shard) armMember(g *group, kind int16, id string, now time.Time) {
 	}
 	switch {
 	case m.epoch == leaveStaticEpoch:
-		// A static member that left temporarily sends no heartbeats. Each new coordinator would
-		// wait for a whole session, possibly forever, so the session begins when the member left.
-		// If the clock was ahead, that time may be in the future.
+		// A static member that left temporarily sends no heartbeats. Its session counts from when it left, because otherwise
+		// repeated failovers could keep it alive forever. That time may be in the future if it came from a clock that was
+		// ahead.
 		left := m.left
 		if left.After(now) {
 			left = now
@@ -390,7 +392,7 @@ func (s *Shard) expireConsumers(g *group, now time.Time) coordinator.Result {
 	return s.fenceConsumers(s.edit(g, now), gone)
 }
 
-// loadedConsumers starts the sessions of the members of a loaded group.
+// loadedConsumers starts every member's session after the group has been loaded.
 func (s *Shard) loadedConsumers(g *group, now time.Time) {
 	for _, id := range g.consumer.sortedIDs() {
 		s.armMember(g, memberKind, id, now)

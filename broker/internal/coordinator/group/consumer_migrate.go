@@ -17,7 +17,7 @@ import (
 // they have members.
 type MigrationPolicy string
 
-// These are Kafka's names.
+// The migration policies. Their values match Kafka's.
 const (
 	// MigrateBoth allows Upgrade and Downgrade.
 	MigrateBoth MigrationPolicy = "bidirectional"
@@ -27,7 +27,7 @@ const (
 	// Downgrade changes a group to the classic protocol when the last member with the consumer
 	// protocol leaves and others remain.
 	Downgrade MigrationPolicy = "downgrade"
-	// NoMigration allows neither.
+	// NoMigration allows neither upgrades nor downgrades.
 	NoMigration MigrationPolicy = "disabled"
 )
 
@@ -39,8 +39,8 @@ func MigrationPolicies() []MigrationPolicy {
 // memberSubscription is the subscription of a member of the classic protocol.
 type memberSubscription = kmsg.ConsumerMemberMetadata
 
-// maxEmbedded limits the size of subscriptions and assignments that are decoded, because the
-// decoder allocates memory for the lengths that they claim.
+// maxEmbedded is the size of the largest subscription or assignment that we decode. The limit is needed because the
+// decoder allocates memory based on client-supplied lengths.
 const maxEmbedded = 1 << 20
 
 var errEmbedded = errors.New("cannot be decoded")
@@ -68,8 +68,8 @@ func (e *edit) assignmentByID(owned []kmsg.ConsumerMemberMetadataOwnedPartition)
 	return assignmentOf(topics)
 }
 
-// classicAssignment encodes an assignment for a member of the classic protocol, in the version of
-// its subscription.
+// classicAssignment encodes an assignment for a classic member, using the same format version as the member's
+// subscription.
 func (s *Shard) classicAssignment(m *consumerMember, a assignment) []byte {
 	out := kmsg.NewConsumerMemberAssignment()
 	if said, err := readSubscription(m.classic.protocols[0].Metadata); err == nil {
@@ -84,9 +84,9 @@ func (s *Shard) classicAssignment(m *consumerMember, a assignment) []byte {
 	return out.AppendTo(nil)
 }
 
-// upgrade begins an edit that changes a classic group to the consumer protocol. Each member keeps
-// its generation and its assignment, and uses the classic protocol until it joins with the other
-// one. Groups with data of their own assignors are not upgraded, because that data would be lost.
+// upgrade starts an edit that converts a classic group to the consumer protocol. Each member keeps its generation and
+// assignment, and goes on using the classic protocol until it rejoins with the consumer protocol. A group whose
+// client-side assignor stores user data can't be upgraded, because the data would be lost.
 func (s *Shard) upgrade(g *group, now time.Time) (*edit, *refusal) {
 	p := s.cfg.MigrationPolicy
 	allowed := p == MigrateBoth || p == Upgrade
@@ -122,7 +122,7 @@ func (s *Shard) upgrade(g *group, now time.Time) (*edit, *refusal) {
 	return e, nil
 }
 
-// upgraded converts a member of a classic group.
+// upgraded converts a classic group's member to a consumerMember.
 func (e *edit) upgraded(g *group, m *member) (*consumerMember, error) {
 	protocol := g.protocol
 	if protocol == "" {
@@ -137,7 +137,7 @@ func (e *edit) upgraded(g *group, m *member) (*consumerMember, error) {
 		return nil, fmt.Errorf("assignment: %w", errEmbedded)
 	}
 	if len(said.UserData)+len(given.UserData) > 0 {
-		return nil, errors.New("it has data of a client-side assignor")
+		return nil, errors.New("its client-side assignor stores user data, which would be lost")
 	}
 	topics := map[metadata.UUID][]int32{}
 	for _, t := range given.Topics {
@@ -179,8 +179,8 @@ func (s *Shard) fenceConsumers(e *edit, ids []string) coordinator.Result {
 	}}
 }
 
-// undoDowngrade restores the group if the records of its downgrade do not fit into a batch. Other
-// errors end the shard.
+// undoDowngrade restores the group if the downgrade's records didn't fit in a batch. After any other error the shard
+// is discarded, so there is nothing to undo.
 func (s *Shard) undoDowngrade(g *group, c *consumerGroup, err error, now time.Time) {
 	if !errors.Is(err, coordinator.ErrTooLarge) {
 		return
@@ -190,9 +190,8 @@ func (s *Shard) undoDowngrade(g *group, c *consumerGroup, err error, now time.Ti
 	s.loadedConsumers(g, now)
 }
 
-// replaceAndDowngrade handles a static member that was the last one with the consumer protocol and
-// returns with the classic protocol. The group becomes a classic one with this member. The other
-// members do not notice.
+// replaceAndDowngrade handles the case where the last consumer-protocol member is static and rejoins using the
+// classic protocol. The group is converted to a classic group without disturbing the other members.
 func (s *Shard) replaceAndDowngrade(g *group, held *consumerMember, r *JoinRequest, now time.Time, respond func(*kmsg.JoinGroupResponse)) coordinator.Result {
 	c := g.consumer
 	records := c.tombstones(g.id)
@@ -215,9 +214,9 @@ func (s *Shard) replaceAndDowngrade(g *group, held *consumerMember, r *JoinReque
 	}}
 }
 
-// downgrades reports whether the group may become a classic one if some members leave and others
-// join with the classic protocol. Then at least one member must remain, and none with the consumer
-// protocol.
+// downgrades reports whether the group can be converted to a classic group, once the members in gone have left and
+// the given number of classic members have joined. At least one member must remain, and all members must use the
+// classic protocol.
 func (s *Shard) downgrades(c *consumerGroup, gone []string, joining int) bool {
 	if p := s.cfg.MigrationPolicy; p != MigrateBoth && p != Downgrade {
 		return false

@@ -35,7 +35,7 @@ func (c *consumerGroup) validateCommit(r *CommitRequest) *kerr.Error {
 	return c.validateMember(r.MemberID, r.Generation)
 }
 
-// orEmpty returns the text, or "" for nil.
+// orEmpty returns *s, or "" if s is nil.
 func orEmpty(s *string) string {
 	if s == nil {
 		return ""

@@ -9,7 +9,7 @@ import (
 // Describable reports whether the ACLs in an image allow a client to describe a topic.
 type Describable = func(image *metadata.Image, topic string) bool
 
-// notePermissions keeps the permissions of a member that sent a heartbeat.
+// notePermissions remembers a regex subscriber's permissions when it sends a heartbeat.
 func (e *edit) notePermissions(before, m *consumerMember, describable Describable) {
 	if !e.s.cfg.Authorize || m.regex == "" {
 		return
@@ -23,8 +23,8 @@ func (e *edit) notePermissions(before, m *consumerMember, describable Describabl
 	}
 }
 
-// permissions returns those of a member. They are nil until its next heartbeat if it has just joined,
-// or if the group was loaded.
+// permissions returns a member's topic permissions. If the member has just joined or the group was just loaded, it
+// returns nil until the member's next heartbeat.
 func (e *edit) permissions(id string) Describable {
 	if id == e.newcomer {
 		return e.describable
@@ -35,8 +35,8 @@ func (e *edit) permissions(id string) Describable {
 	return nil
 }
 
-// visible returns the topics that all members with a regular expression may describe, because they
-// share its result. A member with unknown permissions gets no new topics.
+// visible filters topics down to those that every subscriber of regex may describe, since the subscribers share one
+// list of matches. No new topics are added while any subscriber's permissions are unknown.
 func (e *edit) visible(regex string, topics []string) []string {
 	if !e.s.cfg.Authorize {
 		return topics

@@ -131,7 +131,7 @@ func appendAssignment(b []byte, a assignment) []byte {
 	return b
 }
 
-// recordReader decodes these records, also with the tagged fields of later versions.
+// recordReader decodes consumer group records. It tolerates tagged fields added by later versions.
 type recordReader struct{ kbin.Reader }
 
 // count reads the length of an array with elements of at least size bytes.
@@ -219,7 +219,7 @@ func (s *Shard) replayConsumer(kind int16, r coordinator.Record, at time.Time) e
 	return nil
 }
 
-// consumer decodes a record and returns its effect on the group.
+// consumer decodes a record and returns a function that applies it to the group.
 func (r *recordReader) consumer(kind int16, name string) func(*consumerGroup) {
 	switch kind {
 	case epochKind:
@@ -310,7 +310,7 @@ func (r *recordReader) member(id string) *consumerMember {
 	return m
 }
 
-// replayConsumerTombstone removes what a record had set.
+// replayConsumerTombstone applies a tombstone to a consumer-protocol group.
 func (s *Shard) replayConsumerTombstone(kind int16, groupID, name string) {
 	g := s.groups[groupID]
 	if g == nil || g.consumer == nil {

@@ -15,7 +15,7 @@ import (
 // State is the state of a group.
 type State string
 
-// These are Kafka's names.
+// The group states, named as in Kafka.
 const (
 	Empty               State = "Empty"
 	PreparingRebalance  State = "PreparingRebalance"
@@ -37,28 +37,28 @@ type group struct {
 	static  map[string]string    // instance id -> member id
 	pending map[string]time.Time // member ids that were issued but have not joined (KIP-394), with their deadlines
 	joined  int64                // number of members that have joined, for member.order
-	// joining counts the members that wait for the response to a JoinGroup request, and supporters those that support each
-	// protocol. A join uses them, so that its time does not grow with the group.
+	// joining counts the members that are waiting for a JoinGroup response. supporters counts the members that support
+	// each protocol. These counters save a join from scanning the whole group.
 	joining    int
 	supporters map[string]int
-	// recorded is the value of the last record of the group, if it has static members.
+	// recorded is the value of the group's latest record. It is only kept if the group has static members.
 	recorded []byte
 	offsets  map[metadata.TopicPartition]Offset
-	unstable map[metadata.TopicPartition]int // number of open transactions with an offset of the partition
-	// unstableMetadata is the length of the longest metadata that such an offset has had.
+	unstable map[metadata.TopicPartition]int // number of open transactions with a pending offset for each partition
+	// unstableMetadata is the length of the longest metadata string seen on a pending transactional offset.
 	unstableMetadata int
 	// consumer is set for a group of the consumer protocol. The fields above then describe an empty
 	// group, except for the offsets.
 	consumer *consumerGroup
 	due      timerqueue.Item[*group] // the earliest deadline of the group
 
-	// joinBy is the end of the join phase, or zero. An empty group first waits for more members:
-	// then initial is set, and initialLeft is the rest of the rebalance timeout for this.
+	// joinBy is when the join phase ends, or zero. When the first member joins an empty group, the group waits a little
+	// for more members. During that wait, initial is set, and initialLeft is how much further the wait may be extended.
 	joinBy      time.Time
 	initial     bool
 	initialLeft time.Duration
 	newMember   bool // a member has joined since the initial wait began or was extended
-	// syncBy is the deadline of members for their SyncGroup, or zero.
+	// syncBy is the deadline for the members' SyncGroup requests, or zero.
 	syncBy time.Time
 }
 
@@ -72,8 +72,8 @@ func newGroup(id string) *group {
 	return g
 }
 
-// becomeConsumer makes the group an empty one of the consumer protocol. Waiting members of the
-// classic protocol are told to join again.
+// becomeConsumer converts g to an empty consumer-protocol group. Classic members that are waiting for a response are
+// told to rejoin.
 func (g *group) becomeConsumer() {
 	for _, m := range g.sorted() {
 		g.answerJoin(m, joinError(kerr.RebalanceInProgress, m.id))
@@ -134,7 +134,7 @@ func (g *group) add(m *member) {
 	}
 }
 
-// remove removes a member. It must not wait for a response.
+// remove removes a member. The caller must already have answered the member's waiting requests.
 func (g *group) remove(m *member) {
 	delete(g.members, m.id)
 	g.countProtocols(m, -1)
@@ -149,7 +149,7 @@ func (g *group) remove(m *member) {
 	}
 }
 
-// removeAll removes all members. None must wait for a response.
+// removeAll removes all members. The caller must already have answered their waiting requests.
 func (g *group) removeAll() {
 	clear(g.members)
 	clear(g.static)
@@ -167,7 +167,7 @@ func (g *group) update(m *member, r *JoinRequest) {
 	m.rebalanceTimeout = time.Duration(r.RebalanceTimeoutMillis) * time.Millisecond
 }
 
-// countProtocols adds change to the supporters of each protocol of a member.
+// countProtocols adjusts the supporter count of each of m's protocols by change.
 func (g *group) countProtocols(m *member, change int) {
 	for i, p := range m.protocols {
 		if slices.ContainsFunc(m.protocols[:i], func(earlier Protocol) bool { return earlier.Name == p.Name }) {
@@ -183,13 +183,14 @@ func (g *group) countProtocols(m *member, change int) {
 // common reports whether all members support a protocol.
 func (g *group) common(p Protocol) bool { return g.supporters[p.Name] == len(g.members) }
 
-// awaitJoin keeps the JoinGroup request of a member until answerJoin. The member must not have one already.
+// awaitJoin parks a member's JoinGroup request until answerJoin is called. The member must not already have a parked
+// request.
 func (g *group) awaitJoin(m *member, respond func(*kmsg.JoinGroupResponse)) {
 	m.joining = respond
 	g.joining++
 }
 
-// answerJoin answers the JoinGroup request of a member, if one waits.
+// answerJoin responds to the member's waiting JoinGroup request, if any.
 func (g *group) answerJoin(m *member, r *kmsg.JoinGroupResponse) {
 	if answer := m.joining; answer != nil {
 		m.joining = nil
@@ -217,8 +218,8 @@ func (g *group) accepts(protocolType string, protocols []Protocol) bool {
 	return protocolType == g.protocolType && slices.ContainsFunc(protocols, g.common)
 }
 
-// choose returns the protocol that most members prefer among those that all support. If several
-// have as many votes, it returns the one that the earliest member prefers.
+// choose picks the group's protocol. Each member votes for its favorite among the protocols that all members support.
+// Ties are broken in favor of the member that joined first.
 func (g *group) choose() string {
 	votes := map[string]int{}
 	var order []string

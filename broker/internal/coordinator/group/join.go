@@ -36,7 +36,8 @@ func (s *Shard) Join(r *JoinRequest, now time.Time, respond func(*kmsg.JoinGroup
 		g = s.group(r.Group)
 	}
 	defer s.scheduleJoin(g, g.state, g.generation, now.Add(min(session, newMemberJoinTimeout)))
-	// A member keeps its place, also if the limit was lowered. In Kafka, a newcomer that joins a rebalance first displaces it.
+	// Existing members keep their place, even if the limit was lowered. This differs from Kafka, where a newcomer can
+	// displace a member by joining the rebalance first.
 	if g.members[g.placeOf(r.MemberID, r.InstanceID)] == nil && len(g.members) >= s.cfg.MaxSize {
 		fail(kerr.GroupMaxSizeReached, "")
 		delete(g.pending, r.MemberID)
@@ -48,8 +49,9 @@ func (s *Shard) Join(r *JoinRequest, now time.Time, respond func(*kmsg.JoinGroup
 	return s.joinKnown(g, r, now, respond, fail)
 }
 
-// scheduleJoin is schedule after a join that found the group in state and generation. earliest is the first time at which
-// the member can expire. It looks at the other members only if the join has changed the state of the group.
+// scheduleJoin updates the group's deadline after a join. state and generation are the group's values before the
+// join, and earliest is the soonest that the joining member can expire. The other members are only scanned if the
+// state or generation has changed.
 func (s *Shard) scheduleJoin(g *group, state State, generation int32, earliest time.Time) {
 	if g.state != state || g.generation != generation {
 		s.schedule(g)
@@ -85,7 +87,8 @@ func (s *Shard) joinUnknown(g *group, r *JoinRequest, now time.Time, respond fun
 	return s.addMember(g, id, r, now, respond)
 }
 
-// newMemberID returns a member id that begins with prefix, as far as a string of the protocol has room.
+// newMemberID returns a unique member ID that starts with prefix. The prefix is truncated if the ID wouldn't fit in a
+// protocol string.
 func (s *Shard) newMemberID(prefix string) string {
 	suffix := "-" + s.cfg.NewID()
 	return prefix[:min(len(prefix), math.MaxInt16-len(suffix))] + suffix
@@ -115,7 +118,7 @@ func (s *Shard) joinKnown(g *group, r *JoinRequest, now time.Time, respond func(
 	case g.state == Empty || g.state == Dead:
 		return fail(kerr.UnknownMemberID, r.MemberID)
 	case g.state == CompletingRebalance && same,
-		// If the leader of a stable group joins again, it asks for a rebalance.
+		// The leader is excluded, because rejoining a stable group is its way of requesting a rebalance.
 		g.state == Stable && same && m.id != g.leader:
 		m.heard(now)
 		respond(g.joinAnswer(m))
@@ -188,9 +191,9 @@ func (s *Shard) replaceStatic(g *group, m *member, id string, r *JoinRequest, no
 	}
 }
 
-// joinWithNewID lets a member with a new member id join the next generation. The last committed
-// record of the group may have another member id for a static member. Then it first writes a new
-// record: otherwise a new coordinator would fence this member and accept the old one.
+// joinWithNewID adds a member that was just given a new member ID to the next generation. If the group's latest
+// record lists this static member under its previous ID, an updated record is written first. Otherwise, after a
+// failover, the coordinator would fence this member and accept its predecessor.
 func (s *Shard) joinWithNewID(g *group, m *member, now time.Time, respond func(*kmsg.JoinGroupResponse)) coordinator.Result {
 	if m.instanceID == nil {
 		g.awaitJoin(m, respond)
@@ -225,8 +228,8 @@ func (s *Shard) joinWithNewID(g *group, m *member, now time.Time, respond func(*
 	}
 }
 
-// placeLost returns why a static member no longer has the member id that it was given. err is the
-// error of the append, if there was one.
+// placeLost returns an error if a static member was replaced or removed while its new ID was being stored, or if the
+// append failed with err.
 func (g *group) placeLost(m *member, id string, err error) *kerr.Error {
 	switch {
 	case err != nil:
@@ -239,9 +242,9 @@ func (g *group) placeLost(m *member, id string, err error) *kerr.Error {
 	return nil
 }
 
-// rejoinAnswer returns the response for a static member that returned to its place. A client that
-// knows SkipAssignment may lead without a new assignment (KIP-814). An older client is told that
-// its old member id leads, so that it does not assign partitions.
+// rejoinAnswer returns the JoinGroup response for a restarted static member. If the member was the leader, it must be
+// kept from computing a new assignment. Newer clients are sent SkipAssignment (KIP-814). Older clients are told that
+// their previous member ID is still the leader.
 func (s *Shard) rejoinAnswer(g *group, m *member, r *JoinRequest, wasLeader bool, oldID string) *kmsg.JoinGroupResponse {
 	answer := g.joinAnswer(m)
 	if !wasLeader {

@@ -17,11 +17,12 @@ type member struct {
 	protocols            []Protocol
 	assignment           []byte
 
-	// expires is the end of the session. A member that waits for a response is alive, except for a
-	// new one, whose client may have disappeared.
+	// expires is when the session ends. A member doesn't expire while it is waiting for a response, unless it is new,
+	// since a new member's client may have disappeared.
 	expires time.Time
 	isNew   bool
-	// joining and syncing answer the waiting request. They are nil if there is none.
+	// joining and syncing respond to the member's waiting JoinGroup and SyncGroup requests. Each is nil if no such
+	// request is waiting.
 	joining func(*kmsg.JoinGroupResponse)
 	syncing func(*kmsg.SyncGroupResponse)
 	// syncPending reports that the member has not sent SyncGroup since the join phase ended.

@@ -15,8 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// Commit handles OffsetCommit. It calls respond with an error for the whole request, or with nil
-// and the errors of each offset.
+// Commit handles OffsetCommit. respond receives either an error for the whole request, or one result per offset.
 func (s *Shard) Commit(r *CommitRequest, now time.Time, respond func(*kerr.Error, []*kerr.Error)) coordinator.Result {
 	var g string
 	var err *kerr.Error
@@ -90,10 +89,11 @@ func (s *Shard) committer(r *CommitRequest, now time.Time) (string, *kerr.Error)
 	return g.id, nil
 }
 
-// Fetch handles OffsetFetch for one group, with all its offsets if the request has no topics. With
-// stable, it refuses to return an offset that an open transaction may replace (KIP-447). The
-// response waits until the offsets are committed: otherwise a crash could revert them, or a newer
-// coordinator could have replaced them.
+// Fetch handles OffsetFetch for one group. If the request has no topic list, all offsets are returned. If stable is
+// set, an offset that an open transaction may replace is reported as an error (KIP-447).
+//
+// The response is held until the offsets are committed to the log. Otherwise it could contain offsets that a crash
+// would undo, or that a newer coordinator has replaced.
 func (s *Shard) Fetch(r *kmsg.OffsetFetchRequestGroup, stable bool, respond func(*kerr.Error, []kmsg.OffsetFetchResponseGroupTopic)) coordinator.Result {
 	g := s.groups[r.Group]
 	fromMember := r.MemberID != nil || r.MemberEpoch >= 0
@@ -131,8 +131,8 @@ func (s *Shard) Fetch(r *kmsg.OffsetFetchRequestGroup, stable bool, respond func
 	return coordinator.Result{Certain: true, Done: done(func(err *kerr.Error) { respond(err, topics) })}
 }
 
-// fetch returns the committed offsets of the given partitions, or of all with all, sorted by topic
-// and partition. A partition without a committed offset has offset -1.
+// fetch returns the committed offsets of the given partitions, with -1 for a partition that has none. If all is set,
+// it returns all of the group's offsets instead, sorted by topic and partition.
 func (s *Shard) fetch(groupID string, partitions []metadata.TopicPartition, all bool) []PartitionOffset {
 	g := s.groups[groupID]
 	if g == nil {
@@ -191,8 +191,8 @@ func (s *Shard) exists(topic string) bool {
 	return s.cfg.TopicExists == nil || s.cfg.TopicExists(topic)
 }
 
-// DeleteTopics removes the offsets of deleted topics from all groups, even from those that
-// subscribe to them. A new topic of the same name has other records at these offsets.
+// DeleteTopics removes the committed offsets of deleted topics, even from groups that still subscribe to them. If a
+// topic were recreated, the old offsets would point at unrelated records.
 func (s *Shard) DeleteTopics(deleted func(topic string) bool) coordinator.Result {
 	var records []coordinator.Record
 	for _, id := range s.sortedIDs() {
@@ -218,9 +218,8 @@ func (g *group) subscriptions() map[string]bool {
 	return topics
 }
 
-// subscribedTopics yields the topics of a ConsumerProtocolSubscription. It ignores the fields after
-// them. The data comes from a client: the sequence ends at the first error, and no memory is
-// allocated for claimed lengths.
+// subscribedTopics yields the topics in an encoded ConsumerProtocolSubscription, ignoring the later fields. The data
+// is untrusted, so the iterator stops at the first error and never allocates based on a claimed length.
 func subscribedTopics(subscription []byte) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		b := subscription
@@ -240,9 +239,9 @@ func subscribedTopics(subscription []byte) iter.Seq[string] {
 	}
 }
 
-// expireOffsets removes offsets that have not been used for the retention time (KIP-211): those of
-// empty groups, and those of topics to which a group no longer subscribes. It also removes empty
-// groups without offsets. It keeps offsets that an open transaction is about to replace.
+// expireOffsets deletes offsets that have been unused for the retention period (KIP-211). An offset is unused if its
+// group is empty or no longer subscribes to the topic. Offsets that an open transaction is about to replace are kept.
+// Empty groups with no offsets left are deleted too.
 func (s *Shard) expireOffsets(now time.Time) coordinator.Result {
 	var records []coordinator.Record
 	for _, id := range s.sortedIDs() {

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/coordinator"
 )
 
-// maybeRebalance begins a join phase unless there is one, and ends it if all members have joined.
+// maybeRebalance starts a join phase if none is in progress, and completes the phase if all members have joined.
 func (s *Shard) maybeRebalance(g *group, now time.Time) coordinator.Result {
 	if g.state != PreparingRebalance {
 		s.prepare(g, now)
@@ -137,7 +137,7 @@ func (s *Shard) Sync(r *kmsg.SyncGroupRequest, now time.Time, respond func(*kmsg
 	if wrongType || wrongProtocol {
 		return fail(kerr.InconsistentGroupProtocol)
 	}
-	// The deadline of the group only moves later. It is corrected when it is due.
+	// No need to reschedule: the group's deadline can only move later here, and is recomputed when its timer fires.
 	switch g.state {
 	case PreparingRebalance:
 		return fail(kerr.RebalanceInProgress)
@@ -218,7 +218,7 @@ func (s *Shard) Heartbeat(groupID, memberID string, instanceID *string, generati
 	return err
 }
 
-// Leave handles LeaveGroup. It returns one error for the whole request, or one for each member.
+// Leave handles LeaveGroup. errs has one entry per leaving member.
 func (s *Shard) Leave(groupID string, leaving []kmsg.LeaveGroupRequestMember, now time.Time) (errs []*kerr.Error, result coordinator.Result) {
 	errs = make([]*kerr.Error, len(leaving))
 	g := s.groups[groupID]
@@ -272,7 +272,7 @@ func (s *Shard) removeMember(g *group, m *member, err *kerr.Error) {
 	g.remove(m)
 }
 
-// afterRemoval continues after members were removed.
+// afterRemoval starts or advances a rebalance after members have been removed.
 func (s *Shard) afterRemoval(g *group, now time.Time) coordinator.Result {
 	switch g.state {
 	case Stable, CompletingRebalance:

@@ -16,11 +16,11 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// ErrBadRecord says that a record of `__consumer_offsets` cannot be decoded.
+// ErrBadRecord means that a record in `__consumer_offsets` cannot be decoded.
 var ErrBadRecord = errors.New("group: record cannot be decoded")
 
-// These are the versions of the records that this package writes: those of Kafka 3 and 4.0, which
-// every Kafka version reads. The version is the first int16 of keys and values.
+// The record versions that this package writes. Kafka 3 and 4.0 write the same versions, and every Kafka version can
+// read them. Each key and value starts with its version as an int16.
 const (
 	offsetKeyVersion   = 1
 	offsetValueVersion = 3
@@ -33,7 +33,7 @@ func groupKey(id string) []byte {
 	return key.AppendTo(nil)
 }
 
-// groupRecord returns the record of the group.
+// groupRecord encodes a classic group's current state as a record.
 func groupRecord(g *group, now time.Time) coordinator.Record {
 	assignments := make(map[string][]byte, len(g.members))
 	for _, m := range g.members {
@@ -42,7 +42,7 @@ func groupRecord(g *group, now time.Time) coordinator.Record {
 	return groupRecordWith(g, assignments, now)
 }
 
-// groupRecordWith returns the record of the group with other assignments.
+// groupRecordWith encodes a classic group as a record, using the given assignments instead of the current ones.
 func groupRecordWith(g *group, assignments map[string][]byte, now time.Time) coordinator.Record {
 	value := kmsg.NewGroupMetadataValue()
 	value.Version = groupValueVersion
@@ -70,7 +70,7 @@ func groupRecordWith(g *group, assignments map[string][]byte, now time.Time) coo
 	return coordinator.Record{Key: groupKey(g.id), Value: value.AppendTo(nil)}
 }
 
-// note stores the value of the last record of the group for withNewID.
+// note saves the value of the group's latest record, for use by withNewID.
 func (g *group) note(value []byte) {
 	g.recorded = nil
 	if len(g.static) > 0 {
@@ -78,8 +78,8 @@ func (g *group) note(value []byte) {
 	}
 }
 
-// withNewID returns the last record of the group with the current member id of a static member. It
-// returns nil if that record does not have the instance id.
+// withNewID returns the group's latest record, updated with static member m's new member ID. It returns nil if the
+// record doesn't list m's instance ID.
 func (g *group) withNewID(m *member) []coordinator.Record {
 	value := kmsg.NewGroupMetadataValue()
 	if g.recorded == nil || mutant.Is(mutant.ReplacementForgotten) || value.ReadFrom(g.recorded) != nil {
@@ -117,8 +117,8 @@ func offsetRecord(groupID string, p metadata.TopicPartition, o Offset) coordinat
 	return coordinator.Record{Key: offsetKey(groupID, p), Value: value.AppendTo(nil)}
 }
 
-// Replay implements coordinator.Shard. After the shard was loaded, it ignores records of classic
-// groups: their state in memory has more than the records.
+// Replay implements coordinator.Shard. Classic group records only restore state during loading. After that, the
+// in-memory state is more complete than the records.
 func (s *Shard) Replay(r coordinator.Record, at time.Time) error {
 	if len(r.Key) < 2 {
 		return fmt.Errorf("%w: a key of %d bytes", ErrBadRecord, len(r.Key))
@@ -132,7 +132,7 @@ func (s *Shard) Replay(r coordinator.Record, at time.Time) error {
 	case epochKind, memberKind, targetKind, targetOfKind, assignmentKind, regexKind:
 		return s.replayConsumer(version, r, at)
 	}
-	return nil // a type of a later version
+	return nil // skip record types added by later versions
 }
 
 func isOffset(key []byte) bool {
@@ -193,7 +193,7 @@ func (s *Shard) replayGroup(r coordinator.Record) error {
 	}
 	if r.Value == nil {
 		if g := s.groups[key.Group]; g != nil && g.consumer != nil {
-			return nil // an older tombstone, of the classic group that this was
+			return nil // the tombstone is for the classic group that this group replaced
 		} else if g != nil && len(g.members) == 0 {
 			g.generation = 0
 			g.protocolType = ""
@@ -228,8 +228,8 @@ func (s *Shard) replayGroup(r coordinator.Record) error {
 	return nil
 }
 
-// loadGroup restores a classic group from its record. The log may lack the tombstones of the consumer
-// protocol, if their append failed when the group changed its protocol.
+// loadGroup restores a classic group from its record. It discards any consumer-protocol state, because a downgrade
+// may have failed to append the tombstones for that state.
 func (s *Shard) loadGroup(g *group, value *kmsg.GroupMetadataValue) {
 	g.consumer = nil
 	g.removeAll()
@@ -262,7 +262,7 @@ func (s *Shard) loadGroup(g *group, value *kmsg.GroupMetadataValue) {
 	}
 }
 
-// forget removes a group without any state.
+// forget removes the group from the shard if it has no state left.
 func (s *Shard) forget(g *group) {
 	if g.consumer == nil && g.state == Empty && len(g.members) == 0 && len(g.pending) == 0 && len(g.offsets) == 0 && len(g.unstable) == 0 && g.generation == 0 && s.groups[g.id] == g {
 		g.state = Dead

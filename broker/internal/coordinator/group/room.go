@@ -15,49 +15,57 @@ import (
 )
 
 const (
-	// minReserve is the smallest reserve, and minOverdraft how much of it even the smallest group can use.
+	// minReserve is the minimum size of the reserve. minOverdraft is how much of the reserve any group may use, however
+	// small the group is.
 	minReserve   = 1 << 20
 	minOverdraft = 64 << 10
-	// A group with at most cheapItems is measured whenever it grows, and a larger one at most once in measurePause.
+	// A group with up to cheapItems members and offsets is measured every time it grows. Larger groups are measured at
+	// most once per measurePause.
 	cheapItems   = 1024
 	measurePause = time.Second
-	// sweepPause is the shortest time between two measurements of all groups.
+	// sweepPause is the minimum interval between sweeps, which remeasure all groups.
 	sweepPause = 5 * time.Second
 	// loadPatience is how long new groups wait for other shards to be loaded.
 	loadPatience = 5 * time.Second
 )
 
 var errNoRoom = wire.Errorf(kerr.PolicyViolation,
-	"this client has no share of max.group.bytes left: delete unused groups of the client that the log of the broker names, or raise the setting")
+	"this client has used up its share of max.group.bytes: raise the setting, or delete unused groups (the broker's log names the heaviest client)")
 
-// Room divides max.group.bytes between the clients of a broker. All its shards use the same one.
+// Room divides the memory budget for groups, max.group.bytes, among a broker's clients. All shards on a broker share
+// one Room.
 //
-// Unlike an idle producer id, a committed offset cannot be dropped to make room: its consumer would skip or repeat records.
-// So a client that has used its share gets no new groups. Its existing groups must go on, also if it was another program at
-// the same address that used the share:
+// Unlike an idle producer ID, a committed offset can't be evicted, because its consumer would skip or repeat records.
+// Instead, a client that has used up its share can't create new groups. Its existing groups must keep working, since
+// another program at the same address may be to blame. Two rules ensure this:
 //
-//  1. A group keeps the room of its largest size until it is deleted or expires. So members that have left can always
-//     return. The room counts for the client that has enlarged it last, and the records of the group store both.
-//  2. A group that cannot get more room can still double, for example for a new partition, or for a consumer whose
-//     predecessor has not timed out yet. It takes that from a reserve of another quarter of the setting.
+//  1. A group's peak size stays reserved until the group is deleted or expires, so members that left can always
+//     return. The reservation is charged to the client that last enlarged it, and is stored in the group's records.
+//  2. A group that can't enlarge its reservation may still double in size, for example to add a partition, or a
+//     consumer whose predecessor hasn't timed out yet. This overdraft comes from a separate reserve, a quarter the
+//     size of the budget.
 //
-// Groups move with the leadership of their partition, and cannot be refused when they arrive. Say a client could fill half of the
-// setting on each of three brokers. When two of them restart, the third would get one and a half times the setting. So:
+// Groups move with their partition's leadership, and the new leader can't refuse them. Suppose a client could fill
+// half the budget on each of three brokers. If two brokers restarted, the third would hold one and a half times its
+// budget. Two more rules deal with this:
 //
-//  3. The setting is for all partitions of which the broker has a replica. A broker that leads half of them hands out half
-//     of the setting and of the reserve. Partitions thus bring their room along.
-//  4. A client can still arrive with more than its share, for example if all its groups are in one partition. The excess
-//     does not count against lighter clients.
+//  3. The budget covers every partition that has a replica on the broker. A broker that leads half of those
+//     partitions hands out only half of its budget and reserve. When it takes over a partition, it therefore has room
+//     for that partition's groups.
+//  4. A client can still end up with more than its share, for example if all its groups are in one partition.
+//     Lighter clients aren't penalized for the excess.
 //
-// A fixed budget for each partition would be simpler. But with 50 partitions, no group could be larger than 1 % of the setting.
+// A fixed budget per partition would be simpler, but with 50 partitions no group could use more than 1% of
+// max.group.bytes.
 //
-// It is safe for concurrent use. Lock order: shard, Room.
+// A Room is safe for concurrent use. Lock order: shard, then Room.
 type Room struct {
 	// Bytes returns max.group.bytes.
 	Bytes func() int
 	// Replicas returns how many partitions of `__consumer_offsets` have a replica on this broker, and their replication factor.
 	Replicas func() (partitions, factor int)
-	// Refused is called when a request of a client is refused, with the client that holds the most. It must not block.
+	// Refused is called when a client's request is refused. heaviest is the client that uses the most memory. Refused
+	// must not block.
 	Refused func(client, heaviest wire.Client)
 
 	mu              sync.Mutex
@@ -65,17 +73,17 @@ type Room struct {
 	swept           time.Time
 }
 
-// account is what a group uses of the [Room].
+// account tracks one group's use of the [Room].
 type account struct {
 	coordinator.Charge
-	size     int // at the time measured, and what was admitted since
+	size     int // last measured size, plus the growth admitted since
 	measured time.Time
 }
 
 // overdraft returns the bytes that come from the reserve.
 func (a account) overdraft() int { return max(a.size-a.Bytes, 0) }
 
-// replace counts one account instead of another. The caller holds mu.
+// replace updates the totals when an account changes from old to next. The caller must hold mu.
 func (r *Room) replace(old, next account) {
 	r.shares.Add(old.Client, -old.Bytes)
 	r.reserve.Add(old.Client, -old.overdraft())
@@ -83,8 +91,9 @@ func (r *Room) replace(old, next account) {
 	r.reserve.Add(next.Client, next.overdraft())
 }
 
-// budget returns the part of the setting for a broker that leads a number of partitions. It is never less than with evenly
-// spread leaders, so that a large group also fits on a broker that has only got its first partition back.
+// budget returns how much of max.group.bytes the broker may hand out while it leads the given number of partitions.
+// The result is at least what evenly spread leadership would allow, so a large group still fits on a restarted broker
+// that leads only one partition so far.
 func (r *Room) budget(led int) int {
 	total := r.Bytes()
 	partitions, factor := r.Replicas()
@@ -94,8 +103,8 @@ func (r *Room) budget(led int) int {
 	return max(total/partitions*led, total/factor)
 }
 
-// grow returns the account after a client has added bytes to its group, and whether the client may do that. The broker leads
-// led partitions.
+// grow reports whether client may enlarge a group by the given number of bytes, and returns the group's updated
+// account. led is the number of partitions that the broker leads.
 func (r *Room) grow(a account, client wire.Client, bytes, led int, exists bool) (account, bool) {
 	next := a
 	next.size += bytes
@@ -106,7 +115,7 @@ func (r *Room) grow(a account, client wire.Client, bytes, led int, exists bool) 
 	defer r.mu.Unlock()
 	total := r.budget(led)
 	taken := account{Charge: coordinator.Charge{Client: client, Bytes: a.Bytes}}
-	r.replace(a, taken) // the client must have a share for the whole group
+	r.replace(a, taken) // the client's share must cover the whole group
 	pays := r.shares.AllowsDespiteExcess(client, next.size-a.Bytes, total)
 	r.replace(taken, a)
 	if pays {
@@ -117,7 +126,7 @@ func (r *Room) grow(a account, client wire.Client, bytes, led int, exists bool) 
 		r.reserve.AllowsDespiteExcess(a.Client, next.overdraft()-a.overdraft(), max(total/4, minReserve))
 }
 
-// heaviest returns the client that holds the most.
+// heaviest returns the client that has reserved the most memory.
 func (r *Room) heaviest() wire.Client {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -136,8 +145,8 @@ func (r *Room) sweepDue(now time.Time) bool {
 	return due
 }
 
-// Admit decides whether a JoinGroup, SyncGroup, ConsumerGroupHeartbeat or OffsetCommit request may add to a group what it
-// would, and counts that. Call it before the method that handles the request.
+// Admit checks whether the memory that a request would add to a group fits in the client's share, and reserves the
+// memory if so. Call it before handling a JoinGroup, SyncGroup, ConsumerGroupHeartbeat or OffsetCommit request.
 func (s *Service) Admit(groupID string, client wire.Client, clientID string, request kmsg.Request) *kerr.Error {
 	room := s.cfg.Room
 	if room == nil {
@@ -160,7 +169,7 @@ func (s *Service) Admit(groupID string, client wire.Client, clientID string, req
 		return admit(shard, now)
 	})
 	if isNew {
-		// The groups of a shard that is being loaded do not count yet, so the client may seem to have a share left.
+		// Groups in shards that are still loading haven't been counted, so the client's usage may look too low.
 		if s.runtime.Loading(loadPatience) {
 			return kerr.CoordinatorLoadInProgress
 		}
@@ -207,7 +216,8 @@ func (s *Shard) admit(groupID string, client wire.Client, clientID string, reque
 	return nil
 }
 
-// measure updates the size in the account of a group. A group whose records name no client gets the room that it needs.
+// measure recomputes the size in a group's account. If the group's records carry no charge, its current size becomes
+// its reservation.
 func (s *Shard) measure(g *group, now time.Time) account {
 	a := s.accounts[g.id]
 	a.size = g.size()
@@ -219,7 +229,7 @@ func (s *Shard) measure(g *group, now time.Time) account {
 	return a
 }
 
-// sweep measures all groups, and closes the accounts of requests that have not created their group.
+// sweep remeasures all groups, and closes accounts that were opened for groups that were never created.
 func (s *Shard) sweep(now time.Time) coordinator.Result {
 	for _, g := range s.groups {
 		s.measure(g, now)
@@ -252,7 +262,7 @@ var _ coordinator.ChargingShard = (*Shard)(nil)
 // Charge implements coordinator.ChargingShard.
 func (s *Shard) Charge(key []byte) coordinator.Charge { return s.accounts[string(groupOf(key))].Charge }
 
-// replayCharge takes the charge of a group from one of its records.
+// replayCharge restores a group's charge from one of its records.
 func (s *Shard) replayCharge(r coordinator.Record) {
 	id := groupOf(r.Key)
 	if a := s.accounts[string(id)]; r.Charge.Bytes > 0 && r.Charge != a.Charge {
@@ -261,7 +271,7 @@ func (s *Shard) replayCharge(r coordinator.Record) {
 	}
 }
 
-// groupOf returns the group id in a key. All kinds of keys have it after their version.
+// groupOf extracts the group ID from a record key. In every kind of key, the ID follows the version.
 func groupOf(key []byte) []byte {
 	if len(key) < 4 {
 		return nil

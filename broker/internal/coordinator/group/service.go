@@ -10,22 +10,22 @@ import (
 	"github.com/leatlog/leat/broker/internal/coordinator"
 )
 
-// Service handles the group APIs. It finds the shard of a group, converts requests and responses,
-// and collects the parts of responses for several groups. Each method calls respond exactly once.
-// Safe for concurrent use.
+// Service handles the group APIs. It routes each request to the group's shard, converts between protocol versions,
+// and merges the results of requests that span several groups. Each method calls respond exactly once. A Service is
+// safe for concurrent use.
 type Service struct {
 	runtime    *coordinator.Runtime
 	partitions func() int32
 	cfg        Config
 }
 
-// NewService returns a service for shards with the same configuration. partitions returns the
-// number of partitions of `__consumer_offsets`.
+// NewService returns a service for the runtime's shards, which must also use cfg. partitions returns the partition
+// count of `__consumer_offsets`.
 func NewService(runtime *coordinator.Runtime, cfg Config, partitions func() int32) *Service {
 	return &Service{runtime: runtime, partitions: partitions, cfg: cfg}
 }
 
-// do runs an event on the shard of a group, or returns why it cannot.
+// do runs an event on the group's shard. It returns an error if the shard isn't available on this node.
 func (s *Service) do(groupID string, event func(shard *Shard, now time.Time) coordinator.Result) *kerr.Error {
 	n := s.partitions()
 	if n <= 0 {
@@ -165,7 +165,7 @@ func (s *Service) DescribeGroups(r *kmsg.DescribeGroupsRequest, respond func(*km
 	respond(out)
 }
 
-// PartitionFor calls the function [PartitionFor].
+// PartitionFor returns the `__consumer_offsets` partition that stores a group.
 func (s *Service) PartitionFor(group string, partitions int32) int32 {
 	return PartitionFor(group, partitions)
 }

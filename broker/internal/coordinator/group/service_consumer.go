@@ -85,8 +85,8 @@ func (s *Service) ConsumerGroupDescribe(r *kmsg.ConsumerGroupDescribeRequest, re
 	}
 }
 
-// DescribeConsumers handles ConsumerGroupDescribe for one group. The response waits until its
-// content is committed.
+// DescribeConsumers handles ConsumerGroupDescribe for one group. The response is held until the state it describes is
+// committed.
 func (s *Shard) DescribeConsumers(groupID string, respond func(kmsg.ConsumerGroupDescribeResponseGroup, *kerr.Error)) coordinator.Result {
 	one := kmsg.NewConsumerGroupDescribeResponseGroup()
 	g := s.groups[groupID]

@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// codes returns the error codes of n partitions: err, or the errors of each one.
+// codes returns an error code for each of n partitions. If err is set, it overrides the per-partition errors.
 func codes(n int, err *kerr.Error, each []*kerr.Error) []int16 {
 	list := make([]int16, n)
 	for i := range list {
@@ -67,7 +67,7 @@ func (s *Service) OffsetFetch(r *kmsg.OffsetFetchRequest, respond func(*kmsg.Off
 		}
 		return
 	}
-	// Older versions have one group, in the fields of the request.
+	// Older versions name a single group, in top-level fields.
 	one := kmsg.NewOffsetFetchRequestGroup()
 	one.Group = r.Group
 	if r.Topics != nil {
@@ -85,7 +85,7 @@ func (s *Service) OffsetFetch(r *kmsg.OffsetFetchRequest, respond func(*kmsg.Off
 	})
 }
 
-// fillFetched copies the offsets of one group into a response below version 8.
+// fillFetched copies one group's offsets into the response format used before version 8.
 func fillFetched(out *kmsg.OffsetFetchResponse, r *kmsg.OffsetFetchRequest, group *kmsg.OffsetFetchResponseGroup) {
 	out.ErrorCode = group.ErrorCode
 	for _, t := range group.Topics {
@@ -103,7 +103,7 @@ func fillFetched(out *kmsg.OffsetFetchResponse, r *kmsg.OffsetFetchRequest, grou
 		out.Topics = append(out.Topics, topic)
 	}
 	if group.ErrorCode != 0 && r.Version < 2 {
-		// There is no error for the whole request. Each partition gets it.
+		// This version has no top-level error code, so report the error on every partition.
 		for _, t := range r.Topics {
 			topic := kmsg.NewOffsetFetchResponseTopic()
 			topic.Topic = t.Topic
@@ -168,9 +168,8 @@ func (s *Service) OffsetDelete(r *kmsg.OffsetDeleteRequest, respond func(*kmsg.O
 	}
 }
 
-// DeleteTopics removes the offsets of deleted topics from the groups of this node.
-// Config.TopicExists must already return false for them, because shards that are being loaded ask
-// it.
+// DeleteTopics removes the committed offsets of deleted topics from this node's groups. Config.TopicExists must
+// already return false for these topics, because shards that are still loading rely on it to do the same cleanup.
 func (s *Service) DeleteTopics(topics []string) {
 	for _, p := range s.runtime.Partitions() {
 		// On an error, the shard is being loaded or belongs to another node.

@@ -26,10 +26,9 @@ const groupErrorsVersion = 6
 // set, the coordinator adds the partition.
 type Enlist = func(partition int32, add bool, done func(*kerr.Error))
 
-// TxnOffsetCommit handles a TxnOffsetCommit request. It commits the offsets in topics, which exist,
-// instead of those in r. They become valid when the transaction commits, see
-// [Service.CompleteTransaction]. respond gets the error codes of the partitions, in the order of
-// the request.
+// TxnOffsetCommit handles a TxnOffsetCommit request. It ignores r.Topics in favor of topics, which the caller has
+// filtered down to topics that exist. The offsets take effect when the transaction commits (see
+// [Service.CompleteTransaction]). respond receives the partitions' error codes in request order.
 func (s *Service) TxnOffsetCommit(r *kmsg.TxnOffsetCommitRequest, topics []kmsg.OffsetCommitRequestTopic, enlist Enlist, respond func(codes []int16)) {
 	commit := &CommitRequest{GroupID: r.Group, MemberID: r.MemberID, InstanceID: r.InstanceID, Generation: r.Generation, RetentionMillis: -1}
 	commit.add(topics, r.Version >= 2)
@@ -38,7 +37,7 @@ func (s *Service) TxnOffsetCommit(r *kmsg.TxnOffsetCommitRequest, topics []kmsg.
 		case err == kerr.NetworkException && r.Version >= 2:
 			err = kerr.CoordinatorLoadInProgress // clients retry after this error
 		case err == kerr.NetworkException, err == kerr.CoordinatorLoadInProgress && r.Version < 2:
-			err = kerr.CoordinatorNotAvailable // producers before 2.0 do not handle the other error
+			err = kerr.CoordinatorNotAvailable // producers before 2.0 don't handle COORDINATOR_LOAD_IN_PROGRESS
 		case err == kerr.TransactionAbortable && r.Version < abortableVersion:
 			err = kerr.InvalidTxnState
 		case (err == kerr.GroupIDNotFound || err == kerr.StaleMemberEpoch) && r.Version < groupErrorsVersion:

@@ -17,15 +17,15 @@ type Shard struct {
 	cfg       Config
 	groups    map[string]*group
 	deadlines timerqueue.Queue[*group]
-	// accounts holds what the groups use of Config.Room. An account is opened shortly before its group is created.
+	// accounts tracks each group's use of Config.Room. An account is opened just before its group is created.
 	accounts map[string]account
 	// transactions holds the open transactions by producer id.
 	transactions map[int64]*transaction
-	// offsetsReplayed counts offsets, to number them in the order of the log.
+	// offsetsReplayed counts the offset records replayed so far. It is used to number them in log order.
 	offsetsReplayed int64
-	// live is set after loading: replayed records are then the shard's own.
+	// live is set once loading has finished. From then on, Replay only sees records that this shard has just produced.
 	live bool
-	// unloaded is set when requests can no longer wait, because they would get no response.
+	// unloaded is set by Unload. Requests must not be parked after that, because nothing would answer them.
 	unloaded bool
 	// retentionAt is the time of the next check for expired offsets.
 	retentionAt time.Time
@@ -61,7 +61,7 @@ func errorOf(err error) *kerr.Error {
 	return kerr.NotCoordinator
 }
 
-// done calls respond with the error code of an append, or nil.
+// done returns a Result.Done function that passes the append's error code to respond.
 func done(respond func(*kerr.Error)) func(time.Time, error) coordinator.Result {
 	return func(_ time.Time, err error) coordinator.Result {
 		respond(errorOf(err))
@@ -69,9 +69,9 @@ func done(respond func(*kerr.Error)) func(time.Time, error) coordinator.Result {
 	}
 }
 
-// refused responds with an error. FENCED_INSTANCE_ID and UNRELEASED_INSTANCE_ID end a client for
-// good. So the coordinator first makes sure that no other coordinator has replaced it: a
-// coordinator that was suspended may only know the predecessor of the member.
+// refused responds with err. FENCED_INSTANCE_ID and UNRELEASED_INSTANCE_ID are fatal to a client, so they are only
+// sent after confirming that this node is still the coordinator. A stale coordinator might know only the member's
+// predecessor, and would fence the wrong client.
 func refused(err *kerr.Error, respond func(*kerr.Error)) coordinator.Result {
 	if err != kerr.FencedInstanceID && err != kerr.UnreleasedInstanceID {
 		respond(err)
@@ -86,8 +86,8 @@ func refused(err *kerr.Error, respond func(*kerr.Error)) coordinator.Result {
 	}}
 }
 
-// schedule updates the deadline of the group. Call it after every event that can make the deadline earlier. It looks at
-// all members.
+// schedule recomputes the group's next deadline by scanning all members. Call it after any event that could move the
+// deadline earlier.
 func (s *Shard) schedule(g *group) {
 	if next := g.nextDeadline(); next.IsZero() {
 		s.deadlines.Remove(&g.due)
@@ -97,15 +97,16 @@ func (s *Shard) schedule(g *group) {
 	s.forget(g)
 }
 
-// sooner is schedule for an additional deadline.
+// sooner makes sure that the group's timer fires no later than the given time. Unlike schedule, it doesn't scan the
+// members.
 func (s *Shard) sooner(g *group, at time.Time) {
 	if !s.deadlines.Has(&g.due) || at.Before(g.due.At) {
 		s.deadlines.Set(&g.due, at)
 	}
 }
 
-// heard extends the session of a member. For a new member, that can be earlier than the end of its time to join.
-// If the deadline of the group moves later instead, it is corrected when it is due.
+// heard renews a member's session. This can move the group's deadline earlier, because a new member's session may be
+// shorter than its join timeout. A deadline that moves later is recomputed when the timer fires.
 func (s *Shard) heard(g *group, m *member, now time.Time) {
 	m.heard(now)
 	s.sooner(g, m.expires)
@@ -208,7 +209,7 @@ func (s *Shard) Unload() {
 	}
 }
 
-// group returns a group. It creates a missing one.
+// group returns the group with the given ID, creating it if necessary.
 func (s *Shard) group(id string) *group {
 	g := s.groups[id]
 	if g == nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// Estimates of memory in bytes, without the texts that clients choose.
+// Estimated memory overheads in bytes, excluding client-supplied strings.
 const (
 	groupBytes  = 1400
 	memberBytes = 1000
@@ -16,9 +16,11 @@ const (
 	itemBytes   = 32 // a protocol or a subscribed topic
 )
 
-// growth estimates by how many bytes a JoinGroup, SyncGroup, ConsumerGroupHeartbeat or OffsetCommit request would enlarge
-// the group. It is at most 0 for a request that only replaces what exists. With lenient, short assignments and short metadata
-// of offsets are free. They are bounded by what the group has, and a running consumer cannot do without them.
+// growth estimates how many bytes a JoinGroup, SyncGroup, ConsumerGroupHeartbeat or OffsetCommit request would add to
+// the group. The result is zero or negative if the request only replaces existing state.
+//
+// If lenient is set, small assignments and short offset metadata aren't counted. A running consumer can't work
+// without them, and their total is bounded by the number of members and offsets.
 func (g *group) growth(request kmsg.Request, clientID string, lenient bool) int {
 	assignment, metadata := 0, 0
 	if lenient {
@@ -37,7 +39,7 @@ func (g *group) growth(request kmsg.Request, clientID string, lenient bool) int 
 	return 0
 }
 
-// items returns the number of things that size looks at.
+// items returns the number of members and offsets, which determines the cost of calling size.
 func (g *group) items() int {
 	n := len(g.pending) + len(g.members) + len(g.offsets) + len(g.unstable)
 	if g.consumer != nil {
@@ -60,7 +62,7 @@ func (g *group) size() int {
 	}
 	for p, transactions := range g.unstable {
 		if _, ok := g.offsets[p]; ok {
-			transactions-- // an app nearly always has one open, and its group must not seem to grow with each
+			transactions-- // apps almost always have one open transaction, which shouldn't count as growth
 		}
 		size += transactions * (offsetBytes + len(p.Topic) + g.unstableMetadata)
 	}
@@ -72,7 +74,8 @@ func (g *group) size() int {
 	return size
 }
 
-// size counts the ids twice, because the member id begins with one of them.
+// size estimates the member's memory use in bytes. The client ID and instance ID count twice, because one of them is
+// also the prefix of the member ID.
 func (m *member) size() int {
 	size := memberBytes + 2*(len(m.clientID)+len(orEmpty(m.instanceID)))
 	for _, p := range m.protocols {
@@ -141,7 +144,7 @@ func (g *group) heartbeatGrowth(r *kmsg.ConsumerGroupHeartbeatRequest, clientID 
 		}
 	}
 	if r.MemberEpoch < 0 || (r.MemberEpoch > 0 && before == 0) {
-		return 0 // it leaves, or is unknown
+		return 0 // the member is leaving or unknown
 	}
 	next.id = r.MemberID
 	next.clientID = clientID
@@ -156,7 +159,8 @@ func (g *group) heartbeatGrowth(r *kmsg.ConsumerGroupHeartbeatRequest, clientID 
 	return next.size() - before
 }
 
-// placeOf returns the id of the member whose place a joining one has. A static member that has restarted has no id yet.
+// placeOf returns the member ID under which the group knows a joining client. Static members are looked up by
+// instance ID, because they have no member ID after a restart.
 func (g *group) placeOf(memberID string, instanceID *string) string {
 	if instanceID != nil {
 		if id, ok := g.static[*instanceID]; ok {
@@ -166,7 +170,7 @@ func (g *group) placeOf(memberID string, instanceID *string) string {
 	return memberID
 }
 
-// placeOf returns the member whose place a joining one has, or nil.
+// placeOf returns the existing member that a joining client would replace, or nil.
 func (c *consumerGroup) placeOf(memberID string, instanceID *string) *consumerMember {
 	if instanceID != nil {
 		if id, ok := c.static[*instanceID]; ok {

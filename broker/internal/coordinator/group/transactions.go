@@ -57,7 +57,7 @@ func (s *Shard) ReplayInTransaction(r coordinator.Record, producerID int64, epoc
 	return nil
 }
 
-// ReplayMarker implements coordinator.TransactionalShard. If two transactions committed the same
+// ReplayMarker implements coordinator.TransactionalShard. If two transactions commit an offset for the same
 // partition, the offset that is later in the log wins, even if its transaction ended first.
 func (s *Shard) ReplayMarker(producerID int64, epoch int16, commit bool) {
 	t := s.transactions[producerID]
@@ -75,7 +75,7 @@ func (s *Shard) ReplayMarker(producerID int64, epoch int16, commit bool) {
 	}
 }
 
-// stabilize counts one transaction less with an offset of the partition.
+// stabilize decrements the number of open transactions with a pending offset for p.
 func (g *group) stabilize(p metadata.TopicPartition) {
 	g.unstable[p]--
 	if g.unstable[p] <= 0 {
@@ -97,7 +97,8 @@ func (s *Shard) dropPending(g *group, p metadata.TopicPartition) {
 	delete(g.unstable, p)
 }
 
-// committed returns the partitions with an offset of the group, also in open transactions, sorted.
+// committed returns, in sorted order, the partitions for which the group has a committed offset or a pending
+// transactional offset.
 func (g *group) committed() []metadata.TopicPartition {
 	list := make([]metadata.TopicPartition, 0, len(g.offsets)+len(g.unstable))
 	for p := range g.offsets {
@@ -112,9 +113,9 @@ func (g *group) committed() []metadata.TopicPartition {
 	return list
 }
 
-// transactionalCommitter checks whether a transaction may commit offsets of the group, and returns
-// the group id. Old clients send no member, but if they do, it must be valid. A commit is allowed
-// while a rebalance is being completed.
+// transactionalCommitter checks whether a transaction may commit offsets for the group, and returns the group ID. Old
+// clients don't identify the member, so membership is only checked if the request names one. Commits are allowed in
+// the CompletingRebalance state.
 func (s *Shard) transactionalCommitter(r *CommitRequest) (string, *kerr.Error) {
 	g := s.groups[r.GroupID]
 	if g != nil && g.consumer != nil {

@@ -37,10 +37,10 @@ type Offset struct {
 	Metadata    string
 	// CommitTimestamp is the time of the commit in ms.
 	CommitTimestamp int64
-	// ExpireTimestamp is the time of the expiry in ms, or -1 for that of the group.
+	// ExpireTimestamp is when the offset expires, in Unix milliseconds, or -1 to use the default retention.
 	ExpireTimestamp int64
 
-	// order is the position in the log among the offsets of all groups.
+	// order numbers the shard's offset commits in log order, across all groups.
 	order int64
 }
 
@@ -48,10 +48,10 @@ type CommitRequest struct {
 	GroupID, MemberID string
 	InstanceID        *string
 	Generation        int32
-	// Old reports that the version is below 9, which members of the consumer protocol do not use.
+	// Old is set if the request version is below 9. Consumer-protocol members may not use those versions.
 	Old bool
-	// RetentionMillis is the retention time of the offsets, or -1 for that of the group. Only
-	// clients below version 5 send it.
+	// RetentionMillis is how long to keep the offsets, or -1 to use the default retention. Only request versions below 5
+	// have this field.
 	RetentionMillis int64
 	Offsets         []PartitionOffset
 	// Transaction is the transaction that commits the offsets, or nil.

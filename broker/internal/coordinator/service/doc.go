@@ -1,46 +1,45 @@
-// Package service runs the coordinators of groups and transactions on a broker.
+// Package service runs a broker's group and transaction coordinators.
 //
-// Packages group and txn decide, and package coordinator stores their decisions in a log. None of them
-// knows partitions or other nodes. This package adds both. [Config] provides goroutines, timers and
-// the network, so that the simulator runs the same code.
+// Packages group and txn make the decisions, and package coordinator stores them in a log. This package connects all
+// three to the broker's partitions and to other nodes. Goroutines, timers and the network are injected through
+// [Config], so the simulator can run the same code.
 //
 // # Leadership
 //
-// [Coordinators.RoleChanged] starts a shard when the broker becomes the leader of a partition of
-// `__consumer_offsets` or `__transaction_state`, and drops it when the leadership ends. The shard appends
-// to its partition like a producer with acks=all, and loads only records below the high watermark.
+// [Coordinators.RoleChanged] starts a shard when the broker becomes the leader of a `__consumer_offsets` or
+// `__transaction_state` partition, and drops the shard when leadership is lost. The shard appends to its partition
+// like a producer with acks=all, and only loads records below the high watermark.
 //
 // # Markers
 //
-// When the end of a transaction is decided, each of its partitions needs a marker that says commit or
-// abort. Until a partition has it, consumers of committed records cannot read past the transaction. The
-// markers are written in rounds:
+// Once a transaction's outcome is decided, a commit or abort marker must be written to each of its partitions. Until
+// then, read-committed consumers can't read past the transaction. Markers are written in rounds:
 //
-//  1. Group the remaining partitions by their current leader. Forget partitions that were deleted.
-//  2. Append the markers that this broker can append itself, and send one WriteTxnMarkers request to
-//     each other leader.
-//  3. When all have answered, start another round after a pause if partitions remain. Otherwise tell the
-//     shard, which stores that the transaction is complete.
+//  1. Group the remaining partitions by current leader, dropping any that were deleted.
+//  2. Append markers to the partitions that this broker leads, and send one WriteTxnMarkers request to each other
+//     leader.
+//  3. Wait for all responses. If partitions remain, pause and start another round. Otherwise notify the shard, which
+//     records that the transaction is complete.
 //
 // These rules hold:
 //
-//   - Only a decision that is committed gets markers. So all coordinators of a transaction write the
-//     same kind.
-//   - There is no limit of attempts. The work ends when it is complete, or when the broker stops leading
-//     the partition of `__transaction_state` in the epoch in which it began.
-//   - A marker carries that leader epoch. A partition that has seen a newer epoch of the coordinator or
-//     the producer refuses it. A refused marker never counts as written. The coordinator keeps sending it
-//     until the partition accepts it, or shows that the producer has no open transaction there.
-//   - A marker in `__consumer_offsets` reaches the group's shard before the transaction coordinator
-//     hears that it was written. So the offsets of a complete transaction are visible.
+//   - Markers are only written after the decision is committed to the log, so successive coordinators never disagree
+//     on the outcome.
+//   - Retries are unlimited. They only stop early if the broker's leader epoch for the `__transaction_state`
+//     partition ends.
+//   - A marker carries that leader epoch. A partition rejects the marker if it has seen a newer coordinator epoch or
+//     producer epoch. A rejected marker never counts as written: the coordinator resends it until the partition
+//     accepts it, or reports that the producer has no open transaction there.
+//   - A marker in `__consumer_offsets` is passed to the group's shard before it is acknowledged. A completed
+//     transaction's offsets are therefore always visible.
 //
-// The list of remaining partitions is not stored. A new coordinator writes all markers again, and a second
-// marker has no effect. Storing the progress would save a few markers after a failover, and add
-// writes to every transaction.
+// The list of remaining partitions is not stored. A new coordinator simply writes all markers again, since duplicates
+// have no effect. Storing progress would save a few markers after a failover, at the cost of extra writes in every
+// transaction.
 //
 // # Locks
 //
-// A shard calls back while its lock is held, and a partition does the same. Each of them can need the other:
-// a shard appends to a partition, and a partition that has written a marker completes a transaction. So a
-// callback that needs the other side continues on another goroutine (Config.Go).
+// Shards and partitions both invoke callbacks with their lock held, and each calls into the other: a shard appends to
+// a partition, and a partition completes a transaction after writing a marker. To avoid deadlock, a callback that
+// needs the other lock continues on a new goroutine (Config.Go).
 package service

@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// partitionLog is a partition of an internal topic as the log of a coordinator.
+// partitionLog adapts a partition of an internal topic to the coordinator.Log interface.
 type partitionLog struct{ replica *replica.Replica }
 
 var (

@@ -15,18 +15,18 @@ import (
 )
 
 const (
-	// markerPause is the pause before markers are written again that failed.
+	// markerPause is the delay before failed markers are retried.
 	markerPause = 20 * time.Millisecond
-	// refusedMarkerPause replaces markerPause once a partition has refused a marker for its epoch, which can last long.
+	// refusedMarkerPause is the longer retry delay used after a partition has rejected a marker's epoch, a condition that
+	// can persist.
 	refusedMarkerPause = time.Second
-	// completePause is the pause between two attempts to store that all markers are written.
+	// completePause is the delay between attempts to record that a transaction is complete.
 	completePause = 20 * time.Millisecond
 )
 
-// prepared writes the markers of a transaction to its partitions. It continues until all have one,
-// or until this broker is no longer the coordinator. The next coordinator starts again: a second
-// marker has no effect. If a shard is loaded again, it may report a transaction again, and the
-// current work continues.
+// prepared starts writing a transaction's markers, and retries until every partition has one or this broker stops
+// being the coordinator. The next coordinator will start over, which is safe because duplicate markers have no
+// effect. If a reloaded shard reports a transaction whose markers are already being written, the call is ignored.
 func (t *Transactions) prepared(partition int32, p txn.Prepared) {
 	w := &markerWork{Transactions: t, shard: partition, prepared: p, pause: markerPause, left: map[metadata.TopicPartition]bool{}}
 	for _, tp := range p.Partitions {
@@ -66,8 +66,8 @@ type markerWork struct {
 	warned  []metadata.TopicPartition // partitions whose refusal has been logged
 }
 
-// current reports whether the work must continue: this broker coordinates the transaction in the
-// epoch of its markers, and no later transaction of the id is ending.
+// current reports whether w should keep going. It returns false if the coordinator epoch has changed, or if a later
+// transaction with the same transactional ID has superseded w.
 func (w *markerWork) current() bool {
 	t := w.Transactions
 	t.mu.Lock()
@@ -82,7 +82,7 @@ func (w *markerWork) current() bool {
 	return true
 }
 
-// over ends the work.
+// over unregisters w once it has finished.
 func (w *markerWork) over() {
 	t := w.Transactions
 	t.mu.Lock()
@@ -141,7 +141,7 @@ func (w *markerWork) answered() {
 	}
 }
 
-// complete stores that all markers are written. It retries while the shard is being loaded.
+// complete records that all markers have been written. It retries while the shard is loading.
 func (w *markerWork) complete() {
 	if !w.current() {
 		return

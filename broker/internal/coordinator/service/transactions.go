@@ -69,7 +69,7 @@ func (t *Transactions) Enlist(r *txn.Partitions, done func(each []*kerr.Error)) 
 		}
 		done(each)
 	}
-	// The lock of the shard is held during the answer. Continue on another goroutine.
+	// The shard responds with its lock held, so continue on another goroutine.
 	later := func(err *kerr.Error, each []*kerr.Error) { t.cfg.Go(func() { answer(err, each) }) }
 	switch node := t.coordinator(r.TransactionalID); {
 	case node < 0:
@@ -91,7 +91,7 @@ func (t *Transactions) Enlist(r *txn.Partitions, done func(each []*kerr.Error)) 
 	}
 }
 
-// coordinator returns the node that coordinates a transactional id, or -1.
+// coordinator returns the node that coordinates a transactional ID, or -1 if there is none.
 func (t *Transactions) coordinator(id string) int32 {
 	topic, ok := t.cfg.Image().Topic(metadata.TransactionsTopic)
 	if !ok || len(topic.Partitions) == 0 {
@@ -100,7 +100,8 @@ func (t *Transactions) coordinator(id string) int32 {
 	return topic.Partitions[group.PartitionFor(id, int32(len(topic.Partitions)))].Leader
 }
 
-// enlisted returns the error of a whole response, or those of its count partitions, which are in the order of the request.
+// enlisted extracts the top-level error and the per-partition errors from a response. It expects count partitions, in
+// request order.
 func enlisted(response *kmsg.AddPartitionsToTxnResponse, count int) (err *kerr.Error, each []*kerr.Error) {
 	for _, x := range response.Transactions {
 		for _, topic := range x.Topics {
@@ -145,7 +146,7 @@ func (t *Transactions) WriteMarker(topic string, partition int32, m handler.Mark
 	batch := storage.AppendMarker(nil, m.ProducerID, m.Epoch, m.Commit, m.CoordinatorEpoch, t.cfg.Now().UnixMilli())
 	r.AppendMarker(batch, m.SparesOwnEpoch(), markerSink(func(err *kerr.Error) {
 		if err == nil && topic == metadata.OffsetsTopic {
-			// This comes before a client learns that the transaction ended.
+			// This must happen before any client learns that the transaction has ended.
 			t.groups.CompleteTransaction(partition, m.ProducerID, m.LastEpoch(), m.Commit)
 		}
 		done(err)
@@ -155,5 +156,5 @@ func (t *Transactions) WriteMarker(topic string, partition int32, m handler.Mark
 // markerSink calls a function with the result of a marker.
 type markerSink func(*kerr.Error)
 
-// Appended implements served.AppendSink.
+// Appended implements partition.AppendSink.
 func (done markerSink) Appended(_ int, err *kerr.Error, _, _, _ int64) { done(err) }

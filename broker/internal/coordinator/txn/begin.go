@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// Answer has the producer id and epoch of a transactional id. With an error, both are -1.
+// Answer is the result of an InitProducerID or EndTxn request. If Err is set, ProducerID and Epoch are -1.
 type Answer struct {
 	// Err is nil, an error code for the client, or errNeedsID.
 	Err        *kerr.Error
@@ -20,15 +20,14 @@ type Answer struct {
 	Epoch      int16
 }
 
-// failure returns the answer with an error.
 func failure(err *kerr.Error) Answer { return Answer{Err: err, ProducerID: -1, Epoch: -1} }
 
-// errNeedsID says that the request must be repeated with a new producer id.
+// errNeedsID asks the [Service] to allocate a producer ID and retry the request.
 var errNeedsID = &kerr.Error{Message: "NEEDS_PRODUCER_ID", Code: -2, Description: "a producer id must be allocated first"}
 
-// InitProducerID returns the producer id of a transactional id with a new epoch, which fences
-// earlier producers. If a transaction is open, it first aborts it. Until that is done, the answer
-// is CONCURRENT_TRANSACTIONS. fresh is an unused producer id, or -1 if none was allocated yet.
+// InitProducerID responds with a transactional ID's producer ID and a new epoch, which fences earlier producers. An
+// open transaction is aborted first, and the response is CONCURRENT_TRANSACTIONS until the abort completes. fresh is
+// an unused producer ID, or -1 if none has been allocated yet.
 func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client, fresh int64, now time.Time, answer func(Answer)) coordinator.Result {
 	refuse := func(err *kerr.Error) coordinator.Result {
 		return say(func(err *kerr.Error) { answer(failure(err)) }, err)
@@ -77,7 +76,7 @@ func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client
 	next.resumable = r.ProducerID >= 0
 	switch {
 	case t.resumes(r.ProducerID, r.ProducerEpoch) && !t.inFencingEpoch():
-		// The producer gets the epoch that it has missed.
+		// The producer missed the last epoch bump, so give it the current epoch.
 	case !t.nextEpochNeedsNewID() && !s.predatesRecovery(t.producerID):
 		next.raiseEpoch()
 	case fresh < 0:
@@ -110,7 +109,7 @@ func (s *Shard) give(t transaction, answer func(Answer)) coordinator.Result {
 	})
 }
 
-// owner returns the transactional id of a producer, after checking its epoch.
+// owner returns a transactional ID's state, or an error unless the given producer ID and epoch currently own it.
 func (s *Shard) owner(id string, producerID int64, epoch int16) (*transaction, *kerr.Error) {
 	t := s.ids[id]
 	switch {
@@ -130,11 +129,11 @@ func (s *Shard) owner(id string, producerID int64, epoch int16) (*transaction, *
 	return t, nil
 }
 
-// Partitions are partitions of a transaction.
+// Partitions names a transaction and the partitions to add to it or verify.
 type Partitions = kmsg.AddPartitionsToTxnRequestTransaction
 
-// AddPartitions adds partitions to a transaction. The first one begins it. byBroker reports that a
-// broker adds them when it receives records, which the second version of the protocol allows.
+// AddPartitions adds partitions to a transaction, beginning the transaction if necessary. byBroker is set if the
+// request comes from a partition leader on the producer's behalf, as in protocol V2.
 func (s *Shard) AddPartitions(r *Partitions, byBroker bool, now time.Time, answer func(*kerr.Error)) coordinator.Result {
 	t, err := s.owner(r.TransactionalID, r.ProducerID, r.ProducerEpoch)
 	if err != nil {
@@ -173,8 +172,8 @@ func (s *Shard) AddPartitions(r *Partitions, byBroker bool, now time.Time, answe
 	return record(next, stored)
 }
 
-// VerifyPartitions checks for each partition whether it is part of the open transaction: the result
-// is nil or TRANSACTION_ABORTABLE. err applies to all partitions.
+// VerifyPartitions checks that partitions belong to the open transaction. Each partition's result is nil or
+// TRANSACTION_ABORTABLE. A non-nil err applies to the whole request.
 func (s *Shard) VerifyPartitions(r *Partitions, answer func(err *kerr.Error, each []*kerr.Error)) coordinator.Result {
 	t, err := s.owner(r.TransactionalID, r.ProducerID, r.ProducerEpoch)
 	var each []*kerr.Error

@@ -18,7 +18,7 @@ type Description struct {
 	ProducerID      int64
 	Epoch           int16
 	Timeout         time.Duration
-	Started         int64                     // ms, -1 without a transaction
+	Started         int64                     // Unix milliseconds, or -1 if there is no transaction
 	Partitions      []metadata.TopicPartition // sorted
 }
 

@@ -10,12 +10,12 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// endV2Since is the first version of EndTxn with the second protocol.
+// endV2Since is the first EndTxn version that uses protocol V2.
 const endV2Since = 5
 
-// End decides how a transaction ends. It answers when the decision is durable. The markers are
-// written after that. With V2, the answer has the next producer id and epoch.
-// fresh is an unused producer id, or -1 if none was allocated yet.
+// End handles EndTxn. It responds once the outcome is durable, without waiting for the markers. In V2, the response
+// contains the producer ID and epoch for the next transaction. fresh is an unused producer ID, or -1 if none has been
+// allocated yet.
 func (s *Shard) End(r *kmsg.EndTxnRequest, fresh int64, now time.Time, answer func(Answer)) coordinator.Result {
 	if s.predatesRecovery(r.ProducerID) {
 		return say(func(err *kerr.Error) { answer(failure(err)) }, kerr.ProducerFenced)
@@ -41,8 +41,9 @@ func (s *Shard) End(r *kmsg.EndTxnRequest, fresh int64, now time.Time, answer fu
 	}, err)
 }
 
-// continueWithNewID answers a producer whose transaction the coordinator has aborted in the last usable epoch. The producer
-// will run its next transaction with the answer, so it must not get the epoch of that abort (KAFKA-20090).
+// continueWithNewID gives a new producer ID to a producer whose transaction the coordinator aborted in the last
+// usable epoch. The producer will use the response for its next transaction, so the response must not contain the
+// abort's epoch, which is reserved for markers (KAFKA-20090).
 func (s *Shard) continueWithNewID(t *transaction, fresh int64, now time.Time, answer func(Answer)) coordinator.Result {
 	if fresh < 0 {
 		return say(func(err *kerr.Error) { answer(failure(err)) }, errNeedsID)
@@ -52,8 +53,8 @@ func (s *Shard) continueWithNewID(t *transaction, fresh int64, now time.Time, an
 	return s.give(next, answer)
 }
 
-// checkEndV1 reports whether a request of the first protocol ends the transaction. If not, it returns
-// the answer: nil if the transaction has already ended this way.
+// checkEndV1 reports whether a V1 EndTxn request should end the transaction now. If not, answer is the error to
+// respond with, or nil if the transaction has already ended with the requested outcome.
 func (s *Shard) checkEndV1(t *transaction, r *kmsg.EndTxnRequest) (endsNow bool, answer *kerr.Error) {
 	switch {
 	case t == nil || t.producerID != r.ProducerID:
@@ -68,7 +69,7 @@ func (s *Shard) checkEndV1(t *transaction, r *kmsg.EndTxnRequest) (endsNow bool,
 	return false, t.repeated(r.Commit)
 }
 
-// repeated returns the answer to a request for a transaction that has already ended.
+// repeated checks an EndTxn request for a transaction that has already ended. It returns nil if the outcomes match.
 func (t *transaction) repeated(commit bool) *kerr.Error {
 	sameOutcome := (t.state == CompleteCommit && commit) || (t.state == CompleteAbort && !commit)
 	if sameOutcome {
@@ -77,12 +78,12 @@ func (t *transaction) repeated(commit bool) *kerr.Error {
 	return kerr.InvalidTxnState
 }
 
-// checkEndV2 reports whether a request of the second protocol ends the transaction. If not, it returns
-// the answer: nil if the transaction has already ended this way.
+// checkEndV2 reports whether a V2 EndTxn request should end the transaction now. If not, answer is the error to
+// respond with, or nil if the transaction has already ended with the requested outcome.
 //
-// In this protocol each end increases the epoch, so a retry has the
-// previous epoch. A client may abort a transaction without partitions, because it does not know
-// whether a broker has added any. Such an abort has the current epoch.
+// In V2, ending a transaction bumps the epoch, so a retry carries the previous epoch. A client may also abort a
+// transaction that has no partitions, because it can't know whether a broker has added any. Such an abort carries the
+// current epoch.
 func (s *Shard) checkEndV2(t *transaction, r *kmsg.EndTxnRequest) (endsNow bool, answer *kerr.Error) {
 	if t == nil {
 		return false, kerr.InvalidProducerIDMapping
@@ -92,8 +93,8 @@ func (s *Shard) checkEndV2(t *transaction, r *kmsg.EndTxnRequest) (endsNow bool,
 		return false, kerr.InvalidProducerIDMapping
 	}
 	if t.state.preparing() {
-		// The client must retry until that is done. This comes before the check of the epoch,
-		// because a producer that already aborts its next transaction must not be fenced.
+		// The client must retry until the markers are written. Check this before the epoch, so that a producer that is
+		// already aborting its next transaction isn't fenced.
 		return false, kerr.ConcurrentTransactions
 	}
 	complete := t.state == CompleteCommit || t.state == CompleteAbort
@@ -115,7 +116,7 @@ func (s *Shard) checkEndV2(t *transaction, r *kmsg.EndTxnRequest) (endsNow bool,
 	return false, kerr.InvalidTxnState
 }
 
-// decide writes the decision how a transaction ends.
+// decide writes the Prepare record that fixes the transaction's outcome.
 func (s *Shard) decide(t *transaction, r *kmsg.EndTxnRequest, fresh int64, now time.Time, answer func(Answer)) coordinator.Result {
 	state := PrepareAbort
 	if r.Commit {
@@ -154,8 +155,8 @@ func (s *Shard) decide(t *transaction, r *kmsg.EndTxnRequest, fresh int64, now t
 	})
 }
 
-// Complete is called after the markers of a prepared transaction were written. Repeated calls do
-// nothing. done gets the error if this could not be stored.
+// Complete records that all of a prepared transaction's markers have been written. Repeated calls have no effect.
+// done receives an error if the record couldn't be stored.
 func (s *Shard) Complete(p *Prepared, now time.Time, done func(*kerr.Error)) coordinator.Result {
 	t := s.ids[p.TransactionalID]
 	if t == nil || !t.state.preparing() || t.producerID != p.ProducerID || t.epoch != p.Epoch || t.updated != p.Decided {

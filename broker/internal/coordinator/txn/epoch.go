@@ -6,8 +6,8 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// This file keeps producer epochs from overflowing. An epoch has 15 bits, and the second protocol uses one for each
-// transaction, so a producer that commits every 100 ms runs out of epochs within an hour.
+// This file keeps producer epochs from overflowing. An epoch has 15 bits, and protocol V2 uses up one epoch per
+// transaction, so a producer that commits every 100 ms runs out within an hour.
 const (
 	// LastUsableEpoch is the largest epoch that a producer can get. After it, the producer gets a new producer id.
 	LastUsableEpoch = fencingEpoch - 1
@@ -24,22 +24,22 @@ func (t *transaction) inFencingEpoch() bool {
 	return t.epoch == fencingEpoch && !mutant.Is(mutant.EpochOverflows)
 }
 
-// raiseEpoch moves to the next epoch, unless there is none.
+// raiseEpoch increments the epoch, unless it is already at the maximum.
 func (t *transaction) raiseEpoch() {
 	if !t.inFencingEpoch() {
 		t.epoch++
 	}
 }
 
-// replaceID continues with the first epoch of another producer id.
+// replaceID switches to a new producer ID, starting at epoch 0.
 func (t *transaction) replaceID(producerID int64) {
 	t.previousID = t.producerID
 	t.producerID = producerID
 	t.epoch = 0
 }
 
-// movesTo reports whether a producer id replaces the present one as soon as the markers are written. The producer received it
-// with the answer to its last transaction, so its requests must wait until then, instead of being refused.
+// movesTo reports whether producerID will replace the current producer ID once the markers are written. The producer
+// has already received the new ID in its EndTxn response, so requests that use it must wait instead of being rejected.
 func (t *transaction) movesTo(producerID int64) bool {
 	return t != nil && t.state.preparing() && t.nextID >= 0 && t.nextID == producerID
 }
@@ -52,8 +52,8 @@ func (t *transaction) follows(producerID int64, epoch int16) bool {
 	return producerID == t.producerID && epoch == t.epoch-1
 }
 
-// storedEpoch returns the epoch to use for a stored one. Leat 0.1.0 could store an epoch that had overflowed. Partitions
-// refuse markers with a negative epoch, but they accept fencingEpoch.
+// storedEpoch repairs an epoch read from the log. Pre-release versions of Leat could store an epoch that had
+// overflowed. Partitions reject markers with a negative epoch, so fencingEpoch is used instead.
 func storedEpoch(epoch int16) int16 {
 	if epoch < 0 && !mutant.Is(mutant.EpochOverflows) {
 		return fencingEpoch

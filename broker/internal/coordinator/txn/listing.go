@@ -8,48 +8,52 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// This file decides which partitions the record of an open transaction lists.
+// This file decides which partitions are listed in an open transaction's record.
 //
-// A partition must be in that record before it gets a batch, and each record has the whole list. If the list were exact,
-// each request with a new partition would wait for a round of replication, and 1,000 partitions that join one by one would
-// write half a million entries. But the list only has to include the partitions of the transaction, because a marker
-// in any other partition has no effect. So the record also lists partitions that will probably join:
+// A partition must be listed before it accepts a batch, and every record repeats the whole list. With an exact list,
+// each new partition would cost a round of replication, and 1,000 partitions joining one by one would write half a
+// million entries. But listing too many partitions is safe, because a marker has no effect on a partition that the
+// transaction didn't write to. So the record also lists partitions that are likely to join:
 //
-//   - Those of the producer's last transactions. A stream processor writes to the same ones again and again. So it needs
-//     one record to begin a transaction, and its offsets need none.
-//   - All partitions of a topic, if another one joins when the records of this transaction have already had as many
-//     entries as the topic has partitions. So the bytes grow with partitions times topics, and not with the square
-//     of the partitions.
+//   - The partitions of the producer's recent transactions. A stream processor writes to the same partitions over and
+//     over, so it needs just one record to begin a transaction, and no extra record for its offsets.
+//   - All of a topic's partitions, once that is the cheaper option. This happens when an unlisted partition joins,
+//     and the transaction has already written as many list entries as the topic has partitions. The bytes written
+//     then grow with partitions times topics, instead of partitions squared.
 //
-// A listed partition joins without a write. The coordinator notes that in memory, and the Prepare record lists exactly the
-// partitions that have joined. A coordinator that takes over an open transaction does not know them. It counts all listed
-// ones as joined, and writes markers to all of them.
+// A listed partition can join without a write. The coordinator tracks such joins in memory, and the Prepare record
+// lists only the partitions that really joined. A coordinator that takes over an open transaction lacks this
+// information, so it writes markers to every listed partition.
 //
-// That coordinator also writes a record before it lets the first partition join. Its predecessor may not know yet that it was
-// replaced, and may append a Prepare record without that partition. If the new leader had written nothing, that log would be the longest
-// one after a crash, and the transaction would commit without the partition. A committed record of the new leader rules that out.
+// The new coordinator also writes a record before it lets any partition join. The previous coordinator may not know
+// that it has been replaced, and may append a Prepare record that omits the partition. If the new coordinator had
+// written nothing, the previous coordinator's log would be the longest after a crash, and the transaction would
+// commit without the partition.
 //
-// This applies only to the second protocol. The first one keeps the epoch, so after such a takeover a listed partition
-// would accept a late batch of the previous transaction.
+// Extra partitions are only listed in protocol V2. V1 keeps the epoch across transactions, so after a takeover a
+// listed partition would accept a late batch from the previous transaction.
 const (
-	// usualTime is how long the partitions of earlier transactions are listed. Then idle producers need no memory for them,
-	// and a takeover does not wait for a partition that the producer has long stopped using.
+	// usualTime is how long partitions from earlier transactions stay listed. The limit frees the memory of idle
+	// producers, and keeps a new coordinator from waiting on a partition that the producer stopped using long ago.
 	usualTime = time.Minute
-	// usualSpare is how many partitions can be kept for the next transaction, beyond twice those of the last one.
+	// usualSpare bounds the list that is carried over to the next transaction. If the last transaction used n partitions,
+	// the list holds at most 2*n + usualSpare.
 	usualSpare = 64
-	// maxListedAhead is the size from which a record lists only partitions that have joined, so that it fits into a batch.
+	// maxListedAhead is the record size at which we stop listing extra partitions, so that the record still fits in a
+	// batch.
 	maxListedAhead = 256 << 10
 )
 
 type partitionSet = map[metadata.TopicPartition]struct{}
 
-// listing is what the coordinator knows about the partitions of a transactional id beyond its record. It is not durable.
+// listing is the in-memory state used to choose which partitions a transaction's record lists. It is not durable.
 type listing struct {
-	// joined has the partitions that have joined the open transaction. If it is nil, all listed ones may have.
+	// joined is the set of partitions that have joined the open transaction. If it is nil, any listed partition may have
+	// joined.
 	joined partitionSet
-	// entries counts the partitions in all records of the open transaction.
+	// entries is the total number of partition entries written for the open transaction.
 	entries int
-	// usual has the partitions that the next transaction lists from its start, until usualUntil.
+	// usual is the set of partitions that the next transaction will list up front. It expires at usualUntil.
 	usual      partitionSet
 	usualUntil time.Time
 }
@@ -63,12 +67,12 @@ func (t *transaction) members() partitionSet {
 		return t.partitions
 	}
 	members := maps.Clone(t.joined)
-	// A partition is not listed if its record was too large.
+	// A joined partition can be unlisted if the record that added it was too large to write.
 	maps.DeleteFunc(members, func(p metadata.TopicPartition, _ struct{}) bool { return !t.lists(p) })
 	return members
 }
 
-// lists reports whether the record has an open transaction with the partition.
+// lists reports whether a transaction is open and its record lists p.
 func (t *transaction) lists(p metadata.TopicPartition) bool {
 	_, ok := t.partitions[p]
 	return ok && t.state == Ongoing
@@ -100,8 +104,8 @@ func (t *transaction) join(r *Partitions) (unlisted partitionSet) {
 	return unlisted
 }
 
-// listAhead returns the partitions for the next record of a transaction: the listed ones, the unlisted ones that have just
-// joined, and those that will probably join.
+// listAhead returns the partition list for the transaction's next record. It extends the current list with the
+// partitions that have just joined, and with partitions that are likely to join.
 func (s *Shard) listAhead(t *transaction, unlisted partitionSet) partitionSet {
 	list := maps.Clone(unlisted)
 	if t.state != Ongoing {
@@ -124,7 +128,8 @@ func (s *Shard) listAhead(t *transaction, unlisted partitionSet) partitionSet {
 	return list
 }
 
-// keepUsual chooses the partitions that the next transaction lists from its start. members are those of the open one.
+// keepUsual chooses the partitions that the next transaction will list up front. members is the set of partitions
+// that the current transaction used.
 func (t *transaction) keepUsual(members partitionSet, now time.Time) {
 	if now.Before(t.usualUntil) && len(t.partitions) <= 2*len(members)+usualSpare {
 		t.usual = t.partitions

@@ -13,11 +13,11 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// ErrBadRecord says that a record of `__transaction_state` cannot be decoded.
+// ErrBadRecord means that a record in `__transaction_state` cannot be decoded.
 var ErrBadRecord = errors.New("txn: record cannot be decoded")
 
-// valueVersion is the version of the values that this package writes, with tagged fields: that of
-// Kafka 4 (KIP-915).
+// valueVersion is the version of the record values that this package writes. It matches Kafka 4 and supports tagged
+// fields (KIP-915).
 const valueVersion = 1
 
 // resumableTag is an empty tagged field that is present if transaction.resumable is set. Kafka has no such field, and its
@@ -29,7 +29,7 @@ func recordKey(id string) []byte {
 	return key.AppendTo(nil)
 }
 
-// record returns the record of the transactional id.
+// record encodes t as a `__transaction_state` record.
 func (t *transaction) record() coordinator.Record {
 	v := kmsg.NewTxnMetadataValue()
 	v.Version = valueVersion
@@ -61,7 +61,7 @@ func (s *Shard) Replay(r coordinator.Record, at time.Time) error {
 		return fmt.Errorf("%w: a key of %d bytes", ErrBadRecord, len(r.Key))
 	}
 	if binary.BigEndian.Uint16(r.Key) != 0 {
-		return nil // a type of a later version
+		return nil // skip record types added by later versions
 	}
 	var key kmsg.TxnMetadataKey
 	if err := key.ReadFrom(r.Key); err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// Service handles the transaction APIs. It finds the shard of a transactional id, and converts
-// requests and responses. Each method calls respond exactly once. Safe for concurrent use.
+// Service handles the transaction APIs. It routes each request to the transactional ID's shard, and converts between
+// protocol versions. Each method calls respond exactly once. A Service is safe for concurrent use.
 type Service struct {
 	runtime *coordinator.Runtime
 	cfg     ServiceConfig
@@ -30,7 +30,7 @@ type ServiceConfig struct {
 	Partitions func() int32
 	// PartitionFor returns the partition of a transactional id.
 	PartitionFor func(id string, partitions int32) int32
-	// AfterFunc is time.AfterFunc.
+	// AfterFunc calls f on another goroutine after d.
 	AfterFunc func(d time.Duration, f func())
 	// NewProducerID allocates an unused producer id.
 	NewProducerID func(done func(id int64, err *kerr.Error))
@@ -40,7 +40,7 @@ func NewService(runtime *coordinator.Runtime, cfg ServiceConfig) *Service {
 	return &Service{runtime: runtime, cfg: cfg, starting: map[string]*starter{}, waiting: map[string]*waiters{}}
 }
 
-// on runs an event on the shard of a partition, or returns why it cannot.
+// on runs an event on a partition's shard. It returns an error if the shard isn't available on this node.
 func (s *Service) on(partition int32, event func(shard *Shard, now time.Time) coordinator.Result) *kerr.Error {
 	return coordinator.On(s.runtime, partition, event)
 }
@@ -55,18 +55,18 @@ func (s *Service) do(id string, event func(shard *Shard, now time.Time) coordina
 }
 
 const (
-	// patience is how long a request waits for the end of the previous transaction. Kafka's clients
-	// pause longer than that before they retry.
+	// patience is how long a request waits for the previous transaction to complete. Waiting here is faster than letting
+	// a Kafka client back off and retry.
 	patience = 200 * time.Millisecond
-	// patiencePoll is the longest time between two attempts. Usually Complete ends the wait. But the shard can also be
-	// dropped, or the answer can have been delayed until after the end.
+	// patiencePoll is the maximum time between retries. Complete usually triggers a retry sooner. Polling covers the
+	// cases where the shard is dropped, or the request only starts waiting after Complete has run.
 	patiencePoll = 20 * time.Millisecond
 )
 
 // waiters are the requests that wait for the end of a transaction.
 type waiters struct{ retries []func() }
 
-// await calls retry when the transaction of the id is complete, or after patiencePoll.
+// await calls retry when the ID's transaction completes, or after patiencePoll at the latest.
 func (s *Service) await(id string, retry func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,8 +79,8 @@ func (s *Service) await(id string, retry func()) {
 	w.retries = append(w.retries, retry)
 }
 
-// wake repeats the requests that wait for an id. If only is set and they have been woken before, it does nothing. The caller
-// must not hold the lock of a shard.
+// wake retries the requests that are waiting on a transactional ID. If only is non-nil, wake does nothing unless that
+// particular set of waiters is still waiting. The caller must not hold a shard's lock.
 func (s *Service) wake(id string, only *waiters) {
 	s.mu.Lock()
 	w := s.waiting[id]
@@ -128,7 +128,7 @@ func (s *Service) again(id string, event func(shard *Shard, now time.Time, fresh
 	try(-1)
 }
 
-// fenced returns the error code for a fenced producer. Older clients know another one.
+// fenced translates PRODUCER_FENCED to INVALID_PRODUCER_EPOCH for old clients, which don't know the newer code.
 func fenced(err *kerr.Error, old bool) *kerr.Error {
 	if err == kerr.ProducerFenced && old {
 		return kerr.InvalidProducerEpoch
@@ -157,12 +157,12 @@ func (s *Service) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Clie
 	})
 }
 
-// errReplaced says that a newer request for the same producer id arrived while this one waited for
-// the end of a transaction. The client may have given up this request, and its epoch would fence
-// the one of the newer request.
+// errReplaced means that a newer InitProducerID request for the same transactional ID arrived while this request was
+// waiting. The client may have abandoned the older request, and completing it would fence the producer that sent the
+// newer request.
 var errReplaced = &kerr.Error{Message: "REPLACED", Code: -3, Description: "a newer request for the producer id has arrived"}
 
-// starter is a request for the producer id of a transactional id.
+// starter tracks an in-flight InitProducerID request.
 type starter struct {
 	id       string
 	replaced bool // a newer request has arrived
@@ -193,14 +193,15 @@ func (s *Service) started(self *starter) {
 	}
 }
 
-// AddPartitions calls [Shard.AddPartitions].
+// AddPartitions adds partitions to a transaction, waiting briefly if the previous transaction is still completing.
 func (s *Service) AddPartitions(r *Partitions, byBroker bool, done func(*kerr.Error)) {
 	s.again(r.TransactionalID, func(shard *Shard, now time.Time, _ int64, answer func(Answer)) coordinator.Result {
 		return shard.AddPartitions(r, byBroker, now, func(err *kerr.Error) { answer(Answer{Err: err}) })
 	}, func(a Answer) { done(a.Err) })
 }
 
-// VerifyPartitions calls [Shard.VerifyPartitions].
+// VerifyPartitions checks that partitions belong to the open transaction. See [Shard.VerifyPartitions] for the
+// results.
 func (s *Service) VerifyPartitions(r *Partitions, done func(err *kerr.Error, each []*kerr.Error)) {
 	var got []*kerr.Error
 	s.again(r.TransactionalID, func(shard *Shard, _ time.Time, _ int64, answer func(Answer)) coordinator.Result {
@@ -223,9 +224,9 @@ func (s *Service) EndTxn(r *kmsg.EndTxnRequest, respond func(*kmsg.EndTxnRespons
 	})
 }
 
-// Complete is called after the markers of a prepared transaction were written. done gets nil when
-// that is stored, also if it was before, or the error. Requests for the next transaction continue at once, so that
-// their record can share the sync and the replication.
+// Complete records that all of a prepared transaction's markers have been written, and calls done once that record is
+// committed or has failed. Repeated calls succeed. Requests for the next transaction resume immediately, so that
+// their record can share a sync and a round of replication with the completion record.
 func (s *Service) Complete(partition int32, p *Prepared, done func(*kerr.Error)) {
 	if err := s.on(partition, func(shard *Shard, now time.Time) coordinator.Result {
 		return shard.Complete(p, now, done)

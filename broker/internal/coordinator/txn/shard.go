@@ -28,12 +28,11 @@ type Config struct {
 	FirstEpoch int16
 	// Generation is the generation of the cluster's metadata.
 	Generation metadata.Generation
-	// Room is max.transactional.ids.
+	// Room enforces max.transactional.ids.
 	Room Room
 	// PartitionsOf returns the number of partitions of a topic, or 0 if it is unknown. The lock of the shard is held.
 	PartitionsOf func(topic string) int32
-	// Prepared is called for each transaction whose end is decided and durable. The lock of the
-	// shard is held, so Prepared must not block.
+	// Prepared is called once a transaction's outcome is durable. It runs with the shard's lock held, and must not block.
 	Prepared func(partition int32, p Prepared)
 }
 
@@ -52,7 +51,7 @@ type Shard struct {
 	deadlines timerqueue.Queue[*transaction]
 	expireAt  time.Time // time of the next check for expired ids
 
-	shares limit.Shares[wire.Client] // of Config.Room
+	shares limit.Shares[wire.Client] // each client's use of Config.Room
 }
 
 var _ coordinator.Shard = (*Shard)(nil)
@@ -61,7 +60,8 @@ func NewShard(partition int32, cfg Config) *Shard {
 	return &Shard{cfg: cfg, partition: partition, ids: map[string]*transaction{}}
 }
 
-// Loaded implements coordinator.Shard. It continues transactions whose end is decided.
+// Loaded implements coordinator.Shard. It resumes writing markers for prepared transactions, and sets timeouts for
+// open transactions.
 func (s *Shard) Loaded(now time.Time) coordinator.Result {
 	s.expireAt = now.Add(s.cfg.ExpirationCheck)
 	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
@@ -92,8 +92,8 @@ func (s *Shard) NextDeadline() (time.Time, bool) {
 	return next, !next.IsZero()
 }
 
-// Expire implements coordinator.Shard. Each call aborts one transaction that is open for too long
-// and fences its producer, or removes expired transactional ids.
+// Expire implements coordinator.Shard. Each call either aborts one timed-out transaction and fences its producer, or
+// removes expired transactional IDs.
 func (s *Shard) Expire(now time.Time) coordinator.Result {
 	for first := s.deadlines.First(); first != nil && !first.At.After(now); first = s.deadlines.First() {
 		if first.Value.state == Ongoing {
@@ -116,8 +116,8 @@ func (s *Shard) Expire(now time.Time) coordinator.Result {
 	return coordinator.Result{Records: idle, Several: true}
 }
 
-// say answers when everything that the answer depends on is committed. Many errors are final for
-// producers, so a coordinator that was replaced must not send them.
+// say responds with err once all earlier records are committed and this node is known to still be the coordinator.
+// Many errors are fatal to producers, so a stale coordinator must not send them.
 func say(answer func(*kerr.Error), err *kerr.Error) coordinator.Result {
 	return coordinator.Result{Certain: true, Done: func(_ time.Time, failed error) coordinator.Result {
 		if failed != nil {
@@ -135,7 +135,7 @@ func record(t transaction, answer func(*kerr.Error)) coordinator.Result {
 	return result
 }
 
-// prepare writes the decision how a transaction ends, and then calls Config.Prepared.
+// prepare writes t's Prepare record, and calls Config.Prepared once the record is committed.
 func (s *Shard) prepare(t transaction, answer func(*kerr.Error)) coordinator.Result {
 	p := t.prepared()
 	return record(t, func(err *kerr.Error) {
@@ -150,7 +150,7 @@ func (s *Shard) prepare(t transaction, answer func(*kerr.Error)) coordinator.Res
 type ownership int
 
 const (
-	// keepsOwner lets a producer of the second protocol learn the new epoch and continue, for example after a timeout.
+	// keepsOwner lets a V2 producer learn the new epoch and continue, for example after a timeout.
 	keepsOwner ownership = iota
 	// changesOwner fences the producer for good. Otherwise it could begin another transaction before each of its
 	// successor's retries, and the successor would never start.

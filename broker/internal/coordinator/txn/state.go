@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// State is the state of a transactional id. The numbers are those in the records.
+// State is the state of a transactional ID. The numeric values are stored in records.
 type State int8
 
 const (
@@ -24,7 +24,7 @@ const (
 
 var stateNames = []string{"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence"}
 
-// String returns Kafka's name of the state.
+// String returns Kafka's name for the state.
 func (s State) String() string {
 	if s < 0 || int(s) >= len(stateNames) {
 		return "Unknown"
@@ -32,19 +32,19 @@ func (s State) String() string {
 	return stateNames[s]
 }
 
-// preparing reports whether the end is decided and the markers are being written.
+// preparing reports whether the outcome is decided and the markers are being written.
 func (s State) preparing() bool { return s == PrepareCommit || s == PrepareAbort }
 
-// These are the versions of the protocol.
+// Versions of the transaction protocol.
 const (
 	// V1 keeps the epoch of the producer when a transaction ends.
 	V1 int16 = 0
-	// V2 increases it (transaction.version 2).
+	// V2 bumps the producer's epoch whenever a transaction ends (transaction.version 2).
 	V2 int16 = 2
 )
 
-// transaction is a transactional id with its producer and its open transaction. Replay replaces the
-// durable part as a whole.
+// transaction is the state of a transactional ID: its producer and its current transaction. Replay replaces all
+// durable fields at once.
 type transaction struct {
 	id         string
 	producerID int64
@@ -53,27 +53,26 @@ type transaction struct {
 	nextID     int64 // the producer id after this transaction, or -1 if it does not change
 	timeout    time.Duration
 	state      State
-	version    int16        // of the client's protocol; in a Prepare state, V2 means that the epoch was raised
-	partitions partitionSet // while it is Ongoing, they can be more than have joined, see listing.go
+	version    int16        // the client's protocol version; in a Prepare state, V2 means that the epoch was bumped
+	partitions partitionSet // while Ongoing, may include partitions that haven't joined; see listing.go
 	started    int64        // ms, or -1 without a transaction
 	updated    int64        // ms
 
 	// resumable reports that the producer with the previous epoch still owns the transactional id. It may have missed the
 	// current epoch, for example because an answer was lost, and InitProducerID or an abort will tell it.
 	resumable bool
-	// client has created the id. The id counts against its share, see makeRoom.
+	// client is the client that created the ID, and whose share the ID counts against. See makeRoom.
 	client wire.Client
 
 	listing
 
-	due timerqueue.Item[*transaction] // when it is aborted or forgets listing.usual, by a monotonic clock
+	due timerqueue.Item[*transaction] // when the transaction times out or listing.usual expires, on the monotonic clock
 }
 
 // with returns a copy with a new state, to be changed and written.
 func (t *transaction) with(state State, now time.Time) transaction {
 	next := *t
-	// Each change gets a later time, even if the clock was set back, so that the time identifies a
-	// decision.
+	// The update time identifies a decision, so it must increase even if the clock is set back.
 	next.state = state
 	next.updated = max(now.UnixMilli(), t.updated+1)
 	return next
@@ -90,18 +89,17 @@ func sorted(partitions partitionSet) []metadata.TopicPartition {
 	return slices.SortedFunc(maps.Keys(partitions), metadata.TopicPartition.Compare)
 }
 
-// Prepared is a transaction whose end is decided and durable. Write its markers, and then call
-// Shard.Complete.
+// Prepared is a transaction whose outcome is durable. Write its markers, and then call Shard.Complete.
 type Prepared struct {
 	TransactionalID string
 	ProducerID      int64
 	Epoch           int16
 	Commit          bool
-	// Decided is the time of the decision in ms. With the first protocol, it is the only difference
-	// between two transactions of a producer.
+	// Decided is when the outcome was decided, in Unix milliseconds. In protocol V1, nothing else distinguishes a
+	// producer's transactions from each other.
 	Decided int64
-	// Raised reports that Epoch is that of the producer's next transaction, as in the second protocol. Records with that
-	// epoch belong to it, and these markers must not end it (KIP-1228).
+	// Raised means that Epoch has already been bumped, as in protocol V2. Records with this epoch belong to the
+	// producer's next transaction, which these markers must not end (KIP-1228).
 	Raised     bool
 	Partitions []metadata.TopicPartition
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/sim/internal/pool"
 )
 
-// plan is the set of options.
+// plan holds the command-line options.
 type plan struct {
 	seed     uint64
 	hours    float64
@@ -36,14 +36,14 @@ func main() {
 	clusters := pool.New(run)
 	var p plan
 	flag.Uint64Var(&p.seed, "seed", 1, "seed of the first cluster")
-	flag.Float64Var(&p.hours, "hours", 0.1, "virtual hours to simulate, of all clusters together")
-	flag.IntVar(&p.runs, "runs", 0, "number of clusters; 0: as many as --hours takes")
-	flag.Float64Var(&p.minutes, "minutes", 2, "virtual minutes under faults of each cluster")
+	flag.Float64Var(&p.hours, "hours", 0.1, "total virtual hours to simulate across all clusters")
+	flag.IntVar(&p.runs, "runs", 0, "number of clusters to simulate (0 means as many as --hours requires)")
+	flag.Float64Var(&p.minutes, "minutes", 2, "virtual minutes of fault injection per cluster")
 	flag.BoolVar(&p.log, "log", false, "print what the nodes log")
 	flag.BoolVar(&p.onlyApp, "only-app", false, "run an app on every cluster, and no other clients")
 	flag.BoolVar(&p.bank, "bank", false, "like --only-app, with an app of event-sourced entities and its callers")
-	flag.IntVar(&p.repeat, "repeat", 100, "run each cluster of so many a second time and compare the traces; 0: none")
-	flag.IntVar(&p.parallel, "parallel", runtime.GOMAXPROCS(0), "number of processes; one cluster alone, or with --log, needs none")
+	flag.IntVar(&p.repeat, "repeat", 100, "run every Nth cluster twice and compare the traces (0 disables this)")
+	flag.IntVar(&p.parallel, "parallel", runtime.GOMAXPROCS(0), "number of worker processes (ignored for a single cluster or with --log)")
 	flag.Parse()
 	if p.log || p.runs == 1 {
 		p.parallel = 0
@@ -59,7 +59,7 @@ func run(j pool.Job, progress func()) sim.Result {
 	return sim.Run(cfg)
 }
 
-// clusters yields the runs of each seed: one, or two that must have the same trace.
+// clusters yields the jobs for each seed. Some seeds run twice, to check that the simulation is deterministic.
 func (p *plan) clusters() iter.Seq[[]pool.Job] {
 	return func(yield func([]pool.Job) bool) {
 		for n := 0; p.runs == 0 || n < p.runs; n++ {
@@ -76,7 +76,7 @@ func (p *plan) clusters() iter.Seq[[]pool.Job] {
 	}
 }
 
-// progressInterval is the interval between two lines of progress.
+// progressInterval is how often progress is printed.
 const progressInterval = 30 * time.Second
 
 func (p *plan) simulate(clusters *pool.Pool) int {
@@ -114,7 +114,7 @@ func (p *plan) simulate(clusters *pool.Pool) int {
 	return 0
 }
 
-// wrong returns an error if a run of a seed failed.
+// wrong reports whether any of a seed's runs failed, and prints the failure.
 func (p *plan) wrong(results []pool.Result) bool {
 	for i := range results {
 		r := &results[i]

@@ -1,15 +1,15 @@
 //go:build mutant
 
-// Command mutants simulates brokers and apps with known bugs, and fails if the simulator does not catch
-// one. The code without bugs must pass the same seeds.
+// Command mutants injects known bugs into the broker and the stream engine, and fails if any of them goes undetected.
+// The unmodified code must pass the same seeds.
 //
 //	go run -tags mutant ./broker/internal/sim/mutants
 //
-// Mistakes in operators, in the compiler and in the merge of inputs are caught by generated programs, which run in memory.
-// "--only generated" runs just these. Other bugs that no simulated cluster can show are caught by tests of their packages.
+// Bugs in operators, the compiler and input merging are caught by generated programs, which run in memory. Use
+// "--only generated" to run just those. Bugs that the simulator can't expose are caught by package tests.
 //
-// The table has the number of seeds for each bug. It is about ten times the average number that is
-// needed, which --count measures, because the same seeds give other runs after each change of the broker.
+// Each bug has a budget of seeds. Any change to the broker changes what a seed does, so the budget is about ten times
+// the average number of seeds needed. Use --count to measure that average.
 package main
 
 import (
@@ -89,10 +89,10 @@ var bankBugs = []bug{
 func main() {
 	clusters := pool.New(run)
 	first := flag.Uint64("seed", 1, "first seed")
-	duration := flag.Duration("duration", time.Minute, "virtual time under faults of each cluster")
-	only := flag.String("only", "", `run this mutant alone, or with "generated" those that generated programs must catch`)
+	duration := flag.Duration("duration", time.Minute, "virtual time of fault injection per cluster")
+	only := flag.String("only", "", `run only this mutant ("generated" selects the mutants that generated programs must catch)`)
 	parallel := flag.Int("parallel", runtime.GOMAXPROCS(0), "number of processes")
-	count := flag.Int("count", 0, "run so many seeds of each mutant, and say how many catch it")
+	count := flag.Int("count", 0, "run this many seeds per mutant, and report how many of them catch it")
 	flag.Parse()
 	if *count > 0 {
 		runPrograms(*first, *count, mutant.Name(*only))
@@ -108,7 +108,7 @@ func run(j pool.Job, progress func()) sim.Result {
 	return sim.Run(sim.Config{Seed: j.Seed, Duration: j.Duration, OnlyApp: j.OnlyApp, Bank: j.Bank, Progress: progress})
 }
 
-// seeds returns the jobs for a mutant. The first violation ends them.
+// seeds returns a series of jobs that run a mutant with consecutive seeds.
 func seeds(name mutant.Name, first uint64, count int, duration time.Duration) []pool.Job {
 	jobs := make([]pool.Job, count)
 	in := func(bugs []bug) bool { return slices.ContainsFunc(bugs, func(b bug) bool { return b.name == name }) }
@@ -118,7 +118,7 @@ func seeds(name mutant.Name, first uint64, count int, duration time.Duration) []
 	return jobs
 }
 
-// measure prints how many of a number of seeds catch each mutant.
+// measure runs count seeds per mutant, and prints how many of them catch it.
 func measure(clusters *pool.Pool, parallel int, first uint64, count int, duration time.Duration, only mutant.Name) {
 	for _, b := range bugs {
 		if only != "" && only != b.name {

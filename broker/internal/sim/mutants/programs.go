@@ -43,11 +43,11 @@ var programBugs = []mutant.Name{
 	mutant.WatermarkBeforeRecords,
 }
 
-// mostPrograms is the number of programs within which each must be caught.
+// mostPrograms is the maximum number of programs to try per mutant.
 const mostPrograms = 20_000
 
-// runPrograms runs programs with each mutant until one catches it. It returns 1 if none does. If count is not 0, it runs that
-// many instead, and prints how many catch it.
+// runPrograms runs generated programs against each mutant until the mutant is caught, and returns 1 if any mutant
+// survives. If count is nonzero, it instead runs exactly count programs per mutant and prints how many catch it.
 func runPrograms(first uint64, count int, only mutant.Name) (failed int) {
 	for _, name := range programBugs {
 		switch {
@@ -78,7 +78,8 @@ func huntWithPrograms(first uint64, name mutant.Name) (caught bool) {
 	return false
 }
 
-// catches returns the error of the program of a seed if it fails with a mutant, and passes without it.
+// catches runs the program generated from seed. It returns the program's error if it fails with the mutant but passes
+// without it.
 func catches(seed uint64, name mutant.Name) error {
 	c := generate.ForMemory(seed)
 	mutant.Set(name)

@@ -1,6 +1,8 @@
-// Package pool runs simulated clusters in several processes. A process runs one cluster at a time,
-// because raft uses crypto/rand, which is global. So a command with many clusters starts itself
-// once for each core. It sends jobs to these workers and gets results as lines of JSON over pipes.
+// Package pool runs simulations in parallel worker processes.
+//
+// A process can only simulate one cluster at a time, because the simulator replaces the global crypto/rand reader
+// that raft uses. The pool therefore re-executes the current binary once per core, and exchanges jobs and results
+// with these workers as JSON lines over pipes.
 package pool
 
 import (
@@ -17,7 +19,7 @@ import (
 type Job struct {
 	Seed     uint64
 	Duration time.Duration
-	Mutant   mutant.Name `json:",omitempty"` // the bug of the broker
+	Mutant   mutant.Name `json:",omitempty"` // the bug to inject
 	OnlyApp  bool        `json:",omitempty"`
 	Bank     bool        `json:",omitempty"`
 	Log      bool        `json:",omitempty"` // print the logs
@@ -39,25 +41,24 @@ type RunFunc func(j Job, progress func()) sim.Result
 // Pool simulates clusters in several processes.
 type Pool struct {
 	run RunFunc
-	// Patience is how long a worker may go without reporting progress. After that the worker is
-	// killed and prints its goroutines. Default 5 minutes.
+	// Patience is how long a worker may go without reporting progress before it is killed with a goroutine dump. The
+	// default is 5 minutes.
 	//
-	// There is no limit for a whole job. A simulation with a low priority on a busy machine needs
-	// minutes for what takes a second otherwise, and that is not a hang.
+	// There is no limit on a job's total time, because a job that normally takes a second can take minutes at low
+	// priority on a busy machine.
 	Patience time.Duration
 }
 
-// New returns a pool of processes that simulate clusters with run. In a worker New does not return,
-// so a command must call it first.
+// New returns a pool whose workers call run for each job. Call it at the start of main: in a worker process, New
+// serves jobs and never returns.
 func New(run RunFunc) *Pool {
 	serveIfWorker(run)
 	return &Pool{run: run, Patience: 5 * time.Minute}
 }
 
-// Run runs series of jobs. A series runs in one process, up to the first job with a violation. Run
-// yields the results in the order of the series, whatever the order in which they finish, so that
-// the output does not depend on the machine. Leaving the loop stops the remaining jobs. Without
-// workers, all jobs run in this process.
+// Run executes each series of jobs in a single worker, stopping the series at its first violation. Results are
+// yielded in input order, so the output doesn't depend on timing. Breaking out of the loop cancels the remaining
+// jobs. If workers is 0, all jobs run in this process.
 func (p *Pool) Run(workers int, series iter.Seq[[]Job]) iter.Seq[[]Result] {
 	return func(yield func([]Result) bool) {
 		if workers == 0 {

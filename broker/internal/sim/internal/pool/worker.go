@@ -40,8 +40,7 @@ func serveIfWorker(run RunFunc) {
 	}
 }
 
-// worker is a process that runs one job at a time. It starts with the first job, and again after it
-// has died.
+// worker is a subprocess that runs one job at a time. It is started on demand, and restarted if it dies.
 type worker struct {
 	ctx      context.Context
 	patience time.Duration
@@ -52,7 +51,7 @@ type worker struct {
 	hangs    *time.Timer   // ends the process, unless the job reports progress in time
 }
 
-// progressReader reads the output of a worker, and starts its time limit again whenever there is some.
+// progressReader reads a worker's output, and resets the worker's hang timer on every read.
 type progressReader struct {
 	output io.Reader
 	w      *worker
