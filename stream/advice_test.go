@@ -193,7 +193,7 @@ var remedies = map[string]func(a *advised){
 	},
 	"a repartition if they are no multiple": func(a *advised) {
 		p := a.counting(directly)
-		a.outgrow(a.round(p, 1), p, 3, "put a Repartition behind the source", "!--rescale")
+		a.outgrow(a.round(p, 1), p, 3, "put a Repartition after the source", "!--rescale")
 		_, err := a.rescale(p, 3)
 		a.says(err, "put a Repartition after its source, start the app, and then rescale to a multiple of 2, such as 4")
 		p = a.counting(spread)
@@ -212,7 +212,7 @@ var remedies = map[string]func(a *advised){
 				})
 			})
 		}
-		a.outgrow(a.round(program(directly), 1), program(directly), 4, "put a Repartition behind the source", "!--rescale")
+		a.outgrow(a.round(program(directly), 1), program(directly), 4, "put a Repartition after the source", "!--rescale")
 		a.round(program(spread), 2)
 	},
 	"partitions for the other input of a join": func(a *advised) {

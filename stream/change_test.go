@@ -194,7 +194,7 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 		{count("by-city", "a"), count("by-city", "b"), "refuse n"},
 		{count("by-city", "a"), count("by-city", "a", "b"), "keep n"},
 		{count("by-city", "a", "b"), count("by-city", "b"), "keep n"},
-		{count("by-city", "a"), count("by-country", "a"), `rebuild n it has the keys of "by-city", and would get the keys of "by-country"`},
+		{count("by-city", "a"), count("by-country", "a"), `rebuild n it holds the keys of "by-city", but would now receive the keys of "by-country"`},
 		{count("by-city", "a"), func(from func(string) texts) {
 			from("a").GroupBy("by-town", same, topology.Formerly("by-city")).Count("n")
 		}, "keep n"},
@@ -204,9 +204,9 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 		}, "migrate n"},
 		{foreign(false), foreign(true), "rebuild join the operator changed from join-foreign to left-join-foreign"},
 		{count("by-city", "a"), delayed, "refuse hours"},
-		{regroup(0), regroup(1), "start by-value its input had the rows of store a, and now has those of store b"},
+		{regroup(0), regroup(1), "start by-value its input used to be the rows of store a, but is now store b"},
 		{regroup(0), filtered("by-value", "n"), "rebuild n"},
-		{filtered("by-value", "n"), regroup(0), "rebuild by-value its input had the rows of filter-table(a), and now has those of a"},
+		{filtered("by-value", "n"), regroup(0), "rebuild by-value its input used to be the rows of filter-table(a), but is now a"},
 		{regroup(0), filtered("by-value-2", "n-2"), "start n-2 new; begins with the rows of store a"},
 		{counted("a", "n"), counted("a", "m"), "rebuild m"},
 		{counted("a", "m", topology.Formerly("n")), counted("a", "m"), "rebuild m"},

@@ -217,7 +217,7 @@ func TestStartThatWouldMisreadState(t *testing.T) {
 		t.Fatalf("Run returned %v", err)
 	} else {
 		for _, want := range []string{
-			`incompatible: operator "counts": store "counts": it has the keys of "by-word"`,
+			`incompatible: operator "counts": store "counts": it holds the keys of "by-word"`,
 			`new: operator "by-term": repartition topic ` + c.prefix + "app-by-term-repartition is new",
 			`orphaned: operator "by-word": repartition topic ` + c.prefix + "app-by-word-repartition",
 			"Version(2).FromNow()", "Formerly",

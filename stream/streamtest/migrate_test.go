@@ -285,7 +285,7 @@ func TestSeveralMigrations(t *testing.T) {
 		`store "tally": the type of its values has changed: field "Count" was removed or renamed, field "Payments" is new`, "topology.Migrate(3, ")
 	expectRefusal(t, d.Deploy(tallying(add, toV3)), "its values can have version 1, which this program cannot read", "Migrate(2, ...)")
 	expectRefusal(t, d.Deploy(tallying(add, topology.Migrate(2, func(n int64) tallyV3 { return tallyV3{n} }), topology.Migrate(3, func(tallyV3) tally { return tally{} }))),
-		`the old type in Migrate(3, ...) is not the one that has written version 2 of its values: field "Count" was removed`)
+		`the old type in Migrate(3, ...) does not match the type that wrote version 2 of its values: field "Count" was removed`)
 	step(tallying(func(a tallyV3) tallyV3 { a.Payments++; return a }, toV2, topology.Migrate(3, func(old tallyV2) tallyV3 { return tallyV3{old.Count} })), "b", "c")
 	toV4 := topology.Migrate(4, func(old tallyV3) tally { return tally{Payments: old.Payments} })
 	step(tallying(add, toV4, topology.Migrate(3, func(old tallyV2) tallyV3 { return tallyV3{old.Count} }), toV2), "c")

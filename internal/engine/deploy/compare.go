@@ -159,16 +159,16 @@ func (c *comparison) repartitions() {
 		if was.Partials != now.Partials && (was.Combined || now.Combined) {
 			c.add(Safe, now.Operator, now.Topic,
 				fmt.Sprintf("%s: the aggregation that merges its partial aggregates changed from %s to %s", name, cmp.Or(was.Partials, "none"), cmp.Or(now.Partials, "none")),
-				"the two programs cannot read each other's records, so the app starts only if it was stopped and the topic has no unread ones")
+				"the two programs cannot read each other's records, so the app must be stopped first, with no unread records in the topic")
 			c.found[len(c.found)-1].forgetsWaiting = true
 		}
 	}
 	for _, was := range c.old.Repartitions {
 		if find(c.new.Repartitions, was.Topic) == nil {
 			c.told = append(c.told, was.Operator)
-			rename := "give it its former name with Formerly"
+			rename := "keep its previous name with Formerly"
 			if was.Role == "sink" {
-				rename = "give it its former name"
+				rename = "keep its previous name"
 			}
 			c.add(Orphaned, was.Operator, was.Topic,
 				was.internalName()+" is not used any more",
@@ -186,7 +186,7 @@ func (t ManifestTopic) internalName() string {
 // partitions compares the number of partitions of a topic.
 func (c *comparison) partitions(class Class, name, internal string, was, now *ManifestTopic, do string) {
 	if was.Partitions != 0 && now.Partitions != 0 {
-		c.changed(class, now.Operator, internal, name+": the number of its partitions", was.Partitions, now.Partitions, do)
+		c.changed(class, now.Operator, internal, name+": its partition count", was.Partitions, now.Partitions, do)
 	}
 }
 
@@ -207,7 +207,7 @@ func (c *comparison) topics() {
 				what += ", beginning with the rows of " + listOf("store", tables)
 			}
 			if now.Role == "source" && c.hasRead(now.Topic) {
-				what += ", from where an earlier program has stopped"
+				what += ", resuming where an earlier program stopped"
 			}
 			c.add(New, now.Operator, "", what, "")
 		}

@@ -94,7 +94,7 @@ func TestCompare(t *testing.T) {
 			s.KindLabel = "suppress"
 			s.Layout = "suppress"
 		}), []string{`incompatible: operator "totals": store "totals": the operator`}},
-		{"partitions", store(totals, func(s *deploy.ManifestStore) { s.Partitions = 8 }), []string{`incompatible: operator "totals": store "totals": the number of its partitions changed from 4 to 8`}},
+		{"partitions", store(totals, func(s *deploy.ManifestStore) { s.Partitions = 8 }), []string{`incompatible: operator "totals": store "totals": its partition count changed from 4 to 8`}},
 		{"partitions not known", store(totals, func(s *deploy.ManifestStore) { s.Partitions = 0 }), nil},
 		{"no changelog any more", store(totals, func(s *deploy.ManifestStore) { s.Changelog = "" }), []string{`incompatible: operator "totals": store "totals": its changelog changed from shop-totals-changelog to none`}},
 		{"window size", store(rate, func(s *deploy.ManifestStore) {
@@ -160,9 +160,9 @@ func TestCompare(t *testing.T) {
 			new.Repartitions[0].Key = "int64"
 			new.Repartitions[0].Value = "bytes"
 		},
-			[]string{`safe: operator "by-user": repartition topic shop-by-user-repartition: the serde of its keys changed from string to int64: the app starts only if`, "safe: "}},
+			[]string{`safe: operator "by-user": repartition topic shop-by-user-repartition: the serde of its keys changed from string to int64: the app must be stopped first`, "safe: "}},
 		{"repartition partitions", func(_, new *deploy.Manifest) { new.Repartitions[0].Partitions = 5 },
-			[]string{`incompatible: operator "by-user": repartition topic shop-by-user-repartition: the number of its partitions changed from 4 to 5`}},
+			[]string{`incompatible: operator "by-user": repartition topic shop-by-user-repartition: its partition count changed from 4 to 5`}},
 		{"a repartition less", func(_, new *deploy.Manifest) {
 			new.Repartitions = nil
 			new.Operators = new.Operators[2:]
@@ -192,7 +192,7 @@ func TestCompare(t *testing.T) {
 			new.Topics[0].Value = "bytes"
 			new.Topics[0].Partitions = 8
 		},
-			[]string{`safe: operator "orders": topic orders: the serde of its values`, `safe: operator "orders": topic orders: the number of its partitions changed from 4 to 8`}},
+			[]string{`safe: operator "orders": topic orders: the serde of its values`, `safe: operator "orders": topic orders: its partition count changed from 4 to 8`}},
 		{"another partitioner", func(old, new *deploy.Manifest) {
 			old.Operators[6].Inputs = []string{"big"}
 			new.Topics[0].Partitioner = plan.SaramaHash

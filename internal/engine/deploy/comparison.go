@@ -74,7 +74,7 @@ func (c *Comparison) RefuseRebuild(operator, why, do string) {
 func (c *Comparison) RefuseHistory(topic string) {
 	c.Amend([]Difference{{
 		Class: Incompatible, Operator: topic,
-		What: fmt.Sprintf("topic %s asks for its history, but already has records, which that could repeat", topic),
+		What: fmt.Sprintf("topic %s already has records, which WithHistory could duplicate", topic),
 		Do:   "write to a new topic",
 	}})
 }
@@ -116,7 +116,7 @@ func (c *Comparison) String() string {
 		}
 	}
 	if len(c.Missing) > 0 {
-		fmt.Fprintf(&b, "topics are missing; unless the program creates them at its start, run:\n  %s\n", strings.Join(c.Missing, "\n  "))
+		fmt.Fprintf(&b, "topics are missing; unless the program creates them at startup, run:\n  %s\n", strings.Join(c.Missing, "\n  "))
 	}
 	if c.Refusal != "" {
 		b.WriteString(c.Refusal + "\n")

@@ -43,11 +43,11 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 	changed(Incompatible, "the layout", was.Layout, now.Layout, "")
 	changed(Incompatible, "the kind", was.Kind, now.Kind, "")
 	if entityinfo.IsStatesFormat(now.Value) && was.Value != now.Value {
-		changes.add(Incompatible, now.Operator, "", "the state or the Version of its entity has changed", "")
+		changes.add(Incompatible, now.Operator, "", "its entity's state type or Version has changed", "")
 	}
 	changes.inputs(was, now)
 	if c.hasCrossedTable(was, now) {
-		changes.add(Incompatible, now.Operator, "", "a function seems to have moved across it",
+		changes.add(Incompatible, now.Operator, "", "a function seems to have moved to the other side of this table",
 			"if you removed one function and added an unrelated one, deploy these changes one after the other")
 	}
 	if topic := c.repartitionedInput(was); topic != "" {
@@ -70,7 +70,7 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 	if now.isVersioned() {
 		changed(Safe, "the history", duration(was.RetentionMS), duration(now.RetentionMS), "versions that have been deleted won't return")
 	}
-	changed(Safe, "the time-to-live", was.TTL, now.TTL, "this also applies to the rows that it has")
+	changed(Safe, "the time-to-live", was.TTL, now.TTL, "this also applies to existing rows")
 	if !was.isReplaceable() || !now.isReplaceable() {
 		changed(Incompatible, "its changelog", cmp.Or(was.Changelog, "none"), cmp.Or(now.Changelog, "none"), "")
 	}
@@ -112,15 +112,15 @@ func (c *comparison) inputs(was, now *ManifestStore) {
 		from := fmt.Sprintf("%s came from %s, and now comes from %s", part, listOf("topic", a.topics), listOf("topic", b.topics))
 		switch {
 		case areTables && !slices.Equal(a.tables, b.tables):
-			redefined(fmt.Sprintf("%s had the rows of %s, and now has those of %s", part, listOf("store", a.tables), listOf("store", b.tables)),
+			redefined(fmt.Sprintf("%s used to be the rows of %s, but is now %s", part, listOf("store", a.tables), listOf("store", b.tables)),
 				"if a table was renamed, give it Formerly")
 		case areTables && a.rows != b.rows && len(c.new.derivedFrom(o)) > 0:
-			redefined(fmt.Sprintf("%s had the rows of %s, and now has those of %s", part, a.rows, b.rows), "")
+			redefined(fmt.Sprintf("%s used to be the rows of %s, but is now %s", part, a.rows, b.rows), "")
 		case areTables: // changes are reported for the upstream tables themselves
 		case topicsDiffer && !isVouchedFor:
 			redefined(from, was.migrateAdvice())
 		case keysDiffer && !isVouchedFor:
-			redefined(fmt.Sprintf("it has %s, and would get %s", a.keys, b.keys), "if a GroupBy was renamed, give it Formerly; "+was.migrateAdvice())
+			redefined(fmt.Sprintf("it holds %s, but would now receive %s", a.keys, b.keys), "if a GroupBy was renamed, give it Formerly; "+was.migrateAdvice())
 		case !slices.Equal(a.topics, b.topics):
 			c.add(Safe, now.Operator, "", from, "")
 		}

@@ -146,14 +146,14 @@ func (c *comparison) staleOutputs() {
 		case !c.old.hasPlace(place), isSink && !hasTopic:
 			continue
 		case lacks(c.new.tablesIn(place), c.old.tablesIn(place)):
-			d.What = fmt.Sprintf("its output had the rows of %s, and now gets all of %s",
+			d.What = fmt.Sprintf("its output had the rows of %s, and will now receive every row of %s",
 				strings.Join(c.old.tablesIn(place), " and "), cmp.Or(strings.Join(c.new.tablesIn(place), " and "), "another table"))
 		case !slices.ContainsFunc(c.new.addedBefore(o, c.old), isNew): // the output only gains an additional table
 			continue
 		default:
-			d.What = "its output gets all rows of a table that starts over"
+			d.What = "its output will receive every row of a table that starts over"
 		}
-		d.Do = "the output can have rows that the table lacks now: " + newOutputAdvice
+		d.Do = "stale rows could remain in the output: " + newOutputAdvice
 		if !isSink {
 			d.leftovers = []Place{{o.Name, topic, &ManifestStore{}}} // as in a changelog, all of its records count
 		}
@@ -163,7 +163,7 @@ func (c *comparison) staleOutputs() {
 
 const newOutputAdvice = "write the table to a new topic, or to a sink with a new name and an empty target"
 
-const missedRecords = ", but has missed the records since then"
+const missedRecords = ", but has missed the records since its removal"
 
 // Resumes accepts a re-added output if it has missed no records since it was removed. The app must not be running.
 func (d *Difference) Resumes(commits Commits) {

@@ -28,7 +28,7 @@ func (c *comparison) stores() {
 			c.refused(d, o)
 		}
 		if was != nil && was.Partitions != 0 && now.Partitions != 0 && was.Partitions != now.Partitions {
-			what := fmt.Sprintf("the number of its partitions changed from %d to %d", was.Partitions, now.Partitions)
+			what := fmt.Sprintf("its partition count changed from %d to %d", was.Partitions, now.Partitions)
 			c.addForStore(Incompatible, now, what, c.grownInput(was, now))
 		}
 	}
@@ -84,7 +84,7 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 		cost += ", complete from " + plan.TimeText(o.Windows.PartialUntil(missing)+1) + ", so earlier windows get no further result"
 	}
 	if len(c.choosers(o, plan.FromRetained)) > 0 {
-		cost += ", without those that are no longer retained"
+		cost += ", excluding records that are no longer retained"
 	}
 	if compacted != nil {
 		cost += "; if the app lags on the compacted " + listOf("topic", compacted) + ", rows with an unread update can be missing until it catches up"
@@ -125,7 +125,7 @@ func (c *comparison) started(d *Decision, o *ManifestOperator) {
 	var contents string
 	switch tables := c.backfilledFrom(o.Name); {
 	case now.Permanent:
-		contents = "begins with what topic " + now.Changelog + " has"
+		contents = "begins with the contents of topic " + now.Changelog
 	case tables != nil:
 		contents = "begins with the rows of " + listOf("store", tables)
 	case !c.hasMissedInput(o):

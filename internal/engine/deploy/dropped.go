@@ -20,7 +20,7 @@ func (s *ManifestStore) durableName() string { return strings.TrimSuffix(s.Name,
 func (c *comparison) removed(was *ManifestStore) {
 	var leftover string
 	if was.Permanent {
-		leftover = fmt.Sprintf("topic %s stays, because it has facts that cannot be computed again", was.Changelog)
+		leftover = fmt.Sprintf("topic %s stays, because its contents cannot be recomputed", was.Changelog)
 	} else if was.Changelog != "" {
 		leftover = c.pruneAdvice(was.Changelog)
 	}

@@ -21,7 +21,7 @@ func (c *comparison) entities() {
 			}
 			for _, t := range was.Types {
 				if text, misreads := now.Change(t); misreads {
-					c.add(Safe, now.Name, "", text, "the app starts only if it understands all of these that are stored")
+					c.add(Safe, now.Name, "", text, "the app will start only if it can read every stored message of this type")
 				} else if text != "" {
 					c.add(Safe, now.Name, "", text, "")
 				}
@@ -30,7 +30,7 @@ func (c *comparison) entities() {
 				if !slices.ContainsFunc(was.Types, func(old entityinfo.Type) bool { return old.String() == t.String() }) {
 					note := ""
 					if t.Kind == entityinfo.ReactionKind {
-						note = "it begins with the next event, and processes of this program wait until those of the former one have left"
+						note = "it begins with the next event, and the new processes will wait until the previous ones have stopped"
 					}
 					c.add(Safe, now.Name, "", fmt.Sprintf("the %v is new", t), note)
 				}

@@ -50,7 +50,7 @@ func (m *Manifest) MorePartitions(topic string, from, to int32) MorePartitions {
 		more.Permanent = more.Permanent || s.Permanent
 		more.Repartition = more.Repartition && s.Holds != prop.HoldsSamples // a rollup's input is batched for specific partitions
 		if s.Immovable {
-			more.NoRescale = fmt.Sprintf("store %q does not tell to which partitions its rows belong", s.Name)
+			more.NoRescale = fmt.Sprintf("store %q does not declare which partitions its rows belong to", s.Name)
 		}
 		for _, t := range m.Topics {
 			if t.Role == "source" && t.Topic != topic && slices.Contains(s.Sources, t.Topic) && !slices.Contains(more.others, t.Topic) {
@@ -71,7 +71,7 @@ func (m *Manifest) ReadsEvents(topic string) bool {
 func (more MorePartitions) Rescale() string {
 	others := ""
 	if len(more.others) > 0 {
-		others = fmt.Sprintf(" see to it that %s also has %d partitions (`leat topic add-partitions`),", strings.Join(more.others, " and "), more.to)
+		others = fmt.Sprintf(" make sure that %s also has %d partitions (`leat topic add-partitions`),", strings.Join(more.others, " and "), more.to)
 	}
 	return fmt.Sprintf("stop all processes,%s and run the program with --rescale %d, which moves the state", others, more.to)
 }
@@ -79,9 +79,9 @@ func (more MorePartitions) Rescale() string {
 // Afterwards returns the advice for an app whose input has already been resized.
 func (more MorePartitions) Afterwards() string {
 	reset := fmt.Sprintf("start the app over with `leat app reset %s`", more.app)
-	keep := fmt.Sprintf("a Repartition behind the source and start again. That keeps the state in its %d partitions, "+
+	keep := fmt.Sprintf("a Repartition after the source and start again. That keeps the state in its %d partitions, "+
 		"but records that were processed since the change may have been counted in the wrong partition. "+
-		"Add it also if you %s, because the older records of a key are in another partition", more.from, reset)
+		"You need the Repartition even if you %s, because a key's older records are in a different partition", more.from, reset)
 	switch {
 	case more.Entity != "":
 		return more.Rescale()
@@ -102,7 +102,7 @@ func (more MorePartitions) Afterwards() string {
 func (c *comparison) grownInput(was, now *ManifestStore) string {
 	for _, t := range c.new.Topics {
 		if t.Role == "source" && slices.Contains(now.Sources, t.Topic) && t.Partitions == now.Partitions {
-			return fmt.Sprintf("topic %s has got another number, so keys and their state are in different partitions: %s",
+			return fmt.Sprintf("topic %s has a different partition count, so keys and their state are in different partitions: %s",
 				t.Topic, c.new.MorePartitions(t.Topic, was.Partitions, now.Partitions).Afterwards())
 		}
 	}

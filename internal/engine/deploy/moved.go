@@ -86,7 +86,7 @@ func (c *comparison) movedOperators() {
 func (c *comparison) needsEmpty(p Place, operator, why, instead string) {
 	c.found = append(c.found, Difference{
 		Class: Safe, Operator: operator, Topics: []string{p.Topic}, forgetsWaiting: true, instead: instead,
-		What: fmt.Sprintf("%v must be empty, because %s", p, why), Do: "the app starts only if it was stopped and no record waits there",
+		What: fmt.Sprintf("%v must be empty, because %s", p, why), Do: "the app must be stopped first, with no records waiting there",
 	})
 }
 
@@ -94,8 +94,8 @@ func (c *comparison) needsEmpty(p Place, operator, why, instead string) {
 func divertedInput(was, now passage) (why, instead string) {
 	for _, topic := range was.inputs() {
 		if !now.aggregates() && !slices.Contains(now.inputs(), topic) && lacks(was.placesFedBy(topic), now.placesFedBy(topic)) {
-			return fmt.Sprintf("the records of topic %s now take another way, and those in it would not", topic),
-				"keep the former way until they have left it"
+			return fmt.Sprintf("the records of topic %s now take a different route, which the waiting records would miss", topic),
+				"keep the previous route until the waiting records have been processed"
 		}
 	}
 	return "", ""
@@ -143,9 +143,9 @@ func movedPlace(was, now passage) (why, instead string) {
 	for _, place := range slices.Sorted(maps.Keys(after)) {
 		switch a, b := before[place], after[place]; {
 		case b.through > a.through && b.around < a.around:
-			return place + " has moved and would get its records twice", keepOrder
+			return place + " has moved and would see the waiting records twice", keepOrder
 		case b.through < a.through && b.around > a.around:
-			return place + " has moved and would miss its records", keepOrder
+			return place + " has moved and would miss the waiting records", keepOrder
 		}
 	}
 	return "", ""
@@ -204,14 +204,14 @@ func movedFunction(was, now passage) (why, instead string) {
 	for _, move := range []struct {
 		from, to side
 		outcome  string
-	}{{front, behind, "get its records twice"}, {behind, front, "miss its records"}} {
+	}{{front, behind, "see the waiting records twice"}, {behind, front, "miss the waiting records"}} {
 		for _, f := range move.from.was {
 			if slices.Contains(move.to.now, f) && !slices.Contains(move.from.now, f) && !slices.Contains(move.to.was, f) {
 				return fmt.Sprintf("operator %q has moved and would %s", f.name, move.outcome), keepOrder
 			}
 		}
 		if lost, gained := without(move.from.was, move.from.now), without(move.to.now, move.to.was); len(lost) > 0 && len(gained) > 0 && !now.aggregates() {
-			return fmt.Sprintf("one side of it has lost a %s and the other has gained a %s, which would %s if it is the same",
+			return fmt.Sprintf("one side of it has lost a %s and the other has gained a %s, which would %s if it is the same operator",
 				lost[0].KindLabel, gained[0].KindLabel, move.outcome), "if the two changes are unrelated, deploy them one after the other"
 		}
 	}

@@ -222,7 +222,7 @@ func (c *comparison) checkRereadable(topic string) obstacle {
 	case c.old.topic(*now) == nil && !c.hasRead(topic):
 		return because("the previous program didn't read topic %s", topic)
 	case now.SkipsByClock:
-		return because("topic %s is read with StartLatest or MaxAhead, so its records count depending on the clock", topic)
+		return because("topic %s is read with StartLatest or MaxAhead, so the records it accepts depend on the clock", topic)
 	}
 	isEvents := c.new.ReadsEvents(topic)
 	if isEvents && c.isCrossingSplit(now) {
@@ -234,7 +234,7 @@ func (c *comparison) checkRereadable(topic string) obstacle {
 		// A rebuild can read an entity's events from their previous partitions. If the source can't do that, the partitioning
 		// check refuses to start it.
 		if input.Split.From > 0 && !isEvents {
-			return because("a rescale has left the older records of topic %s in other partitions than their keys", topic)
+			return because("a rescale has left the older records of topic %s in their keys' previous partitions", topic)
 		}
 		if input.Unsorted != nil && input.Unsorted.DisorderMS != now.DisorderMS {
 			return because("the Disorder of topic %s has changed too", topic).unless("change the Disorder in a separate deploy")

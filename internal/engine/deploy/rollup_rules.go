@@ -39,17 +39,17 @@ func compareRule(r, was *rollupinfo.Rule, tell func(class Class, rule, format st
 		if r.Series == was.Series {
 			change = "relabels its input differently"
 		}
-		tell(Safe, r.Name, "%s: a group that gains or loses series keeps its total, and has its other results again from its next complete "+
+		tell(Safe, r.Name, "%s: a group that gains or loses series keeps its total, and its other results resume with its next complete "+
 			"window; all other groups continue", change)
 	}
 	if r.FromZero != was.FromZero {
 		tell(Safe, r.Name, "treats the first values of new counters differently from now on")
 	}
 	if r.Relabeling != was.Relabeling {
-		tell(Safe, r.Name, "relabels its results differently: they continue with their new labels, and the former series get stale markers")
+		tell(Safe, r.Name, "relabels its results differently: they continue with their new labels, and the previous series get stale markers")
 	}
 	if added := namesBeyond(r, was); added != "" {
-		tell(New, r.Name, "adds %s: a new length of windows and the first quantiles begin with their next complete window, and others at once", added)
+		tell(New, r.Name, "adds %s: new window lengths and a rule's first quantiles begin with their next complete window, and other results begin immediately", added)
 	}
 	if removed := namesBeyond(was, r); removed != "" {
 		tell(Safe, r.Name, "no longer has %s: these series get stale markers", removed)

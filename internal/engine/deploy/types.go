@@ -91,7 +91,7 @@ func (c typeComparison) misreads(what, do string) {
 		c.add(Incompatible, c.operator, c.topic, c.prefix+what, do)
 		return
 	}
-	c.add(Safe, c.operator, c.topic, c.prefix+what, "the app starts only if it was stopped and the topic has no unread records")
+	c.add(Safe, c.operator, c.topic, c.prefix+what, "the app must be stopped first, with no unread records in the topic")
 	d := &c.found[len(c.found)-1]
 	d.forgetsWaiting = true
 	d.instead = do
@@ -99,10 +99,10 @@ func (c typeComparison) misreads(what, do string) {
 
 func (c typeComparison) keys(was, now plan.TypeVersion, role string) {
 	if encoding(was.Serde) != encoding(now.Serde) {
-		c.misreads(fmt.Sprintf("the serde of its %s changed from %s to %s", role, was.Serde, now.Serde), "keep the former serde")
+		c.misreads(fmt.Sprintf("the serde of its %s changed from %s to %s", role, was.Serde, now.Serde), "keep the previous serde")
 	} else if text, _ := shape.Summarize(shape.Compare(was.Shape, now.Shape, false)); text != "" {
 		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text),
-			"the bytes of a key decide its partition and its row, so keys cannot be migrated: keep the former type for them")
+			"a key's bytes decide its partition and its row, so keys cannot be migrated: keep the previous key type")
 	}
 }
 
@@ -141,13 +141,13 @@ func (c typeComparison) version(role string, was, now plan.TypeVersion, current 
 	switch otherSerde := encoding(was.Serde) != encoding(now.Serde); {
 	case otherSerde && migrated:
 		c.misreads(fmt.Sprintf("version %d of its %s was written as %s, but the migration reads it as %s", now.Number, role, was.Serde, now.Serde),
-			fmt.Sprintf("pass the former serde to MigrateFrom(%d, ...)", now.Number+1))
+			fmt.Sprintf("pass the previous serde to MigrateFrom(%d, ...)", now.Number+1))
 	case otherSerde:
 		c.misreads(fmt.Sprintf("the serde of its %s changed from %s to %s", role, was.Serde, now.Serde),
-			fmt.Sprintf("give the operator the option topology.MigrateFrom(%d, ...) with the former serde, or use serde.WithName if only the name has changed", current+1))
+			fmt.Sprintf("give the operator the option topology.MigrateFrom(%d, ...) with the previous serde, or use serde.WithName if only the name has changed", current+1))
 	case misreads && migrated:
-		c.misreads(fmt.Sprintf("the old type in Migrate(%d, ...) is not the one that has written version %d of its %s: %s", now.Number+1, now.Number, role, text),
-			"give that type the fields that it had then")
+		c.misreads(fmt.Sprintf("the old type in Migrate(%d, ...) does not match the type that wrote version %d of its %s: %s", now.Number+1, now.Number, role, text),
+			"restore that type's original fields")
 	case migrated:
 	case misreads || (addsField && !c.takesNewFields):
 		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text),

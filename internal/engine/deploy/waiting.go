@@ -112,13 +112,13 @@ func (d *Difference) Loses(p Place, why string) {
 func (p Place) finishAdvice() string {
 	switch {
 	case p.Drains():
-		return "stop the app, and run the former program with --drain (Config.Drain) until it ends " +
+		return "stop the app, and run the previous program with --drain (Config.Drain) until it ends " +
 			"(if it fails on a record, first deploy only the fixed function)"
 	case p.Store.neverEmpties():
 		return p.Store.replaceAdvice()
 	}
-	return "they wait for a time, so first deploy a program that keeps the operator with UntilTimeLimit(0), " +
-		"and run it until their former limit has passed"
+	return "the updates are waiting for a time limit, so first deploy a program that keeps the operator with UntilTimeLimit(0), " +
+		"and run it until the previous limit has passed"
 }
 
 // removalAdvice lists the ways to remove a place in which records wait.
@@ -139,7 +139,7 @@ func (p Place) removalAdvice() string {
 func (d *Difference) changeAdvice(p Place) string {
 	switch {
 	case d.needsManualDrain:
-		return "later records of their keys could reach the target first: " + p.finishAdvice()
+		return "newer records with the same keys could reach the target first: " + p.finishAdvice()
 	case d.instead != "":
 		return d.instead + "; or " + p.finishAdvice()
 	}

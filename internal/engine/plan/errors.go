@@ -141,14 +141,14 @@ func (e *DisorderError) Error() string {
 	more := time.Duration(e.Reached-e.Time) * time.Millisecond
 	switch e.Kind {
 	case BeyondBound:
-		return fmt.Sprintf("a record of %s came when its partition was sorted up to %s: give the source a Disorder that is %v longer", at, reached, more)
+		return fmt.Sprintf("a record with event time %s arrived after its partition was sorted up to %s: give the source a Disorder that is %v longer", at, reached, more)
 	case HeldBack:
-		return fmt.Sprintf("a record of %s meets the other inputs at %s, because the app that wrote it has a table or a processor behind a window "+
-			"or a join, and hands its results over in their order: combine the inputs in that app, or give its topic the option WithoutTimeHeader", reached, at)
+		return fmt.Sprintf("a record with event time %s is merged with the other inputs at %s, because the app that wrote it has a table or a processor downstream of a window "+
+			"or a join, and its results must stay in order: combine the inputs in that app, or give its topic the option WithoutTimeHeader", reached, at)
 	case BehindPromise:
-		return fmt.Sprintf("another app has written a record of %s when the partition had reached %s: the topic has several writers, or its writer "+
+		return fmt.Sprintf("another app has written a record with event time %s after the partition had reached %s: the topic has several writers, or its writer "+
 			"was reset or had an idle input: give each writer its own topic, or give the source the option Disorder", at, reached)
 	}
-	return fmt.Sprintf("a version of %s came when its partition had reached %s, so a join may have used the version before it: "+
-		"give the source of the table the option topology.Disorder, with %v more than it has", at, reached, more)
+	return fmt.Sprintf("a table version from %s arrived after its partition had reached %s, so a join may have used an outdated version: "+
+		"increase the topology.Disorder of the table's source by %v", at, reached, more)
 }

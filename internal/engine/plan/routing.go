@@ -45,16 +45,16 @@ type Routing struct {
 func (r Routing) Refuses() bool { return r.Owner == nil && !r.IfWaiting }
 
 // NoOwner explains why a store can't be rescaled if its rows belong to no known key.
-const NoOwner = "its operator does not tell to which key a row belongs: start the app over with a reset instead"
+const NoOwner = "its operator does not declare which key each row belongs to: start the app over with a reset instead"
 
 // RoutingOf returns the routing of a store. A store whose operator has declared none cannot be redistributed.
 func (s *SubTopology) RoutingOf(spec state.Spec) Routing {
 	switch r, declared := s.Routings[spec.Name]; {
 	case spec.Topic != "" && !s.Answers(): // an entity records its rescales for its readers
 		return Routing{Refusal: fmt.Sprintf("it is permanent, so other programs may rely on the partitions of topic %s: "+
-			"leave the number of partitions of its input as it is", spec.Topic)}
+			"keep its input's partition count unchanged", spec.Topic)}
 	case spec.NoChangelog:
-		return Routing{Refusal: "it has no changelog, so its rows are only on the disks of the processes: give it a changelog"}
+		return Routing{Refusal: "it has no changelog, so its rows exist only on local disks: give it a changelog"}
 	case !declared:
 		return Routing{Refusal: NoOwner}
 	default:

@@ -121,7 +121,7 @@ func TestOperatorThatCannotGetItsRowsIsRefused(t *testing.T) {
 				priced.SelectKey(keyOf).Repartition("by-item").JoinTable(prices, first).To(topic("out"))
 			}
 		},
-		"only through a topic whose other readers have had them": func(top *topology.Topology, added bool) {
+		"only through a topic whose other readers would receive them twice": func(top *topology.Topology, added bool) {
 			rows := top.From(topic("rows")).ToTable("rows")
 			joined := rows.Join(rows.JoinForeign("parents", rows, keyOf, first), first)
 			joined.To(topic("joined"))

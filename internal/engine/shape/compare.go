@@ -127,7 +127,7 @@ func (c *comparison) fields(parent string, was, now []Field) {
 			c.add(false, path(old), "is now written as %q", now[i].Name)
 		}
 		if old.Omit != now[i].Omit {
-			c.add(false, path(old), "has other options for empty values")
+			c.add(false, path(old), "has different options for empty values")
 		}
 		c.types(path(old), old.Type, now[i].Type)
 	}
@@ -138,7 +138,7 @@ func (c *comparison) fields(parent string, was, now []Field) {
 		}
 	}
 	if !slices.IsSorted(kept) {
-		c.add(false, parent, "has its fields in another order")
+		c.add(false, parent, "has its fields in a different order")
 	}
 }
 

@@ -84,7 +84,7 @@ func TestStructureOfJSON(t *testing.T) {
 		change{one{}, two{}, `field "B" is new`},
 		change{two{}, one{}, `!field "B" was removed or renamed`},
 		change{one{}, other{}, renamedA},
-		change{two{}, struct{ B, A int }{}, "the type has its fields in another order"},
+		change{two{}, struct{ B, A int }{}, "the type has its fields in a different order"},
 		change{one{}, struct{ A string }{}, `!field "A" changed from int64 to string`},
 		change{one{}, struct{ A *int }{}, ""},
 		change{struct{ A []*int }{}, struct{ A []int }{}, `!field "A" changed from []*int64 to []int64`},
@@ -121,7 +121,7 @@ func TestTags(t *testing.T) {
 		change{one{}, tagged("A", `json:"B"`), renamedA},
 		change{one{}, tagged("A", `json:"a"`), `field "A" is now written as "a"`},
 		change{one{}, tagged("A", `json:"-"`), `!field "A" was removed or renamed`},
-		change{one{}, tagged("A", `json:",omitempty"`), `field "A" has other options for empty values`},
+		change{one{}, tagged("A", `json:",omitempty"`), `field "A" has different options for empty values`},
 		change{one{}, tagged("A", `json:",string"`), `!field "A" changed from int64 to quoted int64`},
 	)
 	expect(t, "avro(T)",

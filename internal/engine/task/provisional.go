@@ -21,7 +21,7 @@ type destination struct {
 	partition       int32
 }
 
-var errUndelivered = errors.New("the input has ended, but results of open windows are missing behind this repartition, because " +
+var errUndelivered = errors.New("the input has ended, but results of open windows are missing downstream of this repartition, because " +
 	"another process reads it or it leads back to an earlier task: they appear when later records close the windows")
 
 // Finish warns once for each repartition whose results no downstream task has processed.

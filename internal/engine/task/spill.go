@@ -93,7 +93,7 @@ func (s *sorter) spillIfFull() error {
 		n := s.blockLength(later)
 		id, err := s.memory.spill.Put(encoder.encode(later[:n]))
 		if err != nil {
-			return fmt.Errorf("more records wait for their turn than fit into memory, and writing them to disk failed: %w", err)
+			return fmt.Errorf("the records waiting to be sorted don't fit in memory, and writing them to disk failed: %w", err)
 		}
 		s.push(newBlockEntry(id, later[:n]))
 		later = later[n:]
@@ -139,7 +139,7 @@ func (s *sorter) loadBlock(block *entry) error {
 		err = decodeBlock(data, s.push)
 	}
 	if err != nil {
-		return fmt.Errorf("read the records that wait on disk for their turn: %w", err)
+		return fmt.Errorf("read spilled records from disk: %w", err)
 	}
 	return s.spillIfFull()
 }

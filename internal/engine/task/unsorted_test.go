@@ -67,7 +67,7 @@ func TestOtherEventTimeIsRefusedWhileRecordsWait(t *testing.T) {
 	w := halfSorted(t)
 	p := restartWith(w, sorting(5*ms, -8))
 	w.fetch(p, 0, 100)
-	if _, err := p.Process(100); err == nil || !strings.Contains(err.Error(), "with its former EventTime and --until-end") {
+	if _, err := p.Process(100); err == nil || !strings.Contains(err.Error(), "with its previous EventTime and --until-end") {
 		t.Fatalf("error %v", err)
 	}
 	restartWith(w, sorting(5*ms, 0))

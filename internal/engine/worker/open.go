@@ -171,7 +171,7 @@ func (c *Config) openStore(ctx context.Context, id plan.TaskID, spec state.Spec,
 	_, _, reason := s.RestoreFrom()
 	if reason == changelog.OtherLog && (c.FromReset == nil || !c.FromReset(bounds.Log)) {
 		c.Observer.Reset(p.Topic, fmt.Errorf("task %s: store %q contains the state of another changelog: "+
-			"the topic was deleted, or the state directory belongs to another app or cluster: restoring the store from the present changelog", id, spec.Name))
+			"the topic was deleted, or the state directory belongs to another app or cluster: restoring the store from the current changelog", id, spec.Name))
 	}
 	// A compacted changelog keeps its start offset at 0. Only stores with expiring windows are expected to lose their
 	// oldest records.

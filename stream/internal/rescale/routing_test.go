@@ -29,7 +29,7 @@ func TestWhatStoresDeclare(t *testing.T) {
 		row, want string
 	}{
 		{func(s *text) { s.ToTable("s", topology.Permanent("facts")) }, "", "it is permanent"},
-		{func(s *text) { using(s, rawStore()) }, "", "its operator does not tell"},
+		{func(s *text) { using(s, rawStore()) }, "", "its operator does not declare"},
 		{func(s *text) {
 			rule := rollup.Rule{Name: "r", Match: "x", By: []string{}, Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Sum}}
 			rollup.Aggregate(s.MapValues(func(string) rollup.Batch { return rollup.Batch{} }), "s", rollup.Config{Rules: []rollup.Rule{rule}})
