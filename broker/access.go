@@ -40,7 +40,8 @@ var (
 	}}
 )
 
-// splitPrincipals splits at semicolons, because the names in certificates contain commas.
+// splitPrincipals splits a list of principals. The separator is a semicolon, because certificate subjects contain
+// commas.
 func splitPrincipals(list string) (principals []string) {
 	for p := range strings.SplitSeq(list, ";") {
 		p = strings.TrimSpace(p)
@@ -55,7 +56,7 @@ func (s *aclSettings) authorization() authorize.Config {
 	return authorize.Config{Enable: s.Enable, SuperUsers: splitPrincipals(s.SuperUsers), AllowEveryone: s.AllowEveryone}
 }
 
-// warnAboutACLs warns if the settings allow everything or nothing by mistake.
+// warnAboutACLs warns about settings that are likely mistakes, because they allow either everything or nothing.
 func (b *Broker) warnAboutACLs() {
 	count, _ := b.node.Log.Published().ACLs().Size()
 	switch s := &b.cfg.tuning.ACLs; {
@@ -66,7 +67,7 @@ func (b *Broker) warnAboutACLs() {
 	}
 }
 
-// newQuotaMeter returns the meter of the quotas, with its metric and its log lines.
+// newQuotaMeter returns a quota meter that reports throttling in a metric and in the log.
 func (b *Broker) newQuotaMeter() *limit.Meter {
 	throttled := prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "leat", Name: "quota_exceeded_total",
 		Help: "Number of requests and connections that exceeded a quota."}, []string{"quota"})
@@ -79,13 +80,13 @@ func (b *Broker) newQuotaMeter() *limit.Meter {
 			counters[kind].Inc()
 			if e := loggers[kind].Info(); e.Enabled() {
 				e.Stringer("quota", kind).Str("clients", fmt.Sprintf("%.200q", clients)).Stringer("delay", delay.Round(time.Millisecond)).
-					Msg("clients exceed their quota and are slowed down: `leat quota set` changes it")
+					Msg("clients exceed their quota and are being throttled: change the quota with `leat quota set`")
 			}
 		}}
 	for kind := range metadata.QuotaKinds {
 		counters[kind] = throttled.WithLabelValues(kind.String())
 		loggers[kind] = b.perMinute(1)
-		// Kafka measures a rate over at least all windows but one.
+		// Kafka averages a rate over at least N-1 windows, so allow a burst of the same length.
 		cfg.Burst[kind] = time.Duration(max(s.Windows-1, 1)) * s.Window
 	}
 	cfg.Burst[metadata.MutationQuota] = time.Duration(s.MutationWindows) * s.MutationWindow

@@ -70,8 +70,8 @@ func (b *Broker) exposeNode(context.Context) error {
 	return nil
 }
 
-// adminDropReporter returns a function that counts a connection that the admin port has dropped. It logs
-// at most one each minute.
+// adminDropReporter returns a function that counts connections dropped by the admin port. It logs at most once a
+// minute.
 func (b *Broker) adminDropReporter() func(net.Addr) {
 	count := b.metrics.limited.WithLabelValues("admin.listener")
 	logger := b.perMinute(1)
@@ -81,15 +81,15 @@ func (b *Broker) adminDropReporter() func(net.Addr) {
 	}
 }
 
-// answerState answers a probe. It includes the reason for a failure only if public is true, because that
-// can contain the names of files and topics.
+// answerState returns a health probe handler. The reason for a failure can contain file and topic names, so it is
+// only included if public is set.
 func answerState(state func() error, public bool) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		if err := state(); err != nil {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			if !public {
-				err = errors.New("unavailable: see the log of the broker")
+				err = errors.New("unavailable: see the broker's log")
 			}
 			fmt.Fprintln(w, err)
 			return

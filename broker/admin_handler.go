@@ -11,7 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/security/httpguard"
 )
 
-// loginRecheck is the time after which an open request, such as a live page, ends if its login is no longer valid.
+// loginRecheck is how often a long-running request, such as a live console page, is reauthenticated. The request ends
+// if its credentials are no longer valid.
 const loginRecheck = time.Minute
 
 // serveAdminHandler passes a request to Config.AdminHandler, together with a way to act as its caller.
@@ -47,8 +48,9 @@ func recheckLogin(r *http.Request, end func()) {
 	}
 }
 
-// dialBrokerAs is dialAs for any broker, by its advertised address. It reaches the others through their inter-node listeners,
-// because it cannot repeat a login with a certificate, and should not keep a password.
+// dialBrokerAs connects to the broker with the given advertised address, on behalf of an admin port user. Other
+// brokers are reached through their inter-node listeners, because this broker can't replay a certificate login and
+// shouldn't keep a password.
 func (b *Broker) dialBrokerAs(ctx context.Context, who adminCaller, address string) (net.Conn, error) {
 	if address == httpguard.CallerBootstrap || address == b.Addr() || b.peers == nil {
 		return b.dialAs(ctx, who)
@@ -63,7 +65,8 @@ func (b *Broker) dialBrokerAs(ctx context.Context, who adminCaller, address stri
 	return nil, &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("no running broker has the address %s", address)}
 }
 
-// acceptGuest reports whether this broker serves a connection from dialBrokerAs of another node.
+// acceptGuest accepts a connection that another node opened on behalf of an admin port user. It returns false if this
+// broker won't serve the connection.
 func (b *Broker) acceptGuest(conn net.Conn, principal string, client net.Addr) bool {
 	if !b.ready.Load() || (principal == login.Anonymous && b.listeners[0].policy.Required()) {
 		return false

@@ -48,10 +48,11 @@ type adminCallerKey struct{}
 // callerOf returns the client of a request that has passed requireLogin.
 func callerOf(r *http.Request) adminCaller { return r.Context().Value(adminCallerKey{}).(adminCaller) }
 
-// requireStarted refuses requests until the node has found its cluster. If they depend on a login or on ACLs, it refuses them
-// until the node is ready, because the node may have passwords and ACLs that were revoked while it was down.
+// requireStarted rejects requests until the node has found its cluster. If logins or ACLs are enabled, it rejects
+// them until the node is ready, because passwords and ACLs may have been revoked while the node was down.
 //
-// In the meantime, /metrics says only what /readyz tells everyone, so that a node that never becomes ready fires an alert.
+// Meanwhile, /metrics reports only leat_ready 0. That reveals no more than /readyz, and lets an alert fire if the
+// node never becomes ready.
 func (b *Broker) requireStarted(p *login.Policy, next http.Handler) http.Handler {
 	public := !p.Required() && !b.cfg.tuning.ACLs.Enable
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -59,7 +60,7 @@ func (b *Broker) requireStarted(p *login.Policy, next http.Handler) http.Handler
 		case b.ready.Load(), public && b.exposed.Load():
 			next.ServeHTTP(w, r)
 		case r.URL.Path != "/metrics":
-			http.Error(w, "this node is starting or stopping: use another node, or read in its log what it is waiting for", http.StatusServiceUnavailable)
+			http.Error(w, "this node is starting or stopping: use another node, or check this node's log to see what it is waiting for", http.StatusServiceUnavailable)
 		default:
 			w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 			fmt.Fprint(w, "# TYPE leat_ready gauge\nleat_ready 0\n")
@@ -85,18 +86,18 @@ func requireLogin(p *login.Policy, next http.Handler) http.Handler {
 			if p.Tokens != nil {
 				w.Header().Add("WWW-Authenticate", `Bearer realm="Leat"`)
 			}
-			http.Error(w, "missing or invalid credentials: use the password, token or certificate of a user of the cluster", http.StatusUnauthorized)
+			http.Error(w, "missing or invalid credentials: log in with a cluster user's password, token or certificate", http.StatusUnauthorized)
 		}
 	})
 }
 
-// dialAs returns a connection in memory to this broker, on which requests have the permissions of the
-// caller. Responses contain the addresses of the first listener. It waits until the broker is ready.
+// dialAs opens an in-memory connection to this broker that has the caller's permissions. Responses advertise the
+// first listener's addresses. dialAs blocks until the broker is ready.
 func (b *Broker) dialAs(ctx context.Context, caller adminCaller) (net.Conn, error) {
 	return b.local.dial(ctx, "memory", func(c net.Conn) net.Conn { return callerConn{c, caller} })
 }
 
-// callerConn is the broker's end of a connection of dialAs.
+// callerConn is the broker's end of a connection opened by dialAs.
 type callerConn struct {
 	net.Conn
 	caller adminCaller

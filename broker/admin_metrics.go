@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/security/printable"
 )
 
-// resourceLabels are the labels of metrics whose values name resources.
+// resourceLabels maps the metric labels that name a resource to that resource's ACL type.
 var resourceLabels = map[string]kmsg.ACLResourceType{"topic": kmsg.ACLResourceTypeTopic, "group": kmsg.ACLResourceTypeGroup}
 
 // serveMetrics serves /metrics to callers that may describe the cluster. It omits the series of topics

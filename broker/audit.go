@@ -34,7 +34,7 @@ func (b *Broker) openAudit() error {
 		Help: "Number of operations that were denied because the client lacks the permission."}, func() float64 { return float64(b.audit.Denials()) }))
 }
 
-// auditFile passes the lines that it cannot write to the log of the broker.
+// auditFile writes to audit.log.file. If a write fails, the line goes to the broker's log instead.
 type auditFile struct {
 	file     *os.File
 	fallback zerolog.Logger

@@ -18,19 +18,22 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// The first and the last file of a backup. Together they show that it was extracted completely. The first start removes them.
+// Marker files at the start and end of a backup archive. If both are present, the archive was fully extracted. The
+// broker removes them when it first starts from the backup.
 const (
 	backupBegin = "backup.begin"
 	backupEnd   = "backup.end"
 )
 
-// Backup writes the data directory to w as a tar archive, while the broker continues to serve clients.
-// The archive has all partitions of this node as they were at one instant during the call, so transactions
-// and the offsets of groups match the records. It also contains the credentials of users. To restore it,
-// extract it into an empty directory. A node of a cluster must then start with [Config.Rejoin].
+// Backup writes the data directory to w as a tar archive, while the broker keeps serving clients. The archive is a
+// point-in-time snapshot of all of this node's partitions, so transactions and committed offsets are consistent with
+// the records. It also contains user credentials, so store it securely.
 //
-// Backup fails if another one is running, if a partition is out of service, or if a change of its leader
-// truncates one. To stop a backup, let w return an error.
+// To restore a backup, extract it into an empty directory. A node that belongs to a cluster must then be started with
+// the setting rejoin.enable=true (see [Config.Set]).
+//
+// Backup fails if another backup is running, a partition is out of service, or a leader change truncates a partition
+// during the backup. To cancel a backup, make w return an error.
 func (b *Broker) Backup(w io.Writer) error {
 	if !b.backingUp.TryLock() {
 		return errors.New("backup: another backup is running: wait until it has finished")
@@ -74,7 +77,7 @@ func (b *Broker) backup(archive storage.Archive) error {
 		return err
 	}
 	defer logs.Close()
-	// The metadata comes second, so that it knows all topics, leader epochs and producer ids in the logs.
+	// Snapshot the metadata after the logs, so that it covers every topic, leader epoch and producer ID in them.
 	var meta quorum.Backup
 	begun := make(chan error, 1)
 	b.node.Quorum.Backup(func(q quorum.Backup, err error) { meta = q; begun <- err })
@@ -112,8 +115,9 @@ func (b *Broker) backup(archive storage.Archive) error {
 	return archive.Bytes(path.Join(b.cfg.DataDir, backupEnd), nil)
 }
 
-// checkRestored refuses a directory with only a part of a backup, whose missing partitions would look empty. It also refuses a backup
-// that was extracted over the files of a broker, whose later segments, indexes and journal would mix with it.
+// checkRestored rejects a partially extracted backup, whose missing partitions would look empty. It also rejects a
+// backup that was extracted over an existing data directory, where newer segments, indexes and journal files would be
+// mixed in.
 func (b *Broker) checkRestored() error {
 	disk := b.env.FS
 	dir := b.cfg.DataDir
@@ -129,7 +133,7 @@ func (b *Broker) checkRestored() error {
 	}
 	for _, name := range []string{backupBegin, backupEnd} {
 		if err := errors.Join(disk.Remove(path.Join(dir, name)), disk.SyncDir(dir)); err != nil {
-			return fmt.Errorf("begin to use the backup: %w", err)
+			return fmt.Errorf("remove the backup's marker files: %w", err)
 		}
 	}
 	return nil

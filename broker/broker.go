@@ -1,14 +1,16 @@
-// Package broker runs a broker: a replicated, durable, partitioned log that speaks
-// the Apache Kafka protocol. [Start] embeds a broker in a program. The command `leat broker` runs
-// one as a process.
+// Package broker embeds a Leat broker in your program. A broker stores topics as durable, partitioned and replicated
+// logs, and speaks the Apache Kafka protocol.
 //
 //	b, err := broker.Start(ctx, broker.Config{DataDir: "data"})
 //	...
 //	defer b.Close()
-//	// Any Kafka client connects to b.Addr().
+//	// Any Kafka client can now connect to b.Addr().
 //
-// The package configures the parts in broker/internal, starts them in order, and stops them in
-// reverse order.
+// By default, the broker is a single node that listens on 127.0.0.1:9092, and syncs records to disk before
+// acknowledging them. [Config] has fields for the common settings, including those that form a cluster. [Config.Set]
+// accepts any setting by name, and [Config.SetFrom] reads a Kafka server.properties file.
+//
+// To run a broker as its own process, use the `leat broker` command. In tests, use package brokertest.
 package broker
 
 import (
@@ -43,11 +45,11 @@ type Broker struct {
 	logger zerolog.Logger
 
 	logLevel    handler.LogLevel
-	limits      atomic.Pointer[limitSettings] // cfg.tuning.Limits with the changes at run time
+	limits      atomic.Pointer[limitSettings] // cfg.tuning.Limits, plus any changes made at run time
 	limitsKnown atomic.Bool                   // whether limits includes the changes in the metadata
 
 	listeners []*clientListener
-	advertise advertised      // of the first listener
+	advertise advertised      // the first listener's advertised address
 	local     *MemoryListener // for dialAs
 	logins    logins
 	metrics   *metrics
@@ -57,16 +59,16 @@ type Broker struct {
 	disk      *vfs.Watched // the same as env.FS
 	directory *storage.Directory
 	node      *node.Node
-	tasks     tasks           // of the node
+	tasks     tasks           // the node's goroutines
 	stopped   context.Context // ends when goroutines must stop waiting
 	stop      context.CancelFunc
 	unfenced  chan struct{} // closed when the broker is unfenced for the first time
 
 	book            *node.AddressBook
 	membership      *node.Membership
-	gossip          gossipNetwork // empty if no other node can join, like the fields below
+	gossip          gossipNetwork // this and the following fields are unset unless the node is clustered
 	internal        net.Listener
-	internalAddress string // for the other nodes
+	internalAddress string // advertised to other nodes
 	nodeSecurity    nodeSecurity
 	peerListener    *peer.Listener
 	peers           *peer.Client
@@ -81,7 +83,7 @@ type Broker struct {
 	err      error
 
 	mu       sync.Mutex
-	parts    []part // that run, in the order of their start
+	parts    []part // running components, in start order
 	closing  bool
 	closed   chan struct{} // closed when all parts have stopped
 	closeErr error
@@ -89,7 +91,7 @@ type Broker struct {
 	limitLogs sync.Map // the loggers of logLimit
 }
 
-// part is a part of the broker that Shutdown stops.
+// part is a running component that Shutdown must stop.
 type part struct {
 	name string
 	stop func(ctx context.Context) error
@@ -101,12 +103,14 @@ type advertised struct {
 	port int32
 }
 
-// Start starts a broker and returns when it serves clients. ctx limits the start only: the broker
-// runs until Close. If a setting is invalid, the error wraps [ErrConfig]. After an error nothing
-// continues to run.
+// Start starts a broker and returns once it is ready to serve clients. ctx only applies to startup: the broker keeps
+// running until you call [Broker.Close].
+//
+// If a setting is invalid, the error wraps [ErrConfig]. If Start fails, nothing is left running.
 func Start(ctx context.Context, cfg Config) (*Broker, error) {
 	b, err := startOnce(ctx, cfg)
-	// A node may learn only from the others that it is outdated. A failed start has closed cfg.Listener.
+	// A node may only learn that it is outdated once it contacts other nodes, so rejoining can take a second attempt. We
+	// can't retry with cfg.Listener, which the failed attempt has closed.
 	if errors.Is(err, quorum.ErrOutdated) && cfg.tuning.Rejoin && cfg.Listener == nil {
 		return startOnce(ctx, cfg)
 	}
@@ -127,7 +131,7 @@ func startOnce(ctx context.Context, cfg Config) (*Broker, error) {
 	b.logins = newLogins(cfg.tuning.Login, b.metrics.registry)
 	b.local = NewMemoryListener("local:0")
 	if err := b.start(ctx); err != nil {
-		_ = b.Close() // the error of the start is more important
+		_ = b.Close() // report the startup error instead
 		if cfg.Listener != nil {
 			_ = cfg.Listener.Close()
 		}
@@ -155,7 +159,7 @@ func (b *Broker) AdminAddr() string {
 	return b.admin.listener.Addr().String()
 }
 
-// AdminURL returns [Broker.AdminAddr] with http:// or https:// in front, or "" if there is no such address.
+// AdminURL returns the admin port's base URL, such as "http://127.0.0.1:8080", or "" if the admin port is disabled.
 func (b *Broker) AdminURL() string {
 	switch {
 	case b.admin == nil:
@@ -166,29 +170,29 @@ func (b *Broker) AdminURL() string {
 	return "http://" + b.AdminAddr()
 }
 
-// NodeID returns the node's id in its cluster.
+// NodeID returns this node's ID within its cluster.
 func (b *Broker) NodeID() int32 { return b.cfg.NodeID }
 
 // Voter reports whether this node is a voting member of the metadata quorum.
 func (b *Broker) Voter() bool { return b.node.Quorum.Role() == quorum.Voter }
 
-// Controller returns the id of the active controller as far as this node knows, -1 for unknown.
+// Controller returns the active controller's node ID, or -1 if this node doesn't know of one.
 func (b *Broker) Controller() int32 {
 	leader, _ := b.node.Log.Leader()
 	return leader
 }
 
-// ClusterID returns the id of the cluster. It has 22 characters and never changes.
+// ClusterID returns the cluster's ID, a 22-character string that never changes.
 func (b *Broker) ClusterID() string { return b.membership.ClusterID() }
 
-// Ready reports whether the broker serves clients.
+// Ready reports whether the broker is serving clients.
 func (b *Broker) Ready() bool { return b.ready.Load() && b.Err() == nil }
 
-// Done returns a channel that is closed when the broker has failed, for example because the disk of
-// its metadata log has. Err returns the reason. The caller must still close the broker.
+// Done returns a channel that is closed if the broker fails, for example because it can't write its metadata log.
+// [Broker.Err] then returns the reason. You must still close a failed broker.
 func (b *Broker) Done() <-chan struct{} { return b.failed }
 
-// Err returns why the broker has failed, nil if it has not.
+// Err returns the error that made the broker fail, or nil if it hasn't failed.
 func (b *Broker) Err() error {
 	select {
 	case <-b.failed:
@@ -209,13 +213,15 @@ func (b *Broker) fail(err error) {
 	})
 }
 
-// Close stops the broker. When it returns, all appended records are on disk and no goroutine of the
-// broker runs.
+// Close shuts the broker down gracefully. When it returns, all appended records are on disk and the broker's
+// goroutines have exited.
 func (b *Broker) Close() error { return b.Shutdown(context.Background()) }
 
-// Shutdown is Close with a limit. When ctx ends, it closes connections that still wait for a response.
-// If ctx has ended before the call, the node does not tell its cluster that it stops. A second call
-// waits for the first.
+// Shutdown shuts the broker down gracefully, using ctx to limit the wait for in-flight requests. When ctx is done,
+// connections that are still waiting for a response are closed. If ctx is already done, the node stops without
+// notifying its cluster.
+//
+// Further calls wait for the first call to finish, and return the same result.
 func (b *Broker) Shutdown(ctx context.Context) error {
 	b.mu.Lock()
 	first := !b.closing
@@ -243,7 +249,7 @@ func (b *Broker) started(name string, stop func(ctx context.Context) error) {
 	b.parts = append(b.parts, part{name, stop})
 }
 
-// healthy returns why the broker cannot store records, nil if it can.
+// healthy returns an error if the broker can't store records.
 func (b *Broker) healthy() error {
 	if err := b.Err(); err != nil {
 		return err
@@ -254,7 +260,7 @@ func (b *Broker) healthy() error {
 	return errors.Join(b.directory.Damaged(), b.node.Disk.Hung())
 }
 
-// serving returns why the broker does not serve clients, nil if it does.
+// serving returns an error if the broker isn't serving clients.
 func (b *Broker) serving() error {
 	if err := b.healthy(); err != nil {
 		return err
@@ -265,5 +271,5 @@ func (b *Broker) serving() error {
 	return nil
 }
 
-// quorumDir returns the directory of the metadata log, which is next to those of the partitions.
+// quorumDir returns the metadata log's directory, which sits alongside the partition directories.
 func (c *Config) quorumDir() string { return path.Join(c.DataDir, "quorum") }

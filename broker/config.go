@@ -21,22 +21,22 @@ import (
 	"github.com/leatlog/leat/internal/kafka/properties"
 )
 
-// ErrConfig means that settings are invalid. The message has one line for each, which names the
-// setting, its value and the allowed values.
+// ErrConfig is wrapped by errors that report invalid settings. The error message has one line per setting, giving its
+// name, its value and what is allowed.
 var ErrConfig = errors.New("invalid setting")
 
-// FlushMode says when the broker acknowledges records.
+// FlushMode controls when records are synced to disk, and whether acknowledgements wait for the sync.
 type FlushMode string
 
 // The flush modes. The broker logs a warning at start unless the mode is [FlushSync].
 const (
-	// FlushSync acknowledges records after they were synced to disk. It is the default.
+	// FlushSync syncs records to disk before acknowledging them. It is the default.
 	FlushSync FlushMode = "sync"
-	// FlushInterval syncs records every Config.FlushInterval and does not wait for it. A
-	// crash of the machine loses the records acknowledged since the last sync.
+	// FlushInterval acknowledges records without waiting for a sync, and syncs every Config.FlushInterval. If the machine
+	// crashes, it can lose the records acknowledged since the last sync.
 	FlushInterval FlushMode = "interval"
-	// FlushOS never syncs records, as Apache Kafka by default. A crash of the machine
-	// loses the records that the operating system has not written yet.
+	// FlushOS leaves syncing to the operating system, as Apache Kafka does by default. If the machine crashes, it loses
+	// the records that the operating system hasn't written yet.
 	FlushOS FlushMode = "os"
 )
 
@@ -58,31 +58,47 @@ const defaultGossip = "127.0.0.1:7946"
 // A zero or nil field selects the default. Where false is valid but isn't the default, the field is a pointer:
 // write AutoCreate: new(false).
 type Config struct {
+	// DataDir is the directory that holds the node's records and metadata.
 	DataDir string // log.dirs
-	NodeID  int32  // node.id
-	// Roles are [BrokerRole], [ControllerRole] or both, which is the default (process.roles).
-	// A broker without the role of a controller never votes on metadata. A controller
-	// without the role of a broker stores no partitions.
+	// NodeID defaults to the ID stored in DataDir. If the directory is new, the cluster assigns an ID.
+	NodeID int32 // node.id
+	// Roles contains [BrokerRole], [ControllerRole] or, by default, both (process.roles). Brokers store partitions, and
+	// controllers vote on the cluster's metadata.
 	Roles []string
-	Rack  string // broker.rack
-	// Listen is HOST:PORT for one listener without TLS and login, or a list of NAME://HOST:PORT.
-	Listen    string // listeners
+	// Rack is the node's rack or availability zone.
+	Rack string // broker.rack
+	// Listen is the address to serve clients on. Use HOST:PORT for a single plaintext listener, or a comma-separated list
+	// of NAME://HOST:PORT. The default is 127.0.0.1:9092. Port 0 picks a free port.
+	Listen string // listeners
+	// Advertise is the address that clients are told to connect to. It defaults to Listen, and is required if the broker
+	// listens on all interfaces.
 	Advertise string // advertised.listeners
-	// Listener is served instead of the first address of Listen if it is set. It need not be a TCP
-	// listener. The broker closes it.
+	// Listener, if set, is used instead of the first address in Listen. It doesn't have to be a TCP listener (see
+	// [MemoryListener]). The broker closes it on shutdown.
 	Listener net.Listener
-	Admin    string // admin.listener
-	// AdminHandler serves the other paths of Admin, to clients that have passed its login and its checks of Host and
-	// Origin. `leat broker` sets it to the web console. By default, these paths do not exist.
+	// Admin is the HOST:PORT that serves /healthz, /readyz and /metrics. By default, they aren't served.
+	Admin string // admin.listener
+	// AdminHandler, if set, serves all other paths on the Admin address. Requests only reach it after passing
+	// authentication and the Host and Origin checks. `leat broker` uses it for the web console.
 	AdminHandler http.Handler
 
-	Gossip          string   // gossip.listener
-	Join            []string // gossip.join
-	BootstrapExpect int      // bootstrap.expect
-	ClusterName     string   // cluster.name
-	Internal        string   // inter.node.listener
+	// Gossip is the HOST:PORT at which other nodes discover this node. It defaults to 127.0.0.1:7946 if Join is set or
+	// BootstrapExpect is greater than 1. Without a gossip address, the node runs alone.
+	Gossip string // gossip.listener
+	// Join lists other nodes' gossip addresses. Only one needs to be reachable.
+	Join []string // gossip.join
+	// BootstrapExpect is the number of controllers to wait for before forming a new cluster. With the default of 1,
+	// a node that has Join set joins an existing cluster instead.
+	BootstrapExpect int // bootstrap.expect
+	// ClusterName keeps clusters on the same network apart. The default is "leat".
+	ClusterName string // cluster.name
+	// Internal is the HOST:PORT for replication and other traffic between nodes. It defaults to a free port on the
+	// client listener's host.
+	Internal string // inter.node.listener
 
-	Flush         FlushMode     // flush
+	// Flush controls when records are synced to disk. The default is [FlushSync].
+	Flush FlushMode // flush
+	// FlushInterval is how often to sync in the [FlushInterval] mode. The default is one second.
 	FlushInterval time.Duration // flush.interval.ms
 
 	Topics TopicSettings
@@ -95,12 +111,12 @@ type Config struct {
 	tuning              tuning
 	controllerListeners []string                // controller.listener.names
 	ignored             map[string]ignoredValue // Kafka's settings that were given but have no effect
-	overrides           []override              // settings of single listeners
-	defaultRanks        map[string]int          // which synonym set a default of Topics.Defaults
+	overrides           []override              // per-listener settings
+	defaultRanks        map[string]int          // precedence of the synonym that set each entry in Topics.Defaults
 	emptyRack           bool                    // broker.rack was given without a value
 }
 
-// tuning has the settings that few programs change. They use [Config.Set] for that.
+// tuning holds the less common settings, which can only be changed through [Config.Set].
 type tuning struct {
 	RackAware         bool          // replica.selector.class
 	ListenerProtocols []string      // listener.security.protocol.map
@@ -129,13 +145,16 @@ type tuning struct {
 	Cluster      clusterSettings
 }
 
-// TopicSettings configure topics.
+// TopicSettings holds the broker's defaults for topics.
 type TopicSettings struct {
-	AutoCreate  *bool // auto.create.topics.enable
-	Partitions  int32 // num.partitions
+	// AutoCreate lets clients create a topic by requesting its metadata. The default is true.
+	AutoCreate *bool // auto.create.topics.enable
+	// Partitions is the partition count for new topics that don't specify one. The default is 1.
+	Partitions int32 // num.partitions
+	// Replication is the replication factor for new topics that don't specify one. The default is 3, or the number of
+	// brokers if there are fewer.
 	Replication int16 // default.replication.factor
-	// Defaults are the configurations of topics that do not have their own, by Kafka's name of
-	// the topic configuration, such as retention.ms.
+	// Defaults holds the values of topic settings, such as "retention.ms", for topics that don't set their own.
 	Defaults map[string]string
 
 	allowDelete        *bool         // delete.topic.enable
@@ -250,7 +269,7 @@ type clusterSettings struct {
 	HealTimeout time.Duration // partition.heal.timeout.ms
 }
 
-// imbalance is zero if the controller must not move leaders.
+// imbalance returns the leader rebalancing settings, or the zero value if leader rebalancing is disabled.
 func (c *clusterSettings) imbalance() controller.Imbalance {
 	if !*c.LeaderRebalance {
 		return controller.Imbalance{}
@@ -258,7 +277,7 @@ func (c *clusterSettings) imbalance() controller.Imbalance {
 	return controller.Imbalance{Check: c.ImbalanceCheck, Percent: *c.ImbalancePercent}
 }
 
-// spread is zero if the controller must not move replicas.
+// spread returns the replica rebalancing settings, or the zero value if replica rebalancing is disabled.
 func (c *clusterSettings) spread() controller.Spread {
 	if !c.PartitionRebalance {
 		return controller.Spread{}
@@ -266,7 +285,7 @@ func (c *clusterSettings) spread() controller.Spread {
 	return controller.Spread{Check: c.PartitionCheck, Percent: *c.PartitionPercent}
 }
 
-// healAfter is zero if the controller must not recreate the replicas of dead brokers.
+// healAfter returns how long a broker may be down before its replicas are recreated, or 0 if healing is disabled.
 func (c *clusterSettings) healAfter() time.Duration {
 	if !*c.Heal {
 		return 0
@@ -278,9 +297,11 @@ func (c *clusterSettings) moves() controller.Moves {
 	return controller.Moves{AtOnce: int(c.PartitionMoves), Rate: c.PartitionMoveRate}
 }
 
-// Set changes a setting by its name in docs/reference/configuration.md. It returns [ErrConfig] if the
-// name is unknown or the value is invalid. [Start] checks the settings that depend on one
-// another.
+// Set changes a setting by name, using the same value syntax as a configuration file. The settings are listed in
+// docs/reference/configuration.md.
+//
+// If the name is unknown or the value is invalid, the error wraps [ErrConfig]. Conflicts between settings are
+// reported later, by [Start].
 func (c *Config) Set(name, value string) error {
 	value = strings.TrimSpace(value)
 	if same, ok := kafkaValues[[2]string{name, value}]; ok {
@@ -315,8 +336,8 @@ func (c *Config) Set(name, value string) error {
 	return c.setForeign(name, name, value)
 }
 
-// setTopicDefault keeps the value of the strongest synonym: log.retention.ms overrides
-// log.retention.hours, whichever is set first.
+// setTopicDefault sets a topic default, unless a synonym with higher precedence has already set it. For example,
+// log.retention.ms overrides log.retention.hours regardless of their order.
 func (c *Config) setTopicDefault(name, value string, rank int) {
 	if old, ok := c.defaultRanks[name]; ok && old < rank {
 		return
@@ -325,7 +346,8 @@ func (c *Config) setTopicDefault(name, value string, rank int) {
 	c.defaultRanks = with(c.defaultRanks, name, rank)
 }
 
-// with returns a copy, because copies of a Config share its maps.
+// with returns a copy of m with key set to value. m can't be modified in place, because copies of a Config share
+// their maps.
 func with[V any](m map[string]V, key string, value V) map[string]V {
 	m = maps.Clone(m)
 	if m == nil {
@@ -335,9 +357,9 @@ func with[V any](m map[string]V, key string, value V) map[string]V {
 	return m
 }
 
-// SetFrom reads settings from a file like Kafka's server.properties, in the syntax of Java's
-// properties. If the file declares config.providers, values can refer to environment variables and
-// other files (KIP-297). The error names every invalid setting with its line.
+// SetFrom reads settings from a Java properties file, such as Kafka's server.properties. If the file declares
+// config.providers, values can refer to environment variables and other files (KIP-297). The returned error lists
+// every invalid setting with its line number.
 func (c *Config) SetFrom(file io.Reader) error {
 	data, err := io.ReadAll(file)
 	if err != nil {
@@ -351,7 +373,7 @@ func (c *Config) SetFrom(file io.Reader) error {
 	hasDirs := slices.ContainsFunc(entries, func(e properties.Entry) bool { return e.Name == "log.dirs" })
 	for _, e := range entries {
 		if e.Name == "log.dir" && hasDirs {
-			continue // Kafka prefers log.dirs, wherever it stands
+			continue // as in Kafka, log.dirs takes precedence regardless of order
 		}
 		if err := c.Set(e.Name, e.Value); err != nil {
 			mistakes = append(mistakes, fmt.Errorf("line %d: %w", e.Line, err))
@@ -388,7 +410,7 @@ func (c *Config) complete() error {
 	return c.checkCombinations()
 }
 
-// checkCombinations checks the settings that depend on one another. Each one is valid by itself.
+// checkCombinations checks for conflicts between settings that are individually valid.
 func (c *Config) checkCombinations() error {
 	_, err := c.listeners()
 	mistakes := []error{err, c.checkNodeProtocol()}
@@ -399,7 +421,7 @@ func (c *Config) checkCombinations() error {
 	}
 	groups := &c.tuning.Groups
 	cluster := &c.tuning.Cluster
-	refuse(c.DataDir == "", "log.dirs", "", "set the directory for the files of the broker")
+	refuse(c.DataDir == "", "log.dirs", "", "set the broker's data directory")
 	refuse(!slices.Contains(c.Roles, ControllerRole) && len(c.Join) == 0,
 		"process.roles", strings.Join(c.Roles, ","), "a node that is not a controller must join others: set gossip.join")
 	refuse(*groups.MinSession > groups.MaxSession,
@@ -411,7 +433,7 @@ func (c *Config) checkCombinations() error {
 	return errors.Join(mistakes...)
 }
 
-// gossipKeys decodes the keys of a complete configuration.
+// gossipKeys decodes the gossip keys. The configuration must already have been validated.
 func (c *Config) gossipKeys() [][]byte {
 	var keys [][]byte
 	for _, text := range c.tuning.GossipKeys {

@@ -20,7 +20,7 @@ func TestDefaultsAreValid(t *testing.T) {
 
 func TestErrorsNameTheSetting(t *testing.T) {
 	for want, change := range map[string]func(*Config){
-		"log.dirs=: set the directory":                func(c *Config) { c.DataDir = "" },
+		"log.dirs=: set the broker's data":            func(c *Config) { c.DataDir = "" },
 		"log.dirs=/a,/b: must be one directory":       func(c *Config) { c.DataDir = "/a,/b" },
 		"node.id=-1: must be at least 1":              func(c *Config) { c.NodeID = -1 },
 		"listeners=PLAINTEXT://9092: must be":         func(c *Config) { c.Listen = "9092" },

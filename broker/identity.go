@@ -16,11 +16,11 @@ import (
 // identityFile names the node that a data directory belongs to, like Kafka's file of that name.
 const identityFile = "meta.properties"
 
-// dataFormat is the version of the formats of all files in a data directory. A broker refuses a directory
-// with another one.
+// dataFormat is the version of the data directory's file formats. A broker refuses to open a directory with a
+// different version.
 const dataFormat = "1"
 
-// identity is the content of that file.
+// identity is the parsed content of meta.properties.
 type identity struct {
 	node      int32 // 0: the directory is new
 	cluster   string
@@ -43,7 +43,7 @@ func readIdentity(files vfs.FS, dir string) (identity, error) {
 	return owner, nil
 }
 
-// admit returns an error if the configuration is that of another node.
+// admit returns an error if the configured node ID doesn't match the data directory's.
 func (i identity) admit(c *Config) error {
 	if i.node > 0 && c.NodeID > 0 && c.NodeID != i.node {
 		return invalid("node.id", strconv.Itoa(int(c.NodeID)), fmt.Sprintf("data directory %s belongs to node %d", c.DataDir, i.node))
@@ -58,7 +58,7 @@ func (i identity) keep(files vfs.FS, dir string, o *quorum.Outcome) error {
 	case i.node > 0 && i.node != o.Node:
 		return invalid("node.id", strconv.Itoa(int(o.Node)), fmt.Sprintf("data directory %s belongs to node %d", dir, i.node))
 	case i.cluster != "" && i.cluster != o.Cluster:
-		return fmt.Errorf("%w: data directory %s belongs to cluster %s, but the other nodes are in cluster %s: join the former, or use another directory",
+		return fmt.Errorf("%w: data directory %s belongs to cluster %s, but the other nodes are in cluster %s: join the directory's own cluster, or use another directory",
 			ErrConfig, dir, i.cluster, o.Cluster)
 	}
 	next := identity{o.Node, o.Cluster, metadata.UUID(o.Directory.ID()).String()}

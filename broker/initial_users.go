@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// createInitialUsers creates the users of sasl.initial.users.file if the cluster has none. Only a
-// registered broker does: the metadata of another node may be old, and it would reset passwords.
+// createInitialUsers creates the users in sasl.initial.users.file if the cluster has no users yet. Controller-only
+// nodes skip this, because their metadata may be stale and they could reset existing passwords.
 func (b *Broker) createInitialUsers(ctx context.Context) error {
 	file := b.cfg.tuning.SASL.InitialUsers
 	if file == "" || !slices.Contains(b.cfg.Roles, BrokerRole) || b.node.Log.Image().CredentialCount() > 0 {
@@ -39,7 +39,7 @@ func (b *Broker) createInitialUsers(ctx context.Context) error {
 		b.node.Decide(request, func(r kmsg.Response) { answered <- r })
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("start of the broker: %w", ctx.Err())
+			return fmt.Errorf("start the broker: %w", ctx.Err())
 		case response := <-answered:
 			// readUsers has checked the names, so all users have the same result.
 			if err := wire.ErrorOf(response); err != nil {
@@ -53,7 +53,7 @@ func (b *Broker) createInitialUsers(ctx context.Context) error {
 	return nil
 }
 
-// readUsers returns the passwords in a file by user.
+// readUsers parses a file of name=password lines.
 func readUsers(file string) (map[string]string, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {

@@ -22,7 +22,7 @@ type nodeSecurity struct {
 	refused func(error)     // logs and counts a failed authentication
 }
 
-// keyCheck is the time between two reads of gossip.encryption.key.file.
+// keyCheck is how often gossip.encryption.key.file is checked for changes.
 const keyCheck = 250 * time.Millisecond
 
 // secureNodes reads the keys and certificates. internal is the address of the inter-node listener.
@@ -48,7 +48,7 @@ func (b *Broker) secureNodes(internal string) error {
 			return invalid("inter.node.ssl.keystore.location", files.KeyStore, err.Error())
 		}
 		b.metrics.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "leat", Name: "node_certificate_expiry_timestamp_seconds",
-			Help: "Time at which the certificate for other nodes expires, in seconds since 1970."}, func() float64 { return float64(store.Expiry().Unix()) }))
+			Help: "Unix time at which this node's inter-node certificate expires."}, func() float64 { return float64(store.Expiry().Unix()) }))
 	}
 	for _, l := range []struct{ setting, address string }{{"gossip.listener", b.cfg.Gossip}, {"inter.node.listener", internal}} {
 		if s.tls != nil || len(s.keys()) > 0 {
@@ -60,19 +60,19 @@ func (b *Broker) secureNodes(internal string) error {
 		}
 	}
 	refusals := prometheus.NewCounter(prometheus.CounterOpts{Namespace: "leat", Name: "node_refusals_total",
-		Help: "Number of connections and packets at the ports for nodes that failed authentication."})
+		Help: "Number of connections and packets on the inter-node ports that failed authentication."})
 	b.metrics.registry.MustRegister(refusals)
 	logger := b.perMinute(3)
 	s.refused = func(err error) {
 		refusals.Inc()
 		if line := logger.Warn(); line.Enabled() {
-			line.Str("reason", fmt.Sprintf("%.300q", err)).Msg("refused a message at a port for nodes. If a node sent it, check its key or certificate")
+			line.Str("reason", fmt.Sprintf("%.300q", err)).Msg("refused a message on an inter-node port. If a node sent it, check that node's key or certificate")
 		}
 	}
 	return nil
 }
 
-// followKeys passes changes of the key file to gossip, which started with keys.
+// followKeys updates the gossip keys whenever the key file changes. keys holds the initial keys.
 func (b *Broker) followKeys(keys [][]byte) {
 	if b.cfg.tuning.GossipKeyFile == "" {
 		return
@@ -87,7 +87,7 @@ func (b *Broker) followKeys(keys [][]byte) {
 	})
 }
 
-// every starts a part that calls step repeatedly.
+// every calls step at the given interval until the broker shuts down.
 func (b *Broker) every(name string, interval time.Duration, step func()) {
 	stop := make(chan struct{})
 	var running sync.WaitGroup

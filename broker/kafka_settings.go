@@ -9,17 +9,17 @@ import (
 	"strings"
 )
 
-// A company that moves from Apache Kafka has a server.properties file, often with dozens of settings for
-// thread pools and buffers that Leat does not have. The broker must start with that file. But it must not
-// start with ssl.cipher.suites and then offer all ciphers. So each setting of Kafka 4.4 is one of three kinds:
+// A team that migrates from Apache Kafka brings a server.properties file, often with dozens of thread pool and buffer
+// settings that don't apply to Leat. The broker should start with that file. But it must not accept
+// ssl.cipher.suites, say, and then offer every cipher. So each Kafka 4.4 setting falls into one of three groups:
 //
-//   - Leat has it, and it is in the table of settings.go.
-//   - Ignoring it does no harm. The broker logs at its start that it has no effect, and why.
-//   - Ignoring it would break a promise, such as a policy that is not enforced. The broker refuses it,
-//     unless its value asks for nothing.
+//   - Supported. These settings are listed in settings.go.
+//   - Safe to ignore. At startup, the broker logs that the setting has no effect, and why.
+//   - Unsafe to ignore, such as a policy that wouldn't be enforced. The broker rejects the setting, unless its value
+//     matches what Leat does anyway.
 //
-// A name that neither Leat nor Kafka has is an error. Kafka ignores such names, and with them each
-// typing error. TestEverySettingOfKafka checks the tables against a list of Kafka's settings.
+// Any other name is an error. Kafka ignores unknown names, which hides typos. TestEverySettingOfKafka checks these
+// tables against Kafka's list of settings.
 
 // ignoredSetting is a group of Kafka's settings that have no effect for the same reason.
 type ignoredSetting struct {
@@ -94,7 +94,8 @@ var ignoredSettings = []ignoredSetting{
 type unsupportedSetting struct {
 	names  string
 	advice string // what is missing, and what to do
-	// harmless are the values that ask for nothing more than Leat does, besides the empty one.
+	// harmless lists the values that are accepted because they match what Leat does anyway. The empty value is always
+	// accepted.
 	harmless []string
 }
 
@@ -125,8 +126,8 @@ var unsupportedSettings = []unsupportedSetting{
 		"Leat reads it only from the metadata: run `leat config set broker ID cordoned.log.dirs='*'`", nil},
 }
 
-// kafkaValues are values of Leat's own settings that Kafka gives a special meaning, with the value that means
-// the same here. An empty one leaves the default.
+// kafkaValues translates values that have a special meaning in Kafka, such as -1, to Leat's equivalents. An empty
+// result keeps the default.
 var kafkaValues = map[[2]string]string{
 	{"broker.id", "-1"}:                "",
 	{"queued.max.request.bytes", "-1"}: "",
@@ -145,8 +146,7 @@ func matches(names, name string) bool {
 // ignoredValue is a setting that was given and has no effect.
 type ignoredValue struct{ value, reason string }
 
-// setForeign handles a name that is not in the tables of Leat. fullName is name, or name with the prefix of a
-// listener.
+// setForeign ignores or rejects a setting that Leat doesn't support. fullName includes the listener prefix, if any.
 func (c *Config) setForeign(fullName, name, value string) error {
 	shown := value
 	if isSecret(name) {
@@ -181,8 +181,8 @@ func isSecret(name string) bool {
 	return matches("*password* *passphrase* *secret* *key* *jaas* rlmm.* rsm.*", name)
 }
 
-// checkNodeProtocol refuses a configuration of Kafka that encrypts the traffic between brokers, if this
-// node would join a cluster without doing so.
+// checkNodeProtocol rejects a Kafka configuration that asks for encryption between brokers, if this node would join
+// its cluster unencrypted.
 func (c *Config) checkNodeProtocol() error {
 	name := "security.inter.broker.protocol"
 	protocol := c.ignored[name].value

@@ -59,7 +59,7 @@ func (b *Broker) followLimits(s *server.Server) {
 	})
 }
 
-// applyLimits applies the configured limits with changes, or nothing after an error.
+// applyLimits applies the configured limits, overridden by changes. If it returns an error, the limits are unchanged.
 func (b *Broker) applyLimits(s *server.Server, changes map[string]string) error {
 	c := b.cfg
 	for name, value := range changes {
@@ -84,7 +84,7 @@ func (s *loginSettings) gateLimits() (places int, timeout time.Duration, cores f
 	return int(s.Connections), s.Timeout, float64(runtime.GOMAXPROCS(0)) * float64(s.CPUPercent) / 100
 }
 
-// serverLimits returns the limits of client connections.
+// serverLimits converts the limit settings to the server's connection and request limits.
 func (b *Broker) serverLimits(ctx context.Context, l *limitSettings) (server.Limits, error) {
 	overrides := map[netip.Addr]int{}
 	for _, text := range l.ConnectionOverrides {
@@ -113,7 +113,7 @@ var connectionOverride = rule{form: "HOST:COUNT", accepts: func(s string) bool {
 	return ok
 }}
 
-// groupRoom returns the limit of groups and offsets.
+// groupRoom returns the enforcer for max.group.bytes.
 func (b *Broker) groupRoom() *group.Room {
 	return &group.Room{Bytes: func() int { return int(b.limits.Load().GroupBytes) },
 		Replicas: func() (partitions, factor int) {
@@ -129,11 +129,11 @@ func (b *Broker) groupRoom() *group.Room {
 		Refused: func(client, heaviest wire.Client) { b.shareRefused("max.group.bytes", client, heaviest) }}
 }
 
-// producerLimit returns the limit of producer ids.
+// producerLimit returns the enforcer for max.producer.ids.
 func (b *Broker) producerLimit() replica.ProducerLimit {
 	return replica.ProducerLimit{
 		Settings: func() (int, time.Duration, bool) {
-			known := b.limitsKnown.Load() // first, because it is set after the limits
+			known := b.limitsKnown.Load() // load this first, because it is stored after the limits
 			l := b.limits.Load()
 			return int(l.ProducerIDs), l.ProducerIDExpiration, known
 		},
@@ -143,7 +143,8 @@ func (b *Broker) producerLimit() replica.ProducerLimit {
 		}}
 }
 
-// transactionRoom returns the limit of transactional ids. A hash distributes them evenly over the partitions.
+// transactionRoom returns the enforcer for max.transactional.ids. IDs are hashed to partitions, so each partition is
+// given an equal part of the limit.
 func (b *Broker) transactionRoom() txn.Room {
 	const setting = "max.transactional.ids"
 	return txn.Room{
@@ -167,11 +168,12 @@ func (b *Broker) limitReached(setting string, client wire.Client) {
 	withClient(b.logLimit(zerolog.WarnLevel, "refused", setting), client).Msg("client refused at a limit: fix the client or raise the setting")
 }
 
-// shareRefused counts and logs that a client got no more of a budget. The line is about the heaviest client, which may be another one.
+// shareRefused counts and logs a request that was refused because a shared budget is exhausted. The log line names
+// the heaviest client, which may not be the client that was refused.
 func (b *Broker) shareRefused(setting string, client, heaviest wire.Client) {
 	b.metrics.limited.WithLabelValues(setting).Inc()
 	withClient(b.logLimit(zerolog.WarnLevel, "refused", setting), heaviest).Str("refused_principal", client.Principal).Stringer("refused_ip", client.IP).
-		Msg("request refused at a limit, of which this client uses the most: fix the client or raise the setting")
+		Msg("request refused at a limit. This client is the heaviest user: fix the client or raise the setting")
 }
 
 // clientWaited counts and logs that a request was delayed. It is not a warning, because the wait causes no error.
@@ -195,7 +197,7 @@ func (b *Broker) logLimit(level zerolog.Level, event, setting string) *zerolog.E
 
 func withClient(e *zerolog.Event, client wire.Client) *zerolog.Event {
 	if client == (wire.Client{}) {
-		return e // the records of the ids name no client
+		return e // the IDs' records don't name a client
 	}
 	return e.Str("principal", client.Principal).Stringer("ip", client.IP)
 }

@@ -57,7 +57,7 @@ func isProtocolMapping(item string) bool {
 type clientListener struct {
 	endpoint
 	protocol  string
-	advertise string // HOST:PORT; until the listener is bound, it is empty by default
+	advertise string // HOST:PORT; if not configured, it is set once the listener is bound
 
 	socket net.Listener
 	policy *login.Policy // nil for PLAINTEXT
@@ -161,7 +161,8 @@ func (b *Broker) openListeners(context.Context) (err error) {
 	return nil
 }
 
-// registered returns the listener for the metadata. Its host is empty if the address is invalid.
+// registered returns the listener as it appears in the cluster metadata. Host is empty if the advertised address is
+// invalid.
 func (l *clientListener) registered() metadata.Listener {
 	host, port, _ := splitAddress(l.advertise)
 	return metadata.Listener{Name: l.name, Host: host, Port: port}
@@ -188,8 +189,7 @@ func (b *Broker) warnIfOpen() {
 	}
 }
 
-// ListenerAddr returns the HOST:PORT that clients of a listener connect to, or "" if the setting
-// listeners has no such name.
+// ListenerAddr returns the advertised HOST:PORT of the named listener, or "" if there is no such listener.
 func (b *Broker) ListenerAddr(name string) string {
 	for _, l := range b.listeners {
 		if strings.EqualFold(l.name, name) {

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/handler"
 )
 
-// setLogger makes a logger that of the broker, with a level that clients can change.
+// setLogger installs the broker's logger, wrapping it so that clients can change its level.
 func (b *Broker) setLogger(logger zerolog.Logger) {
 	if reflect.ValueOf(logger).IsZero() {
 		logger = zerolog.Nop() // the zero value would report its level as "debug"
@@ -18,8 +18,8 @@ func (b *Broker) setLogger(logger zerolog.Logger) {
 	b.logger = logger.Level(zerolog.TraceLevel).Sample(&b.logLevel)
 }
 
-// perMinute returns a logger that writes at most a number of lines in a minute. Use it instead of b.logger.Sample,
-// which would drop the level.
+// perMinute returns a logger that writes at most the given number of lines per minute. Don't call b.logger.Sample
+// directly, because that would replace the sampler that implements the log level.
 func (b *Broker) perMinute(lines uint32) zerolog.Logger {
 	return b.logger.Sample(&rareLines{level: &b.logLevel, rate: zerolog.BurstSampler{Burst: lines, Period: time.Minute}})
 }

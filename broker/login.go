@@ -30,7 +30,7 @@ func newLogins(s loginSettings, registry *prometheus.Registry) logins {
 		gate: login.NewGate(s.gateLimits()),
 		attempts: prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "leat", Name: "logins_total",
 			Help: "Number of logins by result: ok, failed, or limited if there were too many or one took too long."}, []string{"listener", "result"}),
-		keySetFailures: prometheus.NewCounter(prometheus.CounterOpts{Namespace: "leat", Name: "jwks_failures_total", Help: "Number of failed loads of the keys that sign tokens."}),
+		keySetFailures: prometheus.NewCounter(prometheus.CounterOpts{Namespace: "leat", Name: "jwks_failures_total", Help: "Number of failed attempts to load the token signing keys."}),
 	}
 	registry.MustRegister(l.attempts, l.keySetFailures, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "leat", Name: "logins_pending",
 		Help: "Connections whose TLS handshake or login is not complete."}, func() float64 { return float64(l.gate.Pending()) }))

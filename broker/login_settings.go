@@ -9,8 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/scram"
 )
 
-// tlsSettings configure the listeners with the protocols SSL and SASL_SSL. The broker uses changed
-// files for the next connection.
+// tlsSettings configure the SSL and SASL_SSL listeners. Changes to the files take effect for new connections.
 type tlsSettings struct {
 	KeyStore       string   // ssl.keystore.location
 	Key            string   // ssl.key.location
@@ -37,7 +36,7 @@ type saslSettings struct {
 	ClockSkew     *time.Duration // sasl.oauthbearer.clock.skew.seconds
 }
 
-// loginSettings limit what connections can cost until their TLS handshake and their login are complete.
+// loginSettings limit the resources that a connection can use before its TLS handshake and login are complete.
 type loginSettings struct {
 	Connections  int32          // login.max.connections
 	Timeout      time.Duration  // login.timeout.ms
@@ -45,8 +44,8 @@ type loginSettings struct {
 	FailureDelay *time.Duration // connection.failed.authentication.delay.ms
 }
 
-// Kafka's defaults are Kerberos and a store of Java, so they are in many files of brokers that use neither. They are refused
-// only when a listener needs them.
+// Kafka defaults to Kerberos and Java key stores, so many configuration files mention them without using them. They
+// are only rejected if a listener actually needs them.
 const kerberos = "GSSAPI"
 
 var (
@@ -54,7 +53,7 @@ var (
 	storeTypes = oneOf("PEM", "JKS", "PKCS12")
 )
 
-// listenerSettings returns the rows of the table that can differ between listeners.
+// listenerSettings returns the settings that can be overridden per listener.
 func (c *Config) listenerSettings() []setting {
 	tls := &c.tuning.TLS
 	sasl := &c.tuning.SASL
@@ -87,7 +86,7 @@ func (c *Config) listenerSettings() []setting {
 	}
 }
 
-// overridePrefix and the name of a listener come before a setting for that listener.
+// overridePrefix starts the name of a per-listener setting, as in listener.name.NAME.ssl.client.auth.
 const overridePrefix = "listener.name."
 
 // override is a setting of one listener.
@@ -110,8 +109,8 @@ func (o override) apply(c *Config) (known bool, err error) {
 	return false, nil
 }
 
-// setOverride sets LISTENER.SETTING. Kafka has the name of a SASL mechanism between the two for some settings.
-// Here they apply to all mechanisms of the listener.
+// setOverride sets a per-listener setting, given as LISTENER.SETTING. Kafka's LISTENER.MECHANISM.SETTING form is
+// accepted too, but applies to all of the listener's SASL mechanisms.
 func (c *Config) setOverride(rest, value string) error {
 	listener, name, _ := strings.Cut(rest, ".")
 	if mechanism, setting, _ := strings.Cut(name, "."); slices.Contains(mechanisms, strings.ToUpper(mechanism)) {

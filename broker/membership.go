@@ -132,10 +132,10 @@ func (b *Broker) startGossip() error {
 	return b.book.Keep(func(p *node.AddressPage) { p.Gossip = b.cfg.Gossip })
 }
 
-// bindKeepingPort calls bind with the address that a setting names. If that has port 0, it first
-// tries the port of the earlier address, so that other nodes find this one after a restart.
+// bindKeepingPort calls bind with the configured address. If its port is 0, the port from the previous run is tried
+// first, so that other nodes can still find this node after a restart.
 //
-// It does not check beforehand whether the port is free, because the answer can be out of date at once.
+// There is no point in checking first whether the port is free, since it could be taken right after the check.
 func (b *Broker) bindKeepingPort(setting, address, earlier string, bind func(address string) error) error {
 	host, port, err := splitAddress(address)
 	_, earlierPort, earlierErr := net.SplitHostPort(earlier)
@@ -162,7 +162,7 @@ type gossipNetwork struct {
 
 func (g *gossipNetwork) Send(to string, message []byte) { g.courier.post(to, message) }
 
-// leave tells the other nodes that this one stops, unless ctx has ended.
+// leave stops gossip. Unless ctx is already done, it first announces that this node is leaving.
 func (g *gossipNetwork) leave(ctx context.Context) error {
 	g.courier.close()
 	if ctx.Err() != nil {
@@ -171,18 +171,18 @@ func (g *gossipNetwork) leave(ctx context.Context) error {
 	return g.Close()
 }
 
-// courier sends messages in the background, one at a time to each member. It drops what exceeds its
-// queues, because memberships send it again.
+// courier sends gossip messages in the background, with one queue per member. Messages are dropped when a queue is
+// full, which is safe because the membership protocol retries.
 type courier struct {
 	send func(to string, body []byte) error
 
 	tasks  sync.WaitGroup
 	mu     sync.Mutex
 	closed bool
-	queues map[string][][]byte // messages by member, for those with a goroutine
+	queues map[string][][]byte // a member has an entry while its delivery goroutine runs
 }
 
-// maxDeadLetters bounds the messages that wait for one member.
+// maxDeadLetters is the maximum number of messages queued for one member.
 const maxDeadLetters = 16
 
 func newCourier(send func(to string, body []byte) error) *courier {

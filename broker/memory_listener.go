@@ -6,8 +6,9 @@ import (
 	"sync"
 )
 
-// MemoryListener is a net.Listener for connections within the process. A program that embeds a
-// broker passes it to Config.Listener, and its Dial to the clients. It is safe for concurrent use.
+// MemoryListener is a net.Listener for in-process connections. To embed a broker without opening a client port, set
+// Config.Listener to a MemoryListener, and use [MemoryListener.Dial] as your Kafka client's dial function. It is safe
+// for concurrent use.
 type MemoryListener struct {
 	address memoryAddress
 	accept  chan net.Conn
@@ -15,8 +16,8 @@ type MemoryListener struct {
 	once    sync.Once
 }
 
-// NewMemoryListener returns a listener. Clients are told to connect to address, which can be any
-// HOST:PORT.
+// NewMemoryListener returns an in-memory listener. address is only advertised to clients and is never bound, so it
+// can be any HOST:PORT.
 func NewMemoryListener(address string) *MemoryListener {
 	return &MemoryListener{address: memoryAddress(address), accept: make(chan net.Conn), closed: make(chan struct{})}
 }
@@ -40,8 +41,8 @@ func (l *MemoryListener) Close() error {
 // Addr implements net.Listener.
 func (l *MemoryListener) Addr() net.Addr { return l.address }
 
-// Dial connects to the listener. It ignores network and address, and has the signature of the dial
-// functions of Kafka clients.
+// Dial connects to the listener. The network and address arguments are only there to match the dial function that
+// Kafka clients expect.
 func (l *MemoryListener) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	return l.dial(ctx, network, func(c net.Conn) net.Conn { return c })
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// apiKeys bounds the API keys that have metrics of their own.
+// apiKeys is an upper bound on the API keys for which request metrics are kept.
 const apiKeys = 96
 
 // metrics are the metrics of a broker, its process and the Go runtime. Each broker has its own
@@ -37,10 +37,10 @@ var _ server.Metrics = (*metrics)(nil)
 
 func newMetrics(b *Broker) *metrics {
 	m := &metrics{registry: prometheus.NewRegistry(),
-		connections: prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "leat", Name: "connections", Help: "Open connections of clients."}),
+		connections: prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "leat", Name: "connections", Help: "Open client connections."}),
 		refused:     prometheus.NewCounter(prometheus.CounterOpts{Namespace: "leat", Name: "connections_refused_total", Help: "Connections closed because of an invalid request or because there were too many."}),
-		received:    prometheus.NewCounter(prometheus.CounterOpts{Namespace: "leat", Name: "request_bytes_total", Help: "Bytes of requests."}),
-		sent:        prometheus.NewCounter(prometheus.CounterOpts{Namespace: "leat", Name: "response_bytes_total", Help: "Bytes of responses."}),
+		received:    prometheus.NewCounter(prometheus.CounterOpts{Namespace: "leat", Name: "request_bytes_total", Help: "Bytes received in requests."}),
+		sent:        prometheus.NewCounter(prometheus.CounterOpts{Namespace: "leat", Name: "response_bytes_total", Help: "Bytes sent in responses."}),
 	}
 	m.syncs = prometheus.NewHistogram(prometheus.HistogramOpts{Namespace: "leat", Name: "sync_seconds",
 		Help: "Duration of a group commit. Producers wait for it before their records are acknowledged.", Buckets: prometheus.ExponentialBuckets(0.0001, 3, 10)})
@@ -51,15 +51,15 @@ func newMetrics(b *Broker) *metrics {
 	for key := range m.took {
 		m.took[key] = sync.OnceValue(func() prometheus.Observer { return took.WithLabelValues(wire.Name(int16(key))) })
 	}
-	m.limited = m.bySetting("limit_refusals_total", "Connections and requests refused at a limit, by its setting.", "max.connections",
+	m.limited = m.bySetting("limit_refusals_total", "Connections and requests refused because a limit was reached, by setting.", "max.connections",
 		"max.connections.per.ip", "queued.max.request.bytes", "socket.request.read.timeout.ms", "max.transactional.ids", "max.group.bytes")
-	m.waited = m.bySetting("limit_wait_seconds_total", "Time that requests waited at a limit, by its setting.", "queued.max.request.bytes")
-	m.expired = m.bySetting("limit_expired_ids_total", "Idle ids that expired early at a limit, by its setting.", "max.producer.ids", "max.transactional.ids")
+	m.waited = m.bySetting("limit_wait_seconds_total", "Time that requests waited because a limit was reached, by setting.", "queued.max.request.bytes")
+	m.expired = m.bySetting("limit_expired_ids_total", "Idle IDs that were expired early because a limit was reached, by setting.", "max.producer.ids", "max.transactional.ids")
 	m.gauges(b)
 	return m
 }
 
-// bySetting registers a counter for each of some settings.
+// bySetting registers a counter with one series per setting.
 func (m *metrics) bySetting(name, help string, settings ...string) *prometheus.CounterVec {
 	counters := prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "leat", Name: name, Help: help}, []string{"setting"})
 	for _, setting := range settings {
@@ -96,7 +96,7 @@ func (m *metrics) gauges(b *Broker) {
 	m.background(gauge, b)
 }
 
-// background registers the metrics of compaction and verification on this node since its start.
+// background registers the compaction and verification metrics.
 func (m *metrics) background(gauge func(name, help string, value func() float64), b *Broker) {
 	counter := func(name, help string, value func() int64) {
 		m.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "leat", Name: name, Help: help}, func() float64 { return float64(value()) }))
@@ -114,7 +114,7 @@ func (m *metrics) background(gauge func(name, help string, value func() float64)
 	counter("compaction_recopied_replicas_total", "Number of replicas that were copied again because they had missed tombstones or transaction markers.", func() int64 { return b.node.Replicas.Recopies() })
 
 	counter("disk_full_errors_total", "Number of writes that failed for lack of space.", func() int64 { return b.node.Replicas.DiskFullErrors() })
-	counter("doubtful_logs_total", "Number of logs that were damaged or too short at the start, or whose last write was unreadable.", func() int64 { return b.node.Replicas.Doubts() })
+	counter("doubtful_logs_total", "Number of logs found at startup to be damaged or too short, or to end in an unreadable write.", func() int64 { return b.node.Replicas.Doubts() })
 	counter("unclean_elections_total", "Number of leaders that this controller has elected although they may lack committed records.", func() int64 { return b.node.Controller.UncleanElections() })
 	gauge("truncated_logs", "Directories with committed records that a replica had to remove because its leader lacked them. They count until they are restored or deleted.", func() float64 {
 		if b.node.Disk.Hung() != nil {
@@ -130,7 +130,7 @@ func (m *metrics) background(gauge func(name, help string, value func() float64)
 	verification := func() replica.Verification { return b.node.Replicas.Verification() }
 	counter("verification_passes_total", "Number of completed verifications of all logs on this node.", func() int64 { return verification().Passes })
 	counter("verification_read_bytes_total", "Bytes read by verification.", func() int64 { return verification().Bytes })
-	counter("verification_damage_total", "Number of damaged places found. The next verification counts those again that are not repaired.", func() int64 { return verification().Damage })
+	counter("verification_damage_total", "Number of damaged ranges found. Unrepaired damage is counted again by each verification.", func() int64 { return verification().Damage })
 }
 
 func truth(v bool) float64 {

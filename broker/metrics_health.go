@@ -43,7 +43,7 @@ func (m healthMetrics) Collect(out chan<- prometheus.Metric) {
 		"Partitions led by this node whose last stable offset has been held back for longer than transaction.max.timeout.ms.")
 	for id, at := range report.Progress {
 		gauge("follower_progress_timestamp_seconds", ofNode(id), unixSeconds(at),
-			"Since when an out-of-sync replica on a live broker has not reduced its lag. It is the earliest time among the partitions led by this node.")
+			"Unix time since which an out-of-sync replica on a live broker has not reduced its lag. This is the earliest such time among the partitions that this node leads.")
 	}
 
 	if c := report.Cluster; c != nil {

@@ -9,9 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/security/printable"
 )
 
-// topicMetrics are the metrics of topics and groups. They are collected at each scrape. So deleted
-// topics and groups leave no series behind, and a partition needs no more than its counters between
-// scrapes.
+// topicMetrics collects per-topic and per-group metrics at scrape time. That way, deleted topics and groups leave no
+// series behind, and partitions only need to keep a few counters.
 type topicMetrics struct {
 	broker *Broker
 
@@ -33,8 +32,7 @@ func newTopicMetrics(b *Broker) *topicMetrics {
 		underReplicated: desc("partitions_under_replicated", "Partitions led by this node with replicas that are not in sync."),
 		lag: desc("group_lag_records", "Records after the committed offsets of a group that this node coordinates, "+
 			"in the partitions that it has a replica of.", "group", "topic"),
-		uncommitted: desc("group_uncommitted_partitions", "Partitions assigned to a member of a group without a committed offset. "+
-			"leat_group_lag_records does not count them.", "group", "topic"),
+		uncommitted: desc("group_uncommitted_partitions", "Partitions that are assigned to a group member but have no committed offset. ", "group", "topic"),
 	}
 }
 
@@ -45,7 +43,7 @@ func (m *topicMetrics) Describe(out chan<- *prometheus.Desc) {
 	}
 }
 
-// topicTotals are the sums of a topic.
+// topicTotals sums the metrics of a topic's local replicas.
 type topicTotals struct {
 	replica.Traffic
 	bytes int64
@@ -55,7 +53,7 @@ type topicTotals struct {
 func (m *topicMetrics) Collect(out chan<- prometheus.Metric) {
 	b := m.broker
 	if b.node.Disk.Hung() != nil {
-		return // logs and groups may be locked by a write that hangs, and the scrape must report that
+		return // a hung write may hold log or group locks, and the scrape must not block on them
 	}
 	image := b.node.Log.Published()
 	topics := make(map[string]*topicTotals)

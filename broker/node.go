@@ -132,8 +132,8 @@ func (b *Broker) registration() (*kmsg.BrokerRegistrationRequest, error) {
 	return request, nil
 }
 
-// regainVote holds back a controller whose disk was replaced until it votes again. So once the node is ready, the
-// quorum can survive the loss of another node.
+// regainVote delays startup on a controller whose disk was replaced, until it is a voter again. Once the node reports
+// ready, the quorum can therefore survive losing another node.
 func (b *Broker) regainVote(ctx context.Context) error {
 	if !slices.Contains(b.cfg.Roles, ControllerRole) {
 		return nil
@@ -166,7 +166,7 @@ func (b *Broker) register(ctx context.Context) error {
 	return b.awaitCluster(ctx, ready)
 }
 
-// leave lets other brokers lead the partitions that this one leads, if there are others.
+// leave hands this broker's partition leaderships to other brokers, if there are any.
 func (b *Broker) leave(ctx context.Context) {
 	if ctx.Err() != nil || !slices.Contains(b.cfg.Roles, BrokerRole) {
 		return

@@ -16,13 +16,15 @@ import (
 const outdatedSuffix = ".outdated"
 
 const (
-	// greetingInterval is the time between two checks for nodes that have not seen the history of this one.
+	// greetingInterval is how often to look for nodes that haven't seen this data directory's latest history.
 	greetingInterval = 500 * time.Millisecond
-	// historyStep is the time between two extensions of the history. Other nodes recognize older copies.
+	// historyStep is how often the data directory's history is extended. Other nodes use the history to recognize an old
+	// copy of the directory.
 	historyStep = time.Minute
 )
 
-// markOutdated stores an error that wraps [quorum.ErrOutdated], and returns it with advice for the operator.
+// markOutdated marks the data directory as outdated, and returns reason with advice for the operator. reason must
+// wrap [quorum.ErrOutdated].
 func (b *Broker) markOutdated(reason error) error {
 	return errors.Join(b.explainOutdated(reason), vfs.ReplaceFile(b.env.FS, b.cfg.quorumDir(), quorum.OutdatedFile, []byte(reason.Error()+"\n")))
 }
@@ -36,8 +38,9 @@ func (b *Broker) explainOutdated(reason error) error {
 		"If the cluster has lost its quorum, use `leat cluster quorum recover` instead", b.cfg.DataDir, reason)
 }
 
-// rejoinIfOutdated refuses an outdated directory, or sets its metadata log aside. The node then gets a new
-// directory id. So it has no vote until it has caught up, and the controller treats its logs as lost until they are in sync again.
+// rejoinIfOutdated checks whether the data directory is marked as outdated. If so, it fails unless rejoin.enable is
+// set, in which case it moves the metadata log aside. The node then receives a new directory ID, so it can't vote
+// until it has caught up, and the controller treats its replicas as lost until they are back in sync.
 func (b *Broker) rejoinIfOutdated() error {
 	disk := b.env.FS
 	dir := b.cfg.quorumDir()
@@ -88,8 +91,8 @@ func (b *Broker) judgeDialer(dialer peer.Identity, lineage peer.Lineage) peer.Ve
 	return peer.Accepted
 }
 
-// greetNodes shows the history of the data directory to all other nodes, again whenever it has grown.
-// Until this node has heard of a controller, it also asks whether it is still a member.
+// greetNodes sends the data directory's history to every other node, and resends it whenever it is extended. Until
+// this node has heard of a controller, it also keeps asking whether it is still a member.
 func (b *Broker) greetNodes() {
 	shown := map[string]bool{}
 	knewController := false
@@ -120,14 +123,14 @@ func (b *Broker) greetNodes() {
 	})
 }
 
-// awaitCluster waits during the start until done is closed. Meanwhile it logs what the node waits for.
+// awaitCluster blocks startup until done is closed, periodically logging what the node is waiting for.
 func (b *Broker) awaitCluster(ctx context.Context, done <-chan struct{}) error {
 	for pause := 3 * time.Second; ; pause = 30 * time.Second {
 		select {
 		case <-done:
 			return nil
 		case <-ctx.Done():
-			return fmt.Errorf("start of the broker: %w: %s", ctx.Err(), b.obstacle())
+			return fmt.Errorf("start the broker: %w: %s", ctx.Err(), b.obstacle())
 		case <-b.failed:
 			return b.err
 		case <-time.After(pause):

@@ -14,11 +14,13 @@ import (
 	"github.com/leatlog/leat/internal/tool/brokerops"
 )
 
-// repairLog replaces the damaged partition in dir, such as data/orders-0, with its valid records, which
-// keep their offsets. It keeps the original, and writes to report which offsets are missing. It fails if a broker uses
-// the data directory, or if records are missing, the partition has other replicas and AcceptLoss is not set.
+// repairLog rebuilds the damaged partition in dir, such as data/orders-0, from its valid records, preserving their
+// offsets. It keeps the original files, and lists the missing offsets in report.
 //
-// Use it only if no intact replica is in sync. Otherwise the cluster repairs the partition by itself.
+// It fails if a broker is using the data directory. Unless AcceptLoss is set, it also fails if records are missing
+// that another replica might have.
+//
+// Use it only if there is no intact in-sync replica. Otherwise the cluster repairs the partition by itself.
 func repairLog(dir string, options brokerops.RepairOptions, report io.Writer) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// otherBrokersTimeout keeps a node that is stuck in its start from holding up the others for good.
+	// otherBrokersTimeout keeps a node that is stuck in startup from blocking the other nodes forever.
 	otherBrokersTimeout = 30 * time.Second
 	otherBrokersPoll    = 20 * time.Millisecond
 )
@@ -57,7 +57,7 @@ func (b *Broker) warnAboutMinInSync() {
 		b.logger.Warn().Msgf("this node's min.insync.replicas has no effect, because all nodes use the cluster's value. "+
 			"Change it with `leat config set brokers min.insync.replicas=%s`", own)
 	case !configured && inForce == "1" && b.cfg.clustered():
-		// Version 0.1.0 stored its default of 1, which can't be told from an operator's choice.
+		// Pre-release versions stored their default of 1, which looks the same as an operator's choice.
 		b.logger.Warn().Msg("the cluster has min.insync.replicas=1, so an acknowledged record may be on only one disk. " +
 			"Return to the default with `leat config set brokers --unset min.insync.replicas`")
 	}

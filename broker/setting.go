@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// setting is a row of the table of settings, bound to a field of one Config.
+// setting describes one named setting, and points to the Config field that stores it.
 type setting struct {
 	name string
 	// field points to the field. The field is itself a pointer if its zero value is a valid
@@ -28,15 +28,15 @@ type setting struct {
 type rule struct {
 	least, most int64    // smallest and largest number, in the unit of the setting
 	words       []string // allowed words; for a bool, those for false and true
-	form        string   // description of the allowed texts
+	form        string   // describes the allowed values
 	accepts     func(string) bool
 	prefix      string // comes before the value in Kafka's notation
 	secret      bool   // messages must not contain the value
 }
 
 var (
-	// Kafka accepts a list of directories. Leat does not: with the whole list as one name, it would
-	// use a new directory.
+	// Kafka accepts a list of directories, but Leat supports only one. Reject commas, so that a list isn't mistaken for
+	// the name of a new, empty directory.
 	directory = rule{form: "one directory, without a comma", accepts: func(s string) bool { return !strings.Contains(s, ",") }}
 	onOff     = oneOf("false", "true")
 	address   = rule{form: "HOST:PORT", accepts: isAddress}
@@ -75,7 +75,7 @@ func (s *setting) set(text string) error {
 	return nil
 }
 
-// complete sets a missing value to the default, and checks any other.
+// complete applies the default if the setting is unset, and otherwise validates its value.
 func (s *setting) complete() error {
 	if text, ok := s.value(); ok {
 		_, err := s.parse(text)
@@ -162,7 +162,7 @@ func (s *setting) parse(text string) (reflect.Value, error) {
 	default:
 		n, err := strconv.ParseInt(text, 10, 64)
 		if s.unit() > 1 && s.rule.most == math.MaxInt64 {
-			n = min(n, s.most()) // users of Kafka write the largest number for "never", and 292 years will do
+			n = min(n, s.most()) // Kafka users write the maximum to mean "never", and 292 years is close enough
 		}
 		ok = err == nil && n >= s.rule.least && n <= s.most()
 		v.SetInt(n * int64(s.unit()))
@@ -176,8 +176,7 @@ func (s *setting) parse(text string) (reflect.Value, error) {
 	return v, invalid(s.name, text, "must be "+s.allowed())
 }
 
-// unit returns the unit of numbers in Kafka's notation. For a duration, it is the last part of the
-// name.
+// unit returns the unit of a numeric setting. A duration's unit comes from the name's suffix, such as ".ms".
 func (s *setting) unit() time.Duration {
 	if s.kind() != reflect.TypeFor[time.Duration]() {
 		return 1

@@ -14,19 +14,18 @@ import (
 )
 
 const (
-	maxPartitions = 100_000 // limit of settings with a number of partitions
+	maxPartitions = 100_000 // upper bound for partition count settings
 	maxVoters     = 15      // more than seven only make the quorum slower
 )
 
-// settings returns the table of settings for c. [Config.Set], DescribeConfigs,
-// docs/reference/configuration.md, the defaults and the checks use it. A setting has the name that Kafka
-// gives it, if there is one. metadata.TopicKeys is a separate table of topic configurations, whose
-// defaults can also be set.
+// settings returns the table of all broker settings, bound to c's fields. The table drives [Config.Set], defaults,
+// validation, DescribeConfigs and docs/reference/configuration.md. Settings use Kafka's names where they exist. Topic
+// settings have their own table, metadata.TopicKeys.
 func (c *Config) settings() []setting {
 	return slices.Concat(c.nodeSettings(), c.brokerSettings(), c.listenerSettings())
 }
 
-// nodeSettings returns the rows about the identity, the addresses and the security of the node.
+// nodeSettings returns the settings for the node's identity, addresses and security.
 func (c *Config) nodeSettings() []setting {
 	cluster := &c.tuning.Cluster
 	return []setting{
@@ -78,7 +77,7 @@ func (c *Config) nodeSettings() []setting {
 	}
 }
 
-// brokerSettings returns the rows about logs, groups, transactions and limits.
+// brokerSettings returns the settings for logs, groups, transactions and limits.
 func (c *Config) brokerSettings() []setting {
 	topics := &c.Topics
 	groups := &c.tuning.Groups

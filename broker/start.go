@@ -24,7 +24,8 @@ type environment struct {
 	Random io.Reader
 }
 
-// start starts the parts in order. Shutdown stops them, also after an error.
+// start starts the broker's components in order. Even if it fails, Shutdown must be called to stop the components
+// that did start.
 func (b *Broker) start(ctx context.Context) error {
 	b.warnAboutIgnoredSettings()
 	if b.cfg.emptyRack && b.cfg.Rack == "" {
@@ -36,7 +37,7 @@ func (b *Broker) start(ctx context.Context) error {
 	}
 	if b.cfg.Flush != FlushSync {
 		b.logger.Warn().Str("flush", string(b.cfg.Flush)).
-			Msg("records are acknowledged before they are on disk: a crash of the machine loses some")
+			Msg("records are acknowledged before they are on disk, so a machine crash can lose them")
 	}
 	if err := b.openAudit(); err != nil {
 		return err
@@ -49,7 +50,7 @@ func (b *Broker) start(ctx context.Context) error {
 			return err
 		}
 		if err := ctx.Err(); err != nil {
-			return fmt.Errorf("start of the broker: %w", err)
+			return fmt.Errorf("start the broker: %w", err)
 		}
 	}
 	return nil
@@ -63,7 +64,8 @@ func (b *Broker) openDirectory(context.Context) error {
 	if _, err := readIdentity(b.env.FS, b.cfg.DataDir); err != nil {
 		return err
 	}
-	// Connections leave a quarter of the descriptors to the logs. Those in the two files of the journal can use most of that.
+	// A quarter of the file descriptors is reserved for logs. Each of the two journal files may keep a tenth of all
+	// descriptors in use.
 	journaled := max(openFilesLimit()/10, storage.DefaultJournalLogs)
 	directory, err := storage.OpenDirectory(storage.Env{FS: b.env.FS, Now: b.env.Now, Logger: b.logger, JournalLogs: journaled,
 		Synced: b.metrics.synced, KeepFree: *b.cfg.tuning.MinFree}, b.cfg.DataDir)
@@ -105,21 +107,21 @@ func (b *Broker) serve(ctx context.Context) error {
 	}
 	serve(b.local, b.listeners[0].name)
 	b.started("server", func(ctx context.Context) error {
-		// This answers the requests that wait in groups, so that their connections can end.
+		// Answer the requests that are waiting in the coordinators, so that their connections can drain.
 		b.node.Coordinators.Close()
 		ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 		defer cancel()
 		err := s.Shutdown(ctx)
 		serving.Wait()
 		if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-			b.logger.Warn().Msg("closed connections that still waited for a response")
+			b.logger.Warn().Msg("closed connections that were still waiting for a response")
 			return nil
 		}
 		return err
 	})
 	b.started("leadership", func(ctx context.Context) error {
 		b.leave(ctx)
-		b.resign(ctx) // while this node still learns who leads next
+		b.resign(ctx) // resign while this node can still learn who succeeds it
 		return nil
 	})
 	b.ready.Store(true)
@@ -128,8 +130,8 @@ func (b *Broker) serve(ctx context.Context) error {
 	return nil
 }
 
-// unlessHung closes the connections of clients while other brokers serve in the place of this one. A
-// node with a hung disk cannot store new metadata, so it would keep naming itself as the leader.
+// unlessHung wraps handle to close client connections while this node's disk is hung and other brokers are taking
+// over. Such a node can't store new metadata, so it would keep telling clients that it is the leader.
 func (b *Broker) unlessHung(handle func(context.Context, *wire.Request, wire.Responder)) func(context.Context, *wire.Request, wire.Responder) {
 	return func(ctx context.Context, request *wire.Request, respond wire.Responder) {
 		if b.node.Disk.HandsOver() {
@@ -140,10 +142,10 @@ func (b *Broker) unlessHung(handle func(context.Context, *wire.Request, wire.Res
 	}
 }
 
-// nodesDrainTimeout bounds how long a stop waits for responses to other nodes.
+// nodesDrainTimeout is how long shutdown waits for in-flight requests from other nodes.
 const nodesDrainTimeout = 500 * time.Millisecond
 
-// drainTimeout bounds how long a stop waits for responses to clients.
+// drainTimeout is how long shutdown waits for in-flight client requests.
 const drainTimeout = 5 * time.Second
 
 // handlers returns the settings of the request handlers.

@@ -2,9 +2,9 @@ package broker
 
 import "sync"
 
-// tasks is a group of goroutines. Unlike with a sync.WaitGroup, a goroutine may start while another
-// one waits for the group. This happens when the replicas close, because new goroutines handle the
-// last appends of the coordinators. The zero value is ready to use.
+// tasks tracks a group of goroutines. Unlike sync.WaitGroup, it allows new goroutines to start at any time during a
+// wait. That happens while replicas are closing, when the coordinators' last appends complete. The zero value is
+// ready to use.
 type tasks struct {
 	mu      sync.Mutex
 	running int
@@ -32,7 +32,7 @@ func (t *tasks) ended() {
 	}
 }
 
-// wait returns when no goroutine of the group runs.
+// wait blocks until none of the group's goroutines is running.
 func (t *tasks) wait() {
 	t.mu.Lock()
 	if t.running == 0 {

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// nodesVariable is the environment variable with which Start starts a cluster.
+// nodesVariable names the environment variable that makes Start run a cluster.
 const nodesVariable = "LEAT_TEST_NODES"
 
 // nodesOfTests returns the number of nodes that Start must start.
@@ -28,7 +28,7 @@ func nodesOfTests(t testing.TB) int {
 	return n
 }
 
-// isAlone reports whether no option sets the place of the broker in a cluster.
+// isAlone reports whether the options leave all cluster-related settings at their defaults.
 func (b *Broker) isAlone() bool {
 	c := &b.config
 	return c.NodeID == 0 && c.Gossip == "" && len(c.Join) == 0 && c.Internal == "" && c.Listener == nil &&

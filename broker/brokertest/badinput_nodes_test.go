@@ -106,7 +106,7 @@ func forgeNodeMessages(a *attack, settings []string, real gossip.Config, strange
 	if strings.Contains(members(), "stranger") {
 		a.t.Errorf("the broker believed a stranger: %s", members())
 	}
-	if n := strings.Count(a.log(), "refused a message at a port for nodes"); n == 0 || n > 10 {
+	if n := strings.Count(a.log(), "refused a message on an inter-node port"); n == 0 || n > 10 {
 		a.t.Errorf("%d warnings, want a few", n)
 	}
 }

@@ -6,16 +6,15 @@
 //		...
 //	}
 //
-// The broker listens on a free port of the loopback interface and stores its data in a
-// temporary directory. It stops when the test ends. [Broker.Kill] and [Broker.Restart] show how a program
-// handles the crash of its broker.
+// The broker listens on a free loopback port, stores its data in a temporary directory, and stops when the test ends.
+// Use [Broker.Kill] and [Broker.Restart] to test how your program handles a broker crash.
 //
-// With the environment variable LEAT_TEST_NODES=3 the same tests run on a cluster of three nodes,
-// see [Start].
+// [StartCluster] starts several nodes that you can stop individually. To run existing tests against a three-node
+// cluster, set the environment variable LEAT_TEST_NODES=3 (see [Start]).
 //
-// Some settings have other defaults than in production: groups do not wait for more members before
-// their first rebalance, session timeouts can be as short as 100 ms, and __consumer_offsets and
-// __transaction_state have five partitions each.
+// A few defaults differ from production to keep tests fast. Groups don't wait for more members before their first
+// rebalance, session timeouts can be as short as 100 ms, and __consumer_offsets and __transaction_state have only
+// five partitions each.
 package brokertest
 
 import (
@@ -40,7 +39,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/testdisk"
 )
 
-// Option configures a broker of a test.
+// Option configures a test broker.
 type Option func(*options)
 
 type options struct {
@@ -66,7 +65,8 @@ func Dir(dir string) Option {
 	return Configure(func(c *broker.Config) { c.DataDir = dir })
 }
 
-// Set changes a setting by its name in Kafka. An invalid name or value fails the test.
+// Set changes a broker setting by name, such as "num.partitions". If the name or value is invalid, [Start] or
+// [StartCluster] panics.
 func Set(name, value string) Option {
 	return func(o *options) {
 		o.configure = append(o.configure, func(c *broker.Config) {
@@ -77,12 +77,12 @@ func Set(name, value string) Option {
 	}
 }
 
-// Configure changes the configuration of the broker.
+// Configure calls f to modify the broker's configuration before it starts.
 func Configure(f func(*broker.Config)) Option {
 	return func(o *options) { o.configure = append(o.configure, f) }
 }
 
-// Logs writes the log of the broker to the log of the test.
+// Logs sends the broker's log output to the test log.
 func Logs() Option { return func(o *options) { o.logs = true } }
 
 // defaults make groups start at once, and keep the internal topics small.
@@ -92,9 +92,9 @@ var defaults = []Option{
 }
 
 const (
-	// startTimeout limits a start, which takes milliseconds unless the machine is overloaded.
+	// startTimeout is the time limit for starting a broker. Startup takes milliseconds unless the machine is overloaded.
 	startTimeout = time.Minute
-	// portTimeout limits the time that a start waits for a port that is in use.
+	// portTimeout is how long to wait for a port that is still in use.
 	portTimeout = 5 * time.Second
 )
 
@@ -116,14 +116,15 @@ const (
 	anyPort       = "127.0.0.1:0"
 )
 
-// Start starts a broker, and stops it when the test ends. If the broker does not start, the test
-// fails.
+// Start starts a broker and stops it when the test ends. It fails the test if the broker doesn't start.
 //
-// With LEAT_TEST_NODES=N, Start starts a cluster of N nodes instead. The default replication factor
-// is then 3, or N if that is less. The returned Broker has
-// the address of the first node. Its methods Kill, Stop, Restart and PowerCut affect all nodes at
-// once. The options apply to every node, except for InMemoryNetwork, which is ignored. If an option
-// sets the id, the roles or the gossip of a broker, Start starts that broker alone.
+// If the environment variable LEAT_TEST_NODES is greater than 1, Start runs a cluster with that many nodes instead:
+//
+//   - The returned Broker has the first node's address. Kill, Stop, Restart and PowerCut affect all nodes at once.
+//   - The default replication factor is 3, or the number of nodes if that is smaller.
+//   - Options apply to every node, except that [InMemoryNetwork] is ignored.
+//
+// The variable has no effect if an option sets the node ID, the roles, a custom listener or the cluster addresses.
 func Start(t testing.TB, opts ...Option) *Broker {
 	t.Helper()
 	b := newBroker(t, opts)
@@ -138,8 +139,8 @@ func Start(t testing.TB, opts ...Option) *Broker {
 // networkName is unique for each process, so that nodes of different tests do not find each other.
 var networkName = sync.OnceValue(func() string { return fmt.Sprintf("test-%d-%d", os.Getpid(), time.Now().UnixNano()) })
 
-// dataDir returns a temporary directory without a comma, which log.dirs would take for a separator. The name of t.TempDir()
-// contains the name of the test.
+// dataDir returns a temporary directory whose path contains no comma, which log.dirs would reject. t.TempDir alone
+// won't do, because its path includes the test's name.
 func dataDir(t testing.TB) string {
 	if !strings.Contains(t.Name(), ",") {
 		return t.TempDir()
@@ -173,7 +174,7 @@ func newBroker(t testing.TB, opts []Option) *Broker {
 	for _, f := range o.configure {
 		f(&c)
 	}
-	if !o.memoryNetwork && firstAddress(c.Listen) == anyPort { // it must survive a restart
+	if !o.memoryNetwork && firstAddress(c.Listen) == anyPort { // the port must stay the same after a restart
 		c.Listen = strings.Replace(c.Listen, anyPort, FreeAddress(t), 1)
 	}
 	if testdisk.Of(&c) == nil {
@@ -200,13 +201,13 @@ func firstAddress(listeners string) string {
 	return strings.TrimSpace(first[strings.LastIndexByte(first, '/')+1:])
 }
 
-// Listening returns the HOST:PORT of the listener, for a proxy in front of the broker. It is
-// invalid with InMemoryNetwork.
+// Listening returns the HOST:PORT that the broker actually listens on, even if it advertises a different address. Use
+// it as the target of a proxy. The result is meaningless with [InMemoryNetwork].
 func (b *Broker) Listening() string { return firstAddress(b.config.Listen) }
 
-// Dial connects to the broker. It ignores address, except on a cluster. Clients can use it instead
-// of their own dial function, for example with kgo.Dialer. It works with InMemoryNetwork and after
-// a restart.
+// Dial connects to the broker. Pass it to your Kafka client as the dial function, for example with kgo.Dialer. It
+// works with [InMemoryNetwork] and across restarts. address is ignored unless LEAT_TEST_NODES started a cluster, in
+// which case it selects the node.
 func (b *Broker) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if b.all != nil {
 		return b.all.dial(ctx, address)
@@ -218,7 +219,7 @@ func (b *Broker) Dial(ctx context.Context, network, address string) (net.Conn, e
 	return d.DialContext(ctx, "tcp", b.Listening())
 }
 
-// Running returns the running broker, or nil after Kill and Stop.
+// Running returns the underlying broker, or nil if it has been killed or stopped.
 func (b *Broker) Running() *broker.Broker {
 	if b.all != nil {
 		return b.all.nodes[0].Running()
@@ -226,7 +227,7 @@ func (b *Broker) Running() *broker.Broker {
 	return b.running.Load()
 }
 
-// ClusterID returns the id of the cluster.
+// ClusterID returns the cluster's ID. The broker must be running.
 func (b *Broker) ClusterID() string { return b.Running().ClusterID() }
 
 // Stop stops the broker cleanly. It does nothing if the broker is not running.
@@ -242,7 +243,7 @@ func (b *Broker) Stop() {
 	}
 }
 
-// Kill ends the broker like kill -9: it can no longer write to its disk, and its connections break.
+// Kill simulates kill -9: the broker immediately loses access to its disk, and its connections are closed.
 func (b *Broker) Kill() {
 	if b.all != nil {
 		b.all.killAll()
@@ -256,8 +257,8 @@ func (b *Broker) Kill() {
 	}
 }
 
-// PowerCut kills the broker like a power failure. Each 4 KiB block, file length and directory entry
-// that was not synced is kept or lost, as seed decides. PowerCut requires InMemoryDisk.
+// PowerCut simulates a power failure. It kills the broker, and then randomly keeps or discards each unsynced 4 KiB
+// block, file length and directory entry. seed determines those choices. PowerCut requires [InMemoryDisk].
 func (b *Broker) PowerCut(seed uint64) {
 	b.t.Helper()
 	if b.all != nil {
@@ -272,7 +273,7 @@ func (b *Broker) PowerCut(seed uint64) {
 	testdisk.Set(&b.config, disk.Crash(rand.New(rand.NewPCG(seed, 0))))
 }
 
-// Restart starts the broker again with its data and its address. It stops a running broker first.
+// Restart starts the broker again with the same data and address. If the broker is running, it is stopped first.
 func (b *Broker) Restart() {
 	b.t.Helper()
 	b.Stop()
@@ -288,10 +289,10 @@ func (b *Broker) Restart() {
 // errKilled is the error of all disk operations after Kill.
 var errKilled = errors.New("brokertest: the broker was killed")
 
-// start starts the broker, and tries again while one of its ports is in use.
+// start starts the broker, retrying while one of its ports is in use.
 //
-// A port can stay in use for a moment after its broker has stopped. If any test starts a program,
-// the new process has a copy of every socket from its fork until its exec.
+// A port can stay in use briefly after its broker has stopped. When any test starts a subprocess, the child holds a
+// copy of every socket between fork and exec.
 func (b *Broker) start() error {
 	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
 		if err := b.startOnce(); !errors.Is(err, syscall.EADDRINUSE) || time.Since(began) > portTimeout {

@@ -20,13 +20,13 @@ type Cluster struct {
 	nodes []*Broker
 }
 
-// StartCluster starts a cluster of n nodes on the loopback interface, and stops it when the test
-// ends. Each node is a broker and a controller with its own directory. StartCluster returns when
-// every node serves clients. A killed node is fenced as soon as it refuses connections.
+// StartCluster starts an n-node cluster on the loopback interface, waits until every node is serving clients, and
+// stops the cluster when the test ends. Each node is both a broker and a controller. If you kill a node, the cluster
+// fails over as soon as the node refuses connections.
 //
-// The options apply to every node. Each node gets a subdirectory of Dir, and its own disk with
-// InMemoryDisk. InMemoryNetwork is not possible. All nodes are voters of the first quorum, unless
-// an option sets BootstrapExpect.
+// Options apply to every node. With [Dir], each node uses its own subdirectory, and with [InMemoryDisk], each has its
+// own disk. [InMemoryNetwork] is not supported. All nodes vote in the metadata quorum, unless an option sets
+// BootstrapExpect.
 func StartCluster(t testing.TB, n int, opts ...Option) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t}
@@ -58,14 +58,14 @@ func StartCluster(t testing.TB, n int, opts ...Option) *Cluster {
 	t.Cleanup(c.Stop)
 	c.Restart()
 	for _, b := range c.nodes {
-		if len(b.config.Roles) == 0 || slices.Contains(b.config.Roles, broker.ControllerRole) { // other nodes must always have an address to join
+		if len(b.config.Roles) == 0 || slices.Contains(b.config.Roles, broker.ControllerRole) { // broker-only nodes always need an address to join
 			b.config.Join = nil // after a restart, a controller uses the stored addresses
 		}
 	}
 	return c
 }
 
-// Node returns a node by its index, which begins at 0. The caller can kill, stop and restart it.
+// Node returns the node with zero-based index i, which you can kill, stop and restart.
 func (c *Cluster) Node(i int) *Broker { return c.nodes[i] }
 
 // Size returns the number of nodes, running or not.
@@ -80,7 +80,7 @@ func (c *Cluster) Addrs() []string {
 	return list
 }
 
-// Wipe kills a node and gives it an empty disk. The node keeps its id.
+// Wipe kills a node and replaces its disk with an empty one. A node that was running keeps its ID.
 func (c *Cluster) Wipe(i int) {
 	c.t.Helper()
 	b := c.nodes[i]
@@ -96,8 +96,8 @@ func (c *Cluster) Wipe(i int) {
 	b.config.DataDir += "-wiped"
 }
 
-// Restart starts nodes again with their data, all at the same time. It returns when they serve
-// clients. Without arguments it starts all nodes that are not running.
+// Restart restarts the nodes with the given indexes concurrently, keeping their data, and waits until they are
+// serving clients. With no arguments, it starts every node that isn't running.
 func (c *Cluster) Restart(nodes ...int) {
 	c.t.Helper()
 	var starting []*Broker
@@ -135,8 +135,8 @@ func (c *Cluster) Stop() {
 	all.Wait()
 }
 
-// Controller returns the index of the node that is the active controller. A busy machine can cause an election
-// at any time, so Controller waits until a running node knows the winner. After a minute it fails the test.
+// Controller returns the index of the active controller. If an election is in progress, which can happen at any time
+// on a busy machine, it waits for the result. It fails the test if there is still no controller after a minute.
 func (c *Cluster) Controller() int {
 	c.t.Helper()
 	for began := time.Now(); ; time.Sleep(10 * time.Millisecond) {

@@ -7,18 +7,16 @@ import (
 	"testing"
 )
 
-// FreeAddress returns one of portCount ports that begin at firstPort. It reserves a port by binding
-// the UDP port that is portCount higher. All processes see such a reservation, and it ends with a
-// process that is killed.
+// The port range that FreeAddress uses. A port is reserved by binding UDP port number port+portCount. This
+// reservation is visible to all processes, and is released even if its process is killed.
 //
-// Operating systems choose none of these ports for outgoing connections. Linux begins at 32768, and
-// others at 49152.
+// The range lies below the ephemeral ports used for outgoing connections, which start at 32768 on Linux and 49152
+// elsewhere.
 const firstPort, portCount = 12_000, 10_000
 
-// FreeAddress returns a HOST:PORT on the loopback interface that no program uses, over TCP and UDP.
-// A test can start a server there, stop it and start it again. Until the test ends, FreeAddress
-// returns the port to no other test, in this or another process. Unlike a port that the system
-// chooses, it is not given to an outgoing connection either.
+// FreeAddress reserves a loopback HOST:PORT that is free for both TCP and UDP, so that a test can stop and restart a
+// server on the same address. Until the test ends, FreeAddress won't give the port to any other test, even in another
+// process. The port is outside the ephemeral range, so outgoing connections won't take it either.
 func FreeAddress(t testing.TB) string {
 	t.Helper()
 	for range 1000 {
