@@ -37,7 +37,7 @@ func TestPartitionedByMistakes(t *testing.T) {
 	_, err := top.Build()
 	var mistakes *bridge.BuildError
 	if !errors.As(err, &mistakes) || len(mistakes.Mistakes) != 2 || !strings.Contains(mistakes.Mistakes[0], "use SaramaHash") ||
-		!strings.Contains(mistakes.Mistakes[1], `operator "orders": its repartition topic would be that of source "in"`) {
+		!strings.Contains(mistakes.Mistakes[1], `operator "orders": its repartition topic would collide with the one for source "in"`) {
 		t.Error(err)
 	}
 }

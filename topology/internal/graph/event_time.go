@@ -7,18 +7,19 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// EventTime returns how far the input of a node is complete, as a function of the time of turns. It returns nil if that is the
-// same time.
+// EventTime returns a function that maps turn time (see plan.Turn) to the event time up to which a node's input is
+// complete. It returns nil if the two times are always equal.
 //
-// Some operators emit results whose event time is before their turn: a window closes only after its grace, and a record can wait
-// for a partner. The operators behind them must not take these results for late, so their own event time lags. The function never
-// decreases, and depends only on the program. So all tasks and all runs close a window at the same turn.
+// Some operators emit results after their event time has passed: a window closes only after its grace period, and a
+// record may wait for a join partner. Downstream operators must not treat these results as late, so their event time
+// lags. The function is monotonic and depends only on the program, so every task in every run closes a given window
+// at the same turn.
 func (g *Graph) EventTime(id int) func(now int64) int64 {
 	var lagging []func(int64) int64
 	seen := map[int]bool{}
 	for next := g.timeInputs(id); len(next) > 0; next = next[1:] {
 		switch n := g.Nodes[next[0]]; {
-		case seen[n.ID], n.Holds == prop.HoldsRecords: // a delay gives its records the time of their new turn
+		case seen[n.ID], n.Holds == prop.HoldsRecords: // a delay restamps each record with its release time
 		case n.Behind != nil || n.Wait > 0:
 			lagging = append(lagging, n.lagOfResults(g.EventTime(n.ID)))
 		default:
@@ -38,7 +39,7 @@ func (g *Graph) EventTime(id int) func(now int64) int64 {
 	}
 }
 
-// timeInputs returns the nodes whose event times the records of a node have.
+// timeInputs returns the upstream nodes that determine the event times of a node's records.
 func (g *Graph) timeInputs(id int) []int {
 	switch n := g.Nodes[id]; {
 	case n.Role == prop.LateOutput:
@@ -50,7 +51,7 @@ func (g *Graph) timeInputs(id int) []int {
 	}
 }
 
-// lagOfResults returns the event time behind a node for that of its input, which can be nil.
+// lagOfResults adds the node's own lag to its input's event-time function. input is nil if the input doesn't lag.
 func (n *Node) lagOfResults(input func(int64) int64) func(int64) int64 {
 	return func(now int64) int64 {
 		now -= n.Wait.Milliseconds()

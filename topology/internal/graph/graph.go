@@ -1,8 +1,8 @@
-// Package graph is the logical graph of a topology. It has one node for each operator, with the
-// attributes that the DSL declares and the facts that the passes of the compiler find. It has no
-// user code: package topology keeps that by node.
+// Package graph represents the logical graph of a topology. Each operator is a node, which carries attributes
+// declared by the DSL and facts derived by the compiler's passes. The graph contains no user code; package topology
+// stores the code for each node separately.
 //
-// The text form has one line for each node, in the order of records. Facts follow the bar:
+// The text form lists one node per line, in topological order. Facts follow the bar:
 //
 //	name: kind <- input, input attribute attribute=value | fact fact=value
 package graph
@@ -20,10 +20,11 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// None is the id of a node that does not exist.
+// None is the node ID that means "no node".
 const None = -1
 
-// Kind is the kind of an operator, named like its function in the DSL. It is a label for people: the passes read only the properties.
+// Kind labels an operator with the name of its DSL function. It is only for display: the passes base their decisions
+// on the node's properties.
 type Kind string
 
 // The kinds that several packages use.
@@ -32,9 +33,9 @@ const (
 	Source Kind = "from"
 	// Sink writes a topic.
 	Sink Kind = "to"
-	// GroupBy sets a new key for the operators that read it.
+	// GroupBy re-keys records for the downstream operators.
 	GroupBy Kind = "group-by"
-	// GroupByKey groups records by the key that they have.
+	// GroupByKey groups records by their existing key.
 	GroupByKey Kind = "group-by-key"
 	// Repartition writes to an internal topic and reads it, so that all records of a key are in one partition.
 	Repartition Kind = "repartition"
@@ -60,24 +61,24 @@ type Node struct {
 	Kind Kind
 	// Inputs are the nodes that it reads, in the order of its ports.
 	Inputs []int
-	// Lookups is how many of the last Inputs it only looks up. Their records do not flow to it.
+	// Lookups is the number of trailing Inputs that the node only queries. Those inputs don't send it records.
 	Lookups int
-	// Tables are the inputs whose rows it looks up, whether their updates flow to it or not. Enriches is set if it does so for the
-	// records of a stream, which is its first input.
+	// Tables lists the inputs whose rows the node looks up, whether or not it also receives their updates. Enriches is
+	// set if the node performs these lookups for each record of a stream, which is then its first input.
 	Tables   []int
 	Enriches bool
-	// Place orders the readers of a node, which get each record one after the other. It is the ID, unless a pass inserted the node
-	// in front of another reader.
+	// Place determines the order in which sibling nodes receive each record from their shared input. It equals ID, except
+	// that a node inserted by a pass inherits the Place of its first reader.
 	Place int
 
-	// Properties say what the operator is. Each of them must be set.
+	// Properties describe the operator's behavior. Every property must be set.
 	prop.Properties
 
 	// Attributes, set by the DSL.
 
-	// Durable is set if the user chose the name, and a store or an internal topic has it.
+	// Durable is set if the user chose the name, and a store or an internal topic is named after it.
 	Durable bool
-	// Named is set if the user chose the name, although no store or topic has it.
+	// Named is set if the user chose the name, but no store or topic is named after it.
 	Named bool
 	// Formerly is the name of the store or internal topic in the cluster, or "" if it is Name.
 	Formerly string
@@ -87,50 +88,55 @@ type Node struct {
 	WithHistory, AppendOnly bool
 	// Topic is the topic that a Source reads or a Sink writes.
 	Topic string
-	// Partitioner is the partitioner of the producers of a Source, or "" for that of Kafka's Java client.
+	// Partitioner names the partitioner used by the producers of a Source's topic. "" means the default of Kafka's Java
+	// client.
 	Partitioner string
 	// Latest is set if a Source without a committed offset starts at the end.
 	Latest bool
-	// IdleTimeout, Guards and LoadFirst are those of plan.Source, for a Source.
+	// IdleTimeout, Guards and LoadFirst configure a Source. They are documented in [plan.Source].
 	IdleTimeout time.Duration
 	Guards      plan.Guards
 	LoadFirst   bool
-	// HasSnapshot is set if the topic of a Source has the marked snapshot of a table.
+	// HasSnapshot is set if a Source's topic contains a table snapshot that is delimited by markers.
 	HasSnapshot bool
 	// Disorder is the bound within which the records of a Source are sorted by event time, or 0.
 	Disorder time.Duration
 	// Handover is set for a Sink that writes a plan.Handover, and for a Source that uses it. A pass can clear it.
 	Handover bool
-	// Feedback is set for a Source that gets results of its own records, so that no operator can wait for it.
+	// Feedback is set for a Source that is part of a cycle: it reads results derived from its own records. Operators
+	// can't wait for such a source.
 	Feedback bool
 	// Partitions is the number of partitions of the repartition topic, or 0 if the app chooses it.
 	Partitions int32
-	// KeepsValues is set if the operator passes records on at once and with their values, and its functions get only copies of them.
+	// KeepsValues is set if the operator forwards records immediately, with their values unchanged, and passes only
+	// copies to user functions.
 	KeepsValues bool
-	// IgnoresValues is set if it only needs to know whether a value is null, as a count does.
+	// IgnoresValues is set if the operator only needs to know whether a value is null, as Count does.
 	IgnoresValues bool
-	// Wait is how long it can keep a record or an update that is in no window, in event time.
+	// Wait is the longest that the operator may hold back an unwindowed record or update, in event time.
 	Wait time.Duration
-	// Behind returns the event time before which it has emitted all results, for the event time of its input. It is nil if that is
-	// the same time. See [Graph.EventTime].
+	// Behind maps the input's event time to the event time up to which the operator's output is complete. It is nil if
+	// the operator adds no lag. See [Graph.EventTime].
 	Behind func(eventTime int64) int64
-	// Expires returns the event time of the operator from which a record at one of its inputs can no longer have its full effect, because
-	// a window has closed or the history has passed. It is nil if records of any age have that.
+	// Expires returns the event time at which a record with the given timestamp becomes too old to take full effect,
+	// because its window has closed or the table history it needs has expired. It is nil if records never become too old.
 	Expires func(timestamp int64, input int) int64
-	// OutsideOfModel names its options whose effect the input does not determine, as far as no other attribute shows them.
+	// OutsideOfModel lists the operator's nondeterministic options, except for those that another attribute already
+	// implies.
 	OutsideOfModel []string
-	// HasMerger is set for an aggregation whose Merger the program has written.
+	// HasMerger is set for an aggregation with a user-supplied Merger.
 	HasMerger bool
 	// Punctuates is set for a processor with a punctuation by event time.
 	Punctuates bool
-	// Sorts is set if the program has asked for the order of its records to be kept, also behind later repartitions.
+	// Sorts is set if the program asked for record order to be preserved, even across downstream repartitions.
 	Sorts bool
-	// SkipsUpdates is set for the updates of a table if they go only to a topic or sink, where the last one of each key is enough.
+	// SkipsUpdates is set if a table's updates go only to a topic or sink that needs just the latest update for each key.
 	SkipsUpdates bool
-	// Encodes is set if its results have serdes with which a pass can put them into a topic. TopicDeadLetter is the DeadLetter of that topic.
+	// Encodes is set if the node has serdes for its results, so that a pass can insert a topic after it. TopicDeadLetter
+	// is the dead-letter topic for the inserted node.
 	Encodes         bool
 	TopicDeadLetter string
-	// Mergeable is set for an aggregation that can merge the aggregates of parts of its records, in any order.
+	// Mergeable is set for an aggregation whose partial aggregates can be merged in any order.
 	Mergeable bool
 	// Drops is set for an aggregation that can fail on a record, and whose policy then drops it.
 	Drops bool
@@ -142,34 +148,38 @@ type Node struct {
 	FinalOnly bool
 	// Store is the store of the operator, or nil.
 	Store *state.Spec
-	// Layout names the layout of its rows if other kinds of operators can continue with them. By default no other kind can.
+	// Layout names a row layout that is shared with other kinds of operators, which allows them to take over the store.
+	// If it is empty, only the same kind of operator can use the store.
 	Layout string
-	// StoreSuffix, Fold and CopyOf are those of plan.Operator.
+	// StoreSuffix, Fold and CopyOf are documented in [plan.Operator].
 	StoreSuffix, Fold, CopyOf string
-	// Types are the user's types in its store, or in the internal topic that it writes or that a pass may insert behind it.
+	// Types lists the user types that the node persists: in its store, in its internal topic, or in a topic that a pass
+	// may insert after it.
 	Types []plan.StoredType
 	// Routing tells a rescale how to redistribute the store. A node with a store must have one.
 	Routing Routing
-	// DeadLetter is the topic for records that it cannot process, or "".
+	// DeadLetter is the topic for records that the operator cannot process, or "".
 	DeadLetter string
 	// AheadDeadLetter is the topic for records of a Source whose event time is too far ahead, or "".
 	AheadDeadLetter string
-	// Windows are its windows for the plan, or nil.
+	// Windows describes the operator's windows. It is nil if the operator isn't windowed.
 	Windows *plan.Windows
-	// TTL is the time-to-live of the rows of its store.
+	// TTL is the time to live for rows in the node's store.
 	TTL plan.TTL
-	// OrdersKeyless is plan.Sink.OrdersKeyless, for a Grouping.
+	// OrdersKeyless applies to a Grouping, and is documented in [plan.Sink].
 	OrdersKeyless bool
-	// Optional is set if a program may ignore its results, although it has no state and makes no calls. Build reports other such nodes.
+	// Optional allows a program to ignore the node's results. Normally, Build reports a node whose results are unused if
+	// it has no state and makes no calls.
 	Optional bool
-	// Site is the file and line of the user's call. Only errors have it: the plan must not change when code moves.
+	// Site is the file and line of the user's call. It appears only in errors, because moving code must not change the
+	// plan.
 	Site string
-	// Detail is a description for people.
+	// Detail is a human-readable description.
 	Detail string
-	// Rules are those of a metrics rollup.
+	// Rules lists the rules of a metrics rollup.
 	Rules []rollupinfo.Rule
-	// Origin is the node whose code runs this one. That is the node itself, unless a pass inserted
-	// it for another one.
+	// Origin is the node that supplies this node's code. It equals ID, unless a pass inserted this node on behalf of
+	// another.
 	Origin int
 
 	// Facts, set by the passes.
@@ -181,59 +191,64 @@ type Node struct {
 	KeyChangedBy int
 	// Lags is set if records arrive when a cache is flushed, and not while their source record is processed.
 	Lags bool
-	// Keyed is set if an operator by key relies on the partitions that the producers of a Source chose.
+	// Keyed is set for a Source if a keyed operator relies on how the topic's producers partitioned it.
 	Keyed bool
-	// Ordered is set if it must get its records in the order of their turns. Eager is set if a table emits each update at once,
-	// because an operator sees the single updates.
+	// Ordered is set if the node must receive its records in turn order. Eager is set if a table emits every update
+	// immediately, because a downstream operator observes individual updates.
 	Ordered, Eager bool
 	// Merged is set for a Source or Repartition that its tasks read in order, see plan.Source.Ordered.
 	Merged bool
-	// InSequence is set for a Repartition whose records must stay in the order in which a task writes them, because they come from state.
-	// AsArrived is set too if that state has taken its records as they arrived, so that their turns say nothing about that order.
+	// InSequence is set for a Repartition whose records are derived from state, and must therefore be read in the order
+	// they were written. AsArrived is also set if that state was updated in arrival order, in which case the records'
+	// turns don't reflect the write order.
 	InSequence, AsArrived bool
 	// ByTimestamp is set for a Sink with Handover whose readers may sort the records of a key by their timestamps.
 	ByTimestamp bool
-	// HoldsResults is set if the node keeps results until the watermark passes them. Held is also set if one before it does, see
-	// plan.Source.Held.
+	// HoldsResults is set if the node holds back results until the watermark passes them. Held is set if this node or an
+	// upstream node does so. See plan.Source.Held.
 	HoldsResults, Held bool
-	// Leaders are the nodes of plan.Source.Leaders, for a Source or Repartition. Leads is set for these.
+	// Leaders holds the node IDs from which plan.Source.Leaders is built, for a Source or Repartition. Leads is set on
+	// each node that appears in such a list.
 	Leaders []int
 	Leads   bool
-	// Awaited is set if the node, or one behind it in the same sub-topology, has results that wait for the watermark.
+	// Awaited is set if this node, or a downstream node in the same sub-topology, holds back results until the watermark
+	// passes them.
 	Awaited bool
-	// BeforeIdleWindows is set if its results reach windows that close by the clock.
+	// BeforeIdleWindows is set if the node is upstream of windows that close by wall time when the input is idle.
 	BeforeIdleWindows bool
-	// Rank is its plan.Operator.Rank. For a Source or Repartition that is plan.Source.Rank.
+	// Rank breaks ties between turns with the same time. See plan.Operator.Rank and plan.Source.Rank.
 	Rank int32
-	// Timed is set if the node or one behind it needs a watermark. ReadsTurns is set if it or one behind it compares the turns of its
-	// records, as Last does.
+	// Timed is set if this node or a downstream node needs a watermark. ReadsTurns is set if this node or a downstream
+	// node compares the turns of records, as Last does.
 	Timed, ReadsTurns bool
-	// TimedForOthers is set if it is Timed only because a sink hands time over to other apps.
+	// TimedForOthers is set if the node needs a watermark only because a sink passes it on to other apps.
 	TimedForOthers bool
-	// Aggregation is the reader of a Repartition that merges the partial aggregates in its topic, or None. Combined is set if
-	// this program writes such records.
+	// Aggregation, for a Repartition, is the reader that can merge partial aggregates from the topic, or None. Combined
+	// is set if this version of the program actually writes partial aggregates.
 	Aggregation int
 	Combined    bool
 	// Compacted is set for a Sink whose topic is declared as compacted.
 	Compacted bool
-	// Chain is the first node of its chain. The operators of a chain call each other.
+	// Chain is the first node in this node's chain. Operators in a chain call each other directly.
 	Chain int
-	// SubTopology is the sub-topology that runs it. For a Repartition that is the one that writes the topic.
+	// SubTopology is the sub-topology that runs the node. A Repartition belongs to the sub-topology that writes its topic.
 	SubTopology int
 }
 
-// Routing says to which key each row of a store belongs.
+// Routing maps each row of a store to the record key that owns it, so that a rescale can move the row to the right
+// task.
 type Routing struct {
 	// Owner finds the key in a row, and KeyFormat is the name of its serde.
 	Owner     plan.RowOwner
 	KeyFormat string
-	// Whole replaces Owner if each new task gets all rows, and forgets what belongs to the others. SharesInput is that of plan.Routing.
+	// Whole is an alternative to Owner: each new task receives every row, and discards the rows that belong to other
+	// tasks. SharesInput is documented in [plan.Routing].
 	Whole, SharesInput bool
 	// Refusal explains why there is no Owner, and what the user can do.
 	Refusal string
 }
 
-// Missing returns the names of what the node has to declare, but does not.
+// Missing returns the names of required properties that the node hasn't declared.
 func (n *Node) Missing() []string {
 	missing := n.Properties.Missing()
 	if n.Store != nil && n.Routing.Owner == nil && !n.Routing.Whole && n.Routing.Refusal == "" {
@@ -249,7 +264,7 @@ func (n *Node) DeadLetters() []string {
 
 // SubTopology is a part of the graph that runs in one task.
 type SubTopology struct {
-	// Nodes are its nodes in the order of records, including the Repartitions that it reads.
+	// Nodes lists the sub-topology's nodes in topological order, including the Repartitions that it reads.
 	Nodes []int
 	// Sources are the Source and Repartition nodes that it reads.
 	Sources []int
@@ -257,7 +272,7 @@ type SubTopology struct {
 	Sinks []int
 	// Stores are the nodes with a store.
 	Stores []int
-	// Copartitioned has groups of indexes into Sources that must have the same number of partitions.
+	// Copartitioned lists groups of sources that must have the same partition count, as indexes into Sources.
 	Copartitioned [][]int
 }
 
@@ -299,7 +314,8 @@ func (g *Graph) Clone() *Graph {
 // Flows returns the inputs whose records flow to the node.
 func (n *Node) Flows() []int { return n.Inputs[:len(n.Inputs)-n.Lookups] }
 
-// Senders returns the inputs that send records to the node: its flows, or the operator whose side output it is.
+// Senders returns the inputs that send records to the node. Unlike [Node.Flows], it includes the operator that feeds
+// a side output.
 func (n *Node) Senders() []int {
 	if len(n.Inputs) == n.Lookups {
 		return n.Inputs
@@ -376,7 +392,7 @@ func (g *Graph) Readers(id int) []int {
 	return readers
 }
 
-// Receivers returns the readers of a node that get its records, and do not only look it up.
+// Receivers returns the nodes that receive a node's records. It omits readers that only perform lookups.
 func (g *Graph) Receivers(id int) (list []*Node) {
 	for _, reader := range g.Readers(id) {
 		if slices.Contains(g.Nodes[reader].Senders(), id) {
@@ -408,9 +424,8 @@ func (g *Graph) SourcesOf(id int) []int {
 	return found
 }
 
-// Order returns all nodes that are not merged, each one after its inputs. If several nodes are
-// possible, the lowest id comes first. There are no cycles, because the DSL adds inputs before
-// their readers.
+// Order returns all unmerged nodes in topological order, breaking ties by lowest ID. The graph has no cycles, because
+// the DSL adds inputs before their readers.
 func (g *Graph) Order() []int {
 	done := make([]bool, len(g.Nodes))
 	ready := func(n *Node) bool {

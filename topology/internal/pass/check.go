@@ -33,8 +33,8 @@ func checkNames(g *graph.Graph) []Problem {
 	return append(problems, checkFormerNames(g, first)...)
 }
 
-// checkFormerNames reports invalid former names, and those that another operator uses, because both
-// would write the same topics. byName has the nodes by their current names.
+// checkFormerNames validates the names passed to Formerly. Such a name must not be used by another operator, because
+// both operators would write the same topics. byName indexes the nodes by their current names.
 func checkFormerNames(g *graph.Graph, byName map[string]*graph.Node) []Problem {
 	var problems []Problem
 	topics, stores := map[string]*graph.Node{}, map[string]*graph.Node{}

@@ -8,18 +8,20 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// combine sets Node.Aggregation and Combined for the repartitions of groupings. See aggregate.Combine for the mechanism.
+// combine decides which repartitions get a combiner, and sets Node.Aggregation and Node.Combined. See
+// aggregate.Combine for the mechanism.
 //
-// Records are combined only if no operator needs them one by one. A second aggregation of the group does, and so does a reader of its late
-// records. An ordered task does, too, because each record has its own turn there. So does a policy that drops records: if one
-// record made the total too large to store, it would drop all others of the partial aggregate with it.
+// Records are combined only if nothing needs them individually. That rules out a group with a second aggregation, an
+// aggregation whose late records are read, and an ordered task, where each record has its own turn. It also rules out
+// an error policy that drops records: if one record made the total too large to store, the whole partial aggregate
+// would be dropped.
 //
-// Nor are they combined if their serde leaves out a field. A combiner gets records that were never encoded, so the function would see
-// that field in most records, but not in those that pass the topic singly. Encoding and decoding each record in the combiner would
-// fix that too, but that is most of what combining saves.
+// Records also aren't combined if their serde omits a field. The combiner sees records before they are encoded, so
+// the user's function would find the field in most records, but not in those that bypass the combiner. Round-tripping
+// each record through the serde would fix that, but would cost most of what combining saves.
 //
-// The aggregation can merge partial aggregates in these cases as well. So a program can add a second aggregation to a group
-// while the topic still has partial aggregates of the former version.
+// In all these cases the aggregation still accepts partial aggregates. This lets a deploy add a second aggregation
+// while the topic still holds partial aggregates from the previous version.
 func combine(g *graph.Graph) []Problem {
 	for _, id := range g.Order() {
 		n, readers := g.Nodes[id], g.Readers(id)

@@ -7,11 +7,12 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// findLeaders sets Leaders and Leads.
+// findLeaders determines whose time each source follows while it is idle, and sets Leaders and Leads.
 //
-// Sales are counted by the hour, and visits look up the last count. If the sales stop at 12:10, their own time never closes that hour.
-// But the model has one time for all input, so a visit at 13:05 finds the count. Therefore an idle source follows the time of the sources
-// that its held results meet: its leaders. It follows no others, because a topic whose times are far ahead would close windows for no reason.
+// Suppose that sales are counted by the hour, and visits look up the latest count. If sales stop at 12:10, their own
+// time never closes that hour. But the model has a single time for all input, so a visit at 13:05 must find the
+// count. An idle source therefore follows its leaders: the sources whose records meet its held results downstream. It
+// ignores other sources, because an unrelated topic that is far ahead would close windows prematurely.
 func findLeaders(g *graph.Graph) []Problem {
 	for _, id := range g.Order() {
 		n := g.Nodes[id]
@@ -48,7 +49,8 @@ func mergedWith(g *graph.Graph, n *graph.Node) []int {
 	return slices.DeleteFunc(slices.Clone(g.SubTopologies[n.SubTopology].Sources), func(id int) bool { return !g.Nodes[id].Merged })
 }
 
-// nodesBefore returns some nodes and all whose records reach them. With byTimers, that includes those whose time fires timers on the way.
+// nodesBefore returns the given nodes and everything upstream of them. If byTimers is set, it also includes the
+// inputs whose time fires timers in any of those nodes.
 func nodesBefore(g *graph.Graph, ids []int, byTimers bool) (found []int) {
 	for next := slices.Clone(ids); len(next) > 0; next = next[1:] {
 		if slices.Contains(found, next[0]) {
@@ -63,7 +65,7 @@ func nodesBefore(g *graph.Graph, ids []int, byTimers bool) (found []int) {
 	return found
 }
 
-// sourcesBefore returns the sources among the result of nodesBefore.
+// sourcesBefore returns the sources at or upstream of the given nodes. See nodesBefore for byTimers.
 func sourcesBefore(g *graph.Graph, ids []int, byTimers bool) []int {
 	return slices.DeleteFunc(nodesBefore(g, ids, byTimers), func(id int) bool { return g.Nodes[id].Role != prop.Source })
 }

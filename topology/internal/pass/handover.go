@@ -7,10 +7,10 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// trackHandovers decides which sinks pass time on to other apps. They need the watermarks and the turns of their records.
+// trackHandovers decides which sinks pass time on to other apps. These sinks need watermarks and each record's turn.
 //
-// An update that stands for all those of a commit has no turn, so its topic gets no times. Nor do the other records of that
-// topic then, because a promise must hold for all of them.
+// A table update that coalesces all changes in a commit has no turn, so its sink can't pass time on. Neither can any
+// other sink that writes the same topic, because a watermark must hold for every record in the topic.
 func trackHandovers(g *graph.Graph) []Problem {
 	without := map[string]bool{}
 	for _, n := range g.Nodes {
@@ -42,8 +42,8 @@ func trackHandovers(g *graph.Graph) []Problem {
 	return nil
 }
 
-// sortsByTimestamp reports whether the results of a node mean the same if those of each key are sorted by their timestamps. That is true of
-// independent events, and of the updates of an aggregate, whose timestamps never go back.
+// sortsByTimestamp reports whether each key's results from a node can be sorted by timestamp without changing their
+// meaning. This holds for independent events, and for the updates of an aggregate, whose timestamps never decrease.
 func sortsByTimestamp(g *graph.Graph, n *graph.Node) bool {
 	switch {
 	case n.Windows != nil, n.Holds == prop.HoldsUnmatched, n.Emits == prop.Rows && n.Past == prop.AllPast:
@@ -54,7 +54,8 @@ func sortsByTimestamp(g *graph.Graph, n *graph.Node) bool {
 	return !slices.ContainsFunc(n.Senders(), func(id int) bool { return !sortsByTimestamp(g, g.Nodes[id]) })
 }
 
-// Meets returns plan.Source.Meets.
+// Meets reports whether a source's records reach an ordered operator together with another source's records. See
+// plan.Source.Meets.
 func Meets(g *graph.Graph, source *graph.Node) bool {
 	own, other := map[int]bool{source.ID: true}, map[int]bool{}
 	for _, id := range g.Order() {

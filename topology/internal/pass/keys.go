@@ -27,10 +27,9 @@ func mergeRepartitions(g *graph.Graph) []Problem {
 	return nil
 }
 
-// repartitionSources inserts a repartition behind each source with a custom partitioner, for the
-// readers that lead to an operator by key. The readers between those go along, so that all still get
-// a record in the order of the program. The topic is named after that of the source, which no other
-// source reads.
+// repartitionSources inserts a repartition after each source with a custom partitioner, for the readers that lead to
+// a keyed operator. Any readers declared between those also move, so that readers still receive each record in
+// declaration order. The repartition topic is named after the source's topic, which no other source reads.
 func repartitionSources(g *graph.Graph) []Problem {
 	var problems []Problem
 	for _, id := range g.Order() {
@@ -48,7 +47,7 @@ func repartitionSources(g *graph.Graph) []Problem {
 		if len(readers) == 0 {
 			continue
 		}
-		const instead = "or put a Repartition(\"...\") with a name of its own behind the source"
+		const instead = "or add a Repartition(\"...\") with its own name after the source"
 		if complaint := nameComplaint(source.Topic, state.MaxNameLength); complaint != "" {
 			problems = append(problems, At(source, fmt.Sprintf(
 				"its records go through a repartition topic named after topic %q, whose name %s, %s", source.Topic, complaint, instead)))
@@ -56,7 +55,7 @@ func repartitionSources(g *graph.Graph) []Problem {
 		}
 		if other := repartitionNamed(g, source.Topic); other != nil {
 			problems = append(problems, At(other, fmt.Sprintf(
-				"its repartition topic would be that of source %q, which is named after topic %q: give this %s another name, %s",
+				"its repartition topic would collide with the one for source %q, which is named after topic %q: give this %s another name, %s",
 				source.Name, source.Topic, other.Kind, instead)))
 			continue
 		}
@@ -68,8 +67,7 @@ func repartitionSources(g *graph.Graph) []Problem {
 	return problems
 }
 
-// leadsToKeyed reports whether records of a node reach an operator by key with the same keys and
-// without a topic between them.
+// leadsToKeyed reports whether a node's records reach a keyed operator without being re-keyed or repartitioned.
 func leadsToKeyed(g *graph.Graph, id int) bool {
 	n := g.Nodes[id]
 	if n.NeedsKey() {
@@ -94,8 +92,8 @@ func repartitionNamed(g *graph.Graph, name string) *graph.Node {
 	return nil
 }
 
-// trackKeys sets KeyChangedBy. Records are in the partition of their key behind a source (see
-// repartitionSources), behind a repartition, and behind an operator by key.
+// trackKeys sets KeyChangedBy. Records are known to be partitioned by key when they leave a source (see
+// repartitionSources), a repartition or a keyed operator.
 func trackKeys(g *graph.Graph) []Problem {
 	for _, id := range g.Order() {
 		n := g.Nodes[id]
@@ -120,8 +118,8 @@ func trackKeys(g *graph.Graph) []Problem {
 	return nil
 }
 
-// insertRepartitions inserts a repartition behind each grouping with changed keys that an operator
-// by key reads. It reports other operators by key whose keys were changed.
+// insertRepartitions inserts a repartition after each grouping that feeds re-keyed records to a keyed operator. If
+// re-keyed records reach a keyed operator without a grouping, it reports a problem.
 func insertRepartitions(g *graph.Graph) []Problem {
 	var problems []Problem
 	scattered := map[int]bool{}
@@ -160,7 +158,7 @@ func insertRepartitions(g *graph.Graph) []Problem {
 	return trackKeys(g)
 }
 
-// trackLag sets Lags.
+// trackLag sets Lags on the nodes that receive records during cache flushes.
 func trackLag(g *graph.Graph) []Problem {
 	for _, id := range g.Order() {
 		n := g.Nodes[id]
@@ -169,7 +167,7 @@ func trackLag(g *graph.Graph) []Problem {
 			return before.Role != prop.Repartition && (before.Lags || before.Store != nil)
 		})
 		if len(n.Flows()) == 0 && n.Lookups > 0 {
-			n.Lags = g.Nodes[n.Inputs[0]].Lags // records that an operator emits besides its results
+			n.Lags = g.Nodes[n.Inputs[0]].Lags // a side output
 		}
 	}
 	return nil

@@ -1,7 +1,6 @@
-// Package pass compiles the logical graph of a topology. It runs a table of passes, from the graph
-// that the DSL declares to sub-topologies that can be planned. A pass changes the graph or reports
-// problems. Passes that depend on one with problems are left out, because they would only report
-// the same problems again.
+// Package pass compiles a topology's logical graph. A fixed sequence of passes turns the graph declared by the DSL
+// into sub-topologies that can be planned. Each pass changes the graph or reports problems. If a pass reports
+// problems, the passes that depend on it are skipped, since they would only repeat them.
 package pass
 
 import (
@@ -10,24 +9,24 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// Problem is a mistake of the program.
+// Problem is a mistake in the user's topology.
 type Problem struct {
-	// Site is the file and line of the user's call. It is "" for a mistake of the whole program, and so is Operator.
+	// Site is the file and line of the user's call. Both fields are empty if the problem concerns the whole topology.
 	Site, Operator string
 	// Message says what is wrong and what to do.
 	Message string
 }
 
-// At returns a problem of a node.
+// At returns a Problem located at node n.
 func At(n *graph.Node, message string) Problem { return Problem{n.Site, n.Name, message} }
 
 // Pass is one step of the compiler.
 type Pass struct {
-	// Name is its name in traces.
+	// Name identifies the pass in traces.
 	Name string
-	// After has the passes that must run before it.
+	// After lists the passes that must run first.
 	After []string
-	// Reason says what it does, and why it depends on the passes in After.
+	// Reason explains what the pass does, and why it depends on the passes in After.
 	Reason string
 	// Run changes the graph and returns the problems in the order of the operators.
 	Run func(*graph.Graph) []Problem

@@ -96,7 +96,7 @@ func placeStores(g *graph.Graph) []Problem {
 	return problems
 }
 
-// indexComplaint returns what is wrong with the second store of a node, or "".
+// indexComplaint describes what is wrong with a node's index store, or returns "".
 func indexComplaint(g *graph.Graph, n *graph.Node) string {
 	spec := n.IndexStore()
 	if spec == nil {
@@ -111,8 +111,8 @@ func indexComplaint(g *graph.Graph, n *graph.Node) string {
 	return ""
 }
 
-// checkCopartitioning groups the sources that one operator by key reads, and sets Keyed. The app
-// checks their numbers of partitions at its start.
+// checkCopartitioning groups the sources that feed the same keyed operator, and sets Keyed. The app compares their
+// partition counts at startup.
 func checkCopartitioning(g *graph.Graph) []Problem {
 	for i := range g.SubTopologies {
 		s := &g.SubTopologies[i]

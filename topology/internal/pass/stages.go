@@ -10,33 +10,37 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// This file divides a program into stages, so that tasks can give each ordered operator its records in the order of their turns.
+// This file divides a program into stages, so that each ordered operator can receive its records in turn order.
 //
-// A task can only order what it reads: it merges and sorts its topics, in front of all operators. That fails in two cases.
+// A task orders records only as it reads them: it merges and sorts its input topics before any operator runs. There
+// are two cases where that isn't enough.
 //
-// First, an operator in the task can delay records. While a payment waits for a call, the task goes on and changes the table that
-// the payment looks up next. So the results of the call go through a topic, and the lookup is in a later stage, which sorts them:
+// First, an operator inside the task can delay records. While a payment waits for a call, the task carries on and
+// changes the table that the payment will look up next. So the call's results go through a topic, and the lookup
+// moves to a later stage, which sorts them:
 //
 //	payments -> call -> [call-for-accounts] -> lookup
 //	                               accounts -----^
 //
-// Second, a task cannot wait for a topic that it feeds. A payment that looks up its sender and then its receiver comes back to the task
-// with the table, which has long moved on by then. So the later stage gets its own copy of the table:
+// Second, a task cannot wait for a topic that it feeds. A payment that looks up its sender and then its receiver
+// would return to a table that has long since moved on. So the later stage gets its own copy of the table:
 //
 //	payments -> lookup -> [by-receiver] -----------------> lookup
 //	accounts -----^-----> [accounts-for-by-receiver] -> copy --^
 //
-// Afterwards the sub-topologies form no cycle. The pass decides for the operators in the order in which the program has added them,
-// so that one more operator at the end does not move those before it.
+// After this pass, the sub-topologies form no cycles. Operators are assigned in declaration order, so appending an
+// operator doesn't move earlier ones to another stage.
 
-// pace says in which order the results of a node leave it. Other values than the two constants are the id of an aggregation that
-// emits closed windows. It does so in the order of their turns, but when the watermark allows it, and so not in step with other records.
+// pace describes the order in which a node emits its results. It is one of the two constants below, or the ID of an
+// aggregation that emits on close. Such an aggregation emits in turn order, but only when the watermark allows, so
+// its results are out of step with other records.
 type pace int
 
 const (
-	// merged results leave while the task processes their cause, so they are in order if the task merges its topics.
+	// merged means that results are emitted while the task processes the record that caused them. They are in order as
+	// long as the task merges its inputs.
 	merged pace = -1 - iota
-	// mixed results are in no order.
+	// mixed means that results are in no particular order.
 	mixed
 )
 
@@ -72,7 +76,7 @@ func paceOfInputs(g *graph.Graph, n *graph.Node, paces map[int]pace) pace {
 	return common
 }
 
-// checkCycles reports the sources that get results of their own records, unless the program has said so.
+// checkCycles reports sources that read their own results without the Feedback option.
 func checkCycles(g *graph.Graph) (problems []Problem) {
 	for _, source := range g.Nodes {
 		seen := map[int]bool{}
@@ -93,7 +97,8 @@ func checkCycles(g *graph.Graph) (problems []Problem) {
 	return problems
 }
 
-// orderThroughTopics is g.Order with each source behind the sinks that write its topic.
+// orderThroughTopics returns the nodes in topological order, treating each source as downstream of the sinks that
+// write its topic.
 func orderThroughTopics(g *graph.Graph) (order []int) {
 	done := map[int]bool{}
 	var visit func(id int)
@@ -141,7 +146,8 @@ type stager struct {
 	copies   map[copyOf]int
 	problems []Problem
 	paces    map[int]pace
-	// parts has the sub-topologies so far. A repartition is in the one that writes it, and len(g.Nodes)+id in the one that reads it.
+	// parts tracks the sub-topologies formed so far. A repartition has two elements: id for its writing side, and
+	// len(g.Nodes)+id for its reading side.
 	parts union
 }
 
@@ -151,7 +157,8 @@ type copyOf struct {
 	reason string
 }
 
-// nextCut returns the first node that must not be in one task with one of its inputs, and that input. It returns nil if there is none.
+// nextCut finds the first node that can't share a task with one of its inputs, and returns both. reader is nil if
+// there is no such node.
 func (s *stager) nextCut() (reader *graph.Node, input int) {
 	s.paces = pacesOf(s.g)
 	s.parts = newUnion(2 * len(s.g.Nodes))
@@ -171,13 +178,13 @@ func (s *stager) nextCut() (reader *graph.Node, input int) {
 	return nil, graph.None
 }
 
-// isOutOfStep reports whether a node is ordered, and would get the results of an input out of their turns.
+// isOutOfStep reports whether n is an ordered node that would receive input's results out of order.
 func (s *stager) isOutOfStep(n *graph.Node, input int) bool {
 	skippedByMutant := mutant.Is(mutant.NoStageAfterCalls) && s.g.Nodes[input].Holds == prop.HoldsCalls
 	if !n.Ordered || s.paces[input] == merged || skippedByMutant {
 		return false
 	}
-	// The timers of a task follow the records that it reads, and so do the other users of a store.
+	// Timers and shared stores advance in step with the task's input.
 	followsTask := firesTimers(n) || slices.ContainsFunc(n.Inputs, func(id int) bool {
 		store := s.g.Nodes[id]
 		return store.Role == prop.Store && (firesTimers(store) || len(s.g.Readers(id)) > 1)
@@ -185,13 +192,13 @@ func (s *stager) isOutOfStep(n *graph.Node, input int) bool {
 	return followsTask || paceOfInputs(s.g, n, s.paces) == mixed
 }
 
-// isElsewhere reports whether the records of an input are in other partitions than their partners from the other inputs of a node.
+// isElsewhere reports whether input is partitioned differently from n's other inputs.
 func (s *stager) isElsewhere(n *graph.Node, input int) bool {
 	return (n.NeedsKey() || leadsToKeyed(s.g, n.ID)) && s.isByKeyWithoutWindow(input) &&
 		slices.ContainsFunc(n.Inputs, func(other int) bool { return s.g.Nodes[other].Role != prop.Store && !s.isByKeyWithoutWindow(other) })
 }
 
-// isByKeyWithoutWindow reports whether the keys of a node have windows, but are still in the partitions of the keys without them.
+// isByKeyWithoutWindow reports whether a node emits windowed keys that are still partitioned by the underlying key.
 func (s *stager) isByKeyWithoutWindow(id int) bool {
 	switch n := s.g.Nodes[id]; {
 	case len(n.Flows()) == 0 && len(n.Tables) == 0, n.Role == prop.Repartition, n.ChangesKey(), n.Emits == prop.WindowUpdates:
@@ -236,7 +243,8 @@ func (s *stager) feedsOtherInput(n *graph.Node, input int) bool {
 	return slices.ContainsFunc(n.Inputs, func(other int) bool { return s.partOf(other) != start && reached[s.partOf(other)] })
 }
 
-// cut puts a topic between a node and one of its inputs, and gives it a copy if it looks that input up.
+// cut inserts a topic between n and one of its inputs. If n looks up that input as a table, it gets its own copy of
+// the table.
 func (s *stager) cut(n *graph.Node, input int, reason string) {
 	g := s.g
 	flows := slices.Contains(n.Flows(), input)
@@ -246,7 +254,7 @@ func (s *stager) cut(n *graph.Node, input int, reason string) {
 		replace(n.Tables, input, table)
 		n.Ordered = true
 		name += "-updates"
-		if !flows { // it must get an update after the copy has
+		if !flows { // n doesn't receive updates, so the copy is all it needs
 			replace(n.Inputs, input, table)
 			return
 		}
@@ -255,7 +263,7 @@ func (s *stager) cut(n *graph.Node, input int, reason string) {
 	}
 	if from := g.Nodes[input]; !g.Nodes[from.Origin].Encodes && from.Role == prop.Step && from.Keys == prop.ByKey && from.State == prop.Stateless &&
 		from.Emits != prop.Rows && from.Lookups == 0 {
-		// The steps of a cogroup pass on functions, so the topics go in front of them.
+		// Cogroup steps emit functions, which can't be encoded, so insert the topics upstream of the steps.
 		for port := range from.Inputs {
 			s.cut(from, from.Inputs[port], reason)
 		}
@@ -281,14 +289,14 @@ func replace(ids []int, old, with int) {
 func (s *stager) topic(reader *graph.Node, from int, name string) *graph.Node {
 	origin := s.g.Nodes[s.g.Nodes[from].Origin]
 	const why = "to get its input in order, it needs the internal topic %q, but %s: %s"
-	remedy := "put a Repartition with a name of its own in front of it"
+	remedy := "add a Repartition with its own name before it"
 	if len(reader.Tables) > 0 && reader.Store == nil {
 		remedy = "give it a name with the option Named"
 	}
 	switch complaint := nameComplaint(name, state.MaxNameLength); {
 	case !origin.Encodes:
 		s.problems = append(s.problems, At(reader, fmt.Sprintf(why, name, fmt.Sprintf("the serde for the results of %q would lose data", origin.Name),
-			"put a Repartition with a ValueSerde in front of it, or export the fields of their type")))
+			"add a Repartition with a ValueSerde before it, or export the fields of the result type")))
 	case complaint != "":
 		s.problems = append(s.problems, At(reader, fmt.Sprintf(why, name, "that name "+complaint, remedy)))
 	case slices.ContainsFunc(s.g.Nodes, func(n *graph.Node) bool {
@@ -304,7 +312,7 @@ func (s *stager) topic(reader *graph.Node, from int, name string) *graph.Node {
 	return topic
 }
 
-// copy returns a node that has the rows of a table in a later stage. It emits nothing that an operator reads.
+// copy returns a node that mirrors a table in a later stage. The copy is used only for lookups.
 func (s *stager) copy(reader *graph.Node, id int, reason string) int {
 	if known, found := s.copies[copyOf{id, reason}]; found {
 		return known
@@ -317,13 +325,13 @@ func (s *stager) copy(reader *graph.Node, id int, reason string) int {
 	n.Ordered = false
 	n.Tables = nil
 	switch {
-	case table.Store == nil: // it is computed from other tables at each lookup, and so is its copy
+	case table.Store == nil: // a derived table is computed on each lookup, and so is its copy
 		for _, from := range table.Tables {
 			n.Tables = append(n.Tables, s.copy(reader, from, reason))
 		}
 		n.Inputs = slices.Clone(n.Tables)
 		n.Lookups = len(n.Tables)
-	case table.Store.Kind == state.Versioned: // its updates lack the versions that change only the past, so the copy gets its input
+	case table.Store.Kind == state.Versioned: // the table doesn't emit out-of-order versions, so feed the copy from the table's input
 		n.Name = table.Store.Name + "-for-" + reason
 		topic := s.topic(reader, table.Inputs[0], n.Name)
 		topic.Place = table.Place
@@ -353,8 +361,8 @@ func (s *stager) copy(reader *graph.Node, id int, reason string) int {
 	return added.ID
 }
 
-// nameBefore returns the name of the last store or topic on the way to a node. Unlike the default name of an operator, it does not
-// change when the program does.
+// nameBefore returns the name of the nearest store, topic or explicitly named operator at or upstream of a node.
+// Unlike an operator's default name, it is stable when the program changes.
 func (s *stager) nameBefore(id int) string {
 	switch n := s.g.Nodes[id]; {
 	case n.Role == prop.Source, n.Role == prop.Repartition:
@@ -368,7 +376,8 @@ func (s *stager) nameBefore(id int) string {
 	}
 }
 
-// reason returns the part of a name that says for what a topic or a copy is: the operator that needs it, or what that combines it with.
+// reason returns the X in a generated name such as "accounts-for-X". X is the name of the operator that needs the
+// topic or copy. If that operator has no stable name, X comes from its other input.
 func (s *stager) reason(n *graph.Node, input int) string {
 	if n.Store != nil || n.Named {
 		return s.nameBefore(n.ID)

@@ -11,8 +11,9 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// rank sets the ranks of the declared nodes, which order records and timers with the same time. A source whose records pass more
-// lookups as the table comes first, so that an order finds the price of its own millisecond. Timers follow all sources.
+// rank assigns each declared node a rank, which breaks ties between records and timers with the same time. Sources
+// that feed the table side of more lookups come first, so that an order sees a price set in the same millisecond.
+// Timers come after all sources.
 func rank(g *graph.Graph) []Problem {
 	depth := map[int]int{}
 	var sources []*graph.Node
@@ -30,7 +31,7 @@ func rank(g *graph.Graph) []Problem {
 	}
 	for _, n := range g.Nodes {
 		n.Rank = int32(len(sources) + n.ID)
-		if n.Role == prop.Store { // the timers of processors still find a row in its last millisecond
+		if n.Role == prop.Store { // expire rows last, so that processor timers in the same millisecond still see them
 			n.Rank = plan.LastRank
 		}
 	}
@@ -45,13 +46,15 @@ func rank(g *graph.Graph) []Problem {
 
 // findOrdered sets Ordered and Eager. It never clears Ordered.
 //
-// The final rows of a count do not depend on order. But its single updates do, and so does the row that a lookup finds. So order
-// spreads backwards from the operators that see one of these.
+// A count's final rows don't depend on input order, but its individual updates do, and so does the row that a lookup
+// finds. The need for order therefore propagates upstream from every operator that observes updates or performs
+// lookups.
 //
-// That also holds for a table that has opted out of order, if its updates go to an ordered operator. This one sorts them by their turns.
-// If the table had taken them in another order, the sorted updates would end with a former row. It would wait for the same inputs anyway.
+// This applies even to a table that has opted out of ordering, if its updates go to an ordered operator. That
+// operator sorts the updates by turn. Had the table applied them in a different order, the sorted sequence could end
+// with a stale row. The ordered operator has to wait for the same inputs anyway.
 func findOrdered(g *graph.Graph) {
-	seen, lookedUp := map[int]bool{}, map[int]bool{} // the tables whose single updates are seen, and those that an ordered operator looks up
+	seen, lookedUp := map[int]bool{}, map[int]bool{} // tables whose updates are observed, and tables with ordered lookups
 	sorted := map[int]bool{}                         // the nodes whose results reach an ordered operator
 	for _, id := range slices.Backward(g.Order()) {
 		n := g.Nodes[id]
@@ -74,8 +77,8 @@ func findOrdered(g *graph.Graph) {
 	}
 }
 
-// trackOrder sets Merged for the topics that lead to an ordered operator in the task that reads them, and InSequence. Package
-// watermark explains the design.
+// trackOrder sets Merged on each topic that feeds an ordered operator in the reading task. It also sets InSequence.
+// Package watermark explains the design.
 func trackOrder(g *graph.Graph) (problems []Problem) {
 	needed, sorted := map[int]bool{}, map[int]bool{}
 	for _, id := range g.Order() {
@@ -109,14 +112,16 @@ func trackOrder(g *graph.Graph) (problems []Problem) {
 		}
 	}
 	if at := slices.IndexFunc(problems, func(p Problem) bool { return p.Message != waitsForItself }); at >= 0 {
-		return problems[at : at+1] // the other sub-topologies of its cycle wait for themselves, too
+		return problems[at : at+1] // the rest of the cycle would only repeat this problem
 	}
 	return problems
 }
 
-// followsState reports whether the records of a repartition come from an operator with state, in an order that sorting must keep.
-// The results of an ordered operator need that only while they are in step with the task: behind a call, sorting restores their order.
-// Those of an operator that takes records as they arrive always need it. A join of tables counts as an operator with state.
+// followsState reports whether a repartition's records come from a stateful operator, in an order that sorting must
+// preserve. A table-table join counts as stateful.
+//
+// An operator that processes records in arrival order always needs this. An ordered operator needs it only while its
+// results are in step with the task: downstream of a call, sorting is what restores their order.
 func followsState(g *graph.Graph, repartition *graph.Node, paces map[int]pace) (inSequence, asArrived bool) {
 	inStep, sources := paces[repartition.Inputs[0]] == merged, g.SourcesOf(repartition.ID)
 	inOrder := inStep && !slices.ContainsFunc(sources, func(id int) bool { return !g.Nodes[id].Merged && !g.Nodes[id].Feedback })
@@ -138,8 +143,8 @@ func followsState(g *graph.Graph, repartition *graph.Node, paces map[int]pace) (
 	return inSequence, inSequence && slices.ContainsFunc(sources, func(id int) bool { return g.Nodes[id].Feedback })
 }
 
-// sharedStoreProblem is the problem of a sub-topology that would wait for a topic that it feeds. insertStages has broken all such
-// cycles, unless processors on both sides of the topic share a store.
+// sharedStoreProblem describes a sub-topology that would wait for a topic that it feeds. insertStages breaks all such
+// cycles, except where processors on both sides of the topic share a store.
 func sharedStoreProblem(g *graph.Graph, s *graph.SubTopology, topic *graph.Node) Problem {
 	for _, id := range s.Nodes {
 		if store, users := g.Nodes[id], g.Readers(id); store.Role == prop.Store && len(users) > 1 {
@@ -152,8 +157,8 @@ func sharedStoreProblem(g *graph.Graph, s *graph.SubTopology, topic *graph.Node)
 
 const waitsForItself = "its tasks would wait for their own results, which is a bug in Leat: report it"
 
-// fedBy returns the sources and repartitions that the output of a sub-topology reaches, also through topics that the app both
-// writes and reads.
+// fedBy returns the sources and repartitions downstream of a sub-topology, including those reached through topics
+// that the app both writes and reads.
 func fedBy(g *graph.Graph, sub int) map[int]bool {
 	fed := map[int]bool{}
 	var visit func(sub int)
@@ -173,7 +178,7 @@ func fedBy(g *graph.Graph, sub int) map[int]bool {
 	return fed
 }
 
-// feeds reports whether a sink writes the topic of a source that operators can wait for.
+// feeds reports whether sink writes the topic that source reads. It ignores Feedback sources.
 func feeds(sink, source *graph.Node) bool {
 	return sink.Role == prop.Sink && sink.Calls == prop.NoCalls && source.Role == prop.Source && sink.Topic == source.Topic && !source.Feedback
 }

@@ -7,12 +7,12 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// This file has what operators need when a deploy adds them to an app that has already processed records. See package deploy.
+// This file supports operators that a deploy adds to an app that has already processed records. See package deploy.
 
-// RowSource is a table that can pass its rows on once more.
+// RowSource is a table that can re-emit its rows for a backfill.
 type RowSource interface {
-	// EmitRows emits the rows whose encoded keys are not before from, in order. Before each, it calls stop with the key, and
-	// returns if that reports true.
+	// EmitRows emits rows in order, starting at the encoded key from. It calls stop before each row, and returns early if
+	// stop returns true.
 	EmitRows(from []byte, stop func(key []byte) bool) error
 	// EmitDifferences is like EmitRows, but emits only the rows that differ from the store before a rebuild, and a
 	// removal for each key that only that store has. It calls stop for every key in either store.
@@ -25,10 +25,10 @@ type Previous struct {
 	Windows *plan.Windows
 }
 
-// AddRowSource tells the instance how the table of a node passes on its rows, while that is compiled.
+// AddRowSource registers a node's table for backfills. Call it while the node is being compiled.
 func (i *Instance) AddRowSource(n *graph.Node, table RowSource) { i.nodes.byID[n.ID].rows = table }
 
-// longestCursor limits the part of a key that a task commits with its offsets.
+// longestCursor is the maximum length of the key prefix that a task commits as its backfill position.
 const longestCursor = 200
 
 // Backfill implements plan.Backfiller.
@@ -76,7 +76,7 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 	return rows, next, err
 }
 
-// shortestAfter returns the shortest beginning of a key that comes after an earlier key.
+// shortestAfter returns the shortest prefix of key that sorts after earlier.
 func shortestAfter(earlier, key []byte) []byte {
 	n := 0
 	for n < len(earlier) && earlier[n] == key[n] {
@@ -90,17 +90,18 @@ type route uint8
 
 const (
 	getsNoRows route = iota
-	passesRows       // it was there before, and leads to a new operator
+	passesRows       // an existing operator upstream of a new one
 	takesRows
 )
 
-// PassesRows reports whether the current record is a row for a new operator behind a node. It must not change the state of that node.
+// PassesRows reports whether the current record is a backfilled row on its way to a new operator downstream of n.
+// Such a row must not change n's state.
 func (c *current) PassesRows(n *graph.Node) bool {
 	return c.backfill != nil && c.backfill[n.ID] == passesRows
 }
 
-// PartialUntil returns the last start of the windows of a node that lack records, because a deploy has added it later. It reports false if
-// there are none.
+// PartialUntil returns the start of the last window that is incomplete because it began before a deploy added the
+// node. It returns false if there is no such window.
 func (i *Instance) PartialUntil(n *graph.Node) (int64, bool) {
 	if d := i.Time.deployment; d != nil {
 		if began, found := d.Began[n.Store.Name]; found {

@@ -9,7 +9,7 @@ import (
 // Bounds translates a watermark into an operator's event time. In a rebuild, it keeps that time within [plan.Bounds].
 type Bounds struct {
 	lag Lag
-	// least and most are event times.
+	// least and most are the lower and upper bounds, in event time.
 	least, most int64
 }
 

@@ -9,7 +9,7 @@ import (
 
 type newCodec = func(registry *serde.Registry, topic string) *plan.Codec
 
-// codecs returns [Topic.NewCodec] for a topic that is only written. Its codecs have no Time.
+// codecs returns the codec constructor for an output topic. The codecs don't extract event times.
 //
 //go:noinline
 func codecs[K, V any](keys Serde[K], values Serde[V]) newCodec {
@@ -28,7 +28,7 @@ func codecs[K, V any](keys Serde[K], values Serde[V]) newCodec {
 	}
 }
 
-// sourceCodecs adds the Time of a source to codecs. See [NewTopic] for eventTime.
+// sourceCodecs wraps a codec constructor so that its codecs also extract event times. See [NewTopic] for eventTime.
 //
 //go:noinline
 func sourceCodecs[V any](t *Topic, withoutTime newCodec, eventTime func(V) time.Time) newCodec {

@@ -7,29 +7,30 @@ import (
 
 // current describes the record that the operators of a task are processing.
 type current struct {
-	// Stamp belongs to the record that is being passed on. An operator that emits another record in the middle of one must
-	// restore it.
+	// Stamp is the current record's stamp. An operator that changes it to emit a different record must restore it
+	// afterwards.
 	Stamp plan.Stamp
-	// steps counts what has left the task, or has begun to wait, since the last source record began. See plan.Turn.
+	// steps counts the records that the current source record has caused to be written or queued. See plan.Turn.
 	steps uint64
 	// record is the source record, and source its index in plan.SubTopology.Sources. record is nil during a flush or
 	// punctuation.
 	source int
 	record *plan.Record
-	// Redrive is set while a dead letter is processed again.
+	// Redrive is set while a dead letter is being reprocessed.
 	Redrive *Redrive
-	// CallingSince is set while the result of a call is passed on. It is the wall time at which its record began to wait. A further call
-	// keeps that time, or the app would take it for that of a later record, and would let others overtake it.
+	// CallingSince is set while a call's result is being emitted. It is the wall time at which the record started
+	// waiting. A downstream call inherits this time; otherwise the record would look newer than it is, and other records
+	// could overtake it.
 	CallingSince int64
 	// Partial is set while an aggregation merges a partial aggregate.
 	Partial Partial
-	// Trace is the span of the current record if that belongs to a sampled trace, see trace.go. dropped is the error for which an
-	// operator has dropped it.
+	// Trace is the current record's span, if the record belongs to a sampled trace (see trace.go). dropped is the error
+	// that made an operator drop the record.
 	Trace   *report.TraceContext
 	dropped error
 	// provisional is set while the source record is a provisional result, see provisional.go.
 	provisional bool
-	// backfill is set while a table passes its rows to new operators. It has the route of each node.
+	// backfill is set while a table sends its rows to new operators. It holds each node's route, by node ID.
 	backfill []route
 }
 
@@ -42,7 +43,8 @@ func (c *current) appendStep(path []byte) []byte {
 	return plan.AppendStep(path, c.steps-1)
 }
 
-// Partial is a record of a repartition topic that stands for several records: their aggregate. Package aggregate explains why.
+// Partial is a partial aggregate read from a repartition topic. It stands for several input records. See package
+// aggregate.
 type Partial struct {
 	// operator is the name of the aggregation.
 	operator string
@@ -51,35 +53,37 @@ type Partial struct {
 	Encoded []byte
 }
 
-// isFor reports whether the current record of an operator is a partial aggregate. The operators behind it can get results
-// meanwhile, which are ordinary records.
+// isFor reports whether the named operator's current record is a partial aggregate. Any results that downstream
+// operators receive in the meantime are ordinary records.
 func (p *Partial) isFor(operator string) bool { return p.operator == operator }
 
-// Redrive is a dead letter that is processed again, see redrive.go. Its exported methods also work on nil.
+// Redrive describes a dead letter that is being reprocessed (see redrive.go). Its exported methods accept a nil
+// receiver.
 type Redrive struct {
 	// operator is the node that failed.
 	operator int
-	// path has the nodes from the entry to the operator, both included.
+	// path is the set of nodes from the entry point to the failed operator, inclusive.
 	path map[int]bool
-	// elements has, for each node on the path that makes several records of one, the index of the
-	// one that failed.
+	// elements maps each one-to-many node on the path, such as a FlatMap, to the index of the output that failed.
 	elements map[int]int
-	// redrives counts how often it was processed again, including this time.
+	// redrives is the number of times the record has been redriven, including this time.
 	redrives int
-	// deadLetter is the dead letter in its redrive topic.
+	// deadLetter is the record as read from the redrive topic.
 	deadLetter *plan.Record
 }
 
-// Redriven returns the redrive of a record that has waited in a store since then. It knows only the count.
+// Redriven returns a Redrive that carries only a count. It is for a redriven record that has since been waiting in a
+// store.
 func Redriven(count int) *Redrive { return &Redrive{redrives: count} }
 
 // leaves reports whether the edge between two nodes leads away from the path.
 func (r *Redrive) leaves(from, to int) bool { return r.HasPassed(from) && !r.path[to] }
 
-// HasPassed reports whether a node has processed the record without an error before.
+// HasPassed reports whether the node already processed this record successfully, before the original failure.
 func (r *Redrive) HasPassed(node int) bool { return r != nil && node != r.operator && r.path[node] }
 
-// Skips reports whether a node made the element of a record that did not fail.
+// Skips reports whether a one-to-many node should skip the output with this index, because it isn't the one that
+// failed.
 func (r *Redrive) Skips(node, element int) bool {
 	if r == nil {
 		return false
@@ -88,7 +92,7 @@ func (r *Redrive) Skips(node, element int) bool {
 	return several && failed != element && failed != wholeRecord
 }
 
-// Count returns how often the current record was redriven.
+// Count returns the number of times the current record has been redriven.
 func (r *Redrive) Count() int {
 	if r == nil {
 		return 0

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// This file writes dead letters. redrive.go explains which record they have.
+// This file writes dead letters. redrive.go explains which form of the record they contain.
 
 // longestError limits the error text in a dead letter. Errors often quote the value, which could
 // make the dead letter too large for its topic.
@@ -28,8 +28,8 @@ func (l *deadLetter) add(key, value string) {
 
 func (l *deadLetter) addNumber(key string, n int64) { l.add(key, strconv.FormatInt(n, 10)) }
 
-// deadLetter returns the dead letter for the record. Its timestamp is the time of the failure. With that of an old record, the
-// retention of the topic would delete the dead letter within minutes.
+// deadLetter builds the dead letter for the failed record. Its timestamp is the time of the failure: with an old
+// record's own timestamp, the topic's retention could delete it within minutes.
 func (f *failure) deadLetter() *plan.Record {
 	i := f.I
 	l := new(deadLetter)
@@ -65,7 +65,7 @@ func (f *failure) deadLetter() *plan.Record {
 	return &l.record
 }
 
-// addPath completes a dead letter that has the source record.
+// addPath adds the headers needed to redrive a dead letter from its source.
 func (f *failure) addPath(l *deadLetter, path map[int]bool) {
 	l.addNumber(plan.HeaderRedrives, int64(f.I.Redrive.Count()))
 	var elements []string
@@ -77,12 +77,12 @@ func (f *failure) addPath(l *deadLetter, path map[int]bool) {
 	}
 }
 
-// addInput puts the input of the operator into a dead letter. If a part of it is missing, the dead letter cannot be redriven, and the source
-// record is more useful to people.
+// addInput stores the operator's input in the dead letter. If the key or value can't be encoded faithfully, the dead
+// letter can't be redriven, so addInput keeps the source record, which is more useful for debugging.
 func (f *failure) addInput(l *deadLetter, hasSource bool) {
 	in := f.encode()
 	if part, err := in.missing(); err != nil {
-		f.I.Ctx.Warn(f.Operator, fmt.Errorf("a dead letter cannot be redriven, because neither the serde of its %s nor JSON can store that: %w", part, err))
+		f.I.Ctx.Warn(f.Operator, fmt.Errorf("a dead letter cannot be redriven, because neither the serde of its %s nor JSON can encode it: %w", part, err))
 		if !hasSource {
 			l.record = in.record()
 		}
@@ -96,8 +96,9 @@ func (f *failure) addInput(l *deadLetter, hasSource bool) {
 	l.add(plan.HeaderVia, plan.Via(f.I.Ctx.TopicName(sourceBefore(f.I, f.node)), f.I.Ctx.Task().Partition))
 }
 
-// sourceBefore returns a source of the task through whose redrive topic a dead letter can return to a node. Any would do today, but
-// one that leads to the node is still in its task after a deploy has split the sub-topology.
+// sourceBefore chooses the source whose redrive topic will bring a dead letter back to a node. Any of the task's
+// sources would work for now, but an upstream source will still be in the node's task if a later deploy splits the
+// sub-topology.
 func sourceBefore(i *Instance, node int) int {
 	for next := append([]int{node}, i.part.Sources...); ; { // a task reads at least one of its sources
 		id := next[0]

@@ -22,7 +22,7 @@ func NewDecoder[K, V any](keys Serde[K], values Serde[V]) func(*plan.Record, *Re
 	return recordDecoder(keys.Decode, values.Decode, nil)
 }
 
-// recordDecoder is [NewDecoder] for two functions. See [NewTopic] for eventTime.
+// recordDecoder builds a record decoder from a key decoder and a value decoder. See [NewTopic] for eventTime.
 //
 //go:noinline
 func recordDecoder[K, V any](key func([]byte) (K, error), value func([]byte) (V, error), eventTime func(V) time.Time) func(*plan.Record, *Record[K, V]) error {
@@ -57,9 +57,9 @@ func recordDecoder[K, V any](key func([]byte) (K, error), value func([]byte) (V,
 	}
 }
 
-// A source decodes short strings into shared blocks of memory, which saves an allocation for each. One string that
-// stays in use keeps its whole block alive. So blocks are small where caches can keep strings: there, a block is about as
-// large as the cache entry that keeps it.
+// A source decodes short strings into shared blocks of memory, which saves an allocation per string. However, a
+// single live string keeps its whole block alive. Stateful tasks can retain strings in their caches, so they use
+// small blocks, about the size of a cache entry.
 const (
 	statelessBlock = 4096
 	statefulBlock  = 256

@@ -1,8 +1,10 @@
-// Package run is the core of the runtime: it connects the operators of a sub-topology in one task, and knows none of them.
-// Package topology gives it a [Compile] function for each node of the graph, and [New] calls these to get an [Instance].
+// Package run is the core of the runtime. It connects a sub-topology's operators within one task, without depending
+// on any particular operator. Package topology supplies a [Compile] function for each node of the graph, and [New]
+// calls these functions to build an [Instance].
 //
-// An operator is a typed function, a [Sink]. It calls the sinks of its readers through an [Outlet], so a record passes from
-// one operator to the next without a channel, an allocation or a conversion to an interface. This is a whole operator:
+// An operator is a typed function, a [Sink]. It calls the downstream sinks through an [Outlet], so a record passes
+// from one operator to the next without a channel, an allocation or an interface conversion. Here is a complete
+// operator:
 //
 //	func(i *run.Instance, n *graph.Node) any {
 //		next, in := run.Next[K, V](i, n), run.NewInlet(i, n, spec)
@@ -14,20 +16,23 @@
 //		})
 //	}
 //
-// The core does what all operators have in common:
+// The core handles everything that operators have in common:
 //
 //   - It reads and writes topics, which is how records enter and leave a task (source.go and sink.go).
-//   - It applies error policies, writes dead letters and processes them again (failure.go and redrive.go).
-//   - It passes watermarks from one operator to the next, see [EventTime], and fires timers between records, see [TimerService].
+//   - It applies error policies, and writes and redrives dead letters (failure.go and redrive.go).
+//   - It propagates watermarks ([EventTime]) and fires timers between records ([TimerService]).
 //   - It counts and samples records for the console (observe.go).
-//   - It finds the operator and the record on which a function hangs (locate.go).
+//   - It identifies the operator and record on which a user function is stuck (locate.go).
 //
-// For that it asks an operator only what its node declares (package prop), and which of the interfaces in operator.go it
-// implements. The runtime has two more layers, and each imports only those before it:
+// To do this, it relies only on the properties that a node declares (package prop), and on the interfaces in
+// operator.go. Two more layers build on this package, and each imports only the layers listed before it:
 //
 //	run/timers, run/stores, run/backlog   building blocks: entries by time, cached tables and windows, waiting records
 //	operator/...                          the operators
 //
-// The compiler compiles generic code again for each combination of types in a user's program. So generic code must stay
-// small: see docs/contributing/style.md.
+// Comments in these packages often mention a record's turn. That is its position in the deterministic order in which
+// a single thread would process all input; see plan.Turn.
+//
+// Generic code is recompiled for each combination of types in a user's program, so it must stay small. See
+// docs/contributing/style.md.
 package run

@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// encodedInput is a record at the input of an operator.
+// encodedInput is an operator's input record, encoded for a dead letter.
 type encodedInput struct {
 	// entry is the name of the input, see Instance.entries.
 	entry      string
@@ -20,7 +20,8 @@ type encodedInput struct {
 	headers    []plan.Header
 }
 
-// encodedField is a key or a value. bytes is nil for null. If lost is set, they are missing or do not decode to the same value.
+// encodedField is an encoded key or value. bytes is nil for null. lost is set if the field couldn't be encoded, or
+// wouldn't decode to the same value.
 type encodedField struct {
 	bytes  []byte
 	format string
@@ -38,8 +39,8 @@ func (in *encodedInput) missing() (part string, err error) {
 	return "value", in.value.lost
 }
 
-// encodeField encodes a key or a value with the serde of its stream. Sometimes it is that serde which has failed,
-// or the operator does not know it. JSON then takes its place, if the type survives that.
+// encodeField encodes a key or value with its stream's serde. If the serde fails or is unknown, it falls back to
+// JSON, provided that the type survives a round trip.
 //
 //go:noinline
 func encodeField[T any](at *site, s Serde[T], v *T, null bool) encodedField {
@@ -53,7 +54,7 @@ func encodeField[T any](at *site, s Serde[T], v *T, null bool) encodedField {
 func (at *site) encodeAny(s Format, encode func() ([]byte, error), pointer any) (own encodedField) {
 	if s != nil {
 		own = tryEncoding(s.Name(), encode)
-		if own.lost == nil && at.I.Graph.Nodes[at.node].Role != prop.Sink { // a sink would lose the same with its serde
+		if own.lost == nil && at.I.Graph.Nodes[at.node].Role != prop.Sink { // a sink's serde would lose the same data anyway
 			own.lost = serde.Check(s)
 		}
 		if own.lost == nil || isTagged(s) { // JSON without a tag would be read as version 1
@@ -85,7 +86,7 @@ func jsonFormat(pointer any) string { return "json(" + reflect.TypeOf(pointer).E
 func decodeField[T any](s Serde[T], field encodedField, v *T) (err error) {
 	switch {
 	case field.bytes == nil:
-	case s != nil && s.Name() == field.format, isTagged(s): // the tag tells the version
+	case s != nil && s.Name() == field.format, isTagged(s): // the tag identifies the version
 		*v, err = s.Decode(field.bytes)
 	default:
 		err = field.decodeJSON(v)
@@ -101,7 +102,7 @@ func (field encodedField) decodeJSON(pointer any) error {
 	return json.Unmarshal(field.bytes, pointer)
 }
 
-// isTagged reports whether a serde writes the version of its type in front of each value, so that it can read older ones.
+// isTagged reports whether a serde prefixes each value with its type's version, which lets it read older versions.
 func isTagged(s Format) bool {
 	_, tagged := s.(interface{ Tagged() })
 	return tagged

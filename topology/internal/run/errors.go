@@ -8,8 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// RecordError is an error of a table or store that concerns one record only, such as a key that does
-// not encode. Any other error of a table stops the task.
+// RecordError wraps a table or store error that affects only one record, such as a key that can't be encoded. Any
+// other table error stops the task.
 type RecordError struct{ Err error }
 
 func (e RecordError) Error() string { return e.Err.Error() }
@@ -19,8 +19,8 @@ func (e RecordError) Error() string { return e.Err.Error() }
 //go:noinline
 func Wrap(what string, err error) error { return fmt.Errorf("%s: %w", what, err) }
 
-// Broken names the operator in an error that no policy covers, such as a failed store. It returns
-// nil for nil.
+// Broken wraps an error that no policy covers, such as a store failure, with the operator's name. It returns nil if
+// err is nil.
 func Broken(i *Instance, operator string, err error) error {
 	if err == nil {
 		return nil
@@ -29,7 +29,7 @@ func Broken(i *Instance, operator string, err error) error {
 		err = e.Err
 	}
 	e := &plan.OperatorError{Operator: operator, Partition: i.Ctx.Task().Partition, Offset: -1, Err: err}
-	if errors.Is(err, plan.ErrTemporary) { // of the serde of a store
+	if errors.Is(err, plan.ErrTemporary) { // from a store's serde
 		e.RetryAfter = time.Second
 	}
 	var row *RowError

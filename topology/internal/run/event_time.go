@@ -9,23 +9,25 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// stage is a node at which the watermark can change: a source, an operator with state, or a repartition that is written.
-// Other operators emit their results at once, so watermarks skip them.
+// stage is a node at which the watermark can change: a source, a stateful operator, or a repartition's writer. Other
+// operators emit their results immediately, so watermarks bypass them.
 type stage struct {
-	// source is the index of a source, or -1. from has the stages before any other stage, one for each part of in.
+	// source is the source's index, or -1 if the stage isn't a source. In that case, from lists the stages directly
+	// upstream, and in tracks their watermarks.
 	source int
 	from   []*stage
 	in     watermark.Minimum
 	out    plan.Watermark
-	// origin is the source from which all records of the stage come, or -1 if there are several. Only then can some of its
-	// inputs be idle while others are not.
+	// origin is the stage's only upstream source, or -1 if there are several. Only a stage with several sources can have
+	// both idle and active inputs.
 	origin int
-	// idle is set if all partitions before it were idle at the last SkipIdle.
+	// idle is set if all upstream partitions were idle at the last SkipIdle.
 	idle bool
-	// takesDue is set if the stage waits for the results that its inputs hold, and addsDue if later stages wait for its own. Only then
-	// has the compiler made sure that these results come, see plan.Source.Leaders.
+	// takesDue is set if the stage waits for results that are held back upstream. addsDue is set if downstream stages
+	// wait for results held back here. These are the only cases in which the compiler guarantees that the results will
+	// arrive; see plan.Source.Leaders.
 	takesDue, addsDue bool
-	// operators are the parts of one node.
+	// operators holds the node's stateful parts, and timed holds those that implement Timed.
 	node      int
 	operators []Stateful
 	timed     []Timed
@@ -38,19 +40,20 @@ type EventTime struct {
 	at  *current
 	// deployment is nil for an app that has never changed.
 	deployment *plan.Deployment
-	// InputBusy is Busy of the watermark in front of the operator that is being punctuated or flushed.
+	// InputBusy is the Busy flag of the input watermark, for the operator that is being punctuated or flushed.
 	InputBusy bool
-	// stages are in the order of records. whole is the one by which timers fire: it follows the sources that the task merges, or all
-	// if it merges none.
+	// stages is in topological order. whole is the stage that drives timers. It follows the sources that the task merges,
+	// or all sources if the task merges none.
 	stages []*stage
 	whole  *stage
-	// written has the stages of repartitions and of sinks that hand over, by their index in plan.SubTopology.Sinks.
+	// written holds the stages that publish watermarks: repartitions, and sinks with a handover. It is keyed by index in
+	// plan.SubTopology.Sinks.
 	written map[int]*stage
-	// lags has the lags of the latter.
+	// lags holds the lag of each sink with a handover.
 	lags map[int]*Lag
-	// due is plan.Holder.Due.
+	// due is the earliest time at which a held result is due, or 0. See plan.Holder.
 	due int64
-	// unordered numbers the results of lastTurnAt and BehindLatest.
+	// unordered is a counter that keeps the turns from lastTurnAt and BehindLatest unique.
 	unordered int64
 	partition int32
 }
@@ -130,8 +133,8 @@ func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]in
 	}
 }
 
-// advance passes the watermarks through all stages. It calls fire with the watermark for timers, and then step for each
-// operator, when all before it are done.
+// advance propagates watermarks through all stages. It first calls fire with the watermark that drives timers, and
+// then calls step for each operator in topological order.
 func (e *EventTime) advance(fire func(watermark int64) error, step func(Stateful) error) error {
 	e.due = 0
 	for _, s := range e.stages {
@@ -180,7 +183,7 @@ func (e *EventTime) advance(fire func(watermark int64) error, step func(Stateful
 	return nil
 }
 
-// skipIdle is plan.Processor.SkipIdle.
+// skipIdle stops idle sources from holding back the watermark, and reports whether any watermark advanced.
 func (e *EventTime) skipIdle(idle func(source int) bool) (moved bool) {
 	for _, s := range e.stages {
 		if s.source >= 0 {
@@ -195,24 +198,24 @@ func (e *EventTime) skipIdle(idle func(source int) bool) (moved bool) {
 	return moved
 }
 
-// Now returns the event time of the task: that of its latest record, or the watermark if that is later. It depends on timing, so
-// it is only for what the clock or a commit causes.
+// Now returns the task's event time: the later of its newest record's time and its watermark. The value depends on
+// timing, so use it only for work that is triggered by wall time or by a commit.
 func (e *EventTime) Now() int64 { return max(e.ctx.StreamTime(), e.whole.out.Time) }
 
-// Unordered returns the stamp for a result that has no turn in the model, because the clock or a commit causes it. These stamps
-// never go back, so sorting cannot swap two updates of a key.
+// Unordered returns the stamp for a result that is triggered by wall time or by a commit, and therefore has no
+// deterministic turn. These stamps always increase, so sorting can't swap two updates to a key.
 func (e *EventTime) Unordered() plan.Stamp {
 	return plan.Stamp{Turn: e.lastTurnAt(e.Now()), Origin: plan.Exempt}
 }
 
-// lastTurnAt returns a turn behind all that the task has used for a time, also before a restart.
+// lastTurnAt returns a turn that sorts after every turn the task has used for that time, even before a restart.
 func (e *EventTime) lastTurnAt(time int64) plan.Turn {
 	e.unordered++
 	return plan.Turn{Time: time, Rank: plan.LastRank, Partition: e.partition, Offset: e.unordered}
 }
 
-// BehindLatest reports whether the current record is out of order. It then returns a turn behind all results of records so far, and
-// before those of the next record that is in order.
+// BehindLatest reports whether the current record is out of order. If so, it returns a turn that sorts after the
+// results of all records so far, but before the results of the next in-order record.
 func (e *EventTime) BehindLatest() (_ plan.Turn, outOfOrder bool) {
 	const afterAllSteps = 1 << 62
 	latest := e.ctx.Latest()
@@ -224,13 +227,13 @@ func (e *EventTime) BehindLatest() (_ plan.Turn, outOfOrder bool) {
 	return latest, true
 }
 
-// Timer returns the stamp for the results of a timer of an operator. The timers with the same time fire by group, and then by the
-// path that the caller adds with [EventTime.WithKey] or [EventTime.WithArrival].
+// Timer returns the stamp for a timer's results. An operator's timers with the same time are ordered by group, and
+// then by the path that the caller adds with [EventTime.WithKey] or [EventTime.WithArrival].
 func (e *EventTime) Timer(n *graph.Node, time, group int64) plan.Stamp {
 	return plan.Stamp{Turn: plan.Turn{Time: time, Rank: e.Rank(n), Offset: group}, Origin: plan.Created}
 }
 
-// WithKey returns the stamp of a timer whose place in its group is given by some numbers and then by a key.
+// WithKey extends a timer's stamp so that it sorts within its group by numbers, and then by key.
 func (e *EventTime) WithKey(s plan.Stamp, key string, numbers ...int64) plan.Stamp {
 	path := make([]byte, 0, 64)
 	for _, number := range numbers {
@@ -240,14 +243,15 @@ func (e *EventTime) WithKey(s plan.Stamp, key string, numbers ...int64) plan.Sta
 	return s
 }
 
-// WithArrival returns the stamp of a timer that releases a record. arrival is the result of Branch when that began to wait.
+// WithArrival extends the stamp of a timer that releases a waiting record, so that records leave in arrival order.
+// arrival is what Branch returned when the record started waiting.
 func (e *EventTime) WithArrival(s plan.Stamp, arrival *plan.Turn) plan.Stamp {
 	s.Path = string(plan.AppendTurn(make([]byte, 0, 64), arrival))
 	return s
 }
 
-// Branch returns the stamp for a record that an operator keeps, and passes on later. Its results then have their turn after what
-// the task has emitted for the current record so far, and before what it emits next.
+// Branch returns the stamp for a record that an operator will hold and emit later. The held record's results sort
+// after everything emitted for the current record so far, and before whatever is emitted next.
 func (e *EventTime) Branch() plan.Stamp {
 	s := e.at.Stamp
 	s.Path = string(e.at.appendStep(append(make([]byte, 0, 64), s.Path...)))

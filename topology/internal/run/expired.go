@@ -10,20 +10,22 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// An order fails at 12:00, and is redriven at 15:00. It still reaches the database, but the window in which it should count has closed.
-// If that operator dropped it, the redrive would have destroyed the last trace of the gap. So the operator writes a dead letter
-// again, marked as one that is for this operator alone and can never be processed. It waits until it is discarded.
+// Suppose that an order fails at 12:00 and is redriven at 15:00. It still reaches the database, but the window that
+// should have counted it has closed. If the windowed operator simply dropped it, the redrive would erase the last
+// evidence of the gap. So the operator writes a new dead letter, marked as expired. That letter concerns only this
+// operator, can never be processed, and stays until someone discards it.
 //
-// Only the operator can decide that, because the window may close while the record is on its way, and in another task. The stamp
-// tells it that a record was redriven. For the forecast of the command, each dead letter has the watermarks at which it expires.
+// Only the operator can make this decision, because the window may be in another task, and may close while the record
+// is in flight. The stamp tells the operator that a record was redriven. Each dead letter also lists the watermarks
+// at which it expires, so that the redrive command can warn in advance.
 
-// expiredError is the reason why a redriven record has come too late.
+// expiredError explains why a redriven record arrived too late.
 type expiredError string
 
 func (e expiredError) Error() string { return string(e) }
 
-// Expired returns the error with which an operator puts the current record back among the dead letters, whatever its policy is.
-// It must pass it to [Inlet.Handle], and may do so only if [Instance.KeepsExpired] is true.
+// Expired returns an error that turns the current record back into a dead letter, regardless of the error policy.
+// Pass it to [Inlet.Handle], but only if [Instance.KeepsExpired] is true.
 func Expired(timestamp int64, why string) error {
 	return expiredError("the record of " + plan.TimeText(timestamp) + " was redriven too late: " + why)
 }
@@ -31,7 +33,8 @@ func Expired(timestamp int64, why string) error {
 // KeepsExpired reports whether the current record must stay a dead letter if it comes too late.
 func (i *Instance) KeepsExpired() bool { return i.Stamp.Redriven && len(i.deadLetters) > 0 }
 
-// KeepsExpiredIn returns the dead-letter topic that a node needs for such records, if any: that of the nearest operator before it.
+// KeepsExpiredIn returns the dead-letter topic for redriven records that reach n too late. That is n's own topic or
+// the nearest one upstream. The result has at most one element.
 func KeepsExpiredIn(g *graph.Graph, n *graph.Node) []string {
 	if len(expiring(g, n)) == 0 {
 		return nil
@@ -49,7 +52,8 @@ func KeepsExpiredIn(g *graph.Graph, n *graph.Node) []string {
 	return nil
 }
 
-// expiring returns the nodes with graph.Node.Expires that decide about the records of a node: itself, or the tables that it looks up.
+// expiring returns the nodes that determine when a record is too old for n: either n itself, or the tables that it
+// looks up.
 func expiring(g *graph.Graph, n *graph.Node) (found []*graph.Node) {
 	if n.Expires != nil && n.Role != prop.Store {
 		return []*graph.Node{n}
@@ -64,7 +68,7 @@ func expiring(g *graph.Graph, n *graph.Node) (found []*graph.Node) {
 	return found
 }
 
-// keep writes the dead letter of an expired record, to the topic from which it came if the task knows that.
+// keep writes an expired record back to a dead-letter topic, preferably the one it came from.
 func (f *failure) keep() error {
 	i := f.I
 	g := f.I.Graph
@@ -110,7 +114,8 @@ func (f *failure) addExpiry(l *deadLetter) {
 	}
 }
 
-// eventTime returns that of the record, or plan.NoTime. If it is in a value that cannot be decoded, that of the records before it stands in.
+// eventTime returns the failed record's event time, or plan.NoTime. If the time is inside a value that can't be
+// decoded, it uses the task's stream time instead.
 func (f *failure) eventTime() int64 {
 	i := f.I
 	n := f.I.Graph.Nodes[f.node]

@@ -14,7 +14,7 @@ var Extend func(input, results any, e Extension)
 // operator emits records with new keys, and owns one store, which is named after it.
 type Extension struct {
 	Name, Detail string
-	// Kind, Properties and Routing are those of its node.
+	// Kind, Properties and Routing are copied to the operator's graph.Node.
 	Kind       graph.Kind
 	Properties prop.Properties
 	Routing    graph.Routing
@@ -22,11 +22,12 @@ type Extension struct {
 	Format string
 	// Key and Value are the serdes of the results.
 	Key, Value Format
-	// Compile creates the operator. It must add a [Stateful] that is [Timed] to the instance, which sets the watermark of the results.
+	// Compile creates the operator. It must register a [Stateful] that also implements [Timed], to set the output
+	// watermark.
 	Compile Compile
 	// Forward passes the results on. Create it by calling [Forward] with their key and value types.
 	Forward Compile
-	// Rules are those of a metrics rollup.
+	// Rules lists the rules of a metrics rollup.
 	Rules []rollupinfo.Rule
 	// Mistakes make Build fail.
 	Mistakes []error

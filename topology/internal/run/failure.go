@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// site is an input of an operator without its types. It has no methods, because generic types embed it.
+// site is the non-generic part of an operator's input. Avoid adding methods to it, because generic types embed it.
 type site struct {
 	Policy   Policy
 	I        *Instance
@@ -30,7 +30,7 @@ func newSite(i *Instance, n *graph.Node, policy Policy) *site {
 	return &site{Policy: policy, streak: s, I: i, node: n.ID, Operator: n.Name, lags: n.Lags, sink: i.deadLetters[policy.DeadLetter]}
 }
 
-// failure is an error of an operator.
+// failure is an operator's error, together with the record that caused it.
 type failure struct {
 	*site
 	err error
@@ -42,8 +42,8 @@ type failure struct {
 	time int64
 }
 
-// handle applies the policy. It returns nil if the record is dropped, or the error that stops the task. Errors of a
-// store that a user function returns are not the fault of the record, so they always stop the task.
+// handle applies the error policy. It returns nil if the record was dropped, or an error that stops the task. A store
+// error that a user function passes along isn't the record's fault, so it always stops the task.
 func (f *failure) handle() error {
 	err := f.err
 	if errors.Is(err, state.ErrDamaged) || errors.Is(err, state.ErrNoSpace) || errors.Is(err, state.ErrClosed) || errors.Is(err, state.ErrRestoring) {
@@ -110,7 +110,7 @@ func (f *failure) failed(err error) *plan.OperatorError {
 	if f.I.record != nil && !f.lags {
 		e.Topic = ctx.TopicName(f.I.source)
 		e.Offset = f.I.record.Offset
-		if r := f.I.Redrive; r != nil { // the task must repeat the dead letter, and count its attempts
+		if r := f.I.Redrive; r != nil { // retries and attempt counts must refer to the dead letter
 			e.Topic = ctx.TopicName(len(f.I.sources) + f.I.source)
 			e.Offset = r.deadLetter.Offset
 		}

@@ -11,11 +11,12 @@ type handover struct {
 	sink  int
 	lag   Lag
 	order []byte
-	// byTimestamp is graph.Node.ByTimestamp.
+	// byTimestamp is set if readers may sort each key's records by timestamp.
 	byTimestamp bool
 }
 
-// newHandover returns nil unless a node is a sink that hands over. Provisional results have no turn, so they get no header.
+// newHandover returns nil unless n is a sink that passes time on to other apps. Provisional results have no turn, so
+// they get no handover either.
 func newHandover(i *Instance, n *graph.Node) *handover {
 	ctx, able := i.Ctx.(plan.HandoverContext)
 	if _, provisional := i.Ctx.(plan.ProvisionalContext); !n.Handover || !able || provisional {
@@ -26,7 +27,8 @@ func newHandover(i *Instance, n *graph.Node) *handover {
 	return h
 }
 
-// handOver adds the header. The reader does not know which operators the record has passed, so it gets the event time of the turn.
+// handOver adds the handover header to r. The reading app doesn't know how much this app's operators lag, so the turn
+// is converted to event time here.
 func (s *stamper) handOver(r *plan.Record, stamp *plan.Stamp, step uint64) {
 	if s.i.provisional {
 		return

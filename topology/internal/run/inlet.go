@@ -7,38 +7,39 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// Input describes the records that reach an operator. A serde is nil if it is not known.
+// Input describes an operator's input: its serdes and error policy. A serde is nil if it is unknown.
 type Input[K, V any] struct {
 	Policy Policy
 	Key    Serde[K]
 	Value  Serde[V]
 }
 
-// Inlet is an [Input] in a task.
+// Inlet is one task's instance of an [Input]. It applies the error policy, and is where redriven records re-enter.
 type Inlet[K, V any] struct {
 	*site
 	Key       Serde[K]
 	Value     Serde[V]
 	nullKey   Nulls[K]
 	nullValue Nulls[V]
-	// name is its name in Instance.entries. to returns the function that processes its records.
+	// name is the inlet's key in Instance.entries. to returns the Sink that processes the inlet's records.
 	name string
 	to   func() any
 }
 
-// anyInlet is an [Inlet] of any types.
+// anyInlet is an [Inlet] with its type parameters erased.
 type anyInlet interface {
 	// decode decodes the record of a dead letter, and returns the function that passes it to the operator.
 	decode(*encodedInput) (send func() error, err error)
 }
 
-// entry is an input of a node.
+// entry is an operator input at which a redriven record can re-enter.
 type entry struct {
 	node  int
 	inlet anyInlet
 }
 
-// NewInlet returns the input of an operator with user functions. An operator with [Ports] calls it in their order.
+// NewInlet creates an input for an operator that calls user functions. An operator with several [Ports] must create
+// its inlets in port order.
 //
 //go:noinline
 func NewInlet[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *Inlet[K, V] {
@@ -47,7 +48,8 @@ func NewInlet[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *Inlet[K, 
 	return in
 }
 
-// addPort adds the next input of an operator. It returns its name, and a function that returns its sink once it is compiled.
+// addPort registers an operator's next input. It returns the input's name, and a function that returns its sink once
+// the operator is compiled.
 func addPort(i *Instance, n *node, in anyInlet) (name string, to func() any) {
 	port := len(n.inlets)
 	name = n.Name
@@ -59,8 +61,8 @@ func addPort(i *Instance, n *node, in anyInlet) (name string, to func() any) {
 	return name, func() any { return n.sink(port) }
 }
 
-// NewOwnInlet returns the inlet for records that an operator gives to itself, such as those of its timers. A dead letter of
-// such a record has the name, and a redrive passes it to process.
+// NewOwnInlet creates an inlet for records that an operator generates itself, such as timer events. Their dead
+// letters identify the inlet by name, and a redrive passes them to process.
 //
 //go:noinline
 func NewOwnInlet[K, V any](i *Instance, n *graph.Node, name string, spec Input[K, V], process Sink[K, V]) *Inlet[K, V] {
@@ -71,8 +73,8 @@ func NewOwnInlet[K, V any](i *Instance, n *graph.Node, name string, spec Input[K
 	return in
 }
 
-// StandIn is for an operator whose results cannot be encoded. If a later operator fails on the record at the address result, the
-// dead letter gets the record from which that was made.
+// StandIn is for an operator whose results can't be encoded. If a downstream operator fails on the record that result
+// points to, the dead letter will contain *madeFrom instead.
 //
 //go:noinline
 func StandIn[K, V any](in *Inlet[K, V], result any, madeFrom **Record[K, V]) {
@@ -98,7 +100,7 @@ func (in *Inlet[K, V]) Drop(reason plan.DropReason) error {
 	return nil
 }
 
-// Settle applies the policy to a [RecordError]. It returns any other error.
+// Settle applies the error policy if err is a [RecordError]. It returns any other error unchanged.
 func (in *Inlet[K, V]) Settle(err error, r *Record[K, V]) error {
 	if e, ok := err.(RecordError); ok {
 		return in.Handle(e.Err, r)
@@ -106,7 +108,7 @@ func (in *Inlet[K, V]) Settle(err error, r *Record[K, V]) error {
 	return err
 }
 
-// Handle applies the policy to an error of a record, see [failure.handle]. r is nil if the error has no record.
+// Handle applies the error policy to a failed record (see [failure.handle]). r is nil if no record is involved.
 func (in *Inlet[K, V]) Handle(err error, r *Record[K, V]) error {
 	f := failure{site: in.site, err: err}
 	if r != nil {
@@ -139,12 +141,11 @@ func (in *Inlet[K, V]) decode(from *encodedInput) (send func() error, err error)
 	return func() error { return to(r) }, err
 }
 
-// guarded returns a sink that turns panics into errors of the record. Operators call each other, so
-// the innermost guard catches a panic: the one of the operator whose function panicked.
+// guarded wraps a sink so that a panic is handled as an error in the current record. Operators call each other, so
+// the innermost guard belongs to the operator that panicked.
 //
-// Guards and other checks cost more than the operators themselves. A task therefore uses them only
-// when plan.Context.Isolating reports that it processes records again after a failed flush or a
-// panic.
+// Guards and similar checks cost more than the operators themselves. A task therefore enables them only while it
+// reprocesses records after a panic or a failed flush. See plan.Context.Isolating.
 //
 //go:noinline
 func guarded[K, V any](in *Inlet[K, V], s Sink[K, V]) Sink[K, V] {

@@ -12,22 +12,22 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Instance is a sub-topology in one task. It implements plan.Processor. Operators get it when they are compiled, and use
-// its exported fields and the methods in this file.
+// Instance runs a sub-topology in one task. It implements plan.Processor. Operators receive it at compile time, and
+// use its exported fields and the methods in this file.
 type Instance struct {
 	Ctx   plan.Context
 	Graph *graph.Graph
 	// Registry is the Schema Registry of the app, or nil.
 	Registry *serde.Registry
-	// Tracer is nil unless the app continues traces.
+	// Tracer is nil unless tracing is enabled.
 	Tracer plan.Tracer
-	// Tables has what other operators look up, by node.
+	// Tables holds the tables that operators can look up, by node ID.
 	Tables map[int]any
-	// LateCopies has the functions of stores.OnLateCopy, by the node of the copy.
+	// LateCopies holds the callbacks registered with stores.OnLateCopy, by the copy's node ID.
 	LateCopies map[int][]any
 	// Unflushed is the number of cached entries that have changed since the last flush.
 	Unflushed int
-	// ReadsBack is set if the caches must decode each value again that they write, see plan.Cached.
+	// ReadsBack makes the caches decode each value after they write it. See plan.Cached.
 	ReadsBack bool
 	Time      EventTime
 	Timers    TimerService
@@ -45,25 +45,26 @@ type Instance struct {
 	sources     []sourceFuncs
 	// topics has the name of each source's topic.
 	topics []string
-	// entries has the inlets by name, together with those of timers: "join", "join/1", "expire/due".
+	// entries indexes all inlets by name, including timer inlets. Typical names are "join", "join/1" and "expire/due".
 	entries map[string]entry
-	// standIns encode the records that cannot be stored in a dead letter, by their *Record[K, V]. See [StandIn].
+	// standIns maps a *Record[K, V] that can't be encoded to a function that encodes a substitute for its dead letter.
+	// See [StandIn].
 	standIns   map[any]func() encodedInput
 	afterFlush []func() error
 	// earlyLookups is indexed by the node of the table.
 	earlyLookups map[int]*EarlyLookups
-	// before has the functions of BeforeRecords, by source.
+	// before holds the callbacks registered with BeforeRecords, by source.
 	before map[int]func(timestamp int64) (bool, error)
 }
 
-// sourceFuncs has the functions for Process and EventTime of a source.
+// sourceFuncs implements Process and EventTime for one source.
 type sourceFuncs struct {
 	process   func([]plan.Record) (int, error)
 	eventTime func(*plan.Record) (int64, bool)
 }
 
-// New compiles the operators of a sub-topology, from the last to the first, because an operator
-// needs the sinks of its readers.
+// New compiles a sub-topology's operators. It works from downstream to upstream, because each operator needs its
+// readers' sinks.
 func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code, sinks map[int]int, deadLetters map[string]int,
 	registry *serde.Registry) (*Instance, error) {
 	i := &Instance{
@@ -99,7 +100,7 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 	return i, nil
 }
 
-// compile returns the input of a node.
+// compile creates a node's operator, and returns its Sink or Ports.
 func (i *Instance) compile(n *graph.Node) any {
 	if n.Role != prop.Sink && n.Role != prop.Repartition {
 		if copy := i.code[n.Origin].Copy; n.Origin != n.ID && copy != nil {
@@ -114,8 +115,8 @@ func (i *Instance) compile(n *graph.Node) any {
 	return write
 }
 
-// Register adds a part with state to the operator that is being compiled. The parts of an operator run in the reverse order
-// of their registration, just as operators are compiled in the reverse order of records.
+// Register adds a stateful part to the operator that is being compiled. An operator's parts run in reverse order of
+// registration, mirroring the order in which operators are compiled.
 func (i *Instance) Register(s Stateful) {
 	i.compiling.stateful = slices.Insert(i.compiling.stateful, 0, s)
 }
@@ -126,8 +127,8 @@ func (i *Instance) AfterFlush(f func() error) {
 	i.afterFlush = append(i.afterFlush, func() error { return inOperator(node, f) })
 }
 
-// BeforeRecords sets a function that runs before each record of a source node, with the timestamp of the record. If it reports that it is
-// not done, the task offers the record again, perhaps after a commit.
+// BeforeRecords registers f to run before each of a source's records, with the record's timestamp. If f returns
+// false, the task offers the record again, possibly after a commit.
 func (i *Instance) BeforeRecords(source int, f func(timestamp int64) (done bool, err error)) {
 	if i.before == nil {
 		i.before = map[int]func(int64) (bool, error){}
@@ -144,8 +145,8 @@ func (i *Instance) Unmatched(n *graph.Node) *uint64 { return &i.nodes.byID[n.ID]
 // OutletOf returns the *Outlet[K, V] of a node that is already compiled.
 func (i *Instance) OutletOf(node int) any { return i.nodes.byID[node].outlet }
 
-// Element returns the variable in which an operator that makes several records of one keeps the index of the current one. A
-// dead letter has that index, so that a redrive can leave out the others, see [Redrive.Skips].
+// Element returns the variable in which a one-to-many operator, such as FlatMap, must keep the index of its current
+// output. Dead letters record this index, so that a redrive can skip the other outputs. See [Redrive.Skips].
 func (i *Instance) Element(n *graph.Node) *int {
 	at := new(int)
 	i.nodes.byID[n.ID].element = at
@@ -163,7 +164,7 @@ func (i *Instance) CacheShare() int {
 	return i.Ctx.CacheBytes() / caches
 }
 
-// LargeRow is the size in bytes from which a row is worth comparing with the limit of its changelog.
+// LargeRow is the size in bytes at which rows start being checked against the changelog's size limit.
 const LargeRow = 4 << 10
 
 // CheckRowSize returns an error if the row for a record is too large for the changelog of a store.
@@ -176,7 +177,8 @@ func (i *Instance) CheckRowSize(store string, row []byte) error {
 	return nil
 }
 
-// Drop counts the current record of an operator as dropped, or all records of its partial aggregate.
+// Drop counts an operator's current record as dropped. For a partial aggregate, it counts every record in the
+// aggregate.
 func (i *Instance) Drop(operator string, reason plan.DropReason, err error) {
 	if i.Trace != nil && err != nil {
 		i.dropped = err
@@ -190,8 +192,9 @@ func (i *Instance) Drop(operator string, reason plan.DropReason, err error) {
 	}
 }
 
-// DropLate counts the current record, for which an operator has closed at a time. The record is late if it had reached that time
-// itself, see [Lag.Reached]. Otherwise the operator has stopped waiting for an idle partition.
+// DropLate counts the current record as dropped because its window closed at the given time. late means that the
+// record's own partition had reached that time (see [Lag.Reached]). Otherwise, the window closed while the partition
+// was idle.
 func (i *Instance) DropLate(operator string, late bool, timestamp, closed int64) {
 	if !late {
 		i.Drop(operator, plan.DropClosed, closedError(timestamp))
@@ -209,7 +212,8 @@ func (e closedError) Error() string {
 		"its partition was idle or was added later, so increase the idle time or the grace"
 }
 
-// MarkOf returns the time that the task commits for a node that Punctuates. It is plan.NoTime at first, and may only grow.
+// MarkOf returns a pointer to the time of a node's last event-time punctuation, which the task saves with each
+// commit. The time starts at plan.NoTime, and must never decrease.
 func (i *Instance) MarkOf(n *graph.Node) *int64 {
 	all := slices.DeleteFunc(slices.Clone(i.part.Nodes), func(id int) bool { return !i.Graph.Nodes[id].Punctuates })
 	return &i.Ctx.Marks(len(all))[slices.Index(all, n.ID)]

@@ -7,25 +7,25 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// Lag translates between the time of turns and the event time of one operator.
+// Lag translates between turn time and one operator's event time.
 //
-// The minute from 12:59 closes at 13:00:10 if it has a grace of ten seconds, so its result has that turn. But its event time is
-// before 13:00, and the hour from 12:00 must wait for it. For the operator with the hours, it is therefore 13:00 only from the turn
-// 13:00:10 on. See graph.Graph.EventTime.
+// Suppose that one-minute windows with a ten-second grace period feed hourly windows. The 12:59 window closes at
+// 13:00:10, so its result has that turn. But the result belongs to the 12:00 hour, which must wait for it. The hourly
+// operator's event time therefore doesn't reach 13:00 until turn 13:00:10. See graph.Graph.EventTime.
 type Lag struct {
 	at *current
-	// eventTime is nil if no operator before this one lags.
+	// eventTime is nil if no upstream operator lags.
 	eventTime func(now int64) int64
-	// asked and answer are those of the last call of When.
+	// asked and answer cache the last call to When.
 	asked, answer int64
 }
 
-// LagOf returns the lag of the input of a node.
+// LagOf returns the lag of a node's input.
 func (i *Instance) LagOf(n *graph.Node) Lag {
 	return Lag{at: &i.current, eventTime: i.Graph.EventTime(n.ID), asked: plan.NoTime, answer: plan.NoTime}
 }
 
-// At returns the event time of the operator at the time of a turn or watermark.
+// At converts a turn time or watermark to the operator's event time.
 func (l *Lag) At(now int64) int64 {
 	if l.eventTime == nil || now == plan.NoTime || now > 2*maxTimestamp {
 		return now
@@ -33,7 +33,7 @@ func (l *Lag) At(now int64) int64 {
 	return l.eventTime(now)
 }
 
-// When returns the first time of a turn at which the operator has reached an event time.
+// When returns the earliest turn time at which the operator reaches eventTime.
 func (l *Lag) When(eventTime int64) int64 {
 	if l.eventTime == nil || eventTime > maxTimestamp {
 		return eventTime
@@ -50,7 +50,8 @@ func (l *Lag) When(eventTime int64) int64 {
 	return l.answer
 }
 
-// Current returns the event time by which the current record is late, or plan.NoTime if it never is.
+// Current returns the event time against which the current record's lateness is judged, or plan.NoTime if the record
+// is exempt.
 func (l *Lag) Current() int64 {
 	switch s := &l.at.Stamp; s.Origin {
 	case plan.Read:
@@ -61,10 +62,10 @@ func (l *Lag) Current() int64 {
 	return plan.NoTime
 }
 
-// Passed returns the greatest event time that the current record has [Lag.Reached].
+// Passed returns the latest closing time for which the current record counts as late.
 func (l *Lag) Passed() int64 { return min(l.at.Stamp.Time, l.Current()) }
 
-// Reached reports whether the current record is late for everything that closes at an event time.
+// Reached reports whether the current record is late for a window that closes at eventTime.
 func (l *Lag) Reached(eventTime int64) bool {
 	return l.at.Stamp.Time >= eventTime && l.Current() >= eventTime
 }

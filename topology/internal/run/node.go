@@ -6,12 +6,12 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// node is a node of the graph in one task.
+// node holds one task's runtime state for a graph node.
 type node struct {
 	*graph.Node
-	// compiled is set once the task has its operator. It stays false for a topic that the task only reads.
+	// compiled is set once the operator has been created. It stays false for a topic that the task only reads.
 	compiled bool
-	// input is the result of its [Compile], and inlets has the inputs that have user functions, by port.
+	// input is the Sink or Ports that [Compile] returned. inlets lists the inputs with user functions, by port.
 	input  any
 	inlets []anyInlet
 	// outlet is nil if the operator writes a topic or sends only through side outlets.
@@ -20,16 +20,16 @@ type node struct {
 	forwards bool
 	// onlyReader is nil unless the outlet has exactly one reader.
 	onlyReader *node
-	// stateful has its parts with a store or timers, in the order of records.
+	// stateful lists the operator's parts that have a store or timers, in the order they run.
 	stateful []Stateful
-	// rows is nil unless its store has the rows of a table.
+	// rows is nil unless the operator can re-emit its rows for a backfill.
 	rows RowSource
 	// bounds and clock are nil unless the operator follows event time, see bounds.go.
 	bounds *Bounds
 	clock  *int64
-	// stages are the nearest stages at or before it.
+	// stages lists the nearest watermark stages at or upstream of this node.
 	stages []*stage
-	// element is nil unless it makes several records of one. Then it points to the index of the current one.
+	// element points to the index of a one-to-many operator's current output. It is nil for other operators.
 	element *int
 	streak  *streak
 	probe
@@ -45,7 +45,7 @@ func (n *node) sink(port int) any {
 
 // nodes has the nodes of a task, including the repartitions that it reads.
 type nodes struct {
-	// byID has nil for the nodes of other sub-topologies. ordered is in the order of records.
+	// byID contains nil for nodes in other sub-topologies. ordered is in topological order.
 	byID, ordered []*node
 }
 
@@ -83,7 +83,7 @@ func (all nodes) readersOf(g *graph.Graph, id int) (ids []int, sinks []any, inle
 	return ids, sinks, inlets
 }
 
-// sentBy returns the number of records that the readers of a node have got from it.
+// sentBy returns the number of records that a node has emitted.
 func (all nodes) sentBy(id int) (records uint64) {
 	n := all.byID[id]
 	if n == nil { // it runs in another sub-topology
@@ -98,7 +98,7 @@ func (all nodes) sentBy(id int) (records uint64) {
 	return records
 }
 
-// receivedBy returns the number of records that the outlets before a node have sent to it.
+// receivedBy returns the number of records that a node has received from upstream.
 func (all nodes) receivedBy(id int) (records uint64) {
 	for _, from := range all.byID[id].Flows() {
 		records += all.sentBy(from)

@@ -9,37 +9,38 @@ import (
 	"github.com/leatlog/leat/internal/engine/rollupinfo"
 )
 
-// An observation examines this many results of each operator, and copies the first of them on request.
+// Each observation measures a limited number of results per operator, and can keep the first few as samples.
 const (
 	recordsPerObservation = 32
 	samplesPerObservation = 2
 )
 
-// probe collects the figures of an operator.
+// probe collects an operator's statistics.
 type probe struct {
 	figures plan.OperatorFigures
 	sampled bool
 	left    int // number of results that the observation still wants
-	// decode is set if its results lack their values, because the source does not decode them.
+	// decode decodes a value for a sample. It is set only if the source skips decoding values.
 	decode func([]byte) (any, error)
-	// passed is the number of records that each reader has got. Only Operators uses it.
+	// passed is the number of records sent to each reader. Only Operators uses it.
 	passed uint64
-	// unmatched counts the results that a join has emitted without a match, and toldUnmatched those that Operators has reported.
+	// unmatched counts the results that a join emitted without a match. toldUnmatched is its value at the last call to
+	// Operators.
 	unmatched, toldUnmatched uint64
 	// decided counts an entity's commands, calls and timeouts, by type.
 	decided map[string]plan.Count
 }
 
-// observer measures operators that call each other.
+// observer measures the time spent in each operator, excluding the downstream operators that it calls.
 type observer struct {
 	all       nodes
 	at        *current
 	partition int32
 	elapsed   func() time.Duration
-	// reading is the time of one call of elapsed, which is more than that of a simple operator.
+	// reading is the cost of one call to elapsed, which exceeds the cost of a simple operator.
 	reading time.Duration
-	// depth is the number of measured calls on the stack. others is the part of the innermost one that does not belong to its
-	// operator.
+	// depth is the number of measured calls on the stack. others is the time that the innermost call has spent outside
+	// its own operator.
 	depth  int
 	others time.Duration
 }
@@ -67,13 +68,13 @@ func (o *observer) interceptAll() {
 	}
 }
 
-// measurement is a measured call in progress, with the value of others for the call around it.
+// measurement is a measured call in progress. others saves observer.others for the enclosing call.
 type measurement struct{ begin, others time.Duration }
 
 func (o *observer) enter() measurement {
 	o.depth++
 	if o.depth == 1 {
-		o.interceptAll() // otherwise the time of later operators would count for this one
+		o.interceptAll() // otherwise downstream operators' time would be charged to this one
 	}
 	m := measurement{others: o.others}
 	o.others = 0
@@ -120,13 +121,13 @@ func (o *observer) sampleValue(n *node, value any) string {
 	return plan.Text(value)
 }
 
-// sampleKey is like sample for a key that reaches an operator.
+// sampleKey records an incoming key as text. The time since begin isn't charged to the operator.
 func (o *observer) sampleKey(n *node, begin time.Duration, key any) {
 	n.figures.Keys = append(n.figures.Keys, plan.Text(key))
 	o.exclude(begin)
 }
 
-// examineSource processes the records of a source and measures the first of them, including their decoding.
+// examineSource processes a source's records, and times the first few, including their decoding.
 func (o *observer) examineSource(ctx plan.Context, n *node, process func([]plan.Record) (int, error), records []plan.Record) (int, error) {
 	m := o.enter()
 	left := n.left
@@ -141,7 +142,7 @@ func (o *observer) examineSource(ctx plan.Context, n *node, process func([]plan.
 	return done + more, err
 }
 
-// Operators implements plan.Observable. It derives the input of each operator from the outlets before it.
+// Operators implements plan.Observable. It derives each operator's input count from the upstream outlets.
 func (o *observer) Operators(tell func(plan.OperatorFigures)) {
 	for _, n := range o.all.ordered {
 		if n.compiled {
@@ -184,7 +185,7 @@ func (o *observer) Watermarks(tell func(plan.OperatorWatermark)) {
 	for _, n := range o.all.ordered {
 		for _, s := range n.stages {
 			w := plan.OperatorWatermark{Operator: n.Name, Time: s.out.Time, Needed: n.Timed, Idle: s.idle, Writer: -1}
-			if s.source < 0 && len(n.stateful) > 0 { // the stage is its own
+			if s.source < 0 && len(n.stateful) > 0 { // this is the node's own stage
 				w.Time = s.in.Value().Time
 			}
 			tell(w)

@@ -19,24 +19,25 @@ type Sink[K, V any] func(*Record[K, V]) error
 // Ports are the sinks of an operator whose inputs have different types.
 type Ports []any
 
-// Compile creates an operator in a task. It returns a Sink[K, V], or ports.
+// Compile creates an operator in a task. It returns a Sink[K, V] or [Ports].
 //
-// Functions that return one are marked go:noinline. The compiler copies the closures of a function that it inlines, and inlines
-// nothing in the copies. That would cost a call of [Outlet.Send] for each record.
+// Mark functions that return a Compile as noinline. When the Go compiler inlines a function, it copies the function's
+// closures, and inlines nothing in the copies. That would cost a call to [Outlet.Send] per record.
 type Compile func(*Instance, *graph.Node) any
 
-// Code runs a node of the graph.
+// Code holds the functions that implement a graph node.
 type Code struct {
 	// Compile is nil for sources, sinks and repartitions.
 	Compile Compile
-	// Copy is the code of a copy of a table in a later stage, which gets its updates. It is nil if a copy runs Compile.
+	// Copy creates the operator that maintains a copy of this table in a later stage. If it is nil, copies use Compile.
 	Copy Compile
-	// Topic reads and writes the topic of the node. For other nodes it is the repartition topic
-	// that the compiler may insert behind them.
+	// Topic reads and writes the node's topic. If the node has no topic, it serves the repartition that the compiler may
+	// insert after the node.
 	Topic *Topic
-	// Rows is the format of its store, or nil if it has none or keeps more than values in it.
+	// Rows is the row format of the node's store. It is nil if there is no store, or if the store holds more than plain
+	// values.
 	Rows *plan.RowFormat
-	// Combine is the result of [aggregate.Combine] for an aggregation that is graph.Node.Mergeable.
+	// Combine creates the combiner for a mergeable aggregation. See [aggregate.Combine].
 	Combine func(i *Instance, repartition *graph.Node, write any) any
 }
 
@@ -52,29 +53,29 @@ type Stateful interface {
 
 // Timed is a [Stateful] operator that follows the watermark, or holds it back.
 type Timed interface {
-	// Follow gets the watermark of the input, before Punctuate and Flush.
+	// Follow receives the input watermark. It is called before Punctuate and Flush.
 	Follow(watermark int64)
-	// Hold returns the watermark of the output for that of the input, after Punctuate and Flush. It must be early enough
-	// for the turns of all results that the operator can still emit. plan.NoTime leaves the output where it was. An operator that
-	// holds results sets Due to its own.
+	// Hold computes the output watermark from the input watermark. It is called after Punctuate and Flush. The output
+	// must not pass the turn of any result that the operator may still emit; plan.NoTime leaves it unchanged. An operator
+	// that holds results sets Due to the time at which the first one is due.
 	Hold(input plan.Watermark) plan.Watermark
 }
 
-// Closing is a [Stateful] operator whose results can wait for their windows to close.
+// Closing is a [Stateful] operator that can hold results until their windows close.
 type Closing interface {
-	// HasOpen reports whether any do.
+	// HasOpen reports whether any results are being held.
 	HasOpen() bool
-	// EmitOpen emits them. The operator is not used afterwards.
+	// EmitOpen emits all held results. The operator must not be used afterwards.
 	EmitOpen() error
 }
 
-// Holder is a [Stateful] operator that keeps records or timers in a store until their turn comes.
+// Holder is a [Stateful] operator that keeps records or timers in a store until they are due.
 type Holder interface {
-	// Holding returns the name of the store, and reports whether something waits in it.
+	// Holding returns the store's name, and reports whether anything is waiting in it.
 	Holding() (store string, waits bool, err error)
 }
 
-// NoRecords is the code of a node that gets no records.
+// NoRecords is the [Compile] function for a node that never receives records.
 func NoRecords(*Instance, *graph.Node) any { return nil }
 
 // InOrder runs steps until one fails.

@@ -5,12 +5,12 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// Outlet passes the results of an operator on to its readers, and counts them.
+// Outlet sends an operator's results to its readers, and counts them.
 //
-// To examine records, an observation replaces the function to. So other records pay for no check, only for the count.
+// An observation examines records by temporarily replacing To, so all other records pay only for the counter.
 type Outlet[K, V any] struct {
 	sent, taken uint64
-	// To is direct or examining.
+	// To is the function that Send calls. It is set to either direct or examining.
 	To, direct, examining Sink[K, V]
 	// examined calls the readers and measures each of them.
 	examined Sink[K, V]
@@ -18,17 +18,17 @@ type Outlet[K, V any] struct {
 	node     *node
 }
 
-// anyOutlet is an outlet of any types.
+// anyOutlet is an [Outlet] with its type parameters erased.
 type anyOutlet interface {
 	// take returns the number of records since the last call.
 	take() uint64
-	// total returns the number of all records.
+	// total returns the number of records sent so far.
 	total() uint64
 	// intercept makes the outlet decide at the next record whether to examine it.
 	intercept()
 }
 
-// Send must stay small enough to be inlined.
+// Send passes a record downstream. It must stay small enough to be inlined.
 func (o *Outlet[K, V]) Send(r *Record[K, V]) error {
 	o.sent++
 	return o.To(r)
@@ -44,7 +44,8 @@ func (o *Outlet[K, V]) total() uint64 { return o.sent }
 
 func (o *Outlet[K, V]) intercept() { o.To = o.examining }
 
-// examine examines a record if the observation wants more of this outlet, or if it results from an examined record.
+// examine measures a record if the observation needs more records from this outlet, or if the record was derived from
+// a measured record.
 func (o *Outlet[K, V]) examine(r *Record[K, V]) error {
 	n := o.node
 	if n.left <= 0 && o.observer.depth == 0 {
@@ -67,7 +68,8 @@ func Next[K, V any](i *Instance, n *graph.Node) *Outlet[K, V] {
 	return o
 }
 
-// markReader is for an outlet that is also called from outside of its own operator, see locate.go.
+// markReader makes the outlet's reader identifiable in stack traces. It is needed for outlets that can be called from
+// outside their own operator. See locate.go.
 //
 //go:noinline
 func markReader[K, V any](o *Outlet[K, V]) {
@@ -167,7 +169,7 @@ func measured[K, V any](i *Instance, node int, operator Sink[K, V]) Sink[K, V] {
 	}
 }
 
-// Forward passes records on unchanged. It costs nothing, because its inputs call its readers.
+// Forward passes records on unchanged. It costs nothing, because upstream operators call its readers directly.
 //
 //go:noinline
 func Forward[K, V any]() Compile {
@@ -180,7 +182,7 @@ func Forward[K, V any]() Compile {
 	}
 }
 
-// Side returns the outlet of a [Forward] node, for an operator that sends it other records than its results.
+// Side returns the outlet of a [Forward] node, for use as another operator's side output.
 func Side[K, V any](i *Instance, node int) *Outlet[K, V] {
 	return i.OutletOf(node).(*Outlet[K, V])
 }
@@ -196,7 +198,7 @@ func LateSink[K, V any](i *Instance, n *graph.Node) Sink[K, V] {
 		}
 	}
 	return func(r *Record[K, V]) error {
-		if i.Partial.isFor(n.Name) { // of a former version of the program, which did not read late records
+		if i.Partial.isFor(n.Name) { // written by a previous version of the program, which didn't read late records
 			return nil
 		}
 		for _, reader := range readers {

@@ -9,10 +9,12 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// Overwrites returns the places in which a record that an operator processes late can replace a newer value of its key, for
-// plan.HeaderOverwrites. These are tables of the latest values, compacted topics, and targets that upsert. If the record is an
-// update of a table, they are all tables and outputs that follow, because their readers take the last update for the current row.
-// The search ends at other tables: they add the record to what they have, and emit an update that is new.
+// Overwrites lists the places where redriving a record through an operator could overwrite a newer value for the same
+// key. The result goes into plan.HeaderOverwrites.
+//
+// These places are latest-value tables, compacted topics, and sinks that upsert. If the record is itself a table
+// update, any downstream table or output is affected, because readers treat the last update as the current row. The
+// search stops at tables, since they apply the record to their state and emit a fresh update.
 func Overwrites(g *graph.Graph, code []Code, operator int) string {
 	isTable := func(n *graph.Node) bool { return n.Store != nil && code[n.Origin].Rows != nil }
 	var getsUpdates func(id int) bool

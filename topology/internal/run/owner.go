@@ -4,7 +4,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// KeyAfter returns the owner of a row whose key is the key of its records behind a prefix of n bytes.
+// KeyAfter returns the owner of a row whose store key is an n-byte prefix followed by the record key.
 func KeyAfter(key []byte, n int) (plan.Owner, error) {
 	if len(key) < n {
 		return plan.Owner{}, plan.ErrRowLayout

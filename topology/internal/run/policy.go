@@ -14,8 +14,8 @@ type Policy struct {
 	Skip bool
 	// DeadLetter is the topic for dropped records, or "".
 	DeadLetter string
-	// Attempts is how often a record is processed before the rest of the policy applies. Backoff is
-	// the first pause between attempts.
+	// Attempts is the number of times a record is tried before the rest of the policy applies. Backoff is the initial
+	// pause between attempts.
 	Attempts int
 	Backoff  time.Duration
 	// PauseAfter is the number of consecutive records that are dropped before the task pauses, or 0.
@@ -28,8 +28,8 @@ const maxBackoff = time.Minute
 // temporaryBackoff is the first pause after a temporary error if the policy has none.
 const temporaryBackoff = 100 * time.Millisecond
 
-// Pause returns how long to wait before a record that has failed so many times is processed again.
-// It returns false after the last attempt. A temporary error has no last attempt.
+// Pause returns how long to wait before retrying a record that has failed the given number of times. It returns false
+// if no attempts are left. Temporary errors are retried indefinitely.
 func (p Policy) Pause(failed int, err error) (time.Duration, bool) {
 	if failed >= p.Attempts && !errors.Is(err, plan.ErrTemporary) {
 		return 0, false

@@ -5,7 +5,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// This file has the methods that the task calls: those of plan.Processor, plan.Cached and plan.Holder.
+// This file contains the methods that the task calls, which implement plan.Processor, plan.Cached and plan.Holder.
 
 // Process implements plan.Processor.
 func (i *Instance) Process(source int, records []plan.Record) (processed int, err error) {
@@ -59,7 +59,7 @@ func (i *Instance) Flush() error {
 // Pending implements plan.Processor.
 func (i *Instance) Pending() int { return i.Unflushed }
 
-// Close implements plan.Processor. The next instance must know about the successes since the last failure.
+// Close implements plan.Processor. It updates the failure streaks, which carry over to the next instance.
 func (i *Instance) Close() error {
 	endStreaks(i.nodes)
 	return nil

@@ -10,12 +10,13 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// This file emits provisional results at the end of the input. They come from a second instance of the operators, whose
-// changes to the stores are discarded, see [plan.ProvisionalContext]. So a rollup can add the open minutes to its hours, and
-// still counts each minute once when it really closes.
+// This file emits provisional results when the input ends. They come from a second instance of the operators, whose
+// store changes are discarded (see [plan.ProvisionalContext]). That way, a rollup can include open minutes in its
+// hours, and still count each minute only once when it really closes.
 //
-// In a topic, such a result has [plan.HeaderProvisional]. If a task reads it there, the record moves no time and reaches no operator
-// with state, because the final result will follow. It still passes the other operators, and keeps its header.
+// In a topic, a provisional result is marked with [plan.HeaderProvisional]. Since the final result will follow, a
+// task that reads such a record doesn't advance its time, and keeps the record away from stateful operators.
+// Stateless operators process the record as usual, and preserve the header.
 
 var errNoPartner = errors.New("the input has ended, but records that still wait for a partner are missing from the output, " +
 	"because a stream cannot take their results back if the partner comes: to get provisional results, " +
@@ -44,7 +45,7 @@ func (i *Instance) EmitOpen() error {
 	return nil
 }
 
-// openResults returns a part of an operator as a [Closing] if it holds results back, or else nil.
+// openResults returns s as a [Closing] if it is holding back results, and nil otherwise.
 func openResults(n *node, s Stateful) Closing {
 	if c, ok := s.(Closing); ok && n.Holds != prop.HoldsNothing && c.HasOpen() {
 		return c
@@ -52,8 +53,8 @@ func openResults(n *node, s Stateful) Closing {
 	return nil
 }
 
-// refusalOfProvisional returns nil if an operator may get the records of this instance. Otherwise it returns what to do with
-// them instead.
+// refusalOfProvisional handles operators that can't accept provisional results. If this instance is provisional and
+// the operator can't, it returns a function to call in place of the operator. Otherwise it returns nil.
 func refusalOfProvisional(i *Instance, id int) func() {
 	if _, provisional := i.Ctx.(plan.ProvisionalContext); !provisional {
 		return nil
@@ -63,8 +64,7 @@ func refusalOfProvisional(i *Instance, id int) func() {
 	if why == "" {
 		return nil
 	}
-	err := fmt.Errorf("the input has ended, but the results of open windows are missing behind this operator, because %s: "+
-		"they appear when later records close the windows", why)
+	err := fmt.Errorf("the input has ended, but the results of open windows are missing downstream of this operator, because %s: they will appear when later records close the windows", why)
 	return func() { i.Ctx.Warn(n.Name, err) }
 }
 
@@ -84,13 +84,13 @@ func whyNotProvisional(g *graph.Graph, n *graph.Node) string {
 	return ""
 }
 
-// passage says where the provisional results of an input go from a node.
+// passage describes what happens to provisional input records downstream of a node.
 type passage struct {
-	// written is set if they reach a sink, and refused if an operator does not get them.
+	// written is set if the records reach a sink. refused is set if some operator rejects them.
 	written, refused bool
 }
 
-// passageOf returns the passage of the records that a node gets.
+// passageOf determines what happens to provisional records that are sent to n.
 func passageOf(g *graph.Graph, n *graph.Node) passage {
 	switch {
 	case n.State != prop.Stateless || whyNotProvisional(g, n) != "":
@@ -109,12 +109,12 @@ func passageBehind(g *graph.Graph, n *graph.Node) (all passage) {
 	return all
 }
 
-// takesProvisional reports whether an operator gets the provisional results of an input.
+// takesProvisional reports whether provisional input records should be sent to an operator.
 func (i *Instance) takesProvisional(node int) bool {
 	return passageOf(i.Graph, i.Graph.Nodes[node]).written
 }
 
-// sendProvisional passes the current record of a source, which is a provisional result, to the operators that take it.
+// sendProvisional sends the current record, which is provisional, to the operators that accept it.
 func (s *source) sendProvisional(send func() error) error {
 	i := s.I
 	n := s.I.Graph.Nodes[s.node]
@@ -130,7 +130,8 @@ func (s *source) sendProvisional(send func() error) error {
 	return send()
 }
 
-// endsInRows reports whether all results of a node become rows, which later results with the same key replace.
+// endsInRows reports whether all of a node's results end up in tables or compacted topics, where later results can
+// replace them.
 func endsInRows(g *graph.Graph, code []Code, n *graph.Node) bool {
 	receivers := g.Receivers(n.ID)
 	return len(receivers) > 0 && !slices.ContainsFunc(receivers, func(r *graph.Node) bool {

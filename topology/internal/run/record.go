@@ -11,27 +11,27 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// Record is a record between operators. Users get it as a topology.Record, so both must have the same fields.
+// Record is a record in flight between operators. User code sees it as a topology.Record, so the two types must have
+// the same fields.
 type Record[K, V any] struct {
 	Key   K
 	Value V
 	// Time is the event time, in UTC and in whole milliseconds.
 	Time time.Time
-	// Headers are those of the source record. They are valid during the call only. Results of
-	// aggregations have none.
+	// Headers are inherited from the source record, and are valid only during the call. Aggregation results have none.
 	Headers []plan.Header
 
-	// NullKey and NullValue are set if the type cannot represent null itself.
+	// NullKey and NullValue mark a null key or value whose type cannot represent null itself.
 	NullKey, NullValue bool
 }
 
-// At returns the Time of a record with a timestamp, which is in milliseconds since the Unix epoch.
+// At converts milliseconds since the Unix epoch to a UTC time.
 func At(timestamp int64) time.Time { return time.UnixMilli(timestamp).UTC() }
 
-// HasKey reports whether the key is not null. Key is a zero value if it is.
+// HasKey reports whether the key is non-null. For a null key, Key is the zero value.
 func (r *Record[K, V]) HasKey() bool { return !r.NullKey && !NullCheck[K]().IsNull(r.Key) }
 
-// HasValue reports whether the value is not null. Value is a zero value if it is.
+// HasValue reports whether the value is non-null. For a null value, Value is the zero value.
 func (r *Record[K, V]) HasValue() bool { return !r.NullValue && !NullCheck[V]().IsNull(r.Value) }
 
 // NullRecord returns a record with a null value.
@@ -40,7 +40,7 @@ func NullRecord[K, V any]() Record[K, V] { return Record[K, V]{NullValue: !NullC
 // Nulls detects null values of a type. The zero value is for types that cannot represent null.
 type Nulls[T any] struct{ check func(T) bool }
 
-// NullCheck returns the nulls of T. Pointers, interfaces and []byte represent null as nil.
+// NullCheck returns a null detector for T. Pointers, interfaces and []byte represent null as nil.
 func NullCheck[T any]() Nulls[T] {
 	switch t := reflect.TypeFor[T](); {
 	case t.Kind() == reflect.Pointer, t.Kind() == reflect.Interface:
@@ -58,12 +58,12 @@ func (n Nulls[T]) Possible() bool { return n.check != nil }
 // IsNull reports whether a value is null.
 func (n Nulls[T]) IsNull(v T) bool { return n.check != nil && n.check(v) }
 
-// HasValue is [Record.HasValue] without the cost of [NullCheck].
+// HasValue reports whether r's value is non-null. It is faster than [Record.HasValue], because it reuses n.
 func HasValue[K, V any](r *Record[K, V], n Nulls[V]) bool { return !r.NullValue && !n.IsNull(r.Value) }
 
-// maxTimestamp is the greatest event time in milliseconds, the end of the year 9999. Operators add
-// windows, grace and retention to timestamps without a check for overflow, which this limit
-// prevents. Some databases write "never" as the greatest int64, which is an error here.
+// maxTimestamp is the largest allowed event time in milliseconds: the end of the year 9999. The limit lets operators
+// add window sizes, grace periods and retention to timestamps without checking for overflow. Some databases write
+// "never" as the largest int64, which is an error here.
 const maxTimestamp = 253_402_300_799_999
 
 func checkTimestamp(ms int64) error {
@@ -73,8 +73,7 @@ func checkTimestamp(ms int64) error {
 	return nil
 }
 
-// TimestampOf returns an event time in milliseconds. It checks the range before it calls UnixMilli,
-// which overflows.
+// TimestampOf converts an event time to milliseconds. It checks the range first, because UnixMilli can overflow.
 func TimestampOf(t time.Time) (int64, error) {
 	if s := t.Unix(); s < 0 || s > maxTimestamp/1000 {
 		return 0, fmt.Errorf("the time is %v: event times must lie in the years 1970 to 9999", t.UTC())
@@ -82,8 +81,7 @@ func TimestampOf(t time.Time) (int64, error) {
 	return t.UnixMilli(), nil
 }
 
-// Total adds durations that are not negative. If the sum is too long for a time.Duration, it returns
-// the longest duration of whole milliseconds.
+// Total adds non-negative durations. On overflow, it saturates at the largest whole number of milliseconds.
 func Total(durations ...time.Duration) time.Duration {
 	const longest = math.MaxInt64 / time.Millisecond * time.Millisecond
 	sum := time.Duration(0)
@@ -93,7 +91,7 @@ func Total(durations ...time.Duration) time.Duration {
 	return sum
 }
 
-// WithValue returns a record with the key, time and headers of another one.
+// WithValue returns a copy of r with a different value.
 func WithValue[K, V, V2 any](r *Record[K, V], value V2) *Record[K, V2] {
 	return &Record[K, V2]{Key: r.Key, NullKey: r.NullKey, Value: value, Time: r.Time, Headers: r.Headers}
 }
@@ -104,7 +102,7 @@ type Pair[K, V any] struct {
 	Value V
 }
 
-// KeyText returns a key for an error message.
+// KeyText formats a key for an error message.
 func KeyText(key any) string {
 	const longest = 100
 	text := ""
@@ -122,7 +120,7 @@ func KeyText(key any) string {
 	return shorten(text, longest)
 }
 
-// shorten cuts a text to a number of bytes.
+// shorten truncates text to at most longest bytes, and appends "..." if it removed anything.
 func shorten(text string, longest int) string {
 	if len(text) <= longest {
 		return text
@@ -130,7 +128,7 @@ func shorten(text string, longest int) string {
 	return strings.ToValidUTF8(text[:longest], "") + "..."
 }
 
-// NotNil returns an empty slice for nil, which would mean null.
+// NotNil converts a nil slice, which would mean null, to an empty slice.
 func NotNil(b []byte) []byte {
 	if b == nil {
 		return []byte{}

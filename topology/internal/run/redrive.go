@@ -13,28 +13,28 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// A redrive processes dead letters again. The operators before the failed one have already processed the record: they have
-// counted it, marked it as seen or sent it to other outputs. None of that may happen twice.
+// A redrive reprocesses dead letters. The operators upstream of the failed one have already processed the record:
+// they may have counted it, marked it as seen, or sent it to other outputs. None of that may happen twice.
 //
-// So a dead letter has the record as it was at an entry, which is a place where the record can be decoded and passed on again. From
-// the entry, the record takes only the path to the failed operator. From there it continues like any other record. There are two
-// kinds of entries:
+// A dead letter therefore holds the record as it was at an entry: a point where it can be decoded and reinjected.
+// From the entry, the record follows only the path to the failed operator, and then continues like any other record.
+// There are two kinds of entries:
 //
 //	orders -> parse -> Distinct -> price -> sink
-//	^ for errors of parse          ^ for errors of price
+//	^ for errors in parse          ^ for errors in price
 //
-//   - The source, if every operator on the path can run twice without an effect, see pathTo. The dead letter is then the source
-//     record. People recognize it, and the redrive also profits from a fix of an earlier operator.
-//   - Otherwise the input of the failed operator, see [Inlet]. This covers everything behind a store, records that fail after they
-//     have waited in a store, and timers. It also covers sinks: their topic has the records as they reached the operator, so
-//     package sinks writes the same kind of dead letter.
+//   - The source, if every operator on the path can safely run twice (see pathTo). The dead letter is then the
+//     original record, which users recognize, and the redrive benefits from fixes to upstream operators.
+//   - Otherwise, the failed operator's input (see [Inlet]). This covers everything downstream of a store, records
+//     that fail after waiting in a store, and timers. It also covers sinks: a sink's topic holds the operator's
+//     input, so package sinks writes the same kind of dead letter.
 //
-// The alternative is to always begin at the source, and to let operators with state pass a redriven record on unchanged. That
-// cannot work for a result that many records have led to, or for a call whose result is gone.
+// The alternative would be to always start at the source, and have stateful operators forward redriven records
+// unchanged. That can't work for a result derived from many records, or for a call whose result is gone.
 
-// RedrivesThrough returns the dead-letter topics of the operators behind an explicit Repartition of a source. A deploy can have put that
-// between them, as the advice for added partitions says. Their earlier letters still enter at the source, whose task therefore needs a way
-// to give them back.
+// RedrivesThrough returns a dead-letter topic used downstream of n, if n is a Repartition directly after a source. A
+// deploy may have inserted the Repartition, as we advise when a topic gains partitions. Older dead letters still
+// re-enter at the source, so the source's task needs a topic to return them to.
 func RedrivesThrough(g *graph.Graph, n *graph.Node) (topics []string) {
 	if n.Role != prop.Repartition || !slices.ContainsFunc(n.Senders(), func(id int) bool { return g.Nodes[id].Role == prop.Source }) {
 		return nil
@@ -50,7 +50,7 @@ func RedrivesThrough(g *graph.Graph, n *graph.Node) (topics []string) {
 	return topics[:min(1, len(topics))]
 }
 
-// redriver processes dead letters again.
+// redriver reprocesses dead letters.
 type redriver struct{ *Instance }
 
 // process processes the dead letters from the redrive topic of a source.
@@ -60,7 +60,7 @@ func (r redriver) process(source int, deadLetters []plan.Record) (int, error) {
 		processed := 1
 		process, err := r.open(source, &deadLetters[j])
 		switch {
-		case errors.Is(err, plan.ErrTemporary): // of a serde
+		case errors.Is(err, plan.ErrTemporary): // from a serde
 			err = Broken(r.Instance, r.Graph.Nodes[r.Redrive.operator].Name, err)
 		case err != nil:
 			err = r.giveBack(&deadLetters[j], err)
@@ -77,8 +77,8 @@ func (r redriver) process(source int, deadLetters []plan.Record) (int, error) {
 	return len(deadLetters), nil
 }
 
-// open sets the path that the record of a dead letter takes, and returns the function that processes it. That function returns
-// 0 if timers have fired instead.
+// open determines a dead letter's path, and returns a function that processes it. That function returns 0 if the task
+// was interrupted while firing earlier timers.
 func (r redriver) open(source int, deadLetter *plan.Record) (process func() (int, error), err error) {
 	own, about := plan.SplitDeadLetter(deadLetter.Headers)
 	operator := string(about[plan.HeaderOperator])
@@ -101,7 +101,7 @@ func (r redriver) open(source int, deadLetter *plan.Record) (process func() (int
 	return r.enterSource(source, &record, about)
 }
 
-// enterSource is the rest of open for a dead letter with a source record.
+// enterSource prepares to redrive a dead letter that holds a source record.
 func (r redriver) enterSource(source int, record *plan.Record, about map[string][]byte) (process func() (int, error), err error) {
 	redrive := r.Redrive
 	record.Offset, err = strconv.ParseInt(string(about[plan.HeaderOffset]), 10, 64)
@@ -123,7 +123,7 @@ func (r redriver) enterSource(source int, record *plan.Record, about map[string]
 	return func() (int, error) { return r.sources[source].process([]plan.Record{*record}) }, nil
 }
 
-// enterInput is the rest of open for a dead letter with the input of an operator.
+// enterInput prepares to redrive a dead letter that holds an operator's input.
 func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (process func() (int, error), err error) {
 	redrive := r.Redrive
 	input := r.entries[string(about[plan.HeaderInput])]
@@ -140,7 +140,7 @@ func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (proc
 	if n := r.Graph.Nodes[redrive.operator]; n.Role == prop.Sink && n.Durable { // its target can reject the record again
 		record.Headers = plan.WithRedrives(record.Headers, redrive.redrives)
 	}
-	defer RecoverTo(&err) // of a serde
+	defer RecoverTo(&err) // a serde may panic
 	send, err := input.inlet.decode(&encodedInput{
 		key:       encodedField{bytes: record.Key, format: string(about[plan.HeaderKeyFormat])},
 		value:     encodedField{bytes: record.Value, format: string(about[plan.HeaderValueFormat])},
@@ -154,8 +154,7 @@ func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (proc
 	}, err
 }
 
-// giveBack writes a dead letter that cannot be processed again to a dead-letter topic, with the
-// reason as its error.
+// giveBack returns a dead letter that can't be redriven to a dead-letter topic, with reason as its new error.
 func (r redriver) giveBack(deadLetter *plan.Record, reason error) error {
 	own, about := plan.SplitDeadLetter(deadLetter.Headers)
 	operator := string(about[plan.HeaderOperator])
@@ -166,7 +165,7 @@ func (r redriver) giveBack(deadLetter *plan.Record, reason error) error {
 		switch h.Key {
 		case plan.HeaderApp: // the task adds it
 			continue
-		case plan.HeaderID: // the next redrive would take it for a copy
+		case plan.HeaderID: // the next redrive would mistake the letter for a duplicate
 			continue
 		case plan.HeaderError:
 			h.Value = []byte(reason.Error())
@@ -181,8 +180,8 @@ func (r redriver) giveBack(deadLetter *plan.Record, reason error) error {
 	return nil
 }
 
-// pathTo returns the nodes through which the records of a node reach an operator, both included. It returns nil if there is no
-// such path, or if a record cannot take it twice.
+// pathTo returns the set of nodes between from and operator, inclusive. It returns nil if there is no such path, or
+// if a record can't safely take it twice.
 func (r redriver) pathTo(operator, from int) map[int]bool {
 	path := map[int]bool{from: true}
 	var visit func(id int)
@@ -210,8 +209,9 @@ func (r redriver) pathTo(operator, from int) map[int]bool {
 	return path
 }
 
-// canRepeat reports whether a node on a path can pass a record on again, to the failed operator only and only once. It cannot
-// if it has state, if it is a processor, which may send any number of records, or if the path forks behind it.
+// canRepeat reports whether n can process a record again and deliver it exactly once, only to the failed operator.
+// That isn't possible if n is stateful, if it is a processor (which may emit any number of records), or if the path
+// forks after n.
 func (r redriver) canRepeat(n *graph.Node, first bool, path map[int]bool) bool {
 	own := r.nodes.byID[n.ID]
 	hasState := n.State != prop.Stateless || (own != nil && len(own.stateful) > 0)
@@ -221,7 +221,7 @@ func (r redriver) canRepeat(n *graph.Node, first bool, path map[int]bool) bool {
 	readers := r.Graph.Readers(n.ID)
 	onPath := 0
 	if !first && (n.Role == prop.Repartition || !slices.Contains(r.part.Nodes, n.ID)) {
-		return len(readers) == 1 // a deploy has put a topic into the path, and the task behind it does not know the path
+		return len(readers) == 1 // a deploy inserted a topic, and the downstream task doesn't know the path
 	}
 	for _, reader := range readers {
 		for _, input := range r.Graph.Nodes[reader].Flows() {
@@ -233,7 +233,7 @@ func (r redriver) canRepeat(n *graph.Node, first bool, path map[int]bool) bool {
 	return onPath == 1 || r.Graph.Nodes[readers[0]].Role == prop.SideOutput // a record takes only one of several branches
 }
 
-// multipliers returns the nodes on a path before an operator that make several records of one, in order.
+// multipliers returns the one-to-many nodes on the path to an operator, in topological order.
 func multipliers(all nodes, path map[int]bool, operator int) (several []*node) {
 	for _, n := range all.ordered {
 		if n.element != nil && path[n.ID] && n.ID != operator {

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// writeTopic returns the operator that writes to a topic. to is its index in plan.SubTopology.Sinks. stamps is nil
-// unless it is a repartition topic or hands over.
+// writeTopic returns an operator that writes to the topic with index to in plan.SubTopology.Sinks. stamps is nil
+// unless the topic is a repartition topic or has a handover.
 //
 //go:noinline
 func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
@@ -53,7 +53,7 @@ func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
 		if err == nil || !errors.Is(err, plan.ErrRejected) {
 			return err
 		}
-		if stamps != nil && stamps.handover != nil { // it does not fit another timestamp
+		if stamps != nil && stamps.handover != nil { // the header is only valid for the original timestamp
 			out.Headers = plan.WithoutHandover(out.Headers)
 		}
 		if emitNow(in.site, to, out, err) {
@@ -63,13 +63,14 @@ func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
 	}
 }
 
-// stamper adds the current stamp to the records for a repartition topic, or a handover to those for an output topic.
+// stamper adds a time header to outgoing records: the current stamp for a repartition topic, or a handover for an
+// output topic.
 type stamper struct {
 	i       *Instance
 	node    *graph.Node
 	headers []plan.Header
 	value   []byte
-	// latest and latestStep are those of the last record, if the node is graph.Node.InSequence.
+	// latest and latestStep are the previous record's turn and step. They are tracked only for InSequence nodes.
 	latest     plan.Turn
 	latestStep uint64
 	// handover is nil for a repartition topic.
@@ -88,8 +89,9 @@ func newStamper(i *Instance, n *graph.Node) *stamper {
 	return s
 }
 
-// add adds the header. A record in a repartition topic gets its stamp even if this program has no use for it, because the next one may: a deploy
-// can add an operator that sorts the unread records, or a window that begins at the time which their reader has reached.
+// add adds the header to r. Repartitioned records are stamped even if the current program doesn't need it, because
+// the next version might. A deploy can add an operator that sorts the unread records, or a window that starts at the
+// time the reader has reached.
 func (s *stamper) add(r *plan.Record) {
 	stamp := s.i.Stamp
 	step := s.i.steps
@@ -106,12 +108,13 @@ func (s *stamper) add(r *plan.Record) {
 	r.Headers = s.headers
 }
 
-// keepSequence moves a stamp behind that of the last record if it is earlier, and returns the step for it.
+// keepSequence adjusts a stamp, if necessary, so that it sorts after the previous record's. It returns the step to
+// use.
 //
-// A record that is out of order changes the state after records with later turns have done so. If the next task sorted its results
-// in front of theirs, a table there would keep the wrong row for ever.
+// An out-of-order record changes state after records with later turns have done so. If the next task sorted its
+// results ahead of theirs, a table in that task would be left with the wrong row forever.
 func (s *stamper) keepSequence(stamp *plan.Stamp, step uint64) uint64 {
-	if behind, late := s.i.Time.BehindLatest(); late && s.latest.Compare(&behind) < 0 { // unlike s.latest, this outlasts a restart
+	if behind, late := s.i.Time.BehindLatest(); late && s.latest.Compare(&behind) < 0 { // unlike s.latest, this survives a restart
 		s.latest = behind
 		s.latestStep = 0
 	}
@@ -131,8 +134,9 @@ func (s *stamper) keepSequence(stamp *plan.Stamp, step uint64) uint64 {
 	return step
 }
 
-// emitNow writes a rejected result with the current time, and reports whether that worked. A result has the latest
-// timestamp of its inputs. One input with a wrong clock must not prevent all later results of its key.
+// emitNow retries a rejected result with the current time as its timestamp, and reports whether that worked. A result
+// takes the latest timestamp among its inputs, so one input from a bad clock would otherwise block all later results
+// for its key.
 func emitNow(at *site, to int, out *plan.Record, rejected error) bool {
 	ctx := at.I.Ctx
 	now := ctx.WallTime()

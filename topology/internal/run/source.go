@@ -24,16 +24,16 @@ type source struct {
 	internal  bool
 	isolating bool // see plan.Context.Isolating
 	movesTime any  // see Topic
-	// decoded is the record that EventTime has decoded last, until Process has used the result.
+	// decoded is the record that EventTime most recently decoded. It saves Process from decoding that record again.
 	decoded *plan.Record
-	// postponed is a temporary error of EventTime. The task has then chosen the next record without knowing a time. So Process must
-	// fail even if the cause has gone, or the record could be processed before its turn.
+	// postponed is a temporary error that EventTime ran into. The task then chose the next record without knowing its
+	// time, so Process must fail even if the cause has cleared up. Otherwise the record could be processed out of order.
 	postponed error
 	// ids is nil unless a serde of the topic has a schema.
 	ids *plan.SchemaIDs
-	// keyOnly is the result of forSerdes for a partial aggregate.
+	// keyOnly is the scratch record that forSerdes returns for a partial aggregate.
 	keyOnly plan.Record
-	// before is the function of [Instance.BeforeRecords], or nil.
+	// before is the callback registered with [Instance.BeforeRecords], or nil.
 	before func(timestamp int64) (bool, error)
 }
 
@@ -57,7 +57,7 @@ func newSource(i *Instance, n *graph.Node, t *Topic, index int) *source {
 	return s
 }
 
-// fireBefore does what comes before a record, and reports whether all of it is done.
+// fireBefore runs the callback and the timers that must precede a record. It reports whether they all finished.
 func (s *source) fireBefore(r *plan.Record, eventTime int64) (done bool, err error) {
 	if s.before != nil {
 		if done, err := s.before(r.Timestamp); !done || s.I.Timers.next == Never {
@@ -75,8 +75,8 @@ func (s *source) latest() int64 {
 	return s.I.Ctx.WallTime() + s.aheadLimit.Milliseconds()
 }
 
-// forSerdes returns a record in the form that the serdes of the topic decode, which is valid until the next call. If it is a partial
-// aggregate, that is only its key, and combined is the number of records for which it stands.
+// forSerdes prepares a record for the topic's serdes. The result is valid until the next call. For a partial
+// aggregate, it omits the value, and combined is the number of records in the aggregate.
 func (s *source) forSerdes(r *plan.Record) (_ *plan.Record, combined int64) {
 	if s.internal {
 		combined = plan.PartialOf(r)
@@ -107,7 +107,7 @@ func (s *source) tooFarAhead(timestamp int64) error {
 	return s.refuse(&failure{site: s.ahead, err: err})
 }
 
-// recordInfo describes the record that a source has decoded last.
+// recordInfo describes a source's most recently decoded record.
 type recordInfo struct {
 	eventTime   int64 // for Advance; plan.NoTime if the record must not advance partition time
 	combined    int64 // for a partial aggregate, the number of records in it; otherwise 0
@@ -143,7 +143,7 @@ func sourceDecoder[K, V any](
 	}
 }
 
-// typedSource is a source with the record that it has decoded last.
+// typedSource pairs a source with its most recently decoded record.
 type typedSource[K, V any] struct {
 	source *source
 	record Record[K, V]
@@ -258,11 +258,12 @@ func processRecord[K, V any](index int, offset int64, t *typedSource[K, V]) (don
 	return err == nil, err
 }
 
-// errNoMerger is the error of a partial aggregate that an earlier or later version of the program has written.
+// errNoMerger reports a partial aggregate that was written by a different version of the program, and that this
+// version can't merge.
 var errNoMerger = errors.New("no aggregation of this program can merge it: process it with the version of the program that has written it")
 
-// merge passes the current record of a repartition topic, which is a partial aggregate of some records, to its aggregation. send
-// calls that operator with the key and the time of the record.
+// merge passes the current record, a partial aggregate, to its aggregation. send calls the aggregation with the
+// record's key and time.
 func (s *source) merge(records int64, send func(to any) error) error {
 	i := s.I
 	n := s.I.Graph.Nodes[s.node]

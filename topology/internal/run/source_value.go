@@ -12,22 +12,24 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// This file avoids work on the values of source records. Decoding and encoding them is most of what a simple task does.
+// This file avoids decoding and re-encoding source values, which is most of the work in a simple task.
 //
-// A source does not decode values that are only counted. Decoding is also what finds invalid values. If the policy drops those, the
-// counts depend on it, so the source then decodes them after all. A pointer is decoded too, because
-// it can turn out to be nil, and nulls are not counted.
+// A source doesn't decode values that are only counted. There are two exceptions. If the error policy drops invalid
+// values, the counts depend on decoding. And a pointer must be decoded because it may turn out to be nil, and nulls
+// aren't counted.
 //
-// A repartition or a join stores the bytes of the source record, if a JSON struct has reached it unchanged. But many programs decode
-// only a few fields of large events, and their internal topics would grow by all the others. So the operator encodes a value
-// from time to time, and stores the bytes of the source only while they are not longer than that.
+// If a JSON struct reaches a repartition or a join unchanged, the operator stores the source record's bytes. But many
+// programs decode only a few fields of large events, and copying would bloat their internal topics. So the operator
+// occasionally encodes a value for comparison, and copies the source bytes only while they are no longer than that
+// encoding.
 //
-// The topics of the user always get a new encoding. Otherwise their spacing, the order of their fields and the case of their names
-// would depend on the producer of the input, and would change when the program gets another operator.
+// Values for the user's own topics are always re-encoded. Otherwise whitespace, field order and capitalization would
+// depend on the input's producer, and would change when an operator is added.
 //
-// No result depends on these decisions, except that an invalid value which is only counted does not stop the task.
+// None of this affects results, except that an invalid value that is only counted doesn't stop the task.
 
-// valueDecoder returns the function with which a source decodes its values. hasEventTime is set if it takes their time from them.
+// valueDecoder returns a source's function for decoding values. hasEventTime indicates that the event time is
+// extracted from the value.
 //
 //go:noinline
 func valueDecoder[V any](s *source, values Serde[V], hasEventTime bool) func([]byte) (V, error) {
@@ -37,7 +39,7 @@ func valueDecoder[V any](s *source, values Serde[V], hasEventTime bool) func([]b
 	return decodeFunc(values, s.blockSize)
 }
 
-// skipsValues reports whether the source can leave its values undecoded. If so, the samples of the console use decode.
+// skipsValues reports whether the source can skip decoding values. If so, it saves decode for the console's samples.
 func (s *source) skipsValues(decode func([]byte) (any, error)) bool {
 	g := s.I.Graph
 	if s.movesTime != nil || s.Policy.Skip || !onlyCounted(g, s.node) {
@@ -51,7 +53,7 @@ func (s *source) skipsValues(decode func([]byte) (any, error)) bool {
 	return true
 }
 
-// onlyCounted reports whether the results of a node end in stores of operators that ignore values, and go nowhere else.
+// onlyCounted reports whether a node's results go only to operators that ignore values, such as Count.
 func onlyCounted(g *graph.Graph, node int) bool {
 	readers := g.Readers(node)
 	return len(readers) > 0 && !slices.ContainsFunc(readers, func(id int) bool {
@@ -66,14 +68,16 @@ func onlyCounted(g *graph.Graph, node int) bool {
 }
 
 const (
-	// compareEvery is the number of values after which [ValueEncoder] compares an encoding with the bytes of the source again.
+	// compareEvery is how often, in values, [ValueEncoder] compares the source bytes with a fresh encoding.
 	compareEvery = 64
-	// largestCopy is far below the size that any topic accepts. So a large field that the program ignores cannot make a record fail.
+	// largestCopy is the largest source value that is copied verbatim. It is far below any topic's size limit, so a large
+	// field that the program ignores can't make a record fail.
 	largestCopy = 8 << 10
 )
 
-// ValueEncoder returns the function that encodes the values that come from a node, for a store or an internal topic. Only a struct
-// counts as unchanged: an assignment in a user function does not change it, but it changes a map or the target of a pointer.
+// ValueEncoder returns a function that encodes a node's values for a store or an internal topic, reusing the source
+// bytes where possible. Only structs qualify, because user functions receive a copy of a struct, but could modify a
+// map or a pointer's target.
 //
 //go:noinline
 func ValueEncoder[V any](i *Instance, from int, values Serde[V]) func([]byte, V) ([]byte, error) {
@@ -84,7 +88,7 @@ func ValueEncoder[V any](i *Instance, from int, values Serde[V]) func([]byte, V)
 	}
 	copies := 0 // how many of the next values need no encoding
 	return func(dst []byte, v V) ([]byte, error) {
-		if i.Redrive != nil || len(i.record.Value) > largestCopy { // a dead letter can enter behind the source
+		if i.Redrive != nil || len(i.record.Value) > largestCopy { // a dead letter can re-enter downstream of the source
 			return values.Append(dst, v)
 		}
 		if copies > 0 {
@@ -99,8 +103,8 @@ func ValueEncoder[V any](i *Instance, from int, values Serde[V]) func([]byte, V)
 	}
 }
 
-// decodesItself reports whether a part of a type, other than a time, has its own method for decoding. That method may fill in a new id
-// for a missing one, and then the same bytes give another value the second time.
+// decodesItself reports whether any part of a type, other than a time.Time, has a custom unmarshaler. Such a method
+// might generate a missing ID, so decoding the same bytes twice could give different values.
 func decodesItself(t reflect.Type, seen map[reflect.Type]bool) bool {
 	if seen[t] || t == reflect.TypeFor[time.Time]() {
 		return false
@@ -126,8 +130,8 @@ func decodesItself(t reflect.Type, seen map[reflect.Type]bool) bool {
 	return false
 }
 
-// hasSourceValues reports whether each result of a node has the value of the source record that the task is processing, and
-// whether that record was encoded in the given format.
+// hasSourceValues reports whether a node always emits the current source record's value unchanged, and whether the
+// source uses the given format.
 func hasSourceValues(i *Instance, node int, format string) bool {
 	n := i.Graph.Nodes[node]
 	if n.Role == prop.Source || n.Role == prop.Repartition {

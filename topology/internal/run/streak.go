@@ -5,25 +5,27 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// A policy that drops records is meant for the occasional bad one. If a service is down or a format has changed, every record
-// fails, and the app would look healthy while it drops them all. So an operator counts its consecutive failures.
+// A policy that drops records is meant for the occasional bad one. If a service is down or a format has changed,
+// every record fails, and the app would look healthy while it drops them all. So each operator counts its consecutive
+// failures.
 //
-// Successes are not counted separately, because that would cost time for each record. The outlets count records anyway. A streak
-// has ended if the operator has got more records than have failed in it.
+// Counting successes would add a cost to every record. Instead, we derive them from the outlets' existing counters: a
+// streak has ended if the operator received more records than it failed on.
 
-// streak is what an instance knows about the consecutive failures of an operator.
+// streak tracks an operator's consecutive failures within one Instance.
 type streak struct {
-	// Streak belongs to the task, which replaces the instance for each retry.
+	// Streak is owned by the task, because each retry creates a new Instance.
 	*plan.Streak
-	// failed counts the errors in this instance. succeeded is the result of successes at the last one.
+	// failed counts the errors in this Instance. succeeded is the success count as of the last update.
 	failed, succeeded uint64
 	// entered counts the dead letters that were passed directly to the operator, and not by an outlet.
 	entered uint64
-	// byOutput is set if the operator has no input in the task, or fails long after it has got a record.
+	// byOutput means that successes are counted at the operator's output. It is set for sources, and for operators that
+	// can fail long after receiving a record.
 	byOutput bool
 }
 
-// streakOf returns the streak of a node. It begins to count its failures at the first call.
+// streakOf returns a node's streak, creating it on the first call.
 func streakOf(ctx plan.Context, n *node, isSource bool) *streak {
 	if n.streak == nil {
 		n.streak = &streak{Streak: new(plan.Streak), byOutput: isSource || n.Holds == prop.HoldsCalls || n.Holds == prop.HoldsUnmatched}

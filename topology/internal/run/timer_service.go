@@ -9,25 +9,27 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// Never is the time of the next timer if there is none.
+// Never is the due time that means "no timer".
 const Never = math.MaxInt64
 
 // TimerQueue is a part of an operator whose timers are due at exact event times.
 type TimerQueue interface {
-	// Due returns the time from which the first timer is due, or [Never]. In event time that is 1 ms after the time of its turn.
+	// Due returns the time at which the first timer becomes due, or [Never]. An event-time timer becomes due 1 ms after
+	// its turn.
 	Due() (int64, error)
-	// Fire runs and removes that timer.
+	// Fire runs and removes the first timer.
 	Fire() error
 }
 
-// TimerService runs the work of a task that is due at a time.
+// TimerService runs a task's scheduled work.
 //
-// A timer in event time fires before the first record with a later turn. Punctuate would not be exact enough for
-// results that must be the same in each run, because the number of records between two calls depends on timing. So the sources
-// ask the service before each record. Without a record, the watermark fires the timers, of all operators in the same order.
+// An event-time timer fires just before the first record with a later turn. Firing from Punctuate wouldn't be
+// deterministic, because the number of records between two calls depends on timing. So sources consult the service
+// before each record. When there are no records, the watermark fires the timers, in the same order across all
+// operators.
 //
-// A million timers can be due at once, and one transaction for all of them would fill the memory and time out. So this work
-// yields to a commit after any step, as records do.
+// A million timers can be due at once, and firing them in one transaction would exhaust memory and time out. So, like
+// record processing, this work can yield to a commit after any step.
 type TimerService struct {
 	ctx  plan.Context
 	at   *current
@@ -37,8 +39,8 @@ type TimerService struct {
 	next   int64
 	// isBounded is set if a queue has bounds.
 	isBounded bool
-	// unfinishedSince is the wall time since which work has waited that is due, or 0. yielded is set if the last
-	// punctuation has left any.
+	// unfinishedSince is the wall time at which due work was first left unfinished, or 0. yielded is set if the last
+	// punctuation left such work.
 	unfinishedSince int64
 	yielded         bool
 }
@@ -57,7 +59,7 @@ type rankedQueue struct {
 	bounds *Bounds
 }
 
-// Add adds a queue in event time while its operator is compiled.
+// Add registers an event-time queue. Call it while the operator is being compiled.
 func (s *TimerService) Add(q TimerQueue, n *graph.Node, group int64) {
 	s.queues = append(s.queues, rankedQueue{TimerQueue: q, rank: s.time.Rank(n), group: group, node: n.ID})
 	slices.SortStableFunc(s.queues, func(a, b rankedQueue) int { return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.group, b.group)) })
@@ -67,7 +69,7 @@ func (s *TimerService) Add(q TimerQueue, n *graph.Node, group int64) {
 // Announce tells the service that a queue has a new timer.
 func (s *TimerService) Announce(time int64) { s.next = min(s.next, time) }
 
-// earliest returns the queue whose timer fires first, and sets next to the time from which that is due.
+// earliest returns the queue with the earliest timer, and sets s.next to that timer's due time.
 func (s *TimerService) earliest() (first *rankedQueue, err error) {
 	next := int64(Never)
 	for j := range s.queues {
@@ -99,8 +101,8 @@ func (s *TimerService) Aside(node int, work func() error) error {
 	return err
 }
 
-// fireBefore fires the timers that come before a record, in the order of their turns. It reports whether all have fired.
-// Otherwise the task has been interrupted, and must offer the record again. Nothing has seen the record or its time by then.
+// fireBefore fires the timers that precede a record, in turn order. It returns false if the task was interrupted
+// first. In that case no operator has seen the record or its time, and the task must offer the record again.
 func (s *TimerService) fireBefore(r *plan.Record, eventTime int64) (done bool, err error) {
 	turn := s.ctx.Approach(r, eventTime)
 	for fired := false; s.next-1 <= turn.Time; fired = true {
@@ -121,7 +123,7 @@ func (s *TimerService) fireBefore(r *plan.Record, eventTime int64) (done bool, e
 	return true, nil
 }
 
-// bound gives bounds to the queues of a node.
+// bound applies a rebuild's bounds to a node's queues.
 func (s *TimerService) bound(node int, b *Bounds) {
 	for j := range s.queues {
 		if s.queues[j].node == node {
@@ -181,7 +183,8 @@ func (s *TimerService) fireUntil(watermark int64) error {
 	})
 }
 
-// FireIfPassed fires the first of all timers if it belongs to a queue, and the watermark has passed it. It reports whether it has.
+// FireIfPassed fires the task's earliest timer, provided that it belongs to q and the watermark has passed it. It
+// reports whether a timer fired.
 func (s *TimerService) FireIfPassed(q TimerQueue) (bool, error) {
 	first, err := s.earliest()
 	if err != nil || s.next > s.time.whole.out.Time || first.TimerQueue != q {
@@ -191,7 +194,8 @@ func (s *TimerService) FireIfPassed(q TimerQueue) (bool, error) {
 	return true, s.Aside(first.node, q.Fire)
 }
 
-// noticeDue is fireUntil for a flush, which fires nothing. But the watermark may just have passed some timers.
+// noticeDue requests a punctuation if the watermark has passed a timer. Flushes call it because they can advance the
+// watermark, but don't fire timers.
 func (s *TimerService) noticeDue(watermark int64) error {
 	first, _, err := s.firstPassed(watermark)
 	if first != nil {
@@ -200,8 +204,8 @@ func (s *TimerService) noticeDue(watermark int64) error {
 	return err
 }
 
-// HoldForTimers is [Timed.Hold] for a queue in event time. Results have the time at which their timer fires, so only timers that are
-// overdue hold the watermark back.
+// HoldForTimers implements [Timed.Hold] for an event-time queue. A timer's results are stamped with its firing time,
+// so only overdue timers hold back the watermark.
 func HoldForTimers(q TimerQueue, w plan.Watermark) plan.Watermark {
 	due, err := q.Due()
 	if err != nil { // the next punctuation reports it
@@ -214,8 +218,8 @@ func HoldForTimers(q TimerQueue, w plan.Watermark) plan.Watermark {
 	return w
 }
 
-// WorkOff calls step until it reports that nothing was due. If the task is interrupted first, the next punctuation follows
-// at once, so the operator must call WorkOff from Punctuate.
+// WorkOff calls step until there is no work left. If the task is interrupted first, WorkOff requests an immediate
+// punctuation, so the operator's Punctuate must resume the work.
 func (s *TimerService) WorkOff(step func() (worked bool, err error)) error {
 	for {
 		if worked, err := step(); !worked || err != nil {
@@ -228,7 +232,7 @@ func (s *TimerService) WorkOff(step func() (worked bool, err error)) error {
 	}
 }
 
-// ContinueLater asks for a punctuation, because work is left that is due.
+// ContinueLater requests a punctuation to finish work that is already due.
 func (s *TimerService) ContinueLater() {
 	s.yielded = true
 	if s.unfinishedSince == 0 {
@@ -243,13 +247,13 @@ func (s *TimerService) punctuate() error {
 	err := s.time.advance(s.fireUntil, Stateful.Punctuate)
 	if !s.yielded && s.unfinishedSince != 0 {
 		s.unfinishedSince = 0
-		s.ctx.Changed() // the metadata of the last commit says that work is unfinished
+		s.ctx.Changed() // the last commit's metadata still reports unfinished work
 	}
 	return err
 }
 
-// reportUnfinished tells the task about unfinished work before a commit. It counts like a call without a result, so that neither
-// other tasks nor --until-end take the input for processed.
+// reportUnfinished tells the task about unfinished work before a commit. The work is treated like a call in flight,
+// so that neither other tasks nor --until-end consider the input fully processed.
 func (s *TimerService) reportUnfinished() {
 	if s.unfinishedSince != 0 {
 		s.ctx.(plan.CallContext).Calling(s.unfinishedSince)

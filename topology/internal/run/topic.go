@@ -15,14 +15,15 @@ type Topic struct {
 	KeyFormat, ValueFormat string
 	// Value is the serde of the values, or nil.
 	Value Format
-	// Recoded has the serdes that stand in for those with a schema inside the app. innerKey and innerValue are the names there.
+	// Recoded lists the serdes that replace Schema Registry serdes in internal topics. innerKey and innerValue name the
+	// serdes that internal topics use.
 	Recoded              []Format
 	innerKey, innerValue string
 	// Ahead limits how far the event time may be ahead of the clock, or is nil.
 	Ahead *Ahead
-	// MovesTime is nil, or a func(V) bool that selects the values whose event time moves the time of their partition.
+	// MovesTime, if not nil, is a func(V) bool that reports whether a value may advance partition time.
 	MovesTime any
-	// timeInValue is set if the event time of a record is not its timestamp.
+	// timeInValue is set if the event time is extracted from the value, rather than taken from the record's timestamp.
 	timeInValue bool
 	// unpacks is set if the topic is read with a [plan.Unpacker].
 	unpacks bool
@@ -30,7 +31,7 @@ type Topic struct {
 	NewCodec func(registry *serde.Registry, topic string) *plan.Codec
 
 	policy Policy
-	// read creates the source of a task, and write its sink.
+	// read creates a task's source for this topic, and write creates its sink.
 	read  func(*source, *graph.Node) sourceFuncs
 	write Compile
 }
@@ -41,8 +42,8 @@ type Ahead struct {
 	Policy Policy
 }
 
-// NewTopic returns the code for a topic. eventTime returns the event time of a value. If it is nil, the timestamp of the
-// record counts.
+// NewTopic returns the code that reads and writes a topic. eventTime extracts the event time from a value. If it is
+// nil, the record's timestamp is used.
 //
 //go:noinline
 func NewTopic[K, V any](spec Input[K, V], eventTime func(V) time.Time) *Topic {
@@ -57,7 +58,7 @@ func NewTopic[K, V any](spec Input[K, V], eventTime func(V) time.Time) *Topic {
 	t.timeInValue = eventTime != nil
 	t.read = func(s *source, n *graph.Node) sourceFuncs {
 		eventTime := eventTime
-		if s.internal { // the repartition of a source: its records have their event time as the timestamp
+		if s.internal { // in a repartition topic, the timestamp is already the event time
 			eventTime = nil
 		}
 		keys := serde.Bind(spec.Key, placeOf(s.I, n, true))
@@ -72,7 +73,8 @@ func NewTopic[K, V any](spec Input[K, V], eventTime func(V) time.Time) *Topic {
 	return t
 }
 
-// NewWrittenTopic is [NewTopic] for a topic that the operator only writes. Programs compile less code for it.
+// NewWrittenTopic returns the code for a topic that is only written. It instantiates less generic code than
+// [NewTopic].
 //
 //go:noinline
 func NewWrittenTopic[K, V any](spec Input[K, V]) *Topic {
@@ -85,7 +87,7 @@ func NewWrittenTopic[K, V any](spec Input[K, V]) *Topic {
 	return t
 }
 
-// namesOf returns the names of a serde and of the one that stands in for it inside the app.
+// namesOf returns the names of a serde and of its replacement in internal topics.
 func (t *Topic) namesOf(own, inner Format) (string, string) {
 	if serde.SchemaOf(own) != nil {
 		t.Recoded = append(t.Recoded, inner)
@@ -93,10 +95,11 @@ func (t *Topic) namesOf(own, inner Format) (string, string) {
 	return NameOf(own), NameOf(inner)
 }
 
-// DeadLetter returns the dead-letter topic for the records that it cannot encode or decode, or "".
+// DeadLetter returns the dead-letter topic for records that can't be encoded or decoded, or "".
 func (t *Topic) DeadLetter() string { return t.policy.DeadLetter }
 
-// Formats returns the names of the serdes in the topic of a node. The code of a source also runs the repartition behind it.
+// Formats returns the serde names for n's topic. They depend on n because a source shares its Topic with the
+// repartition that follows it.
 func (t *Topic) Formats(n *graph.Node) (key, value string) {
 	if n.Role == prop.Repartition {
 		return t.innerKey, t.innerValue
@@ -104,7 +107,7 @@ func (t *Topic) Formats(n *graph.Node) (key, value string) {
 	return t.KeyFormat, t.ValueFormat
 }
 
-// placeOf returns the place of the keys or values in the topic of a node.
+// placeOf returns the serde.Place for the keys or values in n's topic.
 func placeOf(i *Instance, n *graph.Node, key bool) serde.Place {
 	if n.Role == prop.Repartition {
 		return serde.Place{}

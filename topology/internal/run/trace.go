@@ -8,20 +8,21 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// This file continues traces through the operators of a task.
+// This file propagates traces through a task's operators.
 //
-// A record of a sampled trace gets one span for its way through the task, and headers that name this span. Most operators pass headers
-// on. Aggregations and other makers of new records do not, so the task also knows the span as its current trace. A record that leaves
-// the task or begins to wait without a trace of its own gets that one. A table emits its updates later, and its cache remembers the trace
-// until then.
+// A record in a sampled trace gets one span for its trip through the task, and its headers are updated to refer to
+// that span. Most operators preserve headers. Operators that create new records, such as aggregations, don't, so the
+// task also keeps the span as its current trace. A record that is written or queued without trace headers inherits
+// the current trace. A table emits its updates later, so its cache remembers the trace until then.
 //
-// Without a tracer, all this costs a few comparisons with nil for each record.
+// Without a tracer, all of this costs a few nil checks per record.
 
-// errPanicked ends the span of a record whose function has panicked. The task processes the record again, and that span gets the details.
+// errPanicked ends a record's span after a user function panics. The task then reprocesses the record, and the second
+// span reports the details.
 var errPanicked = errors.New("a function has panicked")
 
-// sendTraced calls send for the current record, in a span if it belongs to a sampled trace. headers are those that the operators get, and
-// value points to its value.
+// sendTraced calls send, inside a span if the current record belongs to a sampled trace. headers and value point into
+// the record that the operators will receive.
 func (s *source) sendTraced(headers *[]plan.Header, value any, send func() error) (err error) {
 	i := s.I
 	parent, sampled := plan.SampledTraceOf(*headers)
@@ -55,8 +56,8 @@ func (s *source) sendTraced(headers *[]plan.Header, value any, send func() error
 	return err
 }
 
-// refuse applies the policy to the current record, which reaches no operator. It has a span all the same, so that its trace shows where
-// it has ended.
+// refuse applies the error policy to a record that fails before reaching any operator. The record still gets a span,
+// so that its trace shows where it ended.
 func (s *source) refuse(f *failure) error {
 	if s.I.Tracer == nil {
 		return f.handle()
@@ -65,7 +66,8 @@ func (s *source) refuse(f *failure) error {
 	return s.sendTraced(&headers, nil, f.handle)
 }
 
-// Resume makes the trace of a record that has waited the current one. It returns the former one, which the caller must restore.
+// Resume makes a queued record's trace the current trace. It returns the previous trace, which the caller must
+// restore.
 func (i *Instance) Resume(headers []plan.Header) (former *report.TraceContext) {
 	if i.Tracer == nil {
 		return nil
@@ -78,7 +80,8 @@ func (i *Instance) Resume(headers []plan.Header) (former *report.TraceContext) {
 	return former
 }
 
-// Traced returns the headers for a record that leaves the task or begins to wait.
+// Traced adds the current trace to the headers of a record that is about to be written or queued, unless they already
+// carry a trace.
 func (i *Instance) Traced(headers []plan.Header) []plan.Header {
 	if i.Trace == nil {
 		return headers
@@ -86,8 +89,8 @@ func (i *Instance) Traced(headers []plan.Header) []plan.Header {
 	return plan.WithDefaultTrace(headers, *i.Trace)
 }
 
-// StartCall begins the span for an attempt of a call for a record. It can be used on any goroutine. The context also tells the
-// function about a trace that is not sampled, so that its HTTP client does not begin another one.
+// StartCall starts a span for one attempt of a call. It is safe to use from any goroutine. The returned context
+// carries the trace even if it isn't sampled, so that the user's HTTP client doesn't start a new one.
 func (i *Instance) StartCall(ctx context.Context, operator string, headers []plan.Header) (_ context.Context, end func(error)) {
 	if i.Tracer == nil {
 		return ctx, func(error) {}

@@ -12,12 +12,12 @@ import (
 // values, a redrive must process all of them.
 const wholeRecord = -1
 
-// readUnpacked is [readTopic] for a topic whose serde is a [plan.Unpacker]. The task still sees one record, so no
-// commit falls between its values. They all have the event time of the first.
+// readUnpacked reads a topic whose records can each hold several values (see [plan.Unpacker]). The task still sees a
+// single record, so no commit can fall between its values. All values share the first value's event time.
 //
 //go:noinline
 func readUnpacked[K, V any](s *source, n *graph.Node, keys Serde[K], unpacker plan.Unpacker[V], eventTime func(V) time.Time) sourceFuncs {
-	var values []V // of the record that was decoded last
+	var values []V // from the most recently decoded record
 	unpack := func(src []byte) (first V, err error) {
 		values, err = unpacker.Unpack(src)
 		if len(values) > 0 {

@@ -10,22 +10,22 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// Step returns the next aggregate after a record. If the record is the first one, found is false and
-// the aggregate is a zero value.
+// Step adds a record to an aggregate and returns the result. For the first record, found is false and aggregate is
+// the zero value.
 type Step[K, V, A any] func(aggregate A, found bool, r *run.Record[K, V]) (A, error)
 
-// Merger combines two aggregates: those of two sessions that record r joins, the earlier one first, a total and a partial
-// aggregate, or two slices of a window.
+// Merger combines two aggregates. It is used to merge two sessions that record r bridges (a is the earlier session),
+// to add a partial aggregate to a total, and to combine the slices of a window.
 type Merger[K, V, A any] func(a, b A, r *run.Record[K, V]) (A, error)
 
-// ErrUnchanged is the error of a [Step] that leaves the aggregate as it is.
+// ErrUnchanged is returned by a [Step] to leave the aggregate unchanged.
 var ErrUnchanged = errors.New("the aggregate stays as it is")
 
-// Aggregation describes an aggregation. R is the type of the keys of its results.
+// Aggregation describes an aggregation. R is the key type of its results.
 type Aggregation[R, K, V, A any] struct {
 	run.Input[K, V]
 	Step Step[K, V, A]
-	// StepIn returns the Step of a task, if that needs the turns of its records. Otherwise it is nil.
+	// StepIn, if not nil, creates the Step for a task. It is for steps that need to read the current record's turn.
 	StepIn    func(*run.Instance) Step[K, V, A]
 	Merge     Merger[K, V, A]
 	Aggregate run.Serde[A]
@@ -42,14 +42,14 @@ type Windows struct {
 	// Size is the length of a window, the gap between sessions, or the time difference of sliding
 	// windows.
 	Size, Advance, Grace int64
-	// Closing is how long after its end a session or sliding window accepts records. Keep is how long
-	// the operator needs it after its end.
+	// Closing is how long a session or sliding window accepts records after its end. Keep is how long the operator needs
+	// the window after its end.
 	Closing, Keep int64
 	// Retention is how long the store keeps rows.
 	Retention int64
-	// Idle is the time without records after which windows close by the clock, or 0.
+	// Idle is how long the input must be idle before windows close by wall time. Zero disables this.
 	Idle int64
-	// BehindClock is set if the clock can make an earlier operator emit records for these windows.
+	// BehindClock is set if an upstream operator can emit records in response to wall time.
 	BehindClock bool
 	// Calendar is set for calendar windows. Size and Advance are then longer than any of them.
 	Calendar *plan.Calendar
@@ -57,8 +57,8 @@ type Windows struct {
 	Sessions, Sliding bool
 }
 
-// Behind returns the event time before which an aggregation has emitted all results, for the event time of its input. That is the
-// start of the first open window, or the end of the first open session.
+// Behind maps the input's event time to the event time up to which the aggregation's output is complete: the start of
+// the first open window, or the end of the first open session.
 func (w Windows) Behind(eventTime int64) int64 {
 	open := eventTime - w.Grace
 	switch {
@@ -74,7 +74,7 @@ func (w Windows) Behind(eventTime int64) int64 {
 	return FirstWindow(open, w.Size, w.Advance)
 }
 
-// Expires is graph.Node.Expires: the time at which the first window of a record closes.
+// Expires returns the time at which the earliest window that contains timestamp closes.
 func (w Windows) Expires(timestamp int64, _ int) int64 {
 	if w.Sessions || w.Sliding {
 		return timestamp + w.Closing + 1
@@ -112,9 +112,9 @@ func Keyed[R, K, V, A any](spec Aggregation[R, K, V, A], i *run.Instance, n *gra
 	})
 }
 
-// ForTask returns the specification with the functions that a task calls. Its step also merges partial aggregates. In an isolating
-// task (see plan.Context.Isolating), the functions leave the aggregate as it was if they fail, and they fail if the store could not keep the
-// result.
+// ForTask returns a copy of spec with its functions bound to a task. The returned Step also merges partial
+// aggregates. In an isolating task (see plan.Context.Isolating), a failed step leaves the aggregate unchanged, and a
+// step fails if its result can't be stored.
 func ForTask[R, K, V, A any](spec Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) Aggregation[R, K, V, A] {
 	if spec.StepIn != nil {
 		spec.Step = spec.StepIn(i)
@@ -148,7 +148,7 @@ func ForTask[R, K, V, A any](spec Aggregation[R, K, V, A], i *run.Instance, n *g
 	return spec
 }
 
-// MergeEncoded returns plan.RowFormat.Merge.
+// MergeEncoded adapts merge to work on encoded aggregates, for use as plan.RowFormat.Merge.
 //
 //go:noinline
 func MergeEncoded[K, V, A any](values run.Serde[A], merge Merger[K, V, A]) func(a, b []byte) ([]byte, error) {

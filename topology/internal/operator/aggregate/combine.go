@@ -12,32 +12,32 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// This file aggregates records before their repartition.
+// This file aggregates records before they are repartitioned.
 //
-// To count page views by page, a task would encode each view and write it to the repartition topic. Another task would fetch and
-// decode it, only to add one. The task of the most popular page would get all views of that page. Instead, each task counts its
-// own views of a page until the next commit, and writes one record with that number: a partial aggregate. The aggregation behind
-// the topic merges it into the total. MapReduce calls the first step a combiner.
+// To count views by page, a task would normally encode each view and write it to the repartition topic. Another task
+// would fetch and decode it, only to add one, and a single task would receive every view of the most popular page.
+// Instead, each task counts views locally until the next commit, and then writes one record per page: a partial
+// aggregate. The downstream aggregation merges it into the total. MapReduce calls the first step a combiner.
 //
 //	views -> GroupBy -> combiner -> repartition topic -> Count
 //	                    a: 3, b: 1                       a: 1000 + 3
 //
-// The results must be those of the single records. These rules see to that:
+// Combining must not change the results. These rules ensure that it doesn't:
 //
-//   - A partial aggregate has only records that are in the same windows, and late for none of them. Its timestamp is the latest
-//     of theirs, so it belongs to these windows, too.
-//   - A combiner is empty after each flush. So it needs no store, and its partial aggregates are in the same transaction as the
-//     offsets of their records, and in front of the watermark that covers them.
-//   - Every record that needs a decision of its own passes the topic as it is. The aggregation then drops it as late, or retries
-//     it, or fails, as it always does. That covers records on which the function fails, redriven ones, and all records of an isolating task.
-//     So does a record of a sampled trace, which needs its headers.
-//   - The compiler uses a combiner only if nothing behind the topic needs the single records, see pass.combine.
+//   - All records in a partial aggregate belong to the same windows, and none of them is late. The aggregate takes
+//     their latest timestamp, so it belongs to the same windows.
+//   - A combiner is empty after each flush, so it needs no store. Its partial aggregates commit in the same
+//     transaction as the input offsets, and precede the watermark that covers them.
+//   - A record that needs individual handling bypasses the combiner, and the aggregation drops it, retries it or
+//     fails as usual. This applies to late records, records on which the function fails, redriven records, and all
+//     records in an isolating task. Traced records also bypass the combiner, to keep their headers.
+//   - The compiler adds a combiner only if nothing downstream needs the individual records. See pass.combine.
 //
-// The rejected alternative is a topic with nothing but partial aggregates. The combiner would then need its own late records,
-// error policy and dead letters, and would have to agree with the aggregation about all of them.
+// We could have allowed only partial aggregates in the topic. But then the combiner would need its own handling of
+// late records, errors and dead letters, all of which would have to match the aggregation's.
 
-// Combine returns the code for a combiner in front of an aggregation with these serdes, step and windows. That code gets the
-// Sink[K, V] that writes the repartition topic, and returns the one that replaces it.
+// Combine returns a constructor for an aggregation's combiner. The constructor takes the Sink[K, V] that writes the
+// repartition topic, and wraps it in a sink that combines records.
 //
 //go:noinline
 func Combine[K, V, A any](keys run.Serde[K], values run.Serde[A], step Step[K, V, A], stepIn func(*run.Instance) Step[K, V, A], w Windows) func(*run.Instance, *graph.Node, any) any {
@@ -78,7 +78,7 @@ func Combine[K, V, A any](keys run.Serde[K], values run.Serde[A], step Step[K, V
 	}
 }
 
-// combiner has the partial aggregates of a task since the last flush.
+// combiner holds the partial aggregates that a task has accumulated since the last flush.
 type combiner struct {
 	i    *run.Instance
 	node *graph.Node
@@ -89,17 +89,19 @@ type combiner struct {
 
 	windows Windows
 	lag     run.Lag
-	// pane is that of the latest record. Its records are late from the partition time closes on.
+	// pane is the pane that contains the most recent record. Records in this pane are late once partition time reaches
+	// closes.
 	pane   run.Window
 	closes int64
 
-	// key has the bytes of the key of the current record. find adds the start of its pane.
+	// key is the current record's encoded key. find appends the pane's start time to it.
 	key []byte
-	// entries are in the order of their first records. index finds them by key and pane, and keys has the bytes of these.
+	// entries is in creation order. index maps a key and pane to a position in entries, and keys is the backing storage
+	// for the map's keys.
 	entries []partialEntry
 	index   map[string]int
 	keys    []byte
-	// entrySize is the memory of an entry, and valueSize the average size of an encoded aggregate at the last flush.
+	// entrySize is an entry's size in memory. valueSize is the average size of an encoded aggregate at the last flush.
 	entrySize, valueSize, limit int
 
 	out   plan.Record
@@ -110,7 +112,8 @@ type combiner struct {
 type partialEntry struct {
 	key     []byte
 	records int64
-	// timestamp is the latest of its records, and time the latest of their stamps. They differ if a record has a wrong clock.
+	// timestamp is the greatest record timestamp, and time is the greatest Stamp.Time. They differ if a producer's clock
+	// is wrong.
 	timestamp, time int64
 }
 
@@ -153,7 +156,8 @@ func (w Windows) pane(timestamp int64) (pane run.Window, closes int64) {
 	return pane, first + w.Size + w.Grace
 }
 
-// find returns the index of the entry for the current record, and reports whether that has records.
+// find returns the index of the current record's entry, creating it if needed. found reports whether the entry
+// already contains records.
 func (c *combiner) find() (entry int, found bool) {
 	length := len(c.key)
 	c.key = binary.BigEndian.AppendUint64(c.key, uint64(c.pane.Start))
@@ -170,7 +174,7 @@ func (c *combiner) find() (entry int, found bool) {
 	return len(c.entries) - 1, false
 }
 
-// added records that an entry has one more record.
+// added counts a new record in an entry, and flushes the combiner if it exceeds its memory limit.
 func (c *combiner) added(entry int, timestamp int64) error {
 	e := &c.entries[entry]
 	e.records++
@@ -195,7 +199,7 @@ func (c *combiner) flush() error {
 		encoded += len(c.value)
 	}
 	c.valueSize = encoded / len(c.entries)
-	release := len(c.entries) < cap(c.entries)/8 // after a backlog; clearing a large map also takes time
+	release := len(c.entries) < cap(c.entries)/8 // shrink after a backlog, since even clearing a large map is slow
 	clear(c.index)
 	if release {
 		c.index = map[string]int{}
@@ -206,7 +210,8 @@ func (c *combiner) flush() error {
 	return nil
 }
 
-// write writes one partial aggregate. If that is not possible, the task processes its records again, and sends them singly.
+// write emits one partial aggregate. If the aggregate can't be written, the task reprocesses its records and sends
+// them individually.
 func (c *combiner) write(entry int) (err error) {
 	e := &c.entries[entry]
 	if e.records == 0 {
@@ -228,7 +233,7 @@ func (c *combiner) write(entry int) (err error) {
 	return nil
 }
 
-// emptied returns a slice without elements. It keeps the memory for the next ones, unless release is set.
+// emptied clears s and truncates it for reuse. If release is set, it returns nil to free the memory.
 func emptied[T any](s []T, release bool) []T {
 	if release {
 		return nil

@@ -6,8 +6,8 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// Copier returns the function that copies an aggregate, so that the copy can change without the original. mutable is set
-// if user functions may change an aggregate in place.
+// Copier returns a function that makes an independent copy of an aggregate. mutable indicates that user functions may
+// modify aggregates in place.
 //
 //go:noinline
 func Copier[A any](values run.Serde[A], mutable bool) func(A) (A, error) {
@@ -28,7 +28,7 @@ func Copier[A any](values run.Serde[A], mutable bool) func(A) (A, error) {
 	}
 }
 
-// plain reports whether values of a type share no memory that can change.
+// plain reports whether assigning a value of type t makes a copy that shares no mutable memory.
 //
 //go:noinline
 func plain(t reflect.Type) bool {

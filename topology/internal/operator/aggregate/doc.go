@@ -1,3 +1,3 @@
-// Package aggregate has the aggregations by key, and what they share with those of package window: the description of an
-// [Aggregation], and the combiner that aggregates records before their repartition, see [Combine].
+// Package aggregate implements aggregations by key. It also contains the parts shared with package window: the
+// [Aggregation] description, and the combiner that pre-aggregates records before a repartition (see [Combine]).
 package aggregate

@@ -24,7 +24,7 @@ type Ranking[K, V any, E ~struct {
 	Compare func(a, b V) int
 }
 
-// Add returns the ranking with another entry. It does not change entries, so a failure leaves them as they were.
+// Add returns the ranking with e inserted. It never modifies entries, even on failure.
 func (r Ranking[K, V, E]) Add(entries []E, e E) ([]E, error) {
 	var failed error
 	at, _ := slices.BinarySearchFunc(entries, e, func(x, y E) int {
@@ -46,7 +46,7 @@ func (r Ranking[K, V, E]) Add(entries []E, e E) ([]E, error) {
 	return slices.Concat(entries[:at], []E{e}, entries[at:min(len(entries), r.Size-1)]), nil
 }
 
-// Serde returns the serde of rankings. It writes the key and the value of each entry, each with its length.
+// Serde returns a serde that encodes a ranking as a sequence of length-prefixed keys and values.
 func (r Ranking[K, V, E]) Serde() run.Serde[[]E] { return rankingSerde[K, V, E](r) }
 
 // EntrySerde returns the serde of single entries, which are encoded like a ranking with one entry.
@@ -82,7 +82,7 @@ func (s rankingSerde[K, V, E]) Decode(src []byte) (entries []E, err error) {
 		key, rest, hasKey := stores.CutSized(src)
 		value, rest, hasValue := stores.CutSized(rest)
 		if !hasKey || !hasValue {
-			return nil, fmt.Errorf("%w: %s: an entry is cut off", serde.ErrFormat, s.Name())
+			return nil, fmt.Errorf("%w: %s: truncated entry", serde.ErrFormat, s.Name())
 		}
 		var e run.Pair[K, V]
 		e.Key, err = s.Key.Decode(key)

@@ -20,13 +20,13 @@ type Timed[V any] struct {
 	at    position
 }
 
-// position orders records by event time, and those with the same one as the model does. So two aggregates can be merged without
-// knowing which arrived first. Two records have the same position only if one task has made them of one record, and has written
-// nothing to a topic in between. They then arrive in the order of the model.
+// position orders records by event time, and breaks ties by turn. This allows two aggregates to be merged without
+// knowing which arrived first. Two records share a position only if one task derived both from the same input record
+// without writing to a topic in between. Such records always arrive in the right order.
 type position struct {
 	timestamp int64
 	turn      plan.Turn
-	// step is the one that would be added to the path of the turn if the record were written to a topic.
+	// step is the number that would be appended to the turn's path if the record were written to a topic.
 	step uint64
 }
 
@@ -43,10 +43,11 @@ func (p *position) compare(q *position) int {
 	return bytes.Compare(plan.AppendStep([]byte(p.turn.Path), p.step), plan.AppendStep([]byte(q.turn.Path), q.step))
 }
 
-// replaces reports whether a record takes the place of one that has arrived before it.
+// replaces reports whether the record at p supersedes a record that arrived earlier.
 func (p *position) replaces(before *position, last bool) bool { return p.compare(before) >= 0 == last }
 
-// keep makes the position independent of the buffers of its record. A path of one byte, the usual case, needs no allocation.
+// keep returns a copy of p that doesn't alias the record's buffers. The common case of a one-byte path doesn't
+// allocate.
 func (p position) keep() position {
 	if path := p.turn.Path; len(path) == 1 {
 		p.turn.Path = string([]byte{path[0]})

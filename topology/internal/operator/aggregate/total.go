@@ -9,19 +9,21 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Total is a sum of numbers, and their count. It has the same bits in whatever order and groups the numbers were added.
+// Total holds the sum and count of a set of numbers. The result is bit-for-bit identical however the additions are
+// ordered or grouped.
 //
-// A float64 cannot do that: (1e16 + 1) + 1 is 1e16, but 1e16 + (1 + 1) is not. So a Total writes each number in base 2^64, as a
-// multiple of the least float64, and adds the digits of each place separately, as integers and without a carry. There are 33
-// places. It keeps only the highest three that any number has used. Which these are does not depend on the order, and neither does
-// what was added to them. So the sum is exact, apart from bits that are more than 128 below the first bit of the greatest number.
-// It is rounded once, when it is read. This is binned summation (Demmel and Nguyen, "Parallel Reproducible Summation", 2015).
+// A float64 sum doesn't have this property: (1e16 + 1) + 1 is 1e16, but 1e16 + (1 + 1) is not. Total instead writes
+// each number in base 2^64, as a multiple of the smallest float64, and sums each of the 33 digit places separately,
+// without carrying. It keeps only the highest place that any number has used and the two below it. Neither the choice
+// of places nor their sums depend on the order. The sum is therefore exact, except for bits more than 128 positions
+// below the leading bit of the largest number, and it is rounded only when it is read. This is binned summation
+// (Demmel and Nguyen, "Parallel Reproducible Summation", 2015).
 type Total struct {
 	count int64
 	// places has the sums of the digits at top, top-1 and top-2.
 	places [3]int128
 	top    uint8
-	// special says which of the values without digits were added.
+	// special records whether +Inf, -Inf or NaN was added.
 	special uint8
 }
 
@@ -31,7 +33,7 @@ const (
 	hasNaN = hasPlusInf | hasMinusInf // these two also add up to NaN
 )
 
-// leastExponent is that of the least float64, which is the unit of place 0.
+// leastExponent is the exponent of the smallest positive float64, which is the unit of place 0.
 const leastExponent = -1074
 
 // int128 is in two's complement.
@@ -91,7 +93,7 @@ func (t *Total) addAt(place int, digits int128) {
 	}
 }
 
-// Plus returns the total of the numbers of both.
+// Plus returns the combined total of t and other.
 func (t Total) Plus(other Total) Total {
 	t.count += other.count
 	t.special |= other.special
@@ -138,12 +140,12 @@ func (t *Total) rounded() (fraction float64, exponent int) {
 	zeros := bits.LeadingZeros64(words[3])
 	leading := words[3]<<zeros | words[2]>>(64-zeros)
 	if words[2]<<zeros|words[1]|words[0] != 0 {
-		leading |= 1 // so the conversion does not take it for a tie
+		leading |= 1 // keep the conversion from rounding this as a tie
 	}
 	return sign * float64(leading), exponent - zeros
 }
 
-// MarshalText returns what the console shows for a row.
+// MarshalText formats the total for display in the console.
 func (t Total) MarshalText() ([]byte, error) {
 	return fmt.Appendf(nil, "%v in %d records", t.Sum(), t.count), nil
 }
@@ -178,7 +180,7 @@ func (TotalSerde) Decode(src []byte) (Total, error) {
 	return Total{}, fmt.Errorf("%w: %d bytes are not a sum and a count", serde.ErrFormat, len(src))
 }
 
-// cutVarints fills numbers from the start of src. It reports whether src has that many.
+// cutVarints decodes len(numbers) varints from the start of src. It returns false if src is too short.
 func cutVarints(src []byte, numbers []int64) (rest []byte, ok bool) {
 	for i := range numbers {
 		var length int

@@ -19,7 +19,8 @@ const backlogPerCall = 16
 // Async describes an operator whose function runs outside of the task.
 type Async[K, V, R any] struct {
 	run.Input[K, V]
-	// Concurrency limits the calls of a task. If Shared is set, it also limits the sum over the tasks in a process.
+	// Concurrency limits the number of calls in flight per task. If Shared is set, the limit also applies across all
+	// tasks in the process.
 	Concurrency int
 	Shared      bool
 	Timeout     time.Duration
@@ -33,7 +34,7 @@ type caller[K, V, R any] struct {
 	spec Async[K, V, R]
 	ctx  plan.CallContext
 	next *run.Outlet[K, R]
-	// ready has the records that are the first of their key and have no call yet.
+	// ready holds the records that are first in line for their key and whose call hasn't started.
 	ready   timers.MinHeap[*backlog.Waiter]
 	running int
 	blocks  bool
@@ -43,7 +44,7 @@ type caller[K, V, R any] struct {
 // Compile creates the operator.
 func (spec Async[K, V, R]) Compile(i *run.Instance, n *graph.Node) any {
 	final := spec.Input
-	final.Policy.Attempts = 0 // the operator retries by itself, without a restart of the task
+	final.Policy.Attempts = 0 // the operator does its own retries, without restarting the task
 	c := &caller[K, V, R]{Backlog: backlog.New(i, n, final), spec: spec, ctx: i.Ctx.(plan.CallContext), next: run.Next[K, R](i, n)}
 	i.Register(c)
 	return run.Sink[K, V](c.process)
@@ -64,7 +65,7 @@ func (c *caller[K, V, R]) Open() error {
 func (c *caller[K, V, R]) Punctuate() error { return nil }
 
 func (c *caller[K, V, R]) Flush() error {
-	for e := c.All.Front(); e != nil; e = e.Next() { // results of an earlier call do not come in the order of their times
+	for e := c.All.Front(); e != nil; e = e.Next() { // an upstream call may have delivered these out of time order
 		c.ctx.Calling(e.Value.(*backlog.Waiter).WallTime)
 	}
 	return c.Backlog.Flush()
@@ -81,7 +82,7 @@ func (c *caller[K, V, R]) process(r *run.Record[K, V]) error {
 	return c.dispatch()
 }
 
-// dispatch starts as many calls as it may, and blocks the input while the backlog is full.
+// dispatch starts calls up to the concurrency limit, and blocks the input while the backlog is full.
 func (c *caller[K, V, R]) dispatch() error {
 	for ; len(c.ready) > 0 && c.running < c.spec.Concurrency; c.running++ {
 		a := &asyncCall[K, V, R]{caller: c, waiter: c.ready.Pop()}
@@ -143,11 +144,11 @@ func (a *asyncCall[K, V, R]) Finish(err error) error {
 		err = c.emit(&a.record, a.result)
 		c.In.I.CallingSince = 0
 	case retry:
-		c.ctx.Warn(c.In.Operator, fmt.Errorf("the call for key %s failed and is repeated in %v: %w", run.KeyText(a.record.Key), pause, err))
+		c.ctx.Warn(c.In.Operator, fmt.Errorf("the call for key %s failed and will be retried in %v: %w", run.KeyText(a.record.Key), pause, err))
 		a.start(pause)
 		return nil
 	default:
-		c.In.I.Redrive = run.Redriven(a.waiter.Redrives) // for the count in its dead letter
+		c.In.I.Redrive = run.Redriven(a.waiter.Redrives) // the dead letter includes the redrive count
 		err = c.In.Handle(err, &a.record)
 		c.In.I.Redrive = nil
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
-// Delay holds each record until a time. The id of an entry in its [timers.Schedule] is a sequence number (8), so records with the
-// same time keep their order. The rows are those of a [backlog.Backlog].
+// Delay holds each record until it is due. Entries in its [timers.Schedule] are identified by an 8-byte sequence
+// number, so records that are due at the same time keep their order. Rows use the same format as a [backlog.Backlog].
 //
 //go:noinline
 func Delay[K, V any](spec run.Input[K, V], wall bool, until func(*run.Record[K, V]) time.Time) run.Compile {
@@ -61,7 +61,7 @@ func Delay[K, V any](spec run.Input[K, V], wall bool, until func(*run.Record[K, 
 	}
 }
 
-// DelayOwner is the plan.RowOwner of [Delay].
+// DelayOwner tells a rescale which key owns a row in the store of a [Delay].
 func DelayOwner(key, row []byte) (plan.Owner, error) {
 	if timers.IsSequenceKey(key) {
 		return plan.Owner{All: true}, nil

@@ -1,4 +1,5 @@
-// Package deferred has the operators that emit a record later than they get it: after a call ([Async]) or at a time ([Delay]).
+// Package deferred implements operators that hold a record and emit it later: when a call returns ([Async]) or at a
+// given time ([Delay]).
 //
 // Operators start no goroutines. Async passes a plan.Call to the worker, and receives the result on the task's
 // goroutine. If the task commits while a call is in flight, the record is saved in the operator's store. Holding back

@@ -8,19 +8,20 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// buckets describes how a join of streams divides time into rows.
+// buckets describes how a stream-stream join divides time into buckets, with one row per key and bucket.
 //
-// The best length of a bucket depends on the windows and the grace, which a deploy can change. But a record is found only if its row
-// begins in its own bucket. That stays true if several buckets become one. So the store has a row with the length that it uses, and a
-// later program takes the multiple of that which suits it best.
+// The ideal bucket length depends on the join window and grace period, which a deploy can change. However, a record
+// can only be found if its row starts in the record's bucket. Merging whole buckets preserves this property, so the
+// store records the length in use, and later versions of the program choose a multiple of it.
 type buckets struct {
-	// bucket is the length of one, and stored that in the row, or 0. span is how long a record is kept for partners.
+	// bucket is the bucket length in use. stored is the length recorded in the store, or 0. span is how long a record
+	// stays available to join partners.
 	bucket, stored, span int64
 }
 
 var bucketKey = statekey.WindowKey(nil, stores.ClockRowStart, []byte{'b'})
 
-// openBuckets settles the length, and opens the clock.
+// openBuckets chooses a bucket length that is compatible with the store, and opens the clock.
 func (b *buckets) openBuckets(cache *stores.WindowCache) error {
 	row, found, err := cache.Store.Get(nil, bucketKey)
 	if err != nil {

@@ -13,16 +13,18 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// ForeignJoin describes a join of table A with table B by a foreign key in the rows of A. It has four ordered operators in a row:
+// ForeignJoin describes a join of table A with table B, using a foreign key in A's rows. It is a pipeline of four
+// ordered operators:
 //
 //	A -> Rows -> [subscriptions] -> Subscribers -> [responses] -> Origins -> an ordinary table
 //	                           B ---^
 //
-// Rows sends each row of A to the task of its foreign key. Subscribers keeps it there, and joins it with the row of B, now and at
-// each change. The results return to the partitions of the keys of A. There, Origins lets only those of the present foreign key remain.
+// Rows sends each row of A to the task that owns its foreign key. Subscribers stores the row there and joins it with
+// B's row, both immediately and whenever B's row changes. The results are partitioned by A's key again, and Origins
+// discards results that came from an outdated foreign key.
 //
-// KIP-213 sends only the key there, and joins when the answer is back in the task of A. That saves space, but A has moved on by
-// then, so the updates of the result depend on timing.
+// KIP-213 sends only the key, and joins once the response is back in A's task. That saves space, but A may have
+// changed in the meantime, so the sequence of updates depends on timing.
 type ForeignJoin[K, A, FK, B, R any] struct {
 	Policy     run.Policy
 	Key        run.Serde[K]
@@ -30,14 +32,15 @@ type ForeignJoin[K, A, FK, B, R any] struct {
 	Value      run.Serde[A]
 	Result     run.Serde[R]
 	ForeignKey func(A) FK
-	// Left keeps the rows of A without a row of B.
+	// Left keeps rows of A that have no match in B.
 	Left bool
 	F    func(a A, b B, found bool) R
 }
 
-// Subscription is a change of a row of A. Its record has the foreign key, or no key if the row has none. In the topic:
+// Subscription describes a change to a row of A. It is keyed by the row's foreign key, or has a null key if there is
+// none. The encoding is:
 //
-//	| change (1) | length of the key of the row (4) | key of the row (n) | value of the row (n) |
+//	| change (1) | row key length (4) | row key (n) | row value (n) |
 type Subscription struct {
 	change     change
 	key, value []byte
@@ -47,15 +50,16 @@ type change byte
 
 const (
 	rowSet     change = iota // the row has this foreign key and value
-	rowRemoved               // it is deleted, or has another foreign key
+	rowRemoved               // the row was deleted, or its foreign key changed
 )
 
-// noForeignKey stands for the foreign key of a row without one. Others have their length in front, see [stores.AppendSized].
+// noForeignKey represents a null foreign key. It can't collide with real keys, which are length-prefixed (see
+// [stores.AppendSized]).
 var noForeignKey = []byte{0}
 
 var errSubscription = errors.New("a subscription of a foreign-key join is damaged")
 
-// SubscriptionSerde is the serde of a [Subscription]. Value is that of the rows, which it takes as they are encoded.
+// SubscriptionSerde encodes a [Subscription]. Row values are already encoded, so Value only names their format.
 type SubscriptionSerde struct{ Value run.Format }
 
 // Name implements Serde.
@@ -114,7 +118,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) an
 		if moved {
 			rows.Set(e, now, r.Time.UnixMilli())
 		}
-		if now != nil { // first, so that a row that moves is never without a result
+		if now != nil { // subscribe first, so that a row whose foreign key changes always has a result
 			err = send(now, Subscription{rowSet, key, value}, r)
 		}
 		if err == nil && moved && before != nil && !(now != nil && mutant.Is(mutant.OldForeignKeyKept)) {
@@ -127,7 +131,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) an
 	})
 }
 
-// encode returns the bytes of the foreign key of a row, or nil if the row can have no result, and those of the row.
+// encode returns a row's encoded foreign key and value. foreignKey is nil if the row can't produce a result.
 func (spec *ForeignJoin[K, A, FK, B, R]) encode(a A, null run.Nulls[FK]) (foreignKey, value []byte, err error) {
 	if foreign := spec.ForeignKey(a); !null.IsNull(foreign) {
 		if foreignKey, err = stores.AppendSized(nil, spec.Foreign, foreign); err != nil {
@@ -142,9 +146,9 @@ func (spec *ForeignJoin[K, A, FK, B, R]) encode(a A, null run.Nulls[FK]) (foreig
 	return foreignKey, value, nil
 }
 
-// Subscribers creates the operator that joins, in the task of table B. Its store has the rows of A:
+// Subscribers creates the operator that performs the join in B's task. Its store holds the rows of A:
 //
-//	| length of the foreign key (4) | foreign key (n) | key of the row (n) |  ->  | value of the row (n) |
+//	| foreign key length (4) | foreign key (n) | row key (n) |  ->  | row value (n) |
 func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.Node) any {
 	next := run.Next[K, Response[R]](i, n)
 	out := new(run.Record[K, Response[R]])

@@ -12,19 +12,20 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// This file makes a join by a foreign key end with the right rows, in whatever order its responses arrive.
+// This file ensures that a foreign-key join converges on the right rows, even if its responses arrive out of order.
 //
-// An order moves from customer 1 to customer 2. Usually the responses are sorted by their turns, so that of customer 2 is the last one.
-// But if the producer of the orders was slow, the task of customer 1 may have emitted another result by then, with a later turn. That
-// would stay for ever.
+// Suppose that an order moves from customer 1 to customer 2. Responses are sorted by turn, so customer 2's response
+// normally comes last. But if the order's producer was slow, customer 1's task may already have emitted another
+// result with a later turn. That stale result would remain forever.
 //
-// So each response names the foreign key from which it comes, and the task of a former foreign key withdraws its result. The responses
-// of one task keep their order. A row shows the result that has come last, and keeps those that this has replaced until they are
-// withdrawn. If the result that it shows is withdrawn, one of those returns. In the end only the present foreign key has a result.
+// To prevent this, each response names its foreign key, and the task that owns the previous foreign key withdraws its
+// result. Responses from any one task stay in order. A row shows the most recent result, and remembers the results it
+// replaced until they are withdrawn. If the visible result is withdrawn, a replaced result takes over. Eventually,
+// only the current foreign key's result is left.
 
-// Response says which result the task of a foreign key has for a row, or that it has none. In the topic:
+// Response carries the join result for one row and foreign key, or withdraws that result. The encoding is:
 //
-//	| length of the foreign key (4) | foreign key (n) | 1 if it has a result, else 0 (1) | result (n) |
+//	| foreign key length (4) | foreign key (n) | 1 if there is a result, else 0 (1) | result (n) |
 type Response[R any] struct {
 	foreignKey []byte
 	found      bool
@@ -62,8 +63,8 @@ func (s ResponseSerde[R]) Decode(src []byte) (r Response[R], err error) {
 	return r, err
 }
 
-// origins is what a row knows about its results. shown is the foreign key of the result in the table, or nil if it has none. In the
-// store, each field has its length in front:
+// origins tracks which foreign keys have supplied a result for a row. shown is the foreign key whose result is in the
+// table, or nil if there is no result. Each stored field is length-prefixed:
 //
 //	| shown | foreign key of a replaced result | that result | ... |
 type origins struct {
@@ -106,7 +107,8 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Origins(i *run.Instance, n *graph.Node)
 	table := i.Graph.Readers(n.ID)[0]
 	rows := stores.NewKeyedTable(i, n, spec.Key, serde.Bytes, stores.Discard)
 	in := run.NewInlet(i, n, run.Input[K, Response[R]]{Policy: spec.Policy, Key: spec.Key, Value: ResponseSerde[R]{spec.Result}})
-	// apply changes the origins of a row, and returns what the table gets. It gets nothing if that has no foreign key.
+	// apply updates a row's origins and returns the update for the table. A response without a foreign key means that the
+	// table doesn't change.
 	apply := func(o *origins, key K, r Response[R]) (_ Response[R], err error) {
 		o.replaced = slices.DeleteFunc(o.replaced, func(old replacedResult) bool { return bytes.Equal(old.foreignKey, r.foreignKey) })
 		switch isShown := bytes.Equal(o.shown, r.foreignKey); {

@@ -14,15 +14,15 @@ import "github.com/leatlog/leat/topology/internal/run/stores"
 type rowLeases struct {
 	// inputBytes is the total size of the records that the join has received since it was opened.
 	inputBytes int64
-	// leastCached is the cache's least size since the last release.
+	// leastCached is the smallest that the cache has been since the last release.
 	leastCached int
 }
 
 const (
 	// leasesPerCache is the ratio between the cache's limit and a short lease.
 	leasesPerCache = 256
-	// manyPartners is the number of partners from which a lookup earns a long lease. With six records for each key and
-	// stream, short leases made a join take 50 % more CPU time.
+	// manyPartners is the minimum number of partners that earns a lookup a long lease. With six records per key and
+	// stream, short leases cost a join 50% more CPU time.
 	manyPartners = 3
 )
 

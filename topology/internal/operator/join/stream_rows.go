@@ -13,11 +13,11 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// A join of streams keeps the records of a key and a span of time, of both streams, in one row of its
-// window store. The window starts with the span. Records beyond fullJoinRow bytes go to the next row, 1 ms
-// later, and so on. Each list is in the order of timestamps and then of arrival:
+// A stream-stream join stores one row per key and time bucket, holding the records of both streams. The row is stored
+// under the bucket's start time. Once it reaches fullJoinRow bytes, further records go into an overflow row stored 1
+// ms later, and so on. Each stream's records are sorted by timestamp, and then by arrival:
 //
-//	| records of the first stream (4) | record | ... | record of the second | ... |
+//	| record count of the first stream (4) | first stream's records | second stream's records |
 //	record: | timestamp (8) | found a partner (1) | length (4) | value (n) |
 //
 // Numbers are big-endian, and timestamps are in milliseconds since the Unix epoch.
@@ -31,11 +31,11 @@ type joinRecord[V any] struct {
 	// each record is encoded once.
 	encoded []byte
 	decoded bool
-	// joined is set if it found a partner.
+	// joined is set once the record has found a partner.
 	joined bool
 }
 
-// decode makes the record's value valid.
+// decode decodes the record's value, unless it is already decoded.
 func (r *joinRecord[V]) decode(values run.Serde[V]) error {
 	if r.decoded {
 		return nil
@@ -49,11 +49,12 @@ func (r *joinRecord[V]) decode(values run.Serde[V]) error {
 	return nil
 }
 
-// fullJoinRow is the size at which a key continues in another row. Each commit that adds to a row writes it again, and the
-// row must fit into a changelog record. A row is only larger if it has a single record, or is the last one in its bucket.
+// fullJoinRow is the size at which a key's records overflow into another row. Rows are kept small because each commit
+// rewrites a changed row in full, and a row must fit into a changelog record. A row can exceed this size only if it
+// holds a single record or is the last row in its bucket.
 const fullJoinRow = 32 << 10
 
-// joinRows has the records of a key and a span of time.
+// joinRows holds both streams' records for one key and time bucket.
 type joinRows[A, B any] struct {
 	a []joinRecord[A]
 	b []joinRecord[B]
@@ -63,7 +64,7 @@ type joinRows[A, B any] struct {
 	leasedUntil int64
 }
 
-// decode makes the values of all records valid.
+// decode decodes the values of all records.
 func (rows *joinRows[A, B]) decode(a run.Serde[A], b run.Serde[B]) error {
 	for k := range rows.a {
 		if err := rows.a[k].decode(a); err != nil {
@@ -82,7 +83,7 @@ const joinRecordHeader = 8 + 1 + 4
 
 func (r *joinRecord[V]) size() int { return joinRecordHeader + len(r.encoded) }
 
-// insert adds a record behind those with the same or an earlier timestamp.
+// insert adds r to the sorted list, after any records with the same timestamp.
 func insert[V any](list []joinRecord[V], r joinRecord[V]) []joinRecord[V] {
 	at := len(list)
 	for at > 0 && list[at-1].timestamp > r.timestamp {
@@ -174,7 +175,7 @@ func decodeJoinRecord[V any](list []joinRecord[V], src []byte) ([]joinRecord[V],
 	return append(list, r), rest, nil
 }
 
-// withoutPartner counts the records of each stream in an encoded row that have found no partner.
+// withoutPartner counts each stream's unmatched records in an encoded row.
 func withoutPartner(row []byte) (first, second int) {
 	eachWithoutPartner(row, func(_ int64, isSecond bool) {
 		if isSecond {
@@ -186,8 +187,8 @@ func withoutPartner(row []byte) (first, second int) {
 	return first, second
 }
 
-// eachWithoutPartner visits the records in an encoded row that have found no partner. It does not decode their values,
-// and stops where a row is truncated.
+// eachWithoutPartner visits the unmatched records in an encoded row, without decoding their values. It stops early if
+// the row is truncated.
 func eachWithoutPartner(row []byte, visit func(timestamp int64, isSecond bool)) {
 	if len(row) < 4 {
 		return
@@ -202,12 +203,12 @@ func eachWithoutPartner(row []byte, visit func(timestamp int64, isSecond bool)) 
 	}
 }
 
-// dueRecord stands for the records of a key, a stream and a timestamp that are emitted without a partner
-// when the event time has passed the deadline.
+// dueRecord identifies the records that share a key, stream and timestamp. Any of them that are still unmatched are
+// emitted when event time passes the deadline.
 type dueRecord struct {
 	deadline, timestamp int64
-	second              bool // of the second stream
-	// start and raw identify the row that has them.
+	second              bool // the records belong to the second stream
+	// start and raw identify the row that holds the records.
 	start int64
 	raw   string
 }

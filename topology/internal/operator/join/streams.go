@@ -39,8 +39,8 @@ func (spec *StreamJoin[K, A, B, R]) span() int64 {
 	return max(spec.Before, 0) + max(spec.After, 0) + spec.Grace
 }
 
-// Behind returns how many milliseconds a result can be behind the event time of the input. A record that is not late can be the
-// grace behind, and one without a partner comes out when its window has passed.
+// Behind returns the maximum number of milliseconds by which a result can lag the input's event time. An on-time
+// record can lag by up to the grace period, and an unmatched record is also held until its window ends.
 func (spec *StreamJoin[K, A, B, R]) Behind() int64 {
 	var waits int64
 	if spec.OnlyA != nil {
@@ -52,29 +52,29 @@ func (spec *StreamJoin[K, A, B, R]) Behind() int64 {
 	return spec.Grace + waits
 }
 
-// Bucket returns the length of the span of time that shares a row, in milliseconds. A record looks for
-// partners in about five rows, and each new record writes its row again. Longer spans would be expensive
-// for keys with many records, shorter ones for all others.
+// Bucket returns the length of the time bucket that one row covers, in milliseconds. It is chosen so that a record
+// searches about five rows for partners. Longer buckets would be expensive for busy keys, because each new record
+// rewrites its row. Shorter buckets would mean more lookups for all other keys.
 func (spec *StreamJoin[K, A, B, R]) Bucket() int64 {
 	return max(1, (spec.Before+spec.After)/4, spec.span()/64)
 }
 
-// streamJoiner joins two streams. Its results do not depend on when the watermark moves: once that has passed the deadline of
-// a record, all further partners are late.
+// streamJoiner joins two streams. Its results don't depend on when the watermark advances: once the watermark passes
+// a record's deadline, any further partner would be late anyway.
 type streamJoiner[K, A, B, R any] struct {
 	cache  stores.WindowCache
 	leases rowLeases
 	node   *graph.Node
-	// spare passes the key of the current record to the cache, and takes rows that are not cached.
+	// spare is a scratch cell for passing the current key to the cache, and for decoding uncached rows.
 	spare stores.Cell[K, *joinRows[A, B]]
 	spec  StreamJoin[K, A, B, R]
 	buckets
 	first  joinSide[K, A, B, A, B, R]
 	second joinSide[K, A, B, B, A, R]
-	// overflow has, for keys with several rows in a bucket, how many milliseconds after the first row the
-	// last one is.
+	// overflow locates the last row of each key that has several rows in a bucket, as an offset in milliseconds from the
+	// first row.
 	overflow map[fullKey]int64
-	// due has the records that are emitted without a partner if they do not find one.
+	// due holds the records that will be emitted unmatched unless a partner arrives in time.
 	due timers.MinHeap[dueRecord]
 	// pendingDrops counts, by row start, the unmatched records that have no result without a partner, as in an inner join.
 	// They are reported as dropped when their rows expire.
@@ -95,12 +95,13 @@ type joinSide[K, A, B, X, Y, R any] struct {
 	*run.Inlet[K, X]
 	// second is set for the second stream.
 	second bool
-	// before and after, in milliseconds, limit the partners of a record.
+	// before and after bound a partner's timestamp relative to the record's, in milliseconds.
 	before, after int64
 	both          func(X, Y) R
 	encode        func([]byte, X) ([]byte, error)
 	partnerSerde  run.Serde[Y]
-	// only is nil if a record without a partner has no result. partnersWait is set if partners have one.
+	// only computes the result for an unmatched record, and is nil if this side drops such records. partnersWait is set
+	// if the other side emits its unmatched records.
 	only         func(X) R
 	partnersWait bool
 	mine         func(*joinRows[A, B]) *[]joinRecord[X]
@@ -189,7 +190,7 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	joined, missed, err := joinPartners(j, s, r)
 	i.Stamp = stamp
 	if err == nil && missed && i.KeepsExpired() {
-		err = s.Handle(run.Expired(r.Time.UnixMilli(), "a partner had been emitted without it"), r)
+		err = s.Handle(run.Expired(r.Time.UnixMilli(), "a partner had already been emitted as unmatched"), r)
 	}
 	if err != nil {
 		return err
@@ -232,7 +233,8 @@ func (j *streamJoiner[K, A, B, R]) cell(e *stores.Entry) *stores.Cell[K, *joinRo
 
 func (j *streamJoiner[K, A, B, R]) Figures() plan.CacheFigures { return j.cache.Figures() }
 
-// Follow implements run.Timed. The clock says which records have been emitted without a partner, so it never passes one that waits.
+// Follow implements run.Timed. The clock marks which unmatched records have been emitted, so it must not advance past
+// the deadline of a record that is still waiting.
 func (j *streamJoiner[K, A, B, R]) Follow(watermark int64) {
 	time := j.cache.Clock.TimeAt(watermark)
 	if len(j.due) > 0 {
@@ -283,7 +285,8 @@ func (j *streamJoiner[K, A, B, R]) rowFor(timestamp int64, size int) (*stores.En
 	}
 }
 
-// joinPartners emits the results of a record with its partners. It reports whether there are any, and whether it has come too late for one.
+// joinPartners emits a result for each of the record's partners. joined reports whether there were any. missed
+// reports whether a partner had already been emitted as unmatched.
 func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *run.Record[K, X]) (joined, missed bool, err error) {
 	from := max(0, r.Time.UnixMilli()-s.before)
 	to := r.Time.UnixMilli() + s.after
@@ -314,7 +317,7 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 				if !s.partnersWait {
 					j.pendingDrops[p.Start]--
 				} else if partner.timestamp+max(s.before, 0)+j.spec.Grace < now {
-					missed = true // it is emitted without a partner
+					missed = true // the partner was already emitted as unmatched
 					continue
 				}
 				partner.joined = true
@@ -365,7 +368,7 @@ func (j *streamJoiner[K, A, B, R]) Open() error {
 	})
 }
 
-// await adds the records of a row that wait for a partner to due.
+// await adds a row's unmatched records to j.due.
 func await[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], rows *joinRows[A, B], start int64, raw string) {
 	if s.only == nil {
 		return
@@ -381,7 +384,8 @@ func await[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, 
 // Punctuate implements run.Stateful.
 func (j *streamJoiner[K, A, B, R]) Punctuate() error { return nil }
 
-// Due implements run.TimerQueue. Records without a partner are timers, so that they keep their place among the pairs.
+// Due implements run.TimerQueue. Unmatched records are emitted by timers, which keeps them in order with the joined
+// pairs.
 func (j *streamJoiner[K, A, B, R]) Due() (int64, error) {
 	if len(j.due) == 0 {
 		return run.Never, nil
@@ -392,7 +396,8 @@ func (j *streamJoiner[K, A, B, R]) Due() (int64, error) {
 // ClosesAt implements run.ClosingQueue.
 func (j *streamJoiner[K, A, B, R]) ClosesAt() int64 { return j.due[0].deadline + 1 }
 
-// Fire implements run.TimerQueue. It emits all records with the first deadline, because the clock cannot record a part of them.
+// Fire implements run.TimerQueue. It emits all records that share the earliest deadline, because the clock can't
+// represent partial progress within one deadline.
 func (j *streamJoiner[K, A, B, R]) Fire() error {
 	deadline := j.due[0].deadline
 	j.cache.Clock.SkipTo(deadline + 1)
@@ -414,8 +419,8 @@ func (j *streamJoiner[K, A, B, R]) Fire() error {
 	return nil
 }
 
-// emitAlone emits the records of d that have not found a partner. They stay in their row until it expires, and the clock
-// says that they were emitted. Removing them would write the row once more.
+// emitAlone emits the records identified by d that are still unmatched. To avoid rewriting their row, it leaves them
+// in place until the row expires. The clock shows that they have been emitted.
 func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], d dueRecord) error {
 	p := j.cache.PageAt(d.start)
 	e := p.Entries[d.raw]
@@ -460,7 +465,7 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 	return nil
 }
 
-// hasExpired reports whether the records in the rows with a start can find no more partners.
+// hasExpired reports whether the rows stored under start are too old to match any more records.
 func (j *streamJoiner[K, A, B, R]) hasExpired(start int64) bool {
 	return start+j.bucket-1+j.span < j.cache.Clock.Time
 }

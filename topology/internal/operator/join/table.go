@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// tableValue is the value that a table has for a key.
+// tableValue is the result of a table lookup.
 type tableValue[V any] struct {
 	value V
 	found bool
@@ -22,10 +22,10 @@ func lookUp[K, V any](i *run.Instance, node int, key K) (v tableValue[V], err er
 	return v, err
 }
 
-// finder returns the value of a table for a record. noKey is set if the record has no key for the table.
+// finder looks up the table row for a record. noKey reports that the lookup key is null.
 type finder[K, V, T any] func(r *run.Record[K, V]) (value T, found, noKey bool, err error)
 
-// joinTable joins a stream with what find returns. left keeps the records that find nothing.
+// joinTable joins each record with the row that find looks up. If left is set, unmatched records are kept.
 //
 //go:noinline
 func joinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, bool) R, find func(*run.Instance, *graph.Node, *run.Inlet[K, V]) finder[K, V, T]) run.Compile {
@@ -80,7 +80,7 @@ func JoinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, boo
 	})
 }
 
-// JoinGlobal joins a stream with a global table by the key that key returns.
+// JoinGlobal joins a stream with a global table. The key function extracts the lookup key from each value.
 //
 //go:noinline
 func JoinGlobal[K, V, G, T, R any](spec run.Input[K, V], topic string, keys run.Serde[G], values run.Serde[T], left bool, key func(V) G, f func(V, T, bool) R) run.Compile {
@@ -112,7 +112,7 @@ func JoinGlobal[K, V, G, T, R any](spec run.Input[K, V], topic string, keys run.
 
 // TableJoin describes a join by key of the two tables that its node looks up.
 type TableJoin[K, A, B, R any] struct {
-	// NeedA and NeedB are set if the result needs a value of the table.
+	// NeedA and NeedB are set if there is no result without a row in table A or B, respectively.
 	NeedA, NeedB bool
 	F            func(a A, hasA bool, b B, hasB bool) R
 }
@@ -126,7 +126,7 @@ func (spec TableJoin[K, A, B, R]) result(a tableValue[A], b tableValue[B]) (resu
 	return spec.F(a.value, a.found, b.value, b.found), true
 }
 
-// joinedTables looks up a join of tables.
+// joinedTables computes the rows of a table-table join on demand.
 type joinedTables[K, A, B, R any] struct {
 	TableJoin[K, A, B, R]
 	i *run.Instance

@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// WaitingJoin describes a join of a stream with a table in which records wait for their row.
+// WaitingJoin describes a stream-table join in which an unmatched record waits for its row to arrive.
 type WaitingJoin[K, V, T, R any] struct {
 	run.Input[K, V]
 	// Unmatched is the node for records that find no row.
@@ -60,14 +60,15 @@ func (j *waitingJoiner[K, V, T, R]) Open() error {
 	return nil
 }
 
-// release joins the waiting records of a key as far as they find a row. It reports whether any still waits.
+// release joins a key's waiting records in order, stopping at the first that finds no row. It reports whether any
+// records are still waiting.
 func (j *waitingJoiner[K, V, T, R]) release(key K) (waits bool, err error) {
 	if j.Empty() {
 		return false, nil
 	}
 	j.raw, err = j.in.Key.Append(j.raw[:0], key)
 	if err != nil {
-		return false, nil // such a key cannot wait
+		return false, nil // a key that can't be encoded was never queued
 	}
 	first, err := j.First(j.raw)
 	if first == nil {
@@ -76,7 +77,8 @@ func (j *waitingJoiner[K, V, T, R]) release(key K) (waits bool, err error) {
 	return j.emitQueue(first, false)
 }
 
-// update joins the records that wait for a row. The table is eager, so they get its first value.
+// update joins the records that were waiting for this row. The table emits every update immediately, so the records
+// see the row's first value.
 func (j *waitingJoiner[K, V, T, R]) update(r *run.Record[K, T]) error {
 	_, err := j.release(r.Key)
 	return err
@@ -115,7 +117,8 @@ func (j *waitingJoiner[K, V, T, R]) join(r *run.Record[K, V]) (done bool, err er
 	return true, j.next.Send(&j.out)
 }
 
-// joinWaiting is join for a record that has waited. It needs a guard of its own, see guarded in package run.
+// joinWaiting joins a record taken from the queue. The inlet's panic guard doesn't cover such records, so joinWaiting
+// recovers from panics itself when the task is isolating.
 func (j *waitingJoiner[K, V, T, R]) joinWaiting(r *run.Record[K, V]) (done bool, err error) {
 	if j.ctx.Isolating() {
 		defer func() {
@@ -127,12 +130,12 @@ func (j *waitingJoiner[K, V, T, R]) joinWaiting(r *run.Record[K, V]) (done bool,
 	return j.join(r)
 }
 
-// emitQueue emits the records of a key, from the first one up to one that finds no row, and reports whether there is such a
-// record. If giveUp is set, the first one leaves in any case.
+// emitQueue emits a key's queued records in order, starting at w, until one finds no row. It reports whether a record
+// is still waiting. If giveUp is set, w leaves the queue even if it is unmatched.
 func (j *waitingJoiner[K, V, T, R]) emitQueue(w *backlog.Queued, giveUp bool) (waits bool, err error) {
 	i := j.in.I
 	defer func(current plan.Stamp) { i.Stamp = current }(i.Stamp)
-	i.Stamp.Origin = max(i.Stamp.Origin, plan.Created) // the next operators wait as long as the record could
+	i.Stamp.Origin = max(i.Stamp.Origin, plan.Created) // downstream operators must allow for the wait when they judge lateness
 	for ; w != nil; giveUp = false {
 		if err := j.read(w, &j.waiting); err != nil {
 			return false, err
@@ -166,8 +169,8 @@ func (j *waitingJoiner[K, V, T, R]) deadline(arrival int64) int64 {
 	return arrival + j.spec.Wait.Milliseconds() + 1
 }
 
-// expired reports whether a record has waited long enough by the clock. That counts only as far as the app
-// has processed its input, because the row can be in the rest.
+// expired reports whether a record's wait has run out in wall time. The app must also have processed all input up to
+// that time, because the row could be in the unread backlog.
 func (j *waitingJoiner[K, V, T, R]) expired(w *backlog.Queued) bool {
 	_, wallTime := w.Arrival()
 	limit := wallTime + j.spec.Wait.Milliseconds()
@@ -177,7 +180,7 @@ func (j *waitingJoiner[K, V, T, R]) expired(w *backlog.Queued) bool {
 // Follow implements run.Timed.
 func (j *waitingJoiner[K, V, T, R]) Follow(int64) {}
 
-// Hold implements run.Timed. Windows that close by the clock must wait for the records that the clock releases here.
+// Hold implements run.Timed. While records are queued here, downstream windows must not close due to idleness.
 func (j *waitingJoiner[K, V, T, R]) Hold(w plan.Watermark) plan.Watermark {
 	w = run.HoldForTimers(j, w)
 	w.Busy = w.Busy || (j.node.BeforeIdleWindows && j.oldestWaits())
@@ -189,7 +192,7 @@ func (j *waitingJoiner[K, V, T, R]) oldestWaits() bool {
 	return w != nil
 }
 
-// Due implements run.TimerQueue. A row after the deadline is never joined.
+// Due implements run.TimerQueue. A row that arrives after the deadline is never joined.
 func (j *waitingJoiner[K, V, T, R]) Due() (int64, error) {
 	w, err := j.Oldest()
 	if w == nil {

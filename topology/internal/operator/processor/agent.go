@@ -16,7 +16,7 @@ type agentRunner struct {
 	holds bool
 }
 
-// runAgent lets the task run the agent of a store for the processor n.
+// runAgent registers a store's agent with the task, on behalf of processor n.
 func runAgent(c *Context, n *graph.Node, store string, start func() (plan.Agent, error)) *agentRunner {
 	a := &agentRunner{c: c, node: n.ID, store: store, start: start}
 	c.i.Register(a)
@@ -45,10 +45,10 @@ func (a *agentRunner) Flush() (err error) {
 // Holding implements [run.Holder].
 func (a *agentRunner) Holding() (string, bool, error) { return a.store, a.holds, nil }
 
-// AgentFigures is for [run.Instance.Agents].
+// AgentFigures returns the agent's statistics. [run.Instance.Agents] calls it.
 func (a *agentRunner) AgentFigures() plan.AgentFigures { return a.agent.Figures() }
 
-// TakeDecisions is for [plan.Observable].
+// TakeDecisions returns the decisions that the agent has recorded since the last call. See [plan.Observable].
 func (a *agentRunner) TakeDecisions() entityinfo.Decisions {
 	if a.agent == nil { // Open has failed
 		return nil
@@ -56,7 +56,8 @@ func (a *agentRunner) TakeDecisions() entityinfo.Decisions {
 	return a.agent.TakeDecisions()
 }
 
-// approach is the function for [run.Instance.BeforeRecords].
+// approach lets the agent finish any work that must precede a record with this timestamp. It returns false if the
+// task interrupts it first.
 func (a *agentRunner) approach(timestamp int64) (done bool, err error) {
 	for {
 		worked, err := a.step(func() (bool, error) { return a.agent.Approach(timestamp) })
@@ -66,7 +67,7 @@ func (a *agentRunner) approach(timestamp int64) (done bool, err error) {
 	}
 }
 
-// step runs a step of the agent like a timer by the clock.
+// step runs one step of the agent, in the same context as a wall-time timer.
 func (a *agentRunner) step(f func() (bool, error)) (worked bool, err error) {
 	c := a.c
 	err = c.i.Timers.Aside(a.node, func() (err error) {
@@ -79,7 +80,7 @@ func (a *agentRunner) step(f func() (bool, error)) (worked bool, err error) {
 		if c.changed {
 			c.i.Ctx.Changed()
 		}
-		_ = c.Fail(err) // it sets c.failed, unless an earlier error has
+		_ = c.Fail(err) // Fail keeps the first error in c.failed
 		return c.failed
 	})
 	return worked, err

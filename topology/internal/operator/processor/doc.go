@@ -1,2 +1,2 @@
-// Package processor runs the processors that users write, with their stores, timers and outputs.
+// Package processor runs user-defined processors, along with their stores, timers and outputs.
 package processor

@@ -36,8 +36,8 @@ func (s *EncodedStore) In(c *Context) (plan.Store, error) {
 	return t, nil
 }
 
-// encodedTable passes calls on to a store, and makes its errors stop the task. An error policy must not skip a record of which only
-// some writes have succeeded.
+// encodedTable wraps a store so that any error stops the task. Otherwise, an error policy could skip a record after
+// only some of its writes had succeeded.
 type encodedTable struct {
 	store  plan.Store
 	c      *Context

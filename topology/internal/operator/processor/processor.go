@@ -12,15 +12,15 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// Context is what a processor knows about its task. It is part of topology.ProcessorContext.
+// Context gives a processor access to its task. It is the implementation of topology.ProcessorContext.
 type Context struct {
 	i        *run.Instance
 	operator string
 	stores   []Store
-	tables   []any // of the stores
+	tables   []any // parallel to stores
 	outputs  []any
-	outlets  []any // of the outputs
-	// now and headers are those of forwarded records.
+	outlets  []any // parallel to outputs
+	// now and headers are the timestamp and headers for forwarded records.
 	now     time.Time
 	headers []plan.Header
 	// key points to the key of the record or timer that the processor is handling, and is nil in a punctuation.
@@ -32,7 +32,7 @@ type Context struct {
 	failed error
 }
 
-// Task returns the id of the task.
+// Task returns the task's ID.
 func (c *Context) Task() plan.TaskID { return c.i.Ctx.Task() }
 
 // Tasks returns the number of tasks of the sub-topology.
@@ -41,7 +41,7 @@ func (c *Context) Tasks() int32 { return c.i.Ctx.Tasks() }
 // Drop counts the current record as dropped because of an error.
 func (c *Context) Drop(err error) { c.i.Drop(c.operator, plan.DropError, err) }
 
-// Fail makes an error stop the task, whatever the policy is. It returns nil for nil.
+// Fail stops the task with err, regardless of the error policy. It does nothing if err is nil.
 func (c *Context) Fail(err error) error { return c.failIf(run.Broken(c.i, c.operator, err)) }
 
 // StreamTime returns the time of the current turn, or the zero time before the first record.
@@ -55,8 +55,8 @@ func (c *Context) StreamTime() time.Time {
 // WallTime returns the current time.
 func (c *Context) WallTime() time.Time { return time.UnixMilli(c.i.Ctx.WallTime()).UTC() }
 
-// fail returns an error of a store or an operator to the processor. It stops the task unless the error is a
-// [run.RecordError].
+// fail converts an error from a store or a downstream operator into the error that the processor sees. Anything other
+// than a [run.RecordError] also stops the task.
 func (c *Context) fail(err error) error {
 	if e, ok := err.(run.RecordError); ok {
 		return e.Err
@@ -86,16 +86,16 @@ type Parts[C any] struct {
 	Stores     []Store
 	StoreNodes []int
 	Outputs    []any
-	// OutputNodes has the nodes of the outputs when the topology is complete.
+	// OutputNodes points to the outputs' node IDs, which are known only once the topology is complete.
 	OutputNodes *[]int
-	// KeepsKeys is set if an output takes only the current key.
+	// KeepsKeys is set if an output requires forwarded records to keep the current key.
 	KeepsKeys    bool
 	Punctuations []Punctuation[C]
 }
 
 // Punctuation is a function that a processor runs regularly.
 type Punctuation[C any] struct {
-	// Wall is set if the interval is measured by the clock, and not by event time.
+	// Wall is set if Interval is in wall time rather than event time.
 	Wall     bool
 	Interval time.Duration
 	F        func(*C, time.Time) error
@@ -108,10 +108,11 @@ type processing[C, K, V any] struct {
 	in      *run.Inlet[K, V]
 	context *C
 	c       *Context
-	// due is when each punctuation runs next, in milliseconds. nextStream is the first one by event time.
+	// due holds each punctuation's next run time, in milliseconds. nextStream is the earliest of these among the
+	// event-time punctuations.
 	due        []int64
 	nextStream int64
-	// punctuated is the time at which the last punctuation by event time has run. The task commits it.
+	// punctuated is the time of the last event-time punctuation. The task saves it with each commit.
 	punctuated *int64
 }
 
@@ -164,7 +165,7 @@ func (spec *Processor[C, K, V]) start(i *run.Instance, n *graph.Node) *processin
 
 // processorSink returns the sink for one input of a processor.
 func processorSink[C, K, V, X any](p *processing[C, K, V], in *run.Inlet[K, X], f func(*C, *run.Record[K, X]) error) run.Sink[K, X] {
-	key := new(K) // a copy, because f could change that of the record
+	key := new(K) // copied, because f could modify r.Key
 	return func(r *run.Record[K, X]) error {
 		*key = r.Key
 		p.c.key = key
@@ -192,7 +193,7 @@ func (t Punctuation[C]) after(now int64) int64 {
 	return (now/t.Interval.Milliseconds() + 1) * t.Interval.Milliseconds()
 }
 
-// schedule sets nextStream.
+// schedule recomputes when the next event-time punctuation is due.
 func (p *processing[C, K, V]) schedule() {
 	p.nextStream = math.MaxInt64
 	for j, t := range p.Punctuations {
@@ -202,8 +203,8 @@ func (p *processing[C, K, V]) schedule() {
 	}
 }
 
-// runPunctuations runs the punctuations by the clock, or those by event time, that are due. The latter run only behind a record of the
-// processor, so that other inputs of the task have no say.
+// runPunctuations runs the wall-time or event-time punctuations that are due. Event-time punctuations run only after
+// one of the processor's own records, so the task's other inputs can't trigger them.
 func (p *processing[C, K, V]) runPunctuations(wall bool) error {
 	for j, t := range p.Punctuations {
 		now := p.in.I.Stamp.Time
@@ -241,7 +242,7 @@ func (p *processing[C, K, V]) Open() error      { return nil }
 func (p *processing[C, K, V]) Punctuate() error { return p.runPunctuations(true) }
 func (p *processing[C, K, V]) Flush() error     { return nil }
 
-// IsCurrentKey reports whether key is that of the record or timer that a processor is handling.
+// IsCurrentKey reports whether key equals the key of the record or timer being processed.
 func IsCurrentKey[K any](c *Context, key K) bool {
 	current, ok := c.key.(*K)
 	if !ok {
@@ -255,8 +256,7 @@ func IsCurrentKey[K any](c *Context, key K) bool {
 	return reflect.DeepEqual(&copied, current)
 }
 
-// Send forwards a record to an output of a processor. It takes the current time and headers if the record has
-// none of its own.
+// Send forwards a record to one of the processor's outputs.
 func Send[K, V any](c *Context, output any, name string, r *run.Record[K, V]) error {
 	j := slices.Index(c.outputs, output)
 	if j < 0 {
@@ -269,12 +269,12 @@ func Send[K, V any](c *Context, output any, name string, r *run.Record[K, V]) er
 	return nil
 }
 
-// SendNow is [Send] with the time and headers of the current record.
+// SendNow forwards a key and value with the current record's timestamp and headers.
 func SendNow[K, V any](c *Context, output any, name string, key K, value V) error {
 	return Send(c, output, name, &run.Record[K, V]{Key: key, Value: value, Time: c.now, Headers: c.headers})
 }
 
-// SendNull is [SendNow] with a null value.
+// SendNull forwards a tombstone with the current record's timestamp and headers.
 func SendNull[K, V any](c *Context, output any, name string, key K) error {
 	r := run.NullRecord[K, V]()
 	r.Key = key
@@ -283,11 +283,11 @@ func SendNull[K, V any](c *Context, output any, name string, key K) error {
 	return Send(c, output, name, &r)
 }
 
-// SendRecord is [Send] for a record of the user.
+// SendRecord forwards a record built by user code. It validates the timestamp and truncates it to milliseconds.
 func SendRecord[K, V any](c *Context, output any, name string, r *run.Record[K, V]) error {
 	timestamp, err := run.TimestampOf(r.Time)
 	if err != nil {
-		return fmt.Errorf("a record is forwarded to output %q: %w", name, err)
+		return fmt.Errorf("cannot forward a record to output %q: %w", name, err)
 	}
 	rounded := *r
 	rounded.Time = run.At(timestamp)

@@ -10,10 +10,11 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// Store is a store of processors.
+// Store is a state store that processors can declare.
 type Store interface {
-	// open returns the table of the store in a task. The processor that is compiled first creates it. That is
-	// the last one in the order of records, so the store is flushed after all operators that write to it.
+	// open returns the task's instance of the store, creating it on the first call. Operators are compiled from
+	// downstream to upstream, so the most downstream processor creates the store. As a result, the store is flushed after
+	// all operators that write to it.
 	open(*run.Instance, *graph.Node) any
 }
 
@@ -52,7 +53,7 @@ func (s *KeyValueStore[K, V]) Get(c *Context, key K) (value V, found bool, err e
 	return value, found, nil
 }
 
-// Put sets a key. remove removes it.
+// Put sets the value of key, or deletes the key if remove is true.
 func (s *KeyValueStore[K, V]) Put(c *Context, key K, value V, remove bool) error {
 	t, err := tableOf[*stores.KeyedTable[K, V]](c, s, s.Name)
 	if err != nil {
@@ -77,12 +78,12 @@ func (s *KeyValueStore[K, V]) Put(c *Context, key K, value V, remove bool) error
 	return nil
 }
 
-// Scan calls f for all keys in the order of their bytes, until it returns false.
+// Scan calls f for each row, ordered by encoded key, until f returns false.
 func (s *KeyValueStore[K, V]) Scan(c *Context, f func(K, V) bool) error {
 	return s.scan(c, nil, nil, f)
 }
 
-// Range is Scan for the keys from from to to, both included.
+// Range calls f for each row whose key is in [from, to], until f returns false.
 func (s *KeyValueStore[K, V]) Range(c *Context, from, to K, f func(K, V) bool) error {
 	first, err := s.Key.Append(nil, from)
 	if err != nil {
@@ -117,7 +118,7 @@ func (s *VersionedStore[K, V]) open(i *run.Instance, n *graph.Node) any {
 	return i.Tables[n.ID]
 }
 
-// Put adds a version. A null value, or remove, adds a removal.
+// Put adds a version. If value is null or remove is true, the version is a tombstone.
 func (s *VersionedStore[K, V]) Put(c *Context, key K, value V, remove bool, at time.Time) (stored bool, err error) {
 	v, err := tableOf[*stores.VersionedTable[K, V]](c, s, s.Name)
 	if err != nil {
@@ -137,7 +138,7 @@ func (s *VersionedStore[K, V]) Put(c *Context, key K, value V, remove bool, at t
 	return stored, nil
 }
 
-// Get returns the value of a key at a time, and the times from and to which it is valid.
+// Get returns the value that key had at the given time, along with that version's validity interval.
 func (s *VersionedStore[K, V]) Get(c *Context, key K, at int64) (value V, from, to time.Time, found bool, err error) {
 	v, err := tableOf[*stores.VersionedTable[K, V]](c, s, s.Name)
 	if err != nil {
@@ -157,12 +158,11 @@ func (s *VersionedStore[K, V]) Versions(c *Context, key K, from, to time.Time, f
 	return c.failIf(v.Versions(key, from.UnixMilli(), to.UnixMilli(), f))
 }
 
-// CheckSameKey returns an error if a processor writes another key to a store than that of the record or timer that it handles. A
-// punctuation has no key, and may write all keys that the store has.
+// CheckSameKey returns an error if key differs from the key of the record or timer being processed. A punctuation has
+// no current key, so it always passes.
 func CheckSameKey[K any](c *Context, store string, key K) error {
 	if c.key == nil || IsCurrentKey(c, key) {
 		return nil
 	}
-	return fmt.Errorf("store %q has SameKeys, but gets the key %s, which is not that of the current record or timer: "+
-		"use that key, or remove SameKeys", store, run.KeyText(key))
+	return fmt.Errorf("store %q has SameKeys, but the key %s differs from the key of the current record or timer: use the current key, or remove SameKeys", store, run.KeyText(key))
 }

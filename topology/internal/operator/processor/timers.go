@@ -14,7 +14,8 @@ import (
 
 // Timers implements topology.Timers. C is topology.ProcessorContext.
 //
-// The id of an entry in its [timers.KeyedIndex] is the key, and the row is the value as a field, see [backlog.AppendField].
+// Each timer is an entry in a [timers.KeyedIndex]. The entry's ID is the encoded key, and its row is the value,
+// encoded with [backlog.AppendField].
 type Timers[C, K, V any] struct {
 	Name  string
 	Key   run.Serde[K]
@@ -23,7 +24,7 @@ type Timers[C, K, V any] struct {
 	Fire  func(*C, *run.Record[K, V]) error
 }
 
-// timerTable is a [Timers] in a task. attach connects it with its processor.
+// timerTable is one task's instance of a [Timers]. attach connects it to its processor.
 type timerTable struct {
 	*timers.Schedule
 	storeName string
@@ -38,7 +39,7 @@ func (t *Timers[C, K, V]) open(i *run.Instance, n *graph.Node) any {
 		var in *run.Inlet[K, V]
 		decode := run.NewDecoder(t.Key, t.Value)
 		call := func(r *run.Record[K, V]) (err error) {
-			if i.Ctx.Isolating() { // otherwise the panic may be one of an operator behind this one
+			if i.Ctx.Isolating() { // otherwise the panic could come from a downstream operator
 				defer run.RecoverTo(&err)
 			}
 			return t.Fire(context.(*C), r)
@@ -69,7 +70,7 @@ func (t *Timers[C, K, V]) open(i *run.Instance, n *graph.Node) any {
 	}}
 }
 
-// fieldOf returns the bytes of a row that is one field, or nil for null.
+// fieldOf returns the contents of a single-field row, or nil if the field is null.
 func fieldOf(row []byte) []byte {
 	if len(row) <= 1 {
 		return nil
@@ -78,7 +79,7 @@ func fieldOf(row []byte) []byte {
 	return run.NotNil(field)
 }
 
-// table returns the table of the timers, and the id of a key.
+// table returns the task's timer table, and the entry ID for key.
 func (t *Timers[C, K, V]) table(c *Context, key K) (*timerTable, []byte, error) {
 	table, err := tableOf[*timerTable](c, t, t.Name)
 	if err != nil {
@@ -124,7 +125,7 @@ func (t *Timers[C, K, V]) Cancel(c *Context, key K) error {
 	return c.failIf(table.byKey.Set(0, id, nil))
 }
 
-// When returns the time of the timer of a key.
+// When returns the time at which key's timer is due.
 func (t *Timers[C, K, V]) When(c *Context, key K) (at time.Time, set bool, err error) {
 	table, id, err := t.table(c, key)
 	if err != nil {
@@ -137,7 +138,7 @@ func (t *Timers[C, K, V]) When(c *Context, key K) (at time.Time, set bool, err e
 	return time.UnixMilli(due).UTC(), true, nil
 }
 
-// failIf is fail for an error that can be nil.
+// failIf calls fail if err is not nil.
 func (c *Context) failIf(err error) error {
 	if err == nil {
 		return nil

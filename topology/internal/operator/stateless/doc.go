@@ -1,2 +1,2 @@
-// Package stateless has the operators that need nothing but the current record, such as [Filter] and [Map].
+// Package stateless implements operators that depend only on the current record, such as [Filter] and [Map].
 package stateless

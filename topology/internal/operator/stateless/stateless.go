@@ -159,8 +159,8 @@ func FlatMapValues[K, V, V2 any](spec run.Input[K, V], f func(V) []V2) run.Compi
 	}
 }
 
-// Split passes each record to the reader of the first predicate that is true, or to the last reader.
-// The readers of its node must be the branches, in order.
+// Split sends each record to the first branch whose predicate matches, or to the last branch if none does. The node's
+// readers must be the branches, in order.
 //
 //go:noinline
 func Split[K, V any](spec run.Input[K, V], predicates []func(V) bool) run.Compile {
@@ -202,7 +202,7 @@ func GroupByKey[K, V any](spec run.Input[K, V]) run.Compile {
 	}
 }
 
-// GroupBy replaces keys. It drops records without a value or a new key.
+// GroupBy re-keys records. It drops a record if its value or its new key is null.
 //
 //go:noinline
 func GroupBy[K, V, K2 any](spec run.Input[K, V], f func(V) K2) run.Compile {
@@ -225,7 +225,8 @@ func GroupBy[K, V, K2 any](spec run.Input[K, V], f func(V) K2) run.Compile {
 	}
 }
 
-// DropWindow removes the windows from the keys. Results without a value are left out, because they do not remove the whole key.
+// DropWindow strips the window from each key. It discards tombstones, because they delete only one window rather than
+// the whole key.
 //
 //go:noinline
 func DropWindow[K, V any](spec run.Input[serde.WindowedKey[K], V]) run.Compile {
@@ -243,8 +244,8 @@ func DropWindow[K, V any](spec run.Input[serde.WindowedKey[K], V]) run.Compile {
 	}
 }
 
-// ByWindow gives each final result of a window the key and value that f returns, and the start of its window as its time. So an
-// aggregation behind it can collect the results of each window, also if windows overlap. Results without a value are left out.
+// ByWindow maps each final window result with f, and sets its timestamp to the window's start. This lets a downstream
+// aggregation collect the results per window, even if windows overlap. Tombstones are discarded.
 //
 //go:noinline
 func ByWindow[K, V, G, E any](spec run.Input[serde.WindowedKey[K], V], f func(K, V) (G, E)) run.Compile {
@@ -263,8 +264,9 @@ func ByWindow[K, V, G, E any](spec run.Input[serde.WindowedKey[K], V], f func(K,
 	}
 }
 
-// Into replaces values by updates of an aggregate. newUpdate is called once. It gets the place where
-// the current record will be. An update is a function, so its dead letter has the record from which it was made.
+// Into replaces each value with a function that updates an aggregate. newUpdate is called once, with the address of
+// the variable that will point to the current record. Functions can't be encoded, so a dead letter contains the
+// original record instead.
 //
 //go:noinline
 func Into[K, V, U any](spec run.Input[K, V], newUpdate func(current **run.Record[K, V]) U) run.Compile {

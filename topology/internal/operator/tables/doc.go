@@ -1,2 +1,3 @@
-// Package tables has the operators that make a table of a stream, compute one table from another, and group the rows of a table.
+// Package tables implements the operators that turn a stream into a table, derive one table from another, and group a
+// table's rows.
 package tables

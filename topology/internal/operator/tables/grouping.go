@@ -11,18 +11,19 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// Change is a change of a row of a grouped table: the value that the row had in a group, and the one that it
-// has now. At least one of them exists.
+// Change describes an update to a row of a grouped table: the value to remove from a group, and the value to add. At
+// least one of the two is present.
 type Change[V any] struct {
 	Old, New       V
 	HasOld, HasNew bool
 }
 
-// ChangeSerde writes changes to a repartition topic:
+// ChangeSerde encodes a [Change] for a repartition topic:
 //
-//	| 1: has an old value, 2: has a new one, 3: both (1) | length of the old (4) | old (n) | new (n) |
+//	| flags (1) | old value length (4) | old value (n) | new value (n) |
 //
-// The length is big-endian, and 0 without an old value.
+// The flags are 1 for an old value, 2 for a new value, and 3 for both. The length is big-endian, and is 0 if there is
+// no old value.
 type ChangeSerde[V any] struct{ Value run.Serde[V] }
 
 var errChange = errors.New("a change of a grouped table is damaged")
@@ -70,9 +71,9 @@ func (s ChangeSerde[V]) Decode(src []byte) (c Change[V], err error) {
 type contribution[K, V any] struct {
 	key   K
 	value V
-	// encoded is
+	// encoded is the stored form:
 	//
-	//	| length of the key (4) | key (n) | value (n) |
+	//	| key length (4) | key (n) | value (n) |
 	encoded []byte
 }
 
@@ -86,7 +87,7 @@ type contributionSerde[K, V any] struct {
 	value run.Serde[V]
 }
 
-// encode sets encoded.
+// encode computes c.encoded from c.key and c.value.
 func (s contributionSerde[K, V]) encode(c *contribution[K, V]) error {
 	encoded, err := stores.AppendSized(make([]byte, 0, 64), s.key, c.key)
 	if err != nil {
@@ -137,8 +138,8 @@ func (spec *Grouping[K, V, K2, V2]) Format() string {
 	return contributionSerde[K2, V2]{spec.NewKey, spec.NewValue}.Name()
 }
 
-// Compile creates the operator, which turns changes of rows into changes of groups. It gets and emits every update, because
-// a group exists even if a row has only passed through it.
+// Compile creates the operator, which turns row updates into group updates. It can't skip intermediate updates,
+// because a row creates a group even if it belongs to that group only briefly.
 func (spec *Grouping[K, V, K2, V2]) Compile(i *run.Instance, n *graph.Node) any {
 	next := run.Next[K2, Change[V2]](i, n)
 	in := run.NewInlet(i, n, spec.Input)

@@ -35,7 +35,7 @@ func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 			t.Set(e, r.Value, r.Time.UnixMilli())
 			early.RowArrived(r.Time.UnixMilli(), false)
 		}
-		e.Timestamp = r.Time.UnixMilli() // even if it is earlier, because the value is that of this record
+		e.Timestamp = r.Time.UnixMilli() // even if it is earlier, since the row now holds this record's value
 		if err := stores.CheckLateCopy(i, n, r.Key, r.Time.UnixMilli()); err != nil {
 			return err
 		}
@@ -72,11 +72,10 @@ func Versioned[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) a
 
 // warnOfOverwrite reports that a redriven record replaces a newer row of a table.
 func warnOfOverwrite(i *run.Instance, table string, key any, row, record int64) {
-	i.Ctx.Warn(table, fmt.Errorf("a redriven dead letter of %s replaces the newer value of key %s, which is of %s: "+
-		"if that is wrong, write the current value to the input again", plan.TimeText(record), run.KeyText(key), plan.TimeText(row)))
+	i.Ctx.Warn(table, fmt.Errorf("a redriven dead letter from %s replaces the newer value of key %s, written at %s: if that is wrong, write the current value to the input again", plan.TimeText(record), run.KeyText(key), plan.TimeText(row)))
 }
 
-// transformedTable looks up a table that is computed from the table of a node.
+// transformedTable computes the rows of a derived table on demand, by looking up the input table and applying f.
 type transformedTable[K, V, R any] struct {
 	i    *run.Instance
 	node int

@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// storedWindows is the [run.RowSource] of an aggregation that emits its updates. Its rows are the windows that the store still has. It
-// reads past the caches, which are empty during a backfill.
+// storedWindows is the [run.RowSource] for a windowed aggregation that emits updates. It yields the windows that the
+// store still retains. It bypasses the caches, which are empty during a backfill.
 type storedWindows struct {
 	stores.Rows
 	windows  aggregate.Windows
@@ -28,7 +28,7 @@ func registerStoredWindows(i *run.Instance, n *graph.Node, w aggregate.Windows, 
 
 // EmitRows implements [run.RowSource].
 func (s *storedWindows) EmitRows(from []byte, stop func(key []byte) bool) error {
-	var failed error // of a later operator
+	var failed error // from decoding, or from a downstream operator
 	cell := s.Cells.NewEntry().Cell
 	err := s.Store.Scan(from, nil, false, func(key, row []byte) bool {
 		w, raw, isWindow := s.split(key)
@@ -62,7 +62,7 @@ func (s *storedWindows) EmitDifferences(previous run.Previous, from []byte, stop
 	return stores.Differences{Rows: &s.Rows, Previous: previous, Split: s.split, Emit: s.emit}.EmitFrom(from, stop)
 }
 
-// firstKept returns the least time at the front of a store key that hasn't expired at a cutoff.
+// firstKept returns the smallest time prefix that an unexpired store key can have at the given cutoff.
 func (s *storedWindows) firstKept(cutoff int64) int64 {
 	if s.sessions || s.windows.Sliding {
 		return max(0, cutoff)
@@ -70,7 +70,7 @@ func (s *storedWindows) firstKept(cutoff int64) int64 {
 	return max(0, cutoff+1)
 }
 
-// split returns the window and the key of a row. It reports false for that of the clock.
+// split parses a store key into a window and a record key. It returns false for the clock row.
 func (s *storedWindows) split(key []byte) (w run.Window, raw []byte, isWindow bool) {
 	if s.sessions {
 		w.Start, w.End, raw, isWindow = statekey.SplitSessionKey(key)

@@ -9,17 +9,19 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// distinct drops records whose key has passed recently. Its store has tumbling windows as long as
-// the time range, so a recent key is in one of the last two, and older keys expire without a scan.
-// A row has only a timestamp, which is the partition time at which the key passed.
+// distinct drops records whose key was seen recently. Its store uses tumbling windows as long as the deduplication
+// interval, so a recent key is always in one of the last two windows, and older keys expire without a scan. A row
+// holds only the partition time at which its key was last admitted.
 type distinct struct {
 	stores.WindowCache
-	// spare passes the key to the cache. It is empty, because the operator needs only the bytes of a key, which its entry has.
+	// spare is a placeholder cell for cache lookups. It is empty because the operator needs only the encoded key, which
+	// is in the entry.
 	spare  stores.Cell[struct{}, []byte]
 	within int64
 }
 
-// Distinct passes on a record, and drops others with its key for within milliseconds of event time.
+// Distinct forwards a record, and then drops records with the same key for a period of event time. within is the
+// length of that period in milliseconds.
 //
 //go:noinline
 func Distinct[K, V any](spec run.Input[K, V], within int64) run.Compile {
@@ -47,14 +49,15 @@ func Distinct[K, V any](spec run.Input[K, V], within int64) run.Compile {
 	}
 }
 
-// newDistinct returns the clock and [distinct.admit]. If it returned the type, each program would compile its cell.
+// newDistinct creates the operator, and returns its clock and its admit method. Returning the struct itself would
+// make every user program instantiate the generic cell type.
 func newDistinct(i *run.Instance, n *graph.Node, within int64) (*stores.EventClock, func(raw []byte) (bool, error)) {
 	d := &distinct{WindowCache: stores.NewWindowCache(i, n, stores.NewCellType[struct{}](nil, serde.Bytes), 2*within, within), within: within}
 	i.Register(d)
 	return &d.Clock, d.admit
 }
 
-// admit reports whether a record with this key passes, and then remembers the key.
+// admit reports whether a record with this key should be forwarded. If so, it remembers the key.
 func (d *distinct) admit(raw []byte) (bool, error) {
 	if d.Full() {
 		if err := d.FlushEntries(nil); err != nil {
@@ -68,7 +71,7 @@ func (d *distinct) admit(raw []byte) (bool, error) {
 	return true, d.remember(raw)
 }
 
-// seen reports whether a key has passed within the time range.
+// seen reports whether the key was admitted within the deduplication interval.
 func (d *distinct) seen(raw []byte) (bool, error) {
 	for j := len(d.Pages) - 1; j >= 0 && d.recent(d.Pages[j]); j-- {
 		p := d.Pages[j]

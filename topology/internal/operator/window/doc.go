@@ -1,14 +1,15 @@
-// Package window runs the operators that keep records for a span of event time: aggregations in windows, Suppress and
-// Distinct. It builds on package run and its building blocks.
+// Package window implements the operators that keep records for a period of event time: windowed aggregations,
+// Suppress and Distinct.
 //
-// There are two kinds of windows. The bounds of tumbling, hopping and calendar windows are fixed, so all keys share them.
-// The cache has one page for each open window, and closing a window emits and drops its page (fixed.go). The bounds of
-// sessions and sliding windows come from the records of one key. They are spans, which close one by one in the order of
-// their ends (spans.go).
+// There are two kinds of windows. Tumbling, hopping and calendar windows have fixed bounds that all keys share. The
+// cache has one page per open window, and closing a window emits and drops its page (fixed.go). Sessions and sliding
+// windows take their bounds from each key's records. We call them spans, and close them one by one in order of end
+// time (spans.go).
 //
-// Hopping and sliding windows overlap. If their aggregates can be merged and only closed windows are emitted, neither way is used:
-// a record is added once, to its slice of time, and windows are merged from slices (sliced.go).
+// Hopping and sliding windows overlap. If their aggregates are mergeable and only final results are emitted, a
+// cheaper method applies: each record is added once, to a slice of time, and the slices are merged into windows
+// (sliced.go).
 //
-// Only [Windowed] knows the types of the user. It passes a fold to the code for the windows, which is not generic, so
-// that the compiler does not compile it again for each aggregation of a program.
+// Only [Windowed] knows the user's types. It wraps them in a fold, so that the windowing code isn't generic and
+// doesn't have to be recompiled for each aggregation in a program.
 package window

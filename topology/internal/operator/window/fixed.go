@@ -17,16 +17,15 @@ type windowedAggregation struct {
 	*fold
 	cache             stores.WindowCache
 	size, grace, idle int64
-	// watermark is the event time of the input. The clock is behind it while closed windows wait for their turn to be emitted.
+	// watermark is the input's event time. The clock lags it while closed windows are waiting to be emitted.
 	watermark int64
 	// emitted counts the results.
 	emitted int
-	// calendar is nil for windows of a fixed size. recent is its window that was used last.
+	// calendar is nil for fixed-size windows. recent caches the most recently used calendar window.
 	calendar *plan.Calendar
 	recent   run.Window
-	// atomic is set if a record counts in all of its windows or in none, because the policy drops
-	// records on which the step fails. Until the last step succeeds, the new values of the entries in staged are in the
-	// spare cells with the same index.
+	// atomic is set if a record must be added to all of its windows or to none, because the error policy drops records on
+	// which the step fails. Until the last step succeeds, the new value for staged[n] is kept in spare cell n.
 	atomic bool
 	staged []*stores.Entry
 }
@@ -60,7 +59,7 @@ func (a *windowedAggregation) calendarWindow(timestamp int64) run.Window {
 	return a.recent
 }
 
-// firstWindow returns the start of the first window that has a timestamp.
+// firstWindow returns the start of the earliest window that contains timestamp.
 func (a *windowedAggregation) firstWindow(timestamp int64) int64 {
 	if a.calendar != nil {
 		return a.calendarWindow(timestamp).Start
@@ -182,7 +181,7 @@ func (a *windowedAggregation) Hold(w plan.Watermark) plan.Watermark {
 	return w
 }
 
-// Punctuate emits the windows that have closed, in order, if results wait for that.
+// Punctuate emits closed windows in order. It does nothing unless the aggregation emits on close.
 func (a *windowedAggregation) Punctuate() error {
 	if !a.onClose {
 		return nil
@@ -190,7 +189,7 @@ func (a *windowedAggregation) Punctuate() error {
 	return a.cache.I.Timers.WorkOff(a.closeSome)
 }
 
-// closedAtOnce is the number of results after which the task may commit, before it closes the next window.
+// closedAtOnce is the number of results to emit before giving the task a chance to commit.
 const closedAtOnce = 1024
 
 // closeSome emits closed windows, and reports whether it has left some for the next call.
@@ -213,7 +212,7 @@ func (a *windowedAggregation) closeSome() (more bool, err error) {
 		if err := a.emitWindow(p); err != nil {
 			return false, err
 		}
-		if p.Start+a.cache.Retention > closes { // the store keeps the window, so its last values count
+		if p.Start+a.cache.Retention > closes { // the store retains the window, so write its final values
 			if err := a.flushWindows(); err != nil {
 				return false, err
 			}
@@ -230,7 +229,7 @@ func (a *windowedAggregation) EmitOpen() error {
 	return a.Punctuate()
 }
 
-// emitWindow emits the results of a window in the order of the bytes of their keys.
+// emitWindow emits a window's results, ordered by encoded key.
 func (a *windowedAggregation) emitWindow(p *stores.Page) error {
 	if !p.Complete {
 		return a.emitStored(p)
@@ -247,7 +246,7 @@ func (a *windowedAggregation) emitWindow(p *stores.Page) error {
 	return nil
 }
 
-// emitStored is emitWindow for a window that the cache has only in part.
+// emitStored emits a window that is only partly cached, by scanning the store.
 func (a *windowedAggregation) emitStored(p *stores.Page) error {
 	for _, e := range a.cache.Dirty {
 		if e.Page == p && e.Dirty {
@@ -284,7 +283,7 @@ func (a *windowedAggregation) emitEntry(e *stores.Entry) error {
 	return a.emit(e.Cell, run.Window{Start: start, End: a.end(start)}, e.Present, e.Timestamp)
 }
 
-// flushWindows writes the changed entries and emits them, unless results wait for the close.
+// flushWindows writes the changed entries. It also emits them, unless the aggregation emits on close.
 func (a *windowedAggregation) flushWindows() error {
 	if a.onClose {
 		return a.cache.FlushEntries(nil)
@@ -296,8 +295,8 @@ func (a *windowedAggregation) Flush() error {
 	return run.InOrder(a.Punctuate, a.flushWindows, a.dropClosed, a.cache.Clock.Flush, a.cache.Expire)
 }
 
-// relieve makes room in a full cache. It emits closed windows, flushes early and evicts entries, those
-// of the oldest windows first.
+// relieve makes room in a full cache. It emits closed windows, flushes early, and evicts entries, starting with the
+// oldest windows.
 func (a *windowedAggregation) relieve() error {
 	if err := run.InOrder(a.Punctuate, a.flushWindows); err != nil {
 		return err

@@ -8,7 +8,8 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// fold is the typed side of an aggregation with windows. Its functions use the record that is being processed.
+// fold hides the user's types from the windowing code. Its functions operate on the record that is currently being
+// processed.
 type fold struct {
 	cells *stores.CellType
 	emit  stores.Emitter
@@ -21,25 +22,26 @@ type fold struct {
 	newSpan func() *span
 	// key returns a cell with the key of the record.
 	key func() stores.AnyCell
-	// step adds the record to the aggregate of from, which is nil for the first record of a window. It puts the result
-	// into to, which may be the same cell, and reports whether it is not null. After an error, to keeps its value.
+	// step adds the record to the aggregate in the source cell, and stores the result in the target cell, which may be
+	// the same cell. The source is nil for a window's first record. present is false if the result is null. On error, the
+	// target is unchanged.
 	step func(to, from stores.AnyCell) (present bool, err error)
-	// merge puts the combined aggregates of two sessions or slices into to, and reports whether that is not null.
+	// merge combines the aggregates of two sessions or slices in the target cell. present is false if the result is null.
 	merge func(to, earlier, later stores.AnyCell) (present bool, err error)
 	// copy copies an aggregate, so that changing the copy does not change the original.
 	copy func(to, from stores.AnyCell) error
-	// move assigns an aggregate, clears it in from, and reports whether it is not null.
+	// move transfers an aggregate between cells, clearing the source. present is false if the aggregate is null.
 	move func(to, from stores.AnyCell) (present bool)
-	// handle applies the policy to an error of the record.
+	// handle applies the error policy to the current record.
 	handle func(error) error
-	// dropLate counts a record that is late from the time closed on, and passes it to the readers of late records.
+	// dropLate counts the record as late and sends it to the late output. closed is the time at which it became late.
 	dropLate func(closed int64) error
 
 	i      *run.Instance
 	spares []stores.AnyCell
 }
 
-// drop handles a record whose windows have all closed, the last one at a time.
+// drop handles a record whose windows have all closed. closed is the time at which the last one closed.
 func (f *fold) drop(timestamp, closed int64) error {
 	if f.i.KeepsExpired() {
 		return f.handle(run.Expired(timestamp, "its window had closed"))
@@ -47,7 +49,7 @@ func (f *fold) drop(timestamp, closed int64) error {
 	return f.dropLate(closed)
 }
 
-// missed handles a record that has counted only in some of its windows, see [stores.EventClock.Missed].
+// missed handles a record that was added to only some of its windows. See [stores.EventClock.Missed].
 func (f *fold) missed(clock *stores.EventClock, timestamp int64) error {
 	if f.i.KeepsExpired() {
 		return f.handle(run.Expired(timestamp, "it counts in the windows that were still open, but others had closed"))
@@ -69,7 +71,7 @@ func (f *fold) spare(n int) stores.AnyCell {
 	return f.spares[n]
 }
 
-// fail applies the policy to an error of the record, and releases the aggregates that were computed for it.
+// fail applies the error policy to the current record, and discards the aggregates that were computed for it.
 func (f *fold) fail(err error) error {
 	for _, c := range f.spares {
 		f.cells.ClearValue(c)
@@ -151,8 +153,8 @@ func Windowed[R, K, V, A any](spec aggregate.Aggregation[R, K, V, A], i *run.Ins
 	})
 }
 
-// newWindowAggregation creates the operator for a kind of windows. It returns its clock, and the function that processes a
-// record with these bytes of its key.
+// newWindowAggregation creates the operator that suits the kind of windows. It returns the operator's clock, and a
+// function that processes the current record, given its encoded key and timestamp.
 func newWindowAggregation(i *run.Instance, n *graph.Node, w aggregate.Windows, f *fold) (*stores.EventClock, func(raw []byte, timestamp int64) error) {
 	switch {
 	case n.Windows.Sliced:

@@ -8,7 +8,8 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// IndexOwner is the plan.RowOwner of the second store of an aggregation in windows, see [spilledSpans] and pieces.go.
+// IndexOwner tells a rescale which key owns a row in a windowed aggregation's index store. See [spilledSpans] and
+// pieces.go for the layouts.
 func IndexOwner(key, row []byte) (plan.Owner, error) {
 	if len(key) > 0 {
 		switch key[0] {
@@ -27,7 +28,7 @@ func IndexOwner(key, row []byte) (plan.Owner, error) {
 	return plan.Owner{}, plan.ErrRowLayout
 }
 
-// SliceOwner is the plan.RowOwner of a store with slices.
+// SliceOwner tells a rescale which key owns a row in a store of slices.
 func SliceOwner(key, _ []byte) (plan.Owner, error) {
 	if start, _, _ := statekey.SplitWindowKey(key); start == stores.ClockRowStart {
 		return plan.Owner{All: true}, nil
@@ -39,7 +40,7 @@ func SliceOwner(key, _ []byte) (plan.Owner, error) {
 	return plan.Owner{Key: own}, nil
 }
 
-// SuppressionOwner is the plan.RowOwner of [Suppress].
+// SuppressionOwner tells a rescale which key owns a row in the store of a [Suppress].
 func SuppressionOwner(key, _ []byte) (plan.Owner, error) {
 	if len(key) > 0 {
 		switch key[0] {

@@ -12,14 +12,15 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
-// This file keeps the pieces of a [slicedAggregation]. They are in its second store, and in memory as far as they fit:
+// This file manages the pieces of a [slicedAggregation]. They live in its index store, and are cached in memory as
+// space allows:
 //
 //	| 'p' | first (8) | key, escaped (n) | last (8) | serial (8) |  ->  row of the piece
 //	| 'e' | the same                                             |  ->  empty: a current piece may have ended before first
 //	| 'c' | key (n) |                                               ->  | last (8) | row of the current piece |
 //	| 's' |                                                         ->  | next serial (8) | start (8) | key (n) |
 //
-// The last row has the window and the key of the latest result. Only sliding windows have the two kinds before it.
+// The 's' row records the window and key of the most recent result. Only sliding windows use 'e' and 'c' rows.
 const (
 	pieceRow    = 'p'
 	endRow      = 'e'
@@ -27,16 +28,18 @@ const (
 	positionRow = 's'
 )
 
-// piece is an aggregate that counts in the windows of a key that start from first to last.
+// piece is a partial aggregate for one key. It contributes to every window whose start is in [first, last].
 type piece struct {
 	first int64
 	key   string
 	last  int64
-	// serial tells apart the pieces that are equal otherwise, so that writing one never needs a read.
+	// serial distinguishes otherwise identical pieces, so that a piece can be written without reading first.
 	serial uint64
-	// row is like that of a slice, and never changes. It is empty for a null aggregate. See also [failedRow].
+	// row is the encoded aggregate, in the same format as a slice. It is immutable, and is empty for a null aggregate.
+	// See also [failedRow].
 	row []byte
-	// storedAt is the value of first under which the store has the piece, or notStored. pending is its index in the list of such pieces.
+	// storedAt is the window start under which the piece is stored, or notStored. For an unstored piece, pending is its
+	// index in pieceQueue.pending.
 	storedAt int64
 	pending  int
 }
@@ -72,13 +75,14 @@ func parsePiece(rowKey []byte) (*piece, error) {
 	return nil, plan.ErrRowLayout
 }
 
-// pieceQueue has pieces in the order of their first windows and keys. Those before the horizon are in memory, and reach the store
-// only if they are still there at a commit. The others are only in the store.
+// pieceQueue is a priority queue of pieces, ordered by first window and then by key. Pieces before the horizon are
+// kept in memory, and are written to the store only if they are still queued at a commit. The rest exist only in the
+// store.
 type pieceQueue struct {
 	i     *run.Instance
 	store plan.Store
 	tag   byte
-	// heap is empty only if the whole queue is. horizon is nil if it has all pieces.
+	// heap is empty only if the whole queue is empty. horizon is nil if all pieces are in the heap.
 	heap         timers.MinHeap[*piece]
 	horizon      *piece
 	pending      []*piece
@@ -86,7 +90,7 @@ type pieceQueue struct {
 	keyBuf       []byte
 }
 
-// rowKey returns the key of a piece in the store, with another first window. It is valid until the next call.
+// rowKey returns p's store key, using first in place of p.first. The result is valid until the next call.
 func (q *pieceQueue) rowKey(p *piece, first int64) []byte {
 	q.keyBuf = statekey.VersionKey(statekey.WindowKey(append(q.keyBuf[:0], q.tag), first, nil), []byte(p.key), p.last)
 	q.keyBuf = binary.BigEndian.AppendUint64(q.keyBuf, p.serial)
@@ -101,7 +105,8 @@ func (q *pieceQueue) head() *piece {
 	return q.heap[0]
 }
 
-// push adds a piece. If that is stored already, its row stays under the former first window for as long as it is in memory.
+// push adds a piece. If the piece is already stored, its row keeps its previous key for as long as the piece stays in
+// memory.
 func (q *pieceQueue) push(p *piece) error {
 	if q.horizon != nil && !p.Before(q.horizon) {
 		return q.write(p)
@@ -146,7 +151,7 @@ func (q *pieceQueue) discard(p *piece) error {
 	return q.store.Delete(key, q.i.Ctx.WallTime())
 }
 
-// write makes sure that the store has a piece under its present first window.
+// write ensures that p is stored under its current first window.
 func (q *pieceQueue) write(p *piece) error {
 	if p.storedAt == p.first {
 		return nil
@@ -170,7 +175,7 @@ func (q *pieceQueue) flush() error {
 	return nil
 }
 
-// spill lowers the horizon, so that half of the pieces leave the memory.
+// spill lowers the horizon to evict half of the pieces from memory.
 func (q *pieceQueue) spill() error {
 	slices.SortFunc(q.heap, (*piece).compare) // a sorted list is a heap
 	keep := len(q.heap) / 2
@@ -189,7 +194,7 @@ func (q *pieceQueue) spill() error {
 	return nil
 }
 
-// load fills an empty heap with the stored pieces from one on, up to half of the limit.
+// load refills an empty heap from the store, starting at the given piece, until half of the memory limit is used.
 func (q *pieceQueue) load(from *piece) error {
 	q.horizon = nil
 	return q.scan(q.rowKey(from, from.first), []byte{q.tag + 1}, func(p *piece) bool {
@@ -216,13 +221,13 @@ func (q *pieceQueue) scan(from, to []byte, f func(*piece) bool) error {
 	return cmp.Or(err, failed)
 }
 
-// currentPieces has the piece of each key with its latest sliding window. The start of its next window is not known yet, so
-// the piece cannot wait in the queue.
+// currentPieces holds one piece per key: the total of the key's most recent sliding window. This piece can't go into
+// the queue, because the start of the next window isn't known yet.
 type currentPieces struct {
-	// ends has an entry behind the last window of each piece that no other one follows.
+	// ends schedules cleanup. Each piece that has no successor gets an entry just after its last window.
 	ends pieceQueue
-	// known has nil for a key without a piece. complete is set if the store has no other keys. changed has the keys to write, and
-	// isChanged says of these whether the store has a row.
+	// known caches pieces by key, with nil for a key that has none. complete is set if known covers every key in the
+	// store. changed lists the keys to write, and isChanged maps each of them to whether it already has a stored row.
 	known        map[string]*piece
 	complete     bool
 	changed      []string
@@ -260,7 +265,7 @@ func (c *currentPieces) get(key string) (*piece, error) {
 	return &piece{key: key, last: timers.NumberAt(row, 0), row: row[8:], storedAt: notStored}, nil
 }
 
-// replace replaces the piece that get has returned. Either can be nil.
+// replace replaces old, which get returned, with p. Either may be nil.
 func (c *currentPieces) replace(key string, old, p *piece) error {
 	if _, changed := c.isChanged[key]; !changed {
 		c.changed = append(c.changed, key)

@@ -72,7 +72,7 @@ func (a *sessionAggregation) join(raw []byte, timestamp int64) run.Window {
 			continue
 		}
 		if p.window.End < timestamp-a.gap || (mutant.Is(mutant.SessionGapExclusive) && p.window.End == timestamp-a.gap) {
-			break // open sessions do not overlap, so those before it end earlier
+			break // open sessions don't overlap, so the remaining ones end even earlier
 		}
 		a.joined = append(a.joined, p)
 		w.Start = min(w.Start, p.window.Start)

@@ -19,34 +19,40 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
-// slicedAggregation aggregates by key and hopping or sliding window, if it can merge aggregates and emits only closed windows.
+// slicedAggregation aggregates by key and hopping or sliding window. It is used when aggregates are mergeable and
+// only final results are emitted.
 //
-// It adds each record once, to its slice (see package slicing, and Traub et al., "Efficient Window Aggregation with General Stream
-// Slicing", 2019). When its first window closes, a slice is final. Merging all 1,440 slices of a day for each window would only
-// move the cost from the records to the results, and a merge cannot be undone when a slice leaves. So the operator keeps what it has
-// merged as pieces: aggregates that count in a range of windows, as slices do. A final slice is copied to a piece.
+// Each record is added once, to its slice (see package slicing, and Traub et al., "Efficient Window Aggregation with
+// General Stream Slicing", 2019). A slice becomes final when its first window closes. Merging all 1,440 slices of a
+// day for every window would only shift the cost from records to results, and a merge can't be undone when a slice
+// drops out. So the operator saves intermediate merges as pieces: aggregates that, like slices, contribute to a range
+// of windows. Each final slice is copied to a piece.
 //
-// One rule closes a window of a key. Take the pieces that begin with it, and merge them, from the longest to the shortest. The
-// total is the result. Each sum on the way becomes a piece for those windows that the shorter pieces do not reach:
+// To close a key's window, take the pieces whose range begins at that window, and merge them from longest to
+// shortest. The total is the window's result. Each running total becomes a new piece, covering the windows that the
+// shorter pieces don't reach:
 //
 //	window   5  6  7  8  9             5    6      7  8   9
 //	before   [a-]              after        [a+b+c]
 //	         [b-------]                            [b+c]
 //	         [c----------]                                [c]
 //
-// For records in order this is the algorithm with two stacks, and takes about three merges for each slice, however long the windows
-// are. But it needs no order, so slices of late records are no special case. And it only ever takes the first pieces of one queue
-// for all keys, so they can exceed the memory, and a restart continues with them. The rejected alternative is a tree for each key
-// in memory. It would have to be built again after each restart and eviction, from all slices of the key.
+// For in-order records this is the two-stacks algorithm, which takes about three merges per slice regardless of
+// window length. It doesn't depend on order, though, so late records need no special handling. And since it only
+// reads the head of a single queue for all keys, the pieces can spill to disk and survive a restart. We rejected an
+// in-memory tree per key, because it would have to be rebuilt from all of the key's slices after every restart or
+// eviction.
 //
-// Pieces are encoded, and each merge decodes its own copies. So a Merger that changes its arguments cannot change another window.
+// Pieces are kept encoded, and each merge decodes its own copies, so a Merger that modifies its arguments can't
+// affect another window.
 type slicedAggregation struct {
 	*fold
-	// cache has the slices that are not final, with a page for each first window. Their keys include the last one.
+	// cache holds the slices that aren't final yet. A slice's first window selects its page, and its last window is part
+	// of its key.
 	cache stores.WindowCache
-	// Windows start at multiples of advance, and have the records of size milliseconds.
+	// Windows start at multiples of advance, and are size milliseconds long.
 	size, advance, grace, idle, retention int64
-	// watermark is as in [windowedAggregation].
+	// watermark is the input's event time. The clock lags it while closed windows are waiting to be emitted.
 	watermark int64
 
 	index  plan.Store
@@ -54,7 +60,8 @@ type slicedAggregation struct {
 	// current is nil for hopping windows.
 	current *currentPieces
 	serial  uint64
-	// latest has the window and the key of the latest result. position and retained are the rows that the stores have.
+	// latest identifies the window and key of the most recent result. position and retained mirror the stored rows, to
+	// avoid redundant writes.
 	latest   piece
 	position []byte
 	retained int64
@@ -73,7 +80,7 @@ func newSlicedAggregation(i *run.Instance, n *graph.Node, w aggregate.Windows, f
 	a.cache.Limit /= 2
 	a.pieces = pieceQueue{i: i, store: a.index, tag: pieceRow, limit: a.cache.Limit}
 	if w.Sliding {
-		a.size++ // they include their ends
+		a.size++ // sliding windows include their end
 		a.pieces.limit /= 2
 		a.current = &currentPieces{ends: pieceQueue{i: i, store: a.index, tag: endRow, limit: a.pieces.limit / 2}, limit: a.pieces.limit / 2}
 	}
@@ -81,7 +88,7 @@ func newSlicedAggregation(i *run.Instance, n *graph.Node, w aggregate.Windows, f
 	return a
 }
 
-// closes returns the time at which the window with a start closes.
+// closes returns the closing time of the window that begins at start.
 func (a *slicedAggregation) closes(start int64) int64 { return start + a.size + a.grace }
 
 // firstOpen returns the start of the first window that is open at a time.
@@ -108,7 +115,8 @@ func (a *slicedAggregation) Open() error {
 	return a.cache.Broken(err)
 }
 
-// readPosition also checks that the two stores belong together, which they don't if only one changelog was lost.
+// readPosition loads the position row. It fails if only one of the two stores has data, which means that a changelog
+// was lost.
 func (a *slicedAggregation) readPosition() (err error) {
 	a.position, _, err = a.index.Get(nil, []byte{positionRow})
 	if err != nil {
@@ -128,7 +136,8 @@ func (a *slicedAggregation) readPosition() (err error) {
 	return nil
 }
 
-// openPieces fills the queue. Rows before the latest result are pieces that have moved on without a change, see [slicedAggregation.closeKey].
+// openPieces fills the queue from the store. Rows that sort before the most recent result belong to pieces that were
+// advanced without being rewritten. See [slicedAggregation.cut].
 func (a *slicedAggregation) openPieces() error {
 	if a.current != nil {
 		if err := a.current.open(); err != nil {
@@ -238,7 +247,7 @@ func (a *slicedAggregation) Hold(w plan.Watermark) plan.Watermark {
 	w.Busy = w.Busy || (a.idle > 0 && a.HasOpen())
 	if a.HasOpen() {
 		w.Due = clock.When(a.closes(a.next()))
-		w.Time = min(w.Time, w.Due-1) // it may have yielded to a commit between two keys
+		w.Time = min(w.Time, w.Due-1) // a commit may have interrupted the window between two keys
 	}
 	return w
 }
@@ -324,7 +333,7 @@ func (a *slicedAggregation) newPiece(first int64, key string, last int64, row []
 	return &piece{first: first, key: key, last: last, serial: a.serial, row: row, storedAt: notStored}
 }
 
-// closeKey emits the result of a key, and replaces the pieces that begin with its window.
+// closeKey emits the result for one key and window, and replaces the pieces that begin at that window.
 func (a *slicedAggregation) closeKey(start int64, key string) error {
 	a.cache.I.Ctx.Changed()
 	a.latest.first = start
@@ -354,7 +363,8 @@ func (a *slicedAggregation) closeKey(start int64, key string) error {
 	return a.emit(total.cell, w, true, total.timestamp)
 }
 
-// cut applies the rule of [slicedAggregation], and leaves the result in total.
+// cut merges the key's pieces that begin at start into total, and queues the running totals as new pieces. See
+// [slicedAggregation] for the algorithm.
 func (a *slicedAggregation) cut(start int64, key string, total *sum) (err error) {
 	var current *piece
 	if a.current != nil {
@@ -376,7 +386,8 @@ func (a *slicedAggregation) cut(start int64, key string, total *sum) (err error)
 		slices.SortStableFunc(a.group, func(x, y *piece) int { return int(x.last - y.last) })
 	}
 	if only := a.group[0]; len(a.group) == 1 && a.current == nil && only.last > start {
-		// Its row stays as it is. Otherwise one record of a quiet key would be written again for each of its windows.
+		// Advance the piece without rewriting its row. Otherwise, a quiet key's single record would be rewritten once per
+		// window.
 		only.first += a.advance
 		return errors.Join(a.add(total, only.row), a.pieces.push(only))
 	}
@@ -414,7 +425,7 @@ func (a *slicedAggregation) cut(start int64, key string, total *sum) (err error)
 	return nil
 }
 
-// keepCurrent keeps the piece with the total of a sliding window for the next one.
+// keepCurrent saves a sliding window's total, so that the key's next window can build on it.
 func (a *slicedAggregation) keepCurrent(old, p *piece) error {
 	if err := a.current.replace(p.key, old, p); err != nil || a.group[len(a.group)-1].last > p.last {
 		return err
@@ -427,12 +438,13 @@ type sum struct {
 	cell      stores.AnyCell
 	present   bool
 	timestamp int64
-	// row is its encoded form if that is known. failure is set if it could not be computed.
+	// row caches the encoded sum. failure is set if the sum could not be computed.
 	row     []byte
 	failure error
 }
 
-// failedRow begins the row of a piece that could not be computed, in place of a timestamp. The text of the error follows.
+// failedRow marks a piece that could not be computed. It takes the place of the row's timestamp, and is followed by
+// the error text.
 var failedRow = bytes.Repeat([]byte{0xff}, stores.TimestampSize)
 
 // add merges the row of a piece into a sum.
@@ -463,7 +475,8 @@ func (a *slicedAggregation) add(s *sum, row []byte) error {
 	return nil
 }
 
-// mergeInto turns a panic into an error, because no record is at hand that the task could isolate.
+// mergeInto merges earlier into later. It converts a panic into an error, because there is no current record for the
+// task to isolate.
 func (a *slicedAggregation) mergeInto(later, earlier stores.AnyCell) (present bool, err error) {
 	defer run.RecoverTo(&err)
 	return a.merge(later, earlier, later)
@@ -486,8 +499,8 @@ func (a *slicedAggregation) encode(s *sum) ([]byte, error) {
 	return s.row, nil
 }
 
-// failed applies the policy to an error of a sum. No single record is its cause. So if the policy drops records, the operator drops
-// the results of the windows that have the whole sum.
+// failed applies the error policy to a sum that could not be computed. No single record is to blame, so if the policy
+// is to drop records, the operator drops the result of every window that includes this sum.
 func (a *slicedAggregation) failed(s *sum, err error) error {
 	var row *run.RowError
 	if !a.skips || errors.Is(err, plan.ErrTemporary) || !errors.As(err, &row) {

@@ -10,10 +10,10 @@ import (
 
 // slidingAggregation aggregates by key and sliding window (KIP-450).
 //
-// It keeps one window for each combination of records that a window can hold: for each record the
-// window that ends with it, its left window, and the window that starts behind it, its right window,
-// if that holds any record. A new window starts with a copy of the aggregate of a window that holds
-// the same records except the new one.
+// It keeps one window for each distinct set of records that a window can hold. Each record defines up to two: its
+// left window ends at the record, and its right window starts just after the record. A right window exists only if it
+// isn't empty. A new window is initialized by copying the aggregate of a window that holds the same records, apart
+// from the new one.
 //
 //	records        a     b  c
 //	left of b   [--------]
@@ -30,20 +30,21 @@ type slidingAggregation struct {
 type nearWindows struct {
 	// all has all windows of the key, by start.
 	all []*span
-	// holding has the windows that hold t and later times, the latest one first.
+	// holding lists the windows that contain t and end after it, latest first.
 	holding []*span
 	// exact ends at t. before is the latest window that ends before t. Either may be nil.
 	exact, before *span
-	// right is set if the window that starts behind t exists.
+	// right is set if a window starts at t+1.
 	right bool
 }
 
-// slidingTarget is a window that takes a record.
+// slidingTarget is a window to which the current record will be added.
 type slidingTarget struct {
 	// span is nil for a new window.
 	span   *span
 	window run.Window
-	// from has the aggregate without the record, and is nil if there is none. to is a spare cell for the result.
+	// from holds the aggregate before the record is added, or is nil for an empty window. to is a spare cell for the
+	// result.
 	from, to stores.AnyCell
 }
 
@@ -128,8 +129,8 @@ func (a *slidingAggregation) findNear(raw []byte, timestamp int64) {
 	}
 }
 
-// originOfRight returns the window whose aggregate the right window of a record starts with: the latest one that holds
-// the record. It returns nil if the right window exists or would be empty.
+// originOfRight returns the window to copy when creating a record's right window: the latest window that contains the
+// record. It returns nil if the right window already exists or would be empty.
 func (a *slidingAggregation) originOfRight(timestamp int64) *span {
 	if a.near.right || len(a.near.holding) == 0 || a.near.holding[0].timestamp <= timestamp || mutant.Is(mutant.SlidingWindowMissing) {
 		return nil
@@ -151,8 +152,8 @@ func (a *slidingAggregation) addTarget(p *span, w run.Window, from stores.AnyCel
 	return &a.targets[len(a.targets)-1]
 }
 
-// target finds the windows that take a record: those that hold it, its left window, and the right
-// window of the record before it.
+// target collects the windows to which a record must be added: the existing windows that contain it, its own left
+// window, and the preceding record's right window.
 func (a *slidingAggregation) target(timestamp int64) error {
 	clear(a.targets)
 	a.targets = a.targets[:0]
@@ -193,9 +194,9 @@ func (a *slidingAggregation) target(timestamp int64) error {
 	return nil
 }
 
-// leftOf returns the start of the left window of a record if the window is new, and the time of the
-// record before. It returns -1 for a value that does not exist. The first possible window is
-// [0, difference]. It is the left window of all records in it.
+// leftOf returns the start of a record's left window, or -1 if that window already exists. It also returns the
+// preceding record's timestamp, or -1 if there is none. The earliest possible window, [0, difference], is the left
+// window of every record in it.
 func (a *slidingAggregation) leftOf(timestamp int64) (start, previous int64) {
 	before := a.near.before
 	start = timestamp - a.spans.difference

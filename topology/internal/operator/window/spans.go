@@ -32,26 +32,26 @@ type span struct {
 	// set if the store must be updated. closed is set if the span does not change any more. gone is set
 	// if it was removed or merged into another span.
 	loaded, used, dirty, closed, gone bool
-	// row is the window under which the store has the span, if stored is set.
+	// row is the window under which the span is stored. It is valid only if stored is set.
 	row    run.Window
 	stored bool
 	// replaced has the rows of spans that were merged into this one.
 	replaced []run.Window
 }
 
-// spansOf has the spans of a key, by start. There is at least one.
+// spansOf holds one key's spans, sorted by start. It is never empty.
 type spansOf struct {
 	raw  string // the bytes of the key
 	list []*span
 }
 
-// until returns the spans that start at a time or before it. In a replay there can be many later ones, from a partition that
-// is ahead.
+// until returns the spans that begin at or before start. During a replay, a partition that is ahead may have created
+// many later spans.
 func (of *spansOf) until(start int64) []*span {
 	return of.list[:sort.Search(len(of.list), func(j int) bool { return of.list[j].window.Start > start })]
 }
 
-// dueSpan is a span in the order of closing. window has the bounds at the time when it was added.
+// dueSpan is an entry in the queue of spans to close. window holds the span's bounds as of when it was queued.
 type dueSpan struct {
 	window run.Window
 	span   *span
@@ -64,12 +64,11 @@ func (d dueSpan) compare(other dueSpan) int {
 		strings.Compare(d.span.of.raw, other.span.of.raw))
 }
 
-// spans aggregates by key and session or sliding window. The bounds of the windows that can still
-// change are in memory as far as they fit, see [spilledSpans]. The aggregates are cached, and read from the
-// store one at a time.
+// spans manages the sessions or sliding windows of an aggregation. The bounds of open windows are kept in memory as
+// space allows (see [spilledSpans]). Aggregates are read from the store on demand, and cached.
 //
-// The keys of the store are those of statekey.SessionKey for sessions and of statekey.WindowKey for
-// sliding windows. The store also has the row of the [stores.EventClock].
+// Store keys use statekey.SessionKey for sessions, and statekey.WindowKey for sliding windows. The store also holds
+// the [stores.EventClock] row.
 type spans struct {
 	stores.Rows
 	spilledSpans
@@ -79,20 +78,19 @@ type spans struct {
 	// clock follows watermark, but does not close windows that are not in memory yet.
 	clock     stores.EventClock
 	watermark int64
-	// grace is how far a record may be behind its partition.
+	// grace is how far a record may lag its partition time.
 	grace int64
 	// difference is the length of sliding windows, and 0 for sessions.
 	difference int64
-	// A window is closed when the event time has passed its end plus closing. It is not needed any more
-	// when the event time has passed its end plus keep. The store keeps its row until the event time
-	// has passed retention after the end of a session or the start of a sliding window.
+	// A window closes when event time passes end+closing, and can be dropped from memory after end+keep. Its row stays in
+	// the store until end+retention for a session, or start+retention for a sliding window.
 	closing, keep, retention int64
 	keys                     map[string]*spansOf
 	// due has the open windows before the horizon. old has the closed windows that are still needed, by end.
 	due timers.MinHeap[dueSpan]
 	old []*span
-	// dirty and loaded have the spans in the order in which they became dirty or loaded. held is how
-	// many of the latter are still loaded.
+	// dirty and loaded list spans in the order they were modified or loaded. held counts the entries in loaded that
+	// haven't been released since.
 	dirty, loaded []*span
 	held          int
 	// expired is the time before which rows were deleted.
@@ -210,7 +208,8 @@ func (s *spans) enqueue(p *span) {
 	}
 }
 
-// insert creates a span for the key of a cell, whose bytes are raw. It does not use the cell if the key already has spans.
+// insert creates a span for the encoded key raw. The key cell supplies the decoded key, and is ignored if the key
+// already has spans.
 func (s *spans) insert(raw []byte, key stores.AnyCell, w run.Window) *span {
 	of := s.keys[string(raw)]
 	if of == nil {
@@ -307,7 +306,7 @@ func (s *spans) release(p *span) {
 	}
 }
 
-// absorb merges span p into another one of its key. The next flush deletes the rows of p.
+// absorb merges p into another span with the same key. The next flush deletes p's rows.
 func (s *spans) absorb(into, p *span) {
 	into.replaced = append(into.replaced, p.replaced...)
 	if p.stored {
@@ -317,8 +316,8 @@ func (s *spans) absorb(into, p *span) {
 	s.drop(p)
 }
 
-// Punctuate closes the windows that are due, in the order of their ends, starts and keys. It emits them
-// if results wait for that.
+// Punctuate closes the windows that are due, ordered by end, start and key. If the aggregation emits on close, it
+// also emits their results.
 func (s *spans) Punctuate() error {
 	return s.I.Timers.WorkOff(func() (more bool, err error) {
 		s.catchUp()
@@ -401,8 +400,8 @@ func (s *spans) dropOld() {
 	s.old = slices.Delete(s.old, 0, old)
 }
 
-// flushDirty writes the changed spans and emits them, unless results wait for the close. It deletes
-// replaced rows first.
+// flushDirty writes the changed spans, after deleting the rows that they replace. It also emits them, unless the
+// aggregation emits on close.
 func (s *spans) flushDirty() error {
 	for _, p := range s.dirty {
 		if !p.dirty {
@@ -448,7 +447,7 @@ func (s *spans) flushDirty() error {
 	return nil
 }
 
-// remove deletes a row of a span and emits that it is gone, unless results wait for the close.
+// remove deletes one of a span's rows. It also emits a tombstone, unless the aggregation emits on close.
 func (s *spans) remove(p *span, w run.Window) error {
 	timestamp := w.End
 	if s.kind == state.Window {
@@ -484,8 +483,8 @@ func (s *spans) expire() error {
 	return s.Broken(s.Store.DeleteBefore(statekey.WindowKey(nil, last, nil)))
 }
 
-// relieve makes room if the cache is full. It flushes early and evicts aggregates. It follows each record, so it also emits
-// the updates of an eager table, by the starts of their windows.
+// relieve runs after each record. It emits an eager table's updates, ordered by window start. If the cache is full,
+// it also flushes early and evicts aggregates.
 func (s *spans) relieve() error {
 	if s.fold.eager {
 		slices.SortFunc(s.dirty, func(a, b *span) int { return cmp.Compare(a.window.Start, b.window.Start) })

@@ -13,29 +13,31 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// spilledSpans is the part of [spans] that bounds their memory.
+// spilledSpans limits the memory used by [spans].
 //
-// In a replay, one partition can be months ahead of the watermark, and all its sessions stay open. If their bounds do not fit
-// into memory, the operator sets a horizon. The spans that end before it stay in memory, as all do without a horizon. The
-// others are spilled: the stores have them, and memory only while records use them.
+// During a replay, one partition can be months ahead of the watermark, so all of its sessions stay open. If their
+// bounds don't fit into memory, the operator sets a horizon. Spans that end before the horizon stay in memory. The
+// rest are spilled: they live in the store, and are loaded only when a record needs them.
 //
 //	ends of spans   | | || |  | | |||  | |  || | | ||  | |
 //	                ^ watermark   ^ horizon
 //	                 in memory      spilled
 //
-// A record finds the spilled spans of its key through a second store. The first store is in the order of closing, so when the
-// watermark reaches the horizon, the operator loads its next rows and moves the horizon behind them.
+// The main store is sorted by closing time. When the watermark reaches the horizon, the operator loads the next rows
+// and moves the horizon past them. To find spilled spans by key, it uses an index store:
 //
-//	| 'h' |                                                ->  | horizon (8) |
-//	| 'b' | length of the key (4) | key | end (8) | start (8) |  ->  empty
+//	| 'h' |                                             ->  | horizon (8) |
+//	| 'b' | key length (4) | key | end (8) | start (8) |  ->  empty
 type spilledSpans struct {
 	index   plan.Store
 	horizon int64
-	// resident has the row keys of the spilled spans that memory knows. That includes rows which the next flush deletes.
+	// resident holds the row keys of spilled spans that are currently loaded, including rows that the next flush will
+	// delete.
 	resident map[string]struct{}
-	// searched has, for some keys, the part of the index that is resident.
+	// searched records, by key, the range of the index that has already been loaded.
 	searched map[string]searchedRange
-	// count is the number of spans in memory. It should not exceed budget, and spill runs when it exceeds crowded.
+	// count is the number of spans in memory. budget is its target maximum, and crowded is the threshold that triggers a
+	// spill.
 	count, budget, crowded int
 }
 
@@ -94,7 +96,7 @@ func (s *spans) removeBounds(raw string, w run.Window) error {
 	return s.Broken(s.index.Delete(boundsKey(raw, w), s.I.Ctx.WallTime()))
 }
 
-// prepare makes sure that memory has the spans of a key that end at minEnd or later, and start at maxStart or earlier.
+// prepare loads any of the key's spilled spans that end at or after minEnd, and start at or before maxStart.
 func (s *spans) prepare(raw []byte, minEnd, maxStart int64) error {
 	if s.count+(len(s.resident)+len(s.searched))/4 > s.crowded {
 		if err := s.spill(); err != nil {
@@ -111,7 +113,8 @@ func (s *spans) prepare(raw []byte, minEnd, maxStart int64) error {
 	return s.search(string(raw), minEnd, maxStart)
 }
 
-// search loads spilled spans. The open spans of a key have the same order by end and by start.
+// search loads a key's spilled spans within a range. It relies on the key's open spans sorting the same way by end as
+// by start.
 func (s *spans) search(raw string, minEnd, maxStart int64) error {
 	var found []run.Window
 	searched := searchedRange{minEnd, noHorizon}
@@ -172,7 +175,7 @@ func (s *spans) spill() error {
 	return nil
 }
 
-// sortDue leaves only the spans before the horizon in due, in order and with their present bounds.
+// sortDue removes deleted and spilled spans from s.due, refreshes the bounds of the rest, and sorts them.
 func (s *spans) sortDue() {
 	s.due = slices.DeleteFunc(s.due, func(d dueSpan) bool { return d.span.gone || s.isSpilled(d.span.window) })
 	for j, d := range s.due {
@@ -206,7 +209,8 @@ func (s *spans) forgetSpilled() {
 	s.crowded = max(s.budget, s.count*3/2) // closed sliding windows alone can exceed the budget
 }
 
-// raiseHorizon moves the horizon behind the first spilled spans, and loads them. It takes all that have the same end.
+// raiseHorizon loads the earliest spilled spans, and moves the horizon past them. Spans with the same end are always
+// loaded together.
 func (s *spans) raiseHorizon() error {
 	if err := s.flushDirty(); err != nil {
 		return err

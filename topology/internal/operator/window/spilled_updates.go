@@ -7,9 +7,9 @@ import (
 	"slices"
 )
 
-// This file bounds the memory of a suppression. If its updates do not fit, it sets a horizon in the order in which they are
-// due. Memory has all updates before it. Those from the horizon on are spilled: only the store has them, and each change is
-// written at once. Two more kinds of rows keep their order, and the horizon:
+// This file limits the memory used by Suppress. If the held updates don't fit, the operator sets a horizon. Updates
+// that are due before the horizon stay in memory. The rest are spilled: they exist only in the store, and each change
+// is written through immediately. Two additional kinds of rows record their order and the horizon:
 //
 //	order    | 1 (1) | due (8) | key (n) |  ->  empty
 //	horizon  | 2 (1) |                      ->  | due (8) | key (n) |
@@ -23,7 +23,7 @@ func orderKey(h *heldUpdate) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{orderRow}, uint64(h.due)), h.raw...)
 }
 
-// parseOrder is the inverse of orderKey, without the first byte.
+// parseOrder parses the output of orderKey, after its tag byte has been removed.
 func parseOrder(b []byte) (*heldUpdate, error) {
 	if len(b) < 8 {
 		return nil, errSuppressedRow
@@ -39,7 +39,7 @@ func (s *suppressor) readHorizon() error {
 	return s.broken(err)
 }
 
-// setHorizon moves the horizon to an update, or removes it.
+// setHorizon moves the horizon to h, or clears the horizon if h is nil.
 func (s *suppressor) setHorizon(h *heldUpdate) error {
 	s.i.Ctx.Changed()
 	s.horizon = nil
@@ -137,7 +137,7 @@ func (s *suppressor) raiseHorizon() error {
 	return nil
 }
 
-// loadSpilled puts the update for a row of the order into memory.
+// loadSpilled loads the update that an order row refers to.
 func (s *suppressor) loadSpilled(order *heldUpdate) error {
 	h, err := s.findSpilled(order.raw)
 	if h == nil {

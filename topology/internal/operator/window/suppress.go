@@ -32,12 +32,12 @@ var ErrSuppressionFull = errors.New("more updates are suppressed than MaxRecords
 
 var errSuppressedRow = errors.New("a stored row of a suppression is missing or truncated")
 
-// Suppression describes a suppression.
+// Suppression configures [Suppress].
 type Suppression struct {
 	// Limit is the number of milliseconds for which updates are suppressed.
 	Limit int64
-	// Records and Bytes limit what is suppressed, or are 0. If Early is set, the oldest updates are
-	// emitted when a limit is exceeded. Otherwise the task fails.
+	// Records and Bytes limit the held updates; 0 means no limit. When a limit is exceeded, the oldest updates are
+	// emitted if Early is set. Otherwise the task fails.
 	Records, Bytes int64
 	Early          bool
 }
@@ -68,11 +68,11 @@ type suppressor struct {
 	name  string
 	node  *graph.Node
 	store plan.Store
-	// decodeKey and send know the types of the table.
+	// decodeKey and send hide the table's key and value types.
 	decodeKey func([]byte) (any, error)
 	send      func(*heldUpdate) error
-	// held has the updates before horizon by key, or all if that is nil. due has them by time, and budget
-	// limits its length.
+	// Updates before horizon are in memory; if horizon is nil, all updates are. held indexes them by key, due orders them
+	// by time, and budget limits their number.
 	horizon *heldUpdate
 	budget  int
 	held    map[string]*heldUpdate
@@ -120,7 +120,7 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 				return err
 			}
 			null := in.NoValue(r)
-			if h == nil && s.Limit == 0 { // an update that a program with a longer limit has left must not come after a later one
+			if h == nil && s.Limit == 0 { // an update still held from a deploy with a longer limit must not be overtaken
 				return updates.Emit(r.Key, r.Time.UnixMilli(), r.Value, !null, true)
 			}
 			var encoded []byte
@@ -273,7 +273,8 @@ func (s *suppressor) remove(h *heldUpdate) {
 	s.memory -= len(h.encoded)
 }
 
-// emitNext emits the first update, or takes a step towards it.
+// emitNext emits the earliest update. If none is in memory, it loads spilled updates instead, and the caller must try
+// again.
 func (s *suppressor) emitNext() error {
 	if len(s.due) == 0 {
 		return s.raiseHorizon()
@@ -377,7 +378,7 @@ func (s *suppressor) Open() error {
 	})
 }
 
-// parseUpdate returns the update of a row, without its key and value.
+// parseUpdate parses a row's header. It doesn't decode the key or load the value.
 func parseUpdate(raw string, row []byte) (*heldUpdate, error) {
 	if len(row) < suppressedHeader {
 		return nil, errSuppressedRow

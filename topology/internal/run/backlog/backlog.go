@@ -11,39 +11,39 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// Backlog has the records that wait for their calls, in a queue for each key. Their number is limited, so the queues are in
-// memory. A flush moves the records to the store, so that their offsets can be committed. Records that leave earlier are
-// never written.
+// Backlog holds records that are waiting for their calls, in one queue per key. The number of records is limited, so
+// the queues fit in memory. A flush moves the records' contents to the store, so that their offsets can be committed.
+// Records that complete before the flush are never written.
 type Backlog[K, V any] struct {
 	In        *run.Inlet[K, V]
 	storeName string
 	store     plan.Store
 	decode    func(*plan.Record, *run.Record[K, V]) error
-	// All has each *Waiter in the order of arrival. Those that are not stored yet are at the end.
+	// All lists every *Waiter in arrival order. Waiters that aren't stored yet are at the end.
 	All list.List
-	// Queues has the waiters by the bytes of their key. Records without a key are in no queue.
+	// Queues indexes the waiters by encoded key. Records with a null key aren't in any queue.
 	Queues   map[string]waitQueue
 	sequence uint64 // of the next record
 	// memory is the size of the rows that are not stored yet, and share its limit.
 	memory, share int
 	buf, keyBuf   []byte
 	parsed        Row
-	// watermark is that of the input.
+	// watermark is the input watermark.
 	watermark int64
 }
 
 // Waiter is a record in a backlog.
 type Waiter struct {
 	sequence uint64
-	// WallTime is the time of its arrival, or of that at an earlier call which has just ended.
+	// WallTime is when the record started waiting. The result of an upstream call inherits that call's WallTime.
 	WallTime int64
-	// Stamp is the stamp for its result. watermark is that of the input at its arrival.
+	// Stamp is the stamp that the result will carry. watermark is the input watermark when the record arrived.
 	Stamp     plan.Stamp
 	watermark int64
 	Redrives  int
 	keyed     bool
 	Raw       string // the bytes of the key
-	// row is nil if the store has it.
+	// row is the encoded record, or nil once it has been written to the store.
 	row     []byte
 	element *list.Element
 	// Behind is the next record with the same key, or nil.
@@ -117,7 +117,7 @@ func (b *Backlog[K, V]) Hold(w plan.Watermark) plan.Watermark {
 	return w
 }
 
-// IsFirst reports whether no earlier record with the same key waits.
+// IsFirst reports whether w is first in line for its key.
 func (b *Backlog[K, V]) IsFirst(w *Waiter) bool { return !w.keyed || b.Queues[w.Raw].First == w }
 
 // Read sets r to a copy of a waiting record.
@@ -135,7 +135,7 @@ func (b *Backlog[K, V]) Read(w *Waiter, r *run.Record[K, V]) (err error) {
 	return b.broken(b.decode(&b.parsed.Record, r))
 }
 
-// Remove removes a record, which must be the first one of its key.
+// Remove removes a record, which must be first in line for its key.
 func (b *Backlog[K, V]) Remove(w *Waiter) error {
 	b.In.I.Ctx.Changed()
 	b.All.Remove(w.element)
@@ -169,12 +169,12 @@ func (b *Backlog[K, V]) Flush() error {
 	return nil
 }
 
-// sequenceBits leaves room for the numbers of the records of one commit.
+// sequenceBits is the number of low bits in a sequence number that are reserved for one commit's records.
 const sequenceBits = 24
 
 // Open reads the waiting records.
 func (b *Backlog[K, V]) Open() error {
-	// A number must not return after its row was deleted, see [RowOwner].
+	// Sequence numbers must not be reused, even after their rows are deleted. See [RowOwner].
 	b.sequence = uint64(b.In.I.Ctx.Commits()) << sequenceBits
 	return stores.EachRow(b.In.I, b.In.Operator, b.store, nil, nil, func(key, row []byte) error {
 		r, err := ParseRow(row)

@@ -7,10 +7,12 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
-// Queues keeps waiting records on disk, in a queue for each key. Unlike a [Backlog], it needs no memory for them.
+// Queues keeps waiting records on disk, in one queue per key. Unlike a [Backlog], its memory use doesn't grow with
+// the number of records.
 //
-// Each record is an entry of a [timers.Index], with the number of its arrival as the time, its key as the id, and the row of a
-// backlog. So the first entry is the oldest record. Two more kinds of rows link the records of a key:
+// Each record is an entry in a [timers.Index]. The entry's time is the record's sequence number, its ID is the
+// record's key, and its row is a [Row]. The first entry is therefore the oldest record. Two more kinds of rows link
+// each key's records:
 //
 //	| 'k' | key |               ->  | number of its first record (8) | number of its last record (8) |
 //	| 'n' | number (8) | key |  ->  | number of the next record with the same key (8) |
@@ -19,7 +21,7 @@ type Queues struct {
 	storeName string
 	index     *timers.Index
 	numbers   timers.Sequence
-	// oldest is the result of Oldest, or nil if that is not known.
+	// oldest caches the result of Oldest. It is nil if unknown.
 	oldest *Queued
 }
 
@@ -29,10 +31,10 @@ type Queued struct {
 	number int64
 }
 
-// Key returns the bytes of the key.
+// Key returns the record's encoded key.
 func (w *Queued) Key() []byte { return w.Record.Key }
 
-// Arrival returns the time of the turn and the wall time at which the record arrived.
+// Arrival returns the turn time and the wall time at which the record arrived.
 func (w *Queued) Arrival() (time, wallTime int64) { return w.Stamp.Time, w.wallTime }
 
 // NewQueues returns the queues in the store of a node.
@@ -103,7 +105,7 @@ func (q *Queues) link(key []byte, from, to int64) error {
 	return q.index.Put(timers.LinkKey(from, key), timers.AppendNumber(nil, to))
 }
 
-// Empty reports whether it is known without reading the store that no record waits.
+// Empty reports whether the queues are known to be empty. It doesn't read the store, so false means "maybe not".
 func (q *Queues) Empty() bool { return q.index.Empty() }
 
 // First returns the first record of a key, or nil.
@@ -138,7 +140,7 @@ func (q *Queues) Oldest() (*Queued, error) {
 		if w != nil && w.number == number {
 			q.oldest = w
 		} else {
-			q.index.Skip() // the record has left
+			q.index.Skip() // the record was already removed
 		}
 	}
 	return q.oldest, nil

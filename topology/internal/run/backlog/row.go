@@ -12,28 +12,29 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// The store of a [Backlog] has a row for each record, under its sequence number (8):
+// A [Backlog] stores one row per record, keyed by an 8-byte sequence number:
 //
 //	| wall time (8) | watermark (8) | timestamp (8) | key | value | header key | header value | ...
 //	field: | 0 (1) | for null, or | 1 (1) | length (4) | bytes (n) |
 //
-// Wall time and watermark are those of its arrival.
-// The last header is its stamp, as in a repartition topic. A redriven record has its count before that, see
-// [plan.WithRedrives]. Numbers are big-endian, and times are in milliseconds since the Unix epoch.
+// The wall time and watermark are taken when the record arrives. The last header is the record's stamp, as in a
+// repartition topic. For a redriven record, it is preceded by the redrive count (see [plan.WithRedrives]). Numbers
+// are big-endian, and times are in milliseconds since the Unix epoch.
 const rowHeader = 3 * 8
 
 var errRow = errors.New("the stored row of a waiting record is missing or truncated")
 
-// Row is a parsed row. The record shares the memory of the row.
+// Row is a parsed row. Record aliases the bytes that were parsed.
 type Row struct {
 	wallTime, watermark int64
-	// Stamp is the result of run.EventTime.Branch at its arrival.
+	// Stamp is the record's position in the processing order when it arrived. See [run.EventTime.Branch].
 	Stamp    plan.Stamp
 	Record   plan.Record
 	redrives int
 }
 
-// AppendRow appends the row of a record that arrives now. The result of a call keeps the time at which it began to wait for that call.
+// AppendRow encodes a newly arrived record and appends it to row. If the record is the result of a call, it keeps the
+// wall time at which it started waiting for that call.
 func AppendRow[K, V any](row []byte, in *run.Inlet[K, V], r *run.Record[K, V], watermark int64) (_ []byte, err error) {
 	for _, n := range [...]int64{cmp.Or(in.I.CallingSince, in.I.Ctx.WallTime()), watermark, r.Time.UnixMilli()} {
 		row = binary.BigEndian.AppendUint64(row, uint64(n))
@@ -99,7 +100,8 @@ func ParseRow(row []byte) (r Row, err error) {
 	return r, nil
 }
 
-// RowOwner is the plan.RowOwner of a [Backlog]. Its rows are under sequence numbers, which never repeat in a task.
+// RowOwner tells a rescale which key owns a row of a [Backlog]. A tombstone carries no record key, so it goes to all
+// tasks. That is safe because a task never reuses a sequence number.
 func RowOwner(_, row []byte) (plan.Owner, error) {
 	if row == nil {
 		return plan.Owner{All: true}, nil

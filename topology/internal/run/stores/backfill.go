@@ -34,9 +34,10 @@ func (v *versions) EmitRows(from []byte, stop func(key []byte) bool) error {
 	})
 }
 
-// emitRows emits what decode puts into a cell. decode returns the bytes of the key in the table, or nil for a row that is left out.
+// emitRows scans the store and emits each row. decode fills a cell from the row, and returns the table's encoded key,
+// or nil to skip the row.
 func (c *KeyValueCache) emitRows(from []byte, stop func([]byte) bool, decode func(to AnyCell, key, row []byte) ([]byte, int64, error)) error {
-	var failed error // of a later operator
+	var failed error // from a downstream operator
 	cell := c.Cells.NewEntry().Cell
 	err := c.scan(from, nil, false, func([]byte) bool { return false }, func(key, row []byte) (bool, error) {
 		if stop(key) {

@@ -12,7 +12,7 @@ import (
 
 // Entry is a cached value.
 type Entry struct {
-	// Raw has the bytes of the key.
+	// Raw is the encoded key.
 	Raw       string
 	Cell      AnyCell
 	Timestamp int64
@@ -26,12 +26,12 @@ type Entry struct {
 	Page                         *Page
 }
 
-// Page has the cached entries of a store or of one window of it.
+// Page holds the cached entries for a key-value store, or for one window of a window store.
 type Page struct {
 	// Start is the start of the window, or 0.
 	Start int64
-	// Entries and List have the same entries. The list is in order of arrival, because results must
-	// not depend on the order of a map.
+	// Entries and List contain the same entries. List is in arrival order, because results must not depend on map
+	// iteration order.
 	Entries map[string]*Entry
 	List    []*Entry
 	// Complete is set if the store has no other entries, apart from released ones.
@@ -47,7 +47,7 @@ func NewPage(start int64, complete bool) *Page {
 	return &Page{Start: start, Complete: complete, Entries: map[string]*Entry{}}
 }
 
-// shrink releases the memory of a page that has lost most of its entries. Neither a map nor a list does that by itself.
+// shrink reallocates a page that has lost most of its entries, since maps and slices don't shrink by themselves.
 func (p *Page) shrink() {
 	if (len(p.List) >= cap(p.List)/8 && len(p.List) > 0) || cap(p.List) == 0 {
 		return
@@ -67,12 +67,12 @@ type cache struct {
 	windowed bool
 	// Dirty has the entries to write, in the order of their first change.
 	Dirty []*Entry
-	// free has evicted entries for reuse. So an entry must not be used after an eviction.
+	// free holds evicted entries for reuse, so callers must not keep an entry across an eviction.
 	free []*Entry
-	// load reads an entry of a store whose rows the cache does not know. Then the operator writes the
-	// rows itself. It is nil for other stores.
+	// load, if not nil, reads an entry from a store with a custom row layout. The operator is then also responsible for
+	// writing rows.
 	load func(*Entry) error
-	// traces has the sampled traces of the records that have changed dirty entries, see traces.go.
+	// traces lists the sampled traces that contributed to each dirty entry. See traces.go.
 	traces map[*Entry][]report.TraceContext
 }
 
@@ -91,7 +91,7 @@ func (c *cache) Cached(p *Page, raw []byte) *Entry {
 	return e
 }
 
-// Find returns the entry for the key of a cell, whose bytes are raw. It creates the entry if the page has none.
+// Find returns the entry for the encoded key raw, creating it if needed. The key cell supplies the decoded key.
 func (c *cache) Find(p *Page, raw []byte, key AnyCell) (*Entry, error) {
 	if e := c.Cached(p, raw); e != nil {
 		return e, nil
@@ -99,7 +99,7 @@ func (c *cache) Find(p *Page, raw []byte, key AnyCell) (*Entry, error) {
 	return c.Add(p, raw, key)
 }
 
-// FindEncoded is Find for the bytes of a key that comes from the store.
+// FindEncoded returns the entry for the encoded key raw. If it has to create the entry, it decodes the key itself.
 func (c *cache) FindEncoded(p *Page, raw []byte) (*Entry, error) {
 	if e := c.Cached(p, raw); e != nil {
 		return e, nil
@@ -111,7 +111,8 @@ func (c *cache) FindEncoded(p *Page, raw []byte) (*Entry, error) {
 	return c.Add(p, raw, key)
 }
 
-// Add is Find for a key that is not cached. Hot paths call Cached and Add, so that they fill a cell only after a miss.
+// Add creates the entry for an uncached key, and loads its value from the store. Hot paths call Cached and Add
+// instead of Find, so that they fill a key cell only on a miss.
 func (c *cache) Add(p *Page, raw []byte, key AnyCell) (*Entry, error) {
 	e := c.newEntry(p, raw, key)
 	if !p.MayBeStored(raw) {
@@ -125,7 +126,7 @@ func (c *cache) Add(p *Page, raw []byte, key AnyCell) (*Entry, error) {
 	return e, nil
 }
 
-// newEntry returns an entry without a value. A key that is a string shares its memory with raw.
+// newEntry returns an entry without a value. A string key shares its memory with Entry.Raw.
 func (c *cache) newEntry(p *Page, raw []byte, key AnyCell) (e *Entry) {
 	last := len(c.free) - 1
 	if last >= 0 {
@@ -143,7 +144,7 @@ func (c *cache) newEntry(p *Page, raw []byte, key AnyCell) (e *Entry) {
 		e.Raw = string(raw)
 	case last >= 0: // the cache is full, so the entry may not stay long enough to be worth an allocation
 		e.Raw = *s
-	default: // a copy releases the block of the key, see decode.go in package run
+	default: // copy the key, so that it doesn't keep its block alive (see run/decode.go)
 		e.Raw = string(raw)
 		*s = e.Raw
 	}
@@ -174,7 +175,7 @@ func (c *cache) read(e *Entry) error {
 	return c.Fill(e, stored)
 }
 
-// Fill sets an entry to a stored row.
+// Fill decodes a stored row into an entry.
 func (c *cache) Fill(e *Entry, stored []byte) (err error) {
 	e.Timestamp, err = c.Decode(e.Cell, stored)
 	if err != nil {
@@ -197,14 +198,14 @@ func (c *cache) rowKey(e *Entry) []byte {
 
 func (c *cache) weight(e *Entry) int { return c.Overhead + len(e.Raw) + int(e.size) }
 
-// resize records the size of the row of an entry.
+// resize updates an entry's encoded size.
 func (c *cache) resize(e *Entry, size int) {
 	c.Bytes += size - int(e.size)
 	e.size = int32(size)
 }
 
-// Changed records that the cell of an entry has a new value, which is null unless present is set. The entry keeps the latest
-// timestamp of its inputs.
+// Changed marks an entry as dirty after its cell was updated. present is false if the new value is null. The entry's
+// timestamp only moves forward.
 func (c *cache) Changed(e *Entry, present bool, timestamp int64) {
 	e.Present = present
 	e.Timestamp = max(e.Timestamp, timestamp)
@@ -224,7 +225,7 @@ func (c *cache) Remove(e *Entry, timestamp int64) {
 	c.Changed(e, false, timestamp)
 }
 
-// FlushEntries writes the dirty entries and calls emit for each, if it is not nil.
+// FlushEntries writes the dirty entries. If emit is not nil, it is called for each of them.
 func (c *cache) FlushEntries(emit func(*Entry) error) error {
 	for _, e := range c.Dirty {
 		if !e.Dirty || e.Page.closed {

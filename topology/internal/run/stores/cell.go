@@ -8,11 +8,11 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// Cell has the key and the value of an [Entry] or a window in their own types.
+// Cell holds the typed key and value of an [Entry] or a window.
 //
-// Caches and windows are most of the code of a stateful operator, and they never look into a key or value. So they are
-// plain code, which the compiler does not compile again for each user's types. They keep each cell as an [AnyCell] and
-// reach into it through a [CellType].
+// Caches and windows make up most of a stateful operator's code, yet never inspect keys or values. They are therefore
+// not generic, which avoids recompiling them for each user's types. They hold each cell as an [AnyCell], and access
+// it through a [CellType].
 type Cell[K, V any] struct {
 	Key   K
 	Value V
@@ -21,17 +21,17 @@ type Cell[K, V any] struct {
 // AnyCell is a *Cell[K, V].
 type AnyCell any
 
-// CellType has the operations on the cells of one store.
+// CellType provides the typed operations on one store's cells.
 type CellType struct {
 	// size is the size of a cell in bytes.
 	size uintptr
 	// NewEntry allocates an entry together with its cell.
 	NewEntry func() *Entry
-	// ClearValue sets the value to its zero value. reset also does so with the key.
+	// ClearValue zeroes the value. reset zeroes both key and value.
 	ClearValue, reset func(AnyCell)
 	// key returns the key, for an error message.
 	key func(AnyCell) any
-	// CopyKey assigns a key. If keys are strings, it returns the address of the new one.
+	// CopyKey copies a key between cells. If the key is a string, it returns a pointer to the copy.
 	CopyKey func(to, from AnyCell) *string
 
 	DecodeKey, decodeValue func(to AnyCell, src []byte) error
@@ -78,10 +78,10 @@ type entryWithCell[K, V any] struct {
 	cell  Cell[K, V]
 }
 
-// Emitter passes on the result in a cell, or null if present is false.
+// Emitter sends a cell's contents downstream, or a tombstone if present is false.
 type Emitter func(c AnyCell, w run.Window, present bool, timestamp int64) error
 
-// NewEmitter returns the emitter of an operator. resultKey returns the key of a result.
+// NewEmitter returns an Emitter that sends to next. resultKey builds the output key from the key and window.
 //
 //go:noinline
 func NewEmitter[R, K, V any](next *run.Outlet[R, V], resultKey func(K, run.Window) R) Emitter {
@@ -105,8 +105,9 @@ func SameKey[K any](key K, _ run.Window) K { return key }
 // Discard is the emitter of a store whose updates no operator reads.
 func Discard(AnyCell, run.Window, bool, int64) error { return nil }
 
-// Stamping returns the emitter for the updates of the table of a node. If the table emits each update, that has the turn of its
-// cause. Otherwise an update stands for several records, and has no turn.
+// Stamping wraps emit so that a table's updates get the right stamp. If the table emits every update, each update
+// keeps the turn of the record that caused it. Otherwise an update covers several records, and is stamped as
+// unordered.
 func Stamping(i *run.Instance, n *graph.Node, emit Emitter) Emitter {
 	if n.Eager && n.Windows == nil {
 		return emit
@@ -115,7 +116,7 @@ func Stamping(i *run.Instance, n *graph.Node, emit Emitter) Emitter {
 		current := i.Stamp
 		if !n.Eager {
 			i.Stamp = i.Time.Unordered()
-		} else if current.Origin == plan.Read { // the next operator waits for the grace of these windows
+		} else if current.Origin == plan.Read { // downstream operators must allow for the windows' grace period
 			i.Stamp.Origin = plan.Created
 		}
 		err := emit(c, w, present, timestamp)

@@ -25,7 +25,7 @@ type Differences struct {
 	Emit  Emitter
 }
 
-// EmitFrom has the arguments of [run.RowSource.EmitRows].
+// EmitFrom emits the differences in key order, starting at from, until stop returns true.
 func (d Differences) EmitFrom(from []byte, stop func(key []byte) bool) error {
 	cell := d.Cells.NewEntry().Cell
 	before := rowCursor{store: d.Previous, from: from}

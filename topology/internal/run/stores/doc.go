@@ -1,13 +1,15 @@
-// Package stores has the building blocks for operators with state: typed, cached views of the stores of a task.
+// Package stores provides the building blocks for stateful operators: typed, cached views of a task's stores.
 //
-// A store has only bytes. To count a million records of one key, an operator would decode and encode the count a million times,
-// and write as many changelog records. So a write-back cache keeps decoded values, and writes each at most once for a commit.
+// A store holds only bytes. To count a million records for one key, an operator would have to decode and encode the
+// count a million times, and write as many changelog records. Instead, a write-back cache keeps decoded values, and
+// writes each at most once per flush.
 //
-//   - [KeyedTable] has one value for each key, with an optional time-to-live.
-//   - [VersionedTable] has the values of each key by event time.
-//   - [WindowCache] has one value for each key and window, and an [EventClock] that says which windows have expired.
+//   - [KeyedTable] holds one value per key, with an optional time to live.
+//   - [VersionedTable] holds each key's history of values, by event time.
+//   - [WindowCache] holds one value per key and window. Its [EventClock] determines which windows have expired.
 //
-// Other operators find a table through [Lookup]. [Migrated] converts the values that an earlier version of the program has stored.
+// Other operators query a table through [Lookup]. [Migrated] converts values stored by an earlier version of the
+// program.
 //
 // The caches themselves aren't generic, so that programs compile faster. Each entry points to a cell that holds the
 // typed key and value, and a few typed closures read and update that cell.

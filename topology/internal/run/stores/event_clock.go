@@ -12,41 +12,45 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// ClockRowStart is the window start under which window and session stores keep the row of their
-// [EventClock]. It is the last one in the order of the store.
+// ClockRowStart is the special window start under which window and session stores keep their [EventClock] row. It
+// sorts after all real windows.
 const ClockRowStart = -1
 
-// EventClock is the event time of one operator. For windows and joins of streams it follows the watermark, see
-// [EventClock.SkipTo]. It can be ahead of the watermark after a restart, and if windows close by the clock.
+// EventClock tracks one operator's event time. For windows and stream-stream joins it follows the watermark (see
+// [EventClock.SkipTo]). It can be ahead of the watermark after a restart, or when idle windows close by wall time.
 //
-// The time continues after a restart, because the result of a closed window must not be emitted again. That must also hold if
-// the next program has another grace. Say that at 12:10, with a grace of one minute, all windows until 12:09 have closed. With five
-// minutes, they would be open again, and with none, the last one would count as emitted. So the store has a row with what
-// was done, and not with the time at which it was done. All numbers are milliseconds:
+// The clock is persistent, because a closed window must not be emitted again after a restart, even if the grace
+// period has changed. Suppose that it is 12:10 and the grace is one minute, so all windows ending by 12:09 have
+// closed. If we stored only "12:10", a five-minute grace would reopen some of them, and no grace would treat the
+// window ending at 12:10 as already emitted. So the row also records how far windows have closed. All numbers are in
+// milliseconds:
 //
 //	| event time (8) | event time minus the grace, up to which windows are closed (8) | cutoff, before which rows have expired (8) |
 //
-// The next program begins at the time that means the same with its own grace. With five minutes that is 12:14, where the clock
-// stands still until the watermark gets there. With none it is 12:09, so the watermark closes the last window as usual.
+// After a deploy, the clock resumes at the equivalent time under the new grace. With five minutes that is 12:14, and
+// the clock stands still until the watermark catches up. With no grace it is 12:09, and the watermark closes the
+// remaining window as usual.
 //
-// The changelog record of the row has the cutoff as its timestamp. A restore learns from it which windows have expired.
+// The row's changelog record uses the cutoff as its timestamp, which tells a restore which windows have expired.
 type EventClock struct {
-	// Lag translates turns into the time of the clock, and Bounds translates watermarks.
+	// Lag converts turns to this clock's time, and Bounds does the same for watermarks.
 	run.Lag
 	*run.Bounds
 	i     *run.Instance
 	node  *graph.Node
 	store plan.Store
-	// Key is the key of the row.
+	// Key is the store key of the clock row.
 	Key []byte
-	// Time is the time by which windows close, or -1 before the first record. Stored is that of the row.
+	// Time determines which windows are closed. It is -1 before the first record. Stored is its value as of the last
+	// flush.
 	Time, Stored int64
-	// Actual is the event time. It is behind Time only after the grace was raised. storedActual and cutoff are those of the row.
+	// Actual is the true event time. It trails Time only after the grace period has been increased. storedActual and
+	// cutoff mirror the stored row.
 	Actual, storedActual, cutoff int64
 	grace                        int64
-	// Rows expire when the event time has passed them by Retention, a Step at a time. See SkipTo.
+	// Rows expire once they are older than Retention in event time. Expiry advances in increments of Step. See SkipTo.
 	Retention, Step int64
-	// BehindClock is that of [aggregate.Windows].
+	// BehindClock is set if an upstream operator can emit records in response to wall time.
 	BehindClock bool
 	// active is set if a record has arrived since the wall time quietSince, see IdleLimit.
 	active     bool
@@ -103,7 +107,8 @@ func (c *EventClock) Open() error {
 // Cutoff returns the time before which rows have expired. It can be negative. A longer retention does not move it back.
 func (c *EventClock) Cutoff() int64 { return max(c.cutoff, c.Actual-c.Retention) }
 
-// formerlyClosed returns the time up to which a former, shorter grace has closed windows that would still be open, or -1.
+// formerlyClosed returns the time up to which windows were closed under a previous, shorter grace period. It returns
+// -1 once event time has caught up.
 func (c *EventClock) formerlyClosed() int64 {
 	if c.Time > c.Actual {
 		return c.Time
@@ -111,13 +116,14 @@ func (c *EventClock) formerlyClosed() int64 {
 	return -1
 }
 
-// Reached is [run.Lag.Reached], except that what was late under a former grace stays late. Passed is the same for [run.Lag.Passed].
+// Reached reports whether the current record is late for a window that closes at time. Unlike [run.Lag.Reached], it
+// also treats windows as closed if they closed under a previous grace period.
 func (c *EventClock) Reached(time int64) bool {
 	return c.Lag.Reached(time) || time <= c.formerlyClosed()
 }
 func (c *EventClock) Passed() int64 { return max(c.Lag.Passed(), c.formerlyClosed()) }
 
-// DropLate counts the current record, for which the operator has closed at a time.
+// DropLate counts the current record as dropped because its window closed at the given time.
 func (c *EventClock) DropLate(timestamp, closed int64) {
 	if late := c.Lag.Reached(closed); late || closed > c.formerlyClosed() {
 		c.i.DropLate(c.node.Name, late, timestamp, closed)
@@ -127,8 +133,8 @@ func (c *EventClock) DropLate(timestamp, closed int64) {
 		"the present grace applies in full from the event time %s on", plan.TimeText(timestamp), plan.TimeText(c.Time)))
 }
 
-// DeleteRestored deletes the expired rows that a restore has brought back, which are those before a time. If there are any,
-// it asks for a commit, so that queries do not see them while the task is idle.
+// DeleteRestored deletes rows older than before, which a restore may have brought back. If it finds any, it requests
+// a commit, so that queries don't keep seeing them while the task is idle.
 func (c *EventClock) DeleteRestored(before int64) error {
 	bound := statekey.WindowKey(nil, max(0, before), nil)
 	found := false
@@ -143,14 +149,15 @@ func (c *EventClock) DeleteRestored(before int64) error {
 	return run.Broken(c.i, c.node.Name, err)
 }
 
-// Observe moves the time for a record that reaches the operator.
+// Observe advances the clock to a record's time.
 func (c *EventClock) Observe(time int64) {
 	c.Time = max(c.Time, time)
 	c.Actual = max(c.Actual, time)
 }
 
-// SkipTo moves the time without a record. The watermark does that in all tasks at once, however few records there are. So it is worth a
-// commit only if it lets rows expire. Closing a window needs none by itself: either a result is emitted, or a new run closes it again.
+// SkipTo advances the clock without a record. The watermark does this in every task, however little input there is,
+// so SkipTo requests a commit only when rows will expire. Closing a window doesn't need its own commit: either it
+// emits a result, or it can safely be repeated after a restart.
 func (c *EventClock) SkipTo(time int64) {
 	if time <= c.Actual {
 		return
@@ -163,28 +170,31 @@ func (c *EventClock) SkipTo(time int64) {
 	}
 }
 
-// Missed reports whether the operator has closed something at a time although the current record is not late for it. That happens
-// only if the watermark has passed the partition of the record while it was idle, by the clock, or if the record is redriven.
+// Missed reports whether the window that closes at the given time has closed, even though the current record isn't
+// late for it. This happens only if the window closed while the record's partition was idle, or if the record is
+// being redriven.
 func (c *EventClock) Missed(closes int64) bool {
 	return closes <= c.Time && (!c.Reached(closes) || c.i.Stamp.Redriven)
 }
 
-// CountMissed counts the current record, which the operator has processed although it had [EventClock.Missed] some of its results.
+// CountMissed counts a record that was processed, but arrived after some of its results were final. See
+// [EventClock.Missed].
 func (c *EventClock) CountMissed(timestamp int64) {
 	c.i.Drop(c.node.Name, plan.DropClosed, fmt.Errorf("a record of %s may be missing in results that were final before it arrived, and counts only in the others: "+
 		"its partition was idle or was added later, so increase the idle time or the grace", plan.TimeText(timestamp)))
 }
 
-// Closing returns the stamp of a result that the operator emits because the clock has reached a time. The results of one time are in the
-// order of some numbers, and then of their keys.
+// Closing returns the stamp for a result that is emitted when the clock reaches closes. Results with the same closing
+// time are ordered by numbers, and then by key.
 func (c *EventClock) Closing(closes int64, key string, numbers ...int64) plan.Stamp {
 	return c.i.Time.WithKey(c.i.Time.Timer(c.node, c.When(closes)-1, closes), key, numbers...)
 }
 
-// Hold returns the watermark behind an operator that has emitted all results up to the time of the clock. w is that of its input.
+// Hold computes the output watermark from the input watermark w, for an operator that has emitted all results up to
+// the clock's time.
 func (c *EventClock) Hold(w int64) int64 {
 	switch reached := c.At(w); {
-	case c.Time < reached: // it has yielded to a commit
+	case c.Time < reached: // a commit interrupted the closing of windows
 		return c.When(c.Time+1) - 1
 	case c.Actual > reached && c.node.Clock == prop.ClockWhenIdle:
 		return c.When(c.Actual)
@@ -192,7 +202,7 @@ func (c *EventClock) Hold(w int64) int64 {
 	return w
 }
 
-// Flush writes the row. It warns if the time is more than an hour ahead of the clock.
+// Flush writes the clock row. It warns if event time is more than an hour ahead of wall time.
 func (c *EventClock) Flush() error {
 	if c.Actual == c.storedActual {
 		return nil
@@ -214,14 +224,14 @@ func (c *EventClock) Flush() error {
 // Arrived records that a record has reached the operator, so that it is not idle.
 func (c *EventClock) Arrived() { c.active = true }
 
-// IdleLimit returns the time up to which windows close because no record has arrived for idle milliseconds. It
-// returns -1 if the operator is not idle, or if idle is 0. The operator calls it at each punctuation.
-// It moves its time only as far as its windows need to close, so that old input can continue with the next window.
+// IdleLimit returns the time up to which windows should close because no record has arrived for idle milliseconds. It
+// returns -1 if the operator isn't idle, or if idle is 0. The operator calls it at each punctuation, and advances its
+// clock only as far as needed to close its open windows. That way, old input can still continue with the next window.
 //
-// Empty topics do not prove idleness if the clock can make an earlier operator emit records. Suppose that minutes are rolled up
-// into hours, and the process is suspended for a while. Afterwards both are due by the clock, but the hour must wait until
-// every task has emitted its minutes. Until then the watermark of the input is busy. A longer idle time for the hours would only
-// make that race less likely.
+// Empty topics don't prove idleness if an upstream operator can emit records in response to wall time. Suppose that
+// minutes are rolled up into hours, and the process is suspended for a while. When it resumes, both are overdue, but
+// the hour must wait until every task has emitted its minutes. The input watermark is marked busy until then. A
+// longer idle time for the hours would only make the race less likely.
 func (c *EventClock) IdleLimit(idle int64) int64 {
 	if idle == 0 || (c.BehindClock && c.i.Time.InputBusy) {
 		return -1

@@ -10,15 +10,15 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
-// expiry removes the rows of a table whose time-to-live has passed. Operators ignore an expired row even before it is
-// removed. In event time, each removal is a timer, so it has its turn among the updates.
+// expiry removes table rows whose time to live has passed. Operators ignore an expired row even before it is removed.
+// With an event-time TTL, each removal is a timer, so it is ordered deterministically among the updates.
 //
-// A second store has an entry for each row, with the timestamp of the row or an earlier one. So renewing a row writes
-// nothing there. When an entry is due, it either removes its row, or moves to the timestamp that the row has by then.
+// An index store has one entry per row, dated at or before the row's timestamp. Renewing a row doesn't touch the
+// index. When an entry comes due, it either removes its row, or is rescheduled for the row's current timestamp.
 //
-// A table can get or lose its time-to-live at any start, so the index can lack rows. So each commit writes a row that says
-// how much of the table the index covers. If that row is not of the last commit, the task reads the table once, in steps, and adds
-// what is missing.
+// A TTL can be added or removed at any restart, so the index may be missing rows. Each commit therefore records how
+// much of the table the index covers. If that record isn't from the latest commit, the task scans the table
+// incrementally and adds the missing entries.
 //
 //	| 'm' |  ->  | commit (8) |                          the index is complete
 //	| 'm' |  ->  | commit (8) | 0 (1) | key of a row |   it is complete before that row
@@ -27,10 +27,10 @@ type expiry struct {
 	node  *graph.Node
 	ttl   plan.TTL
 	index timers.KeyedIndex
-	// known has the time of the entry for some keys, to save reading it at each write. knownBytes is its size.
+	// known caches the time of each key's index entry, to avoid a read on every write. knownBytes is the cache's size.
 	known      map[string]int64
 	knownBytes int
-	// unread is the key from which the rows of the table may have no entries, or nil if all have one.
+	// unread is the first table key that hasn't been indexed yet, or nil if the index is complete.
 	unread []byte
 	// wall and complete are the wall time and plan.Progress.Complete at the last punctuation.
 	wall, complete int64
@@ -42,7 +42,8 @@ func newExpiry(c *KeyValueCache, n *graph.Node) *expiry {
 	return &expiry{cache: c, node: n, ttl: n.TTL, index: timers.KeyedIndex{Index: timers.NewIndex(c.I, n.Name, n.IndexStore().Name)}, known: map[string]int64{}}
 }
 
-// expired reports whether a row with this timestamp has expired. In event time that is the case after the turn of its timer.
+// expired reports whether a row with this timestamp has expired. In event time, a row expires once its timer's turn
+// has passed.
 func (x *expiry) expired(timestamp int64) bool {
 	if x.ttl.Wall {
 		return timestamp <= max(min(x.cache.I.Time.Now(), x.wall), x.complete)-x.ttl.MS
@@ -60,7 +61,7 @@ func (x *expiry) readClock() {
 	}
 }
 
-// Open reads the coverage.
+// Open determines how much of the table the index covers.
 func (x *expiry) Open() error {
 	x.readClock()
 	coverage, err := x.index.Get(coverageKey, 8)
@@ -100,7 +101,7 @@ func (x *expiry) track(raw string, timestamp int64) error {
 	return err
 }
 
-// Punctuate completes the index, and removes the expired rows that need no turn.
+// Punctuate completes the index, and removes expired rows whose removal doesn't have to be ordered.
 func (x *expiry) Punctuate() error {
 	x.readClock()
 	return x.cache.I.Timers.WorkOff(x.step)
@@ -134,7 +135,8 @@ func (x *expiry) Due() (int64, error) {
 	return timestamp + x.ttl.MS, err
 }
 
-// Fire removes the row of the first entry, unless it was renewed. So rows leave in the order of their timestamps and keys.
+// Fire removes the row for the earliest index entry, unless the row has been renewed. Rows are therefore removed in
+// order of timestamp and key.
 func (x *expiry) Fire() error {
 	if x.unread != nil {
 		return x.readRows()
@@ -206,7 +208,7 @@ func (x *expiry) readRows() error {
 	return c.Broken(err)
 }
 
-// Flush runs after that of the table, which may have written rows that are already expired.
+// Flush runs after the table's flush, which may have written rows that have already expired.
 func (x *expiry) Flush() error {
 	if err := run.InOrder(x.Punctuate, x.cache.Flush); err != nil {
 		return err
@@ -218,8 +220,8 @@ func (x *expiry) Flush() error {
 	return x.index.Put(coverageKey, coverage)
 }
 
-// expired reports whether a row with this timestamp counts as removed, although it may not be yet. An eager table has told its
-// readers of each row, so that exists until they have got its removal.
+// expired reports whether a row with this timestamp should be treated as removed, even if it is still stored. In an
+// eager table, readers have seen every row, so a row stays visible until its tombstone has been emitted.
 func (c *KeyValueCache) expired(timestamp int64) bool {
 	return c.expiry != nil && (!c.eager || c.expiry.ttl.Wall) && c.expiry.expired(timestamp)
 }

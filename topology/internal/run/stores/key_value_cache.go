@@ -20,12 +20,12 @@ type KeyValueCache struct {
 	expiry *expiry
 	// eager is set if each change is flushed at once, see graph.Node.Eager.
 	eager bool
-	// hasReceivers is set if operators get the updates.
+	// hasReceivers is set if any operator receives the table's updates.
 	hasReceivers bool
-	// flushing keeps a lookup from evicting the entries of a flush.
+	// flushing prevents lookups from evicting entries during a flush.
 	flushing bool
-	// evicted has the figures of the last eviction. Until the cache has counted bypassUntil misses, it keeps entries
-	// only from one flush to the next, see makeRoom.
+	// evicted is a snapshot of the cache's statistics at the last eviction. Until the miss count reaches bypassUntil, the
+	// cache is emptied at every flush. See makeRoom.
 	evicted     plan.CacheFigures
 	bypassUntil uint64
 }
@@ -65,14 +65,14 @@ func (c *KeyValueCache) beforeLookup() {
 	}
 }
 
-// lookedUp notes that an operator has seen an entry. A row that is added and removed between two flushes is usually no update. But if
-// a join of tables has found it meanwhile, the result of that join stays until the removal is emitted.
+// lookedUp records that an operator has seen an entry. A row that is added and removed between two flushes normally
+// emits nothing. But if a table-table join saw the row in between, the join needs the tombstone to retract its result.
 func (c *KeyValueCache) lookedUp(e *Entry) { e.stored = e.stored || (e.Present && c.hasReceivers) }
 
 // Open finds out whether the store is empty. If it is, the cache never needs to read it.
 func (c *KeyValueCache) Open() error {
 	if s, ok := c.Store.(interface{ Size() int64 }); ok && s.Size() > 1<<20 {
-		return nil // it is hardly empty, and a scan of a large store is slow to begin
+		return nil // it is unlikely to be empty, and starting a scan of a large store is slow
 	}
 	c.page.Complete = true
 	return c.Broken(c.Store.Scan(nil, nil, false, func(_, _ []byte) bool {
@@ -117,7 +117,7 @@ func (c *KeyValueCache) emitEntry(e *Entry) error {
 		}
 		return c.emit(e.Cell, run.Window{}, true, e.Timestamp)
 	}
-	// The turn for its removal is over, so that follows at once.
+	// The row is already past its expiry, so emit its tombstone right after it.
 	if err := c.emit(e.Cell, run.Window{}, true, e.Timestamp); err != nil {
 		return err
 	}
@@ -148,9 +148,9 @@ func (c *KeyValueCache) flushEarly() error {
 
 // makeRoom evicts clean entries.
 //
-// If there are far more keys than entries, most entries are evicted without having been used again. Keeping them costs
-// more than the few hits save, because a large cache does not fit into the processor's. So the cache stops keeping them
-// for a while.
+// If there are far more keys than the cache can hold, most entries are evicted before they are reused. Keeping them
+// then costs more than the few hits save, because a large cache doesn't fit into the CPU's caches. In that case,
+// makeRoom suspends caching for a while.
 func (c *KeyValueCache) makeRoom() {
 	const missesPerHit, refills = 4, 64
 	if hits, misses := c.Counted.Hits-c.evicted.Hits, c.Counted.Misses-c.evicted.Misses; misses > missesPerHit*hits {
@@ -163,8 +163,8 @@ func (c *KeyValueCache) makeRoom() {
 // scanChunk is how many rows are read before they are passed to the user.
 const scanChunk = 256
 
-// scan calls f for the rows between two keys, until it returns false. It reads them in chunks, so that f can
-// change the store. last reports whether f does not need the rows behind a key.
+// scan calls f for each row between two keys, until f returns false. It reads in chunks, so that f can modify the
+// store. last reports whether a key is the last one that f needs.
 func (c *KeyValueCache) scan(from, to []byte, reverse bool, last func(key []byte) bool, f func(key, row []byte) (bool, error)) error {
 	for {
 		if err := c.Flush(); err != nil {

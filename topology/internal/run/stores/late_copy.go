@@ -5,13 +5,15 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// This file keeps a join of tables right if it looks up the copy of a table.
+// This file keeps a table-table join correct when it looks up a copy of a table.
 //
-// Such a join gets each change through two topics: first the copy gets the row, and then the join gets the update. A record that is
-// out of order has no turn to wait for, so the update can come first. If the other table changes between the two, the join finds the
-// old row in the copy, and nothing would ever correct that result. So a copy that gets a record after its turn lets the join compute that key again.
+// Such a join receives each change through two topics: first the copy gets the row, and then the join gets the
+// update. But an out-of-order record isn't held for its turn, so the update can arrive first. If the other table
+// changes in between, the join finds the old row in the copy, and nothing would ever correct the result. So whenever
+// a copy receives a record out of order, it makes the join recompute that key.
 
-// OnLateCopy makes the copies that a node looks up, also through tables without a store, call f when they get a row out of order.
+// OnLateCopy registers f to be called when a table copy receives a row out of order. It covers all copies that n
+// looks up, directly or through derived tables.
 func OnLateCopy[K any](i *run.Instance, n *graph.Node, f func(key K, timestamp int64) error) {
 	for _, id := range n.Tables {
 		switch table := i.Graph.Nodes[id]; {
@@ -23,7 +25,7 @@ func OnLateCopy[K any](i *run.Instance, n *graph.Node, f func(key K, timestamp i
 	}
 }
 
-// CheckLateCopy calls the functions of [OnLateCopy] for a table if the current record is out of order.
+// CheckLateCopy runs a table's [OnLateCopy] callbacks if the current record is out of order.
 func CheckLateCopy[K any](i *run.Instance, table *graph.Node, key K, timestamp int64) error {
 	if table.CopyOf == "" {
 		return nil

@@ -15,7 +15,7 @@ type Lookup[K, V any] interface {
 	Lookup(key K, at int64) (value V, found bool, err error)
 }
 
-// Latest is the time at which a versioned table has its latest values.
+// Latest is the lookup time that selects a versioned table's latest values.
 const Latest = math.MaxInt64
 
 // Updates emits the updates of a table without a store.
@@ -29,8 +29,8 @@ func NewUpdates[K, V any](i *run.Instance, n *graph.Node) *Updates[K, V] {
 	return &Updates[K, V]{next: run.Next[K, V](i, n), null: run.NullRecord[K, V]()}
 }
 
-// Emit emits a result. If there is none, it emits a removal if the key may have had a result before. That can
-// be one removal too many, but never one too few.
+// Emit emits result if found is true. Otherwise it emits a tombstone if removed is true, meaning that the key may
+// have had a result before. The tombstone may be redundant, but a necessary one is never omitted.
 func (u *Updates[K, V]) Emit(key K, timestamp int64, result V, found, removed bool) error {
 	switch {
 	case found:

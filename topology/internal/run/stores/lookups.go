@@ -9,13 +9,14 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// lookups finds the versions of a table that come after a join has needed them.
+// lookups detects table versions that arrive after a join has already needed them.
 //
-// The price of 12:10 is behind one of 12:12 in its partition. So its turn is 12:12, and the order of 12:11 has got the old price. To
-// notice that, the table remembers the latest time at which each key was looked up. Keys share a fixed number of slots, and a restart
-// forgets them. Both can only make it report too much.
+// Suppose that the 12:10 price follows a 12:12 price in its partition. It is then processed at 12:12, so an order at
+// 12:11 has already seen the old price. To detect this, the table remembers the latest lookup time for each key. Keys
+// share a fixed number of slots, and a restart forgets them, but both can only cause false positives.
 type lookups struct {
-	// latest is nil before the first lookup. before is the time of the task at its start, or plan.NoTime if no join reads the table.
+	// latest is nil until the first lookup. before is the task's stream time at startup, or plan.NoTime if no join reads
+	// the table.
 	latest *[4096]int64
 	before int64
 }
@@ -52,7 +53,7 @@ func (l *lookups) reach(key []byte) int64 {
 	return max(l.before, *l.slot(key)-1)
 }
 
-// checkLookups warns if a version that is behind the time of its partition changes what a join has found.
+// checkLookups warns if an out-of-order version could have changed the result of an earlier lookup.
 func (v *versions) checkLookups(key []byte, at int64) {
 	if reached := v.clock.Current(); at < reached && at <= v.lookups.reach(key) {
 		v.I.Ctx.Warn(v.clock.node.Name, &plan.DisorderError{Kind: plan.AfterLookup, Time: at, Reached: reached})

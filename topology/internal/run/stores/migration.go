@@ -14,30 +14,33 @@ import (
 
 // This file converts stored values whose type has changed.
 //
-// An operator with migrations gets another serde for what it stores. That serde writes the version of the type in front of each
-// value (see statekey.AppendTag), and converts a value of an older version when it decodes it. Everything that reads a store or an
-// internal topic uses that serde: caches, joins, timers, sinks, queries and the console. Restores and standbys only copy bytes. So
-// there is no pass over the state, no pause, and nothing to resume after a crash. An operator without migrations keeps its serde
-// and pays nothing.
+// An operator with migrations wraps the serde for its stored values. The wrapper prefixes each value with its type's
+// version (see statekey.AppendTag), and converts older versions as it decodes them. Everything that reads a store or
+// an internal topic goes through this serde: caches, joins, timers, sinks, queries and the console. Restores and
+// standbys only copy bytes. So there is no pass over the state, no pause, and nothing to resume after a crash. An
+// operator without migrations keeps its serde and pays nothing.
 //
-// These rules keep that correct:
+// Correctness depends on these rules:
 //
-//   - A program can read every version that may be stored. The plan has the versions and their shapes, and deploy.Compare refuses a
-//     program that lacks one.
-//   - Programs that write different versions never have tasks at the same time, because the protocol of the group differs.
-//   - Bytes are copied from a topic to a store only if both serdes are plain JSON, see [run.ValueEncoder].
-//   - A migration belongs to one operator. The next one stores its values without it, see [Untagged]. Otherwise a conversion from
-//     dollars to cents would also apply to every later store of the same Go type.
+//   - A program can read every version that may be stored. The plan lists the versions and their shapes, and
+//     deploy.Compare refuses a program that lacks one.
+//   - Programs that write different versions never own tasks at the same time, because their group protocols differ.
+//   - Bytes are copied from a topic to a store only if both serdes are plain JSON. See [run.ValueEncoder].
+//   - A migration belongs to one operator, and isn't inherited downstream (see [Untagged]). Otherwise a conversion
+//     from dollars to cents would also apply to every downstream store with the same Go type.
 //
-// The price is that a row which is never written again keeps its version, so the program must keep the function. The rejected
-// alternative is to rewrite all rows. That needs a pass for each layout of rows, writes the whole state to the changelogs again, and
-// must record its progress. It would need the tags too, for the time until it is done and for records in repartition topics. The tag
-// has a number and not a checksum of the shape, because adding a field changes the shape, and converting a unit does not.
+// The drawback is that a row that is never rewritten keeps its old version, so the program must keep the migration
+// function. We rejected rewriting all rows: that needs a pass for each row layout, writes the whole state to the
+// changelogs again, and has to track its progress. It would still need tags, both while it runs and for records in
+// repartition topics.
+//
+// The tag is a version number rather than a checksum of the shape, because adding a field changes the shape, while
+// converting a unit doesn't.
 
-// Migration converts the values of the version before it.
+// Migration converts values from Version-1 to Version.
 type Migration struct {
 	Version int
-	// From and To are the types of the function, and Old is the serde of From.
+	// From and To are the conversion's input and output types. Old is the serde for From.
 	From, To reflect.Type
 	Old      run.Format
 	decode   func([]byte) (any, error)
@@ -46,7 +49,7 @@ type Migration struct {
 	wrap func(current run.Format, m *migrations) run.Format
 }
 
-var errNilMigration = errors.New("it has returned nil: return a value, because a migration cannot remove a row")
+var errNilMigration = errors.New("it returned nil: return a value, because a migration cannot remove a row")
 
 // NewMigration returns the migration to a version.
 func NewMigration[Old, New any](version int, old run.Serde[Old], f func(Old) New) *Migration {
@@ -138,8 +141,9 @@ func (m *migrations) migrate(version int, src []byte) (any, error) {
 	return value, nil
 }
 
-// Migrated returns a serde that writes what s writes, and also reads the versions that the migrations convert to its type. It
-// returns s if there are none. Of the migrations it uses the latest one to that type, and those that lead to it without a gap.
+// Migrated wraps s so that it can also read older versions. From the candidates, it picks the latest migration that
+// produces s's type, plus the unbroken chain of migrations leading up to it. If no migration applies, it returns the
+// plain serde.
 func Migrated(s run.Format, candidates []*Migration) run.Format {
 	s = Untagged(s)
 	var steps []*Migration
@@ -164,7 +168,7 @@ func Migrated(s run.Format, candidates []*Migration) run.Format {
 	return last.wrap(s, &migrations{steps, last.Version, s})
 }
 
-// Migrations returns the migrations that a result of [Migrated] uses.
+// Migrations returns the migrations that [Migrated] attached to s, if any.
 func Migrations(s run.Format) []*Migration {
 	if m := migrationsOf(s); m != nil {
 		return m.steps
@@ -189,7 +193,8 @@ func decodedType(s run.Format) reflect.Type {
 // OmitsField reports whether a serde leaves out a field of its type because of a tag such as json:"-".
 func OmitsField(s run.Format) bool { return s != nil && shape.Omitted(decodedType(s), s.Name()) != "" }
 
-// ObjectOf returns the struct of the user's program into which a serde decodes JSON, or nil. s can be nil.
+// ObjectOf describes the user-defined struct into which s decodes JSON. It returns nil if there is no such struct, or
+// if s is nil.
 func ObjectOf(s run.Format) *shape.Object {
 	if s == nil {
 		return nil
@@ -201,7 +206,7 @@ func ObjectOf(s run.Format) *shape.Object {
 	return shape.ObjectOf(t, s.Name())
 }
 
-// composite is a serde of an operator that is made of the user's serdes.
+// composite is an operator's serde that is built from several user serdes.
 type composite interface{ StoredTypes() []plan.StoredType }
 
 // KeyType describes stored keys for the plan.
@@ -209,7 +214,7 @@ func KeyType(role string, s run.Format) plan.StoredType {
 	return plan.StoredType{Role: role, Key: true, Versions: []plan.TypeVersion{typeVersion(1, s)}, Serde: s}
 }
 
-// ValueTypes describes stored values for the plan. That takes several types if the serde is made of others.
+// ValueTypes describes stored values for the plan. It returns several types for a composite serde.
 func ValueTypes(role string, s run.Format) []plan.StoredType {
 	if c, ok := s.(composite); ok {
 		return c.StoredTypes()

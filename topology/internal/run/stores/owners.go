@@ -9,9 +9,10 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// This file has a plan.RowOwner for the layouts of rows that several operators share. When you add a kind of rows to a store, add it here.
+// This file defines a plan.RowOwner for each row layout that several operators share. If you add a new kind of row to
+// a store, handle it here too.
 
-// SizedKey returns the owner of a row whose key begins with the key of its records, see [AppendSized].
+// SizedKey returns the owner of a row whose store key begins with the length-prefixed record key. See [AppendSized].
 func SizedKey(key, _ []byte) (plan.Owner, error) {
 	own, _, ok := CutSized(key)
 	if !ok {
@@ -20,7 +21,7 @@ func SizedKey(key, _ []byte) (plan.Owner, error) {
 	return plan.Owner{Key: run.NotNil(own)}, nil
 }
 
-// TableOwner returns the owners of a store whose keys are those of package statekey.
+// TableOwner returns the plan.RowOwner for a store that uses the key layouts in package statekey.
 func TableOwner(kind state.Kind) plan.RowOwner {
 	return func(key, _ []byte) (plan.Owner, error) {
 		start, _, _ := statekey.SplitWindowKey(key)

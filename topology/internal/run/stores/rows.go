@@ -12,18 +12,18 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// A row of a key-value, window or session store is
+// TimestampSize is the size of the timestamp that begins each row in a key-value, window or session store:
 //
 //	| timestamp (8) | value (n) |
 //
-// The timestamp is that of the result, big-endian, in milliseconds since the Unix epoch. Package
-// statekey defines the keys. Rows of versioned stores are different, see versions.go.
+// The timestamp is big-endian, in milliseconds since the Unix epoch. Package statekey defines the keys. Versioned
+// stores use a different layout; see versions.go.
 const TimestampSize = statekey.TimestampSize
 
 // ErrTooShort reports a row without a timestamp.
 var ErrTooShort = errors.New("a stored aggregate has fewer than 8 bytes")
 
-// Rows reads and writes the rows of a store and measures what is cached of them.
+// Rows reads and writes a store's rows, and tracks how much memory the cached rows use.
 type Rows struct {
 	I     *run.Instance
 	Cells *CellType
@@ -36,7 +36,7 @@ type Rows struct {
 	KeyBuf, ValueBuf       []byte
 }
 
-// NewRows returns the rows of the store of a node. overhead is the number of bytes that the cache needs beside each cell.
+// NewRows returns the Rows for a node's store. overhead is the cache's bookkeeping cost per cell, in bytes.
 func NewRows(i *run.Instance, n *graph.Node, cells *CellType, overhead uintptr) Rows {
 	return Rows{
 		I: i, Cells: cells, Operator: n.Name, name: n.Store.Name, Store: i.Ctx.Store(n.Store.Name),
@@ -44,7 +44,7 @@ func NewRows(i *run.Instance, n *graph.Node, cells *CellType, overhead uintptr) 
 	}
 }
 
-// Figures returns the size and the hits of the cache.
+// Figures returns the cache's size and hit statistics.
 func (r *Rows) Figures() plan.CacheFigures {
 	r.Counted.Bytes = int64(r.Bytes)
 	return r.Counted
@@ -53,10 +53,10 @@ func (r *Rows) Figures() plan.CacheFigures {
 // Full reports whether the cache exceeds its limit.
 func (r *Rows) Full() bool { return r.Bytes > r.Limit }
 
-// Broken names the operator in an error of the store.
+// Broken wraps a store error with the operator's name.
 func (r *Rows) Broken(err error) error { return run.Broken(r.I, r.Operator, err) }
 
-// Decode sets the value of a cell to that of a row.
+// Decode decodes a stored row into a cell, and returns the row's timestamp.
 func (r *Rows) Decode(to AnyCell, stored []byte) (timestamp int64, err error) {
 	if len(stored) < TimestampSize {
 		return 0, ErrTooShort
@@ -92,7 +92,8 @@ func (r *Rows) Put(rowKey []byte, c AnyCell, timestamp int64) (size int, err err
 	return len(row), r.Store.Put(rowKey, row, timestamp)
 }
 
-// readBack replaces the value of a cell by the result of decoding it, if plan.Cached.ReadBack was called.
+// readBack replaces a cell's value with its decoded encoding, which exposes lossy serdes. It does nothing unless
+// plan.Cached.ReadBack was called.
 func (r *Rows) readBack(c AnyCell, encoded []byte) error {
 	if !r.I.ReadsBack {
 		return nil
@@ -103,8 +104,8 @@ func (r *Rows) readBack(c AnyCell, encoded []byte) error {
 	return nil
 }
 
-// EachRow calls f for the rows of a store between two keys, until f fails. It names the operator in errors of the
-// store, but not in those of f.
+// EachRow calls f for each row between two keys, until f fails. Store errors are wrapped with the operator's name,
+// and errors from f are returned unchanged.
 func EachRow(i *run.Instance, operator string, store plan.Store, from, to []byte, f func(key, row []byte) error) error {
 	var failed error
 	err := store.Scan(from, to, false, func(key, row []byte) bool {
@@ -114,8 +115,8 @@ func EachRow(i *run.Instance, operator string, store plan.Store, from, to []byte
 	return cmp.Or(failed, run.Broken(i, operator, err))
 }
 
-// Keeps reports whether an eviction keeps a value. It evicts clean values until the cache has at most target
-// bytes, first those that were not used since the last eviction.
+// Keeps reports whether a value survives an eviction pass. Dirty values always do. While the cache is larger than
+// target, a clean value survives only if it was recently used, and Keeps then clears its used flag.
 func (r *Rows) Keeps(dirty bool, used *bool, target int) bool {
 	full := r.Bytes > target
 	if full && !dirty && !*used {
@@ -125,8 +126,8 @@ func (r *Rows) Keeps(dirty bool, used *bool, target int) bool {
 	return true
 }
 
-// checkSize returns an error if a row is too large for its changelog. It warns from half of the limit,
-// so that users have time to change the program.
+// checkSize returns an error if a row is too large for its changelog. It starts warning at half the limit, so that
+// users have time to change the program.
 func (r *Rows) checkSize(row []byte, c AnyCell) error {
 	switch size, limit := r.I.Ctx.RowSize(r.name, row); {
 	case limit == 0 || size <= limit/2:
@@ -144,8 +145,8 @@ func tooLarge(size, limit int) error {
 	return fmt.Errorf("the result has %d bytes, but its changelog accepts %d: store less in it or use several keys", size, limit)
 }
 
-// NewValueCheck returns the function that finds values which a store cannot keep, before they enter the cache. It checks
-// only if the task is isolating, see plan.Context.Isolating. Otherwise the flush fails.
+// NewValueCheck returns a function that rejects unstorable values before they enter the cache. The check runs only in
+// an isolating task (see plan.Context.Isolating). In other tasks, such a value fails the next flush.
 //
 //go:noinline
 func NewValueCheck[V any](i *run.Instance, n *graph.Node, values run.Serde[V]) func(V) error {

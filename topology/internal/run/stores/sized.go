@@ -6,7 +6,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// AppendSized appends a value behind its length, which has 4 bytes, big-endian.
+// AppendSized appends an encoded value, prefixed with its 4-byte big-endian length.
 func AppendSized[T any](dst []byte, s run.Serde[T], v T) ([]byte, error) {
 	start := len(dst) + 4
 	dst, err := s.Append(append(dst, 0, 0, 0, 0), v)
@@ -17,7 +17,7 @@ func AppendSized[T any](dst []byte, s run.Serde[T], v T) ([]byte, error) {
 	return dst, nil
 }
 
-// CutSized splits src behind a value with its length. ok is false if src is too short.
+// CutSized splits a length-prefixed value off the front of src. ok is false if src is too short.
 func CutSized(src []byte) (sized, rest []byte, ok bool) {
 	if len(src) < 4 || uint64(binary.BigEndian.Uint32(src)) > uint64(len(src)-4) {
 		return nil, nil, false

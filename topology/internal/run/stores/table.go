@@ -5,16 +5,16 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// KeyedTable keeps the latest value of each key. It is the typed side of a [KeyValueCache].
+// KeyedTable keeps the latest value of each key. It is a typed wrapper around a [KeyValueCache].
 type KeyedTable[K, V any] struct {
 	Cache *KeyValueCache
 	keys  run.Serde[K]
 	null  run.Nulls[V]
-	// Check is the [NewValueCheck] of the store.
+	// Check rejects values that can't be stored. See [NewValueCheck].
 	Check func(V) error
-	// raw has the bytes of the key that was used last.
+	// raw is the most recently encoded key.
 	raw []byte
-	// spare passes a key to the cache, or takes a value that is not cached.
+	// spare is a scratch cell for passing a key to the cache, and for decoding uncached values.
 	spare Cell[K, V]
 }
 
@@ -26,7 +26,7 @@ func NewKeyedTable[K, V any](i *run.Instance, n *graph.Node, keys run.Serde[K], 
 	return t
 }
 
-// makeTable is [NewKeyedTable] for a table that is part of another operator.
+// makeTable creates a table without registering it with the task.
 //
 //go:noinline
 func makeTable[K, V any](i *run.Instance, n *graph.Node, keys run.Serde[K], values run.Serde[V], emit Emitter) *KeyedTable[K, V] {

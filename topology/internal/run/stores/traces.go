@@ -7,8 +7,9 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// A cache emits one update for all records that have changed an entry since the last flush. The update continues the trace of the last
-// one that has a trace. If there are others, it gets a span with links to them, so that a viewer of traces can follow them, too.
+// A cache emits a single update for all the records that changed an entry since the last flush. The update continues
+// the trace of the last traced record. If other records were traced too, it gets a span that links to them, so that a
+// trace viewer can follow them as well.
 
 // maxLinks limits the earlier spans that an entry remembers. A hot key can have thousands.
 const maxLinks = 16
@@ -25,8 +26,8 @@ func (c *cache) noteTrace(e *Entry) {
 	c.traces[e] = append(traces, *c.I.Trace)
 }
 
-// emitTraced calls emit with the trace of an entry as the current one. A full cache is flushed in the middle of a record, whose trace
-// has nothing to do with the other entries.
+// emitTraced calls emit with the entry's trace as the current trace. A full cache is flushed in the middle of a
+// record, and that record's trace is unrelated to the other entries.
 func (c *cache) emitTraced(e *Entry, emit func(*Entry) error) (err error) {
 	i := c.I
 	traces := c.traces[e]

@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	// A sweep looks at sweptPerWrite rows for each written row, and at sweptAtLeast more. So it completes a
-	// round before the store has grown by a third, and it also sweeps stores with few writes.
+	// A sweep examines sweptPerWrite rows per written row, plus sweptAtLeast. At that rate it finishes a full pass before
+	// the store has grown by a third, and still makes progress when there are few writes.
 	sweptPerWrite = 4
 	sweptAtLeast  = 16
 	// sweepChunk limits how many rows a sweep remembers at once.
 	sweepChunk = 1024
 )
 
-// versionSweeper deletes versions that are before the history of a store. Each commit sweeps a few rows,
-// in rounds, because old versions can be anywhere in the store.
+// versionSweeper deletes versions that have fallen out of a store's history. They can be anywhere in the store, so it
+// cycles through all rows, a few per commit.
 type versionSweeper struct {
 	store plan.Store
 	// written counts the rows that were written since the last sweep.
@@ -28,7 +28,7 @@ type versionSweeper struct {
 	dead   [][]byte
 }
 
-// sweptRow is a version that the sweep has read. The version behind it decides whether it is deleted.
+// sweptRow is a version that the sweep has read. Whether it can be deleted depends on the next version.
 type sweptRow struct {
 	key, prefix []byte
 	removal     bool
@@ -39,15 +39,15 @@ type sweptRow struct {
 // time returns the time from which the version is valid.
 func (r sweptRow) time() int64 { return int64(binary.BigEndian.Uint64(r.key[len(r.prefix):])) }
 
-// sweep reads some rows and deletes those that no query can find. Queries find versions that are valid at
-// horizon or later, and the latest version of each key. now is the time of the deletions in the changelog.
+// sweep examines the next few rows, and deletes those that no query can reach. Queries can reach each key's latest
+// version, and any version that is valid at or after horizon. now is the timestamp for the changelog tombstones.
 func (s *versionSweeper) sweep(horizon, now int64) error {
 	if s.written == 0 {
 		return nil // the horizon has not changed
 	}
 	left := sweptPerWrite*s.written + sweptAtLeast
 	s.written = 0
-	for left > 1 { // a single row is never judged
+	for left > 1 { // judging a row requires reading its successor
 		looked, err := s.chunk(min(left, sweepChunk), horizon)
 		if err != nil {
 			return err
@@ -65,7 +65,7 @@ func (s *versionSweeper) sweep(horizon, now int64) error {
 	return nil
 }
 
-// chunk judges up to limit rows, at least two, and moves the cursor.
+// chunk examines up to limit rows and advances the cursor. limit must be at least 2.
 func (s *versionSweeper) chunk(limit int, horizon int64) (looked int, err error) {
 	var first, last sweptRow
 	clear(s.dead)

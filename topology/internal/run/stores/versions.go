@@ -29,12 +29,13 @@ const (
 
 var errVersion = errors.New("a stored version is neither a value nor a removal")
 
-// versions keeps the versions of each key. The cache has the latest ones and emits them. Rows are written
-// at once, because a later write never replaces them.
+// versions stores the history of each key. The cache holds and emits only the latest versions. Rows are written
+// through immediately, because a newer version doesn't overwrite them.
 type versions struct {
 	*KeyValueCache
-	// clock is the time by which old versions are deleted, the greatest one of a version (KIP-889). In a table it is never after the
-	// turn that has stored the version. ownTimes is set for the store of a processor, whose times need not be event times.
+	// clock is the greatest version time seen so far, and determines when old versions are deleted (KIP-889). In a table,
+	// it never passes the turn that stored the version. ownTimes is set for a processor's store, whose version times need
+	// not be event times.
 	clock    EventClock
 	ownTimes bool
 	history  int64
@@ -55,7 +56,7 @@ func newVersions(n *graph.Node, latest *KeyValueCache) *versions {
 	return v
 }
 
-// decodeVersion sets the value of a cell to that of a row, unless the row is a removal.
+// decodeVersion decodes a row into a cell. It returns false if the row is a removal.
 func (v *versions) decodeVersion(to AnyCell, row []byte) (present bool, err error) {
 	switch {
 	case len(row) == 1 && row[0] == removedVersion:
@@ -81,8 +82,9 @@ func (v *versions) loadLatest(e *Entry) error {
 	return cmp.Or(err, failed)
 }
 
-// horizon is the time before which only the latest versions are known. In a table it follows the turn of the current record. If it
-// followed the versions in the store, a join would depend on which other keys are in the partition.
+// horizon returns the start of the retained history. Before it, only latest versions are known. In a table, the
+// horizon follows the current record's turn. If it followed the stored versions, a join's result would depend on
+// which other keys share the partition.
 func (v *versions) horizon() int64 {
 	if v.ownTimes {
 		return v.clock.Time - v.history
@@ -100,8 +102,8 @@ func (v *versions) missHistory(at int64) error {
 	return nil
 }
 
-// putVersion stores the value of a cell as a version of the key of an entry, whose bytes are raw. It stores a removal if
-// the cell is nil. It reports whether the version is the latest one. Then the caller must change the entry.
+// putVersion stores value as a version of the encoded key raw, or stores a removal if value is nil. If it reports
+// that this is the latest version, the caller must update e.
 func (v *versions) putVersion(e *Entry, raw []byte, value AnyCell, at int64) (latest bool, err error) {
 	v.row = append(v.row[:0], removedVersion)
 	if value != nil {
@@ -128,13 +130,13 @@ func (v *versions) putVersion(e *Entry, raw []byte, value AnyCell, at int64) (la
 		v.clock.Observe(min(at, v.clock.At(v.I.Stamp.Time)))
 	}
 	if at < e.Timestamp {
-		return false, nil // it changes the past only, which is not emitted (KIP-914)
+		return false, nil // out-of-order versions aren't emitted (KIP-914)
 	}
 	v.resize(e, len(v.row))
 	return true, nil
 }
 
-// findStored reads the version of a key at a time into a cell, and returns the time from which it is valid.
+// findStored decodes the version that was valid at the given time into a cell, and returns that version's start time.
 func (v *versions) findStored(raw []byte, at int64, to AnyCell) (from int64, found bool, err error) {
 	var failed error
 	_, err = statekey.VersionAsOf(v.Store, raw, at, func(time int64, row []byte) {
@@ -144,8 +146,8 @@ func (v *versions) findStored(raw []byte, at int64, to AnyCell) (from int64, fou
 	return from, found, v.Broken(cmp.Or(err, failed))
 }
 
-// each calls f for the versions of the key of an entry that are valid between first and last, the newest first, until
-// it returns false. Before each call, it decodes the version into the cell to.
+// each calls f for each version of e's key that is valid between first and last, newest first, until f returns false.
+// It decodes the version into the given cell before each call.
 func (v *versions) each(e *Entry, first, last int64, to AnyCell, f func(from, until time.Time) bool) error {
 	if last < v.horizon() { // as in findAsOf, only the latest version is known
 		first = max(0, first, e.Timestamp)
@@ -201,7 +203,7 @@ func (v *versions) Flush() error {
 	return v.Broken(v.sweeper.sweep(v.clock.Time-v.history, v.clock.Time))
 }
 
-// VersionedTable keeps the values of each key by event time. It is the typed side of [versions].
+// VersionedTable keeps each key's values by event time. It is a typed wrapper around [versions].
 type VersionedTable[K, V any] struct {
 	table    *KeyedTable[K, V]
 	versions *versions
@@ -215,8 +217,8 @@ func NewVersionedTable[K, V any](i *run.Instance, n *graph.Node, keys run.Serde[
 	return v
 }
 
-// Put adds the version of a key that is valid from a time, or replaces it. A null value, or null, adds a removal. stored is
-// false if the time is before the history.
+// Put adds or replaces the version of key that starts at the given time. If the value is null or the null flag is
+// set, the version is a removal. stored is false if the time is older than the retained history.
 func (v *VersionedTable[K, V]) Put(key K, value V, null bool, at int64) (stored bool, err error) {
 	if at < v.versions.horizon() {
 		return false, nil
@@ -252,7 +254,8 @@ func (v *VersionedTable[K, V]) Lookup(key K, at int64) (value V, found bool, err
 // Relieve makes room in the cache. Call it after Put.
 func (v *VersionedTable[K, V]) Relieve() error { return v.versions.Relieve() }
 
-// Version returns the value of a key at a time, and the times from and to which it is valid. to is zero for the latest version.
+// Version returns the value that key had at the given time, along with that version's validity interval. For the
+// latest version, the interval's end is the zero time.
 func (v *VersionedTable[K, V]) Version(key K, at int64) (value V, from, to time.Time, found bool, err error) {
 	since, value, found, err := v.findAsOf(key, at)
 	if err != nil || !found {
@@ -273,8 +276,8 @@ func (v *VersionedTable[K, V]) Versions(key K, first, last int64, f func(value V
 	return v.versions.each(e, first, last, spare, func(from, to time.Time) bool { return f(spare.Value, from, to) })
 }
 
-// findAsOf returns the value of a key at a time, and the time from which it is valid. Before the history
-// it finds only versions that are still the latest, as in Kafka Streams.
+// findAsOf returns the value that key had at the given time, and that version's start time. As in Kafka Streams, a
+// lookup older than the retained history finds a version only if it is still the latest.
 func (v *VersionedTable[K, V]) findAsOf(key K, at int64) (from int64, value V, found bool, err error) {
 	t := v.table
 	t.Cache.beforeLookup()

@@ -13,17 +13,18 @@ import (
 type WindowCache struct {
 	cache
 	Clock EventClock
-	// Pages are the open windows by start. last is the one that was used last.
+	// Pages holds the open windows, sorted by start. last is the most recently used page.
 	Pages []*Page
 	last  *Page
-	// Unlisted is the start from which the store can have open windows without a page, or AllListed.
+	// Unlisted marks where Pages becomes incomplete: open windows that start at or after it may exist only in the store.
+	// It is AllListed if Pages is complete.
 	Unlisted int64
 	// The store keeps windows for Retention after their start. Windows start at multiples of
 	// Advance. expired is the start of the last one that was deleted.
 	Retention, Advance, expired int64
 }
 
-// AllListed is [WindowCache.Unlisted] if each open window has a page.
+// AllListed is the value of [WindowCache.Unlisted] when every open window has a page.
 const AllListed = math.MaxInt64
 
 // NewWindowCache returns the cache for the store of a node. retention and advance are in milliseconds.
@@ -60,10 +61,11 @@ func (c *WindowCache) PageAt(start int64) *Page {
 	return c.last
 }
 
-// keptPages returns the number of pages that the cache keeps although they are empty.
+// keptPages returns how many pages the cache keeps even if they are empty.
 func (c *WindowCache) keptPages() int { return max(2, c.Limit/1024) }
 
-// ForgetPages removes the empty pages of late windows. A partition that is far ahead can have millions of open windows.
+// ForgetPages drops empty pages, except for the earliest windows. A partition that is far ahead can have millions of
+// open windows.
 func (c *WindowCache) ForgetPages() {
 	keep := min(len(c.Pages), c.keptPages())
 	rest := slices.DeleteFunc(c.Pages[keep:], func(p *Page) bool {
@@ -91,7 +93,8 @@ func (c *WindowCache) First() (*Page, error) {
 	return c.Pages[0], nil
 }
 
-// list adds pages for the first unlisted windows. It stops within a large window, which the next call skips.
+// list adds pages for the next few unlisted windows. It may stop partway through a large window, in which case the
+// next call skips the rest of that window.
 func (c *WindowCache) list() error {
 	next := int64(AllListed)
 	rows := 0

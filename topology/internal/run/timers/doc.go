@@ -1,6 +1,6 @@
-// Package timers has the building blocks for operators that do something at a time.
+// Package timers provides the building blocks for operators that schedule work.
 //
-// An [Index] keeps entries in a store, in the order of their times, and a [KeyedIndex] has at most one for each id. A
-// [Schedule] fires the entries of an index when their time has come, through the run.TimerService of the task. Timers, Delay,
-// the time-to-live of tables and the waiting join are built on these. Entries that fit into memory only need a [MinHeap].
+// An [Index] keeps time-ordered entries in a store, and a [KeyedIndex] allows at most one entry per ID. A [Schedule]
+// fires an index's entries when they are due, using the task's run.TimerService. Timers, Delay, table expiry and the
+// waiting join are built on these types. If the entries fit into memory, a [MinHeap] is enough.
 package timers

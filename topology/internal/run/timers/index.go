@@ -9,23 +9,22 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// An Index keeps entries in the order of their times. Timers, Delay, the time-to-live of tables and the waiting join are
-// built on it.
+// An Index keeps entries in time order. Timers, Delay, table expiry and the waiting join are built on it.
 //
-// There can be many more entries than fit into memory, for example one for each open order of the last month. So they are
-// rows of a store, ordered by time, and memory has only the keys of the first few thousand. Setting a timer for next week
-// then costs a write and no memory. Flink keeps its timers in RocksDB in the same way.
+// There can be far more entries than fit into memory, such as one for each open order from the past month. So entries
+// are rows in a store, and only the first few thousand keys are kept in memory. Setting a timer for next week then
+// costs one write and no memory. Flink keeps its timers in RocksDB the same way.
 //
-//	| 't' | time (8) | id |  ->  the row of the operator
+//	| 't' | time (8) | ID |  ->  operator-defined row
 //
-// The time is big-endian. The operator can keep more rows in the store, with [Index.Get] and [Index.Put]: those under [IDKey]
-// and [LinkKey], and rows for the whole task under keys of one other byte.
+// The time is big-endian. With [Index.Get] and [Index.Put], the operator can keep additional rows in the same store:
+// under [IDKey] and [LinkKey], or under any other single-byte key for task-wide data.
 type Index struct {
 	i                   *run.Instance
 	operator, storeName string
 	store               plan.Store
 
-	// head has the key of each pending row before bound. It can also have keys of removed rows, and duplicates.
+	// head contains the key of every entry before bound. It may also contain duplicates and the keys of removed entries.
 	head  MinHeap[pendingKey]
 	bound pendingKey
 }
@@ -34,7 +33,7 @@ const (
 	pendingPrefix = 't'
 	keyPrefix     = 'k'
 	linkPrefix    = 'n'
-	// afterPending is the bound of a head that has all rows.
+	// afterPending sorts after all entries. As the bound, it means that head is complete.
 	afterPending = pendingKey(pendingPrefix + 1)
 	// headKeys is the number of keys that an index loads at once. It keeps at most twice as many.
 	headKeys = 4096
@@ -51,13 +50,13 @@ func (k pendingKey) id() []byte { return []byte(k[9:]) }
 
 func keyOfPending(due int64, id []byte) []byte { return append(numberKey(pendingPrefix, due), id...) }
 
-// IDKey returns the key of a row about an id.
+// IDKey returns the store key for an auxiliary row that belongs to an ID.
 func IDKey(id []byte) []byte { return append([]byte{keyPrefix}, id...) }
 
-// LinkKey returns the key of a further row about an entry.
+// LinkKey returns the store key for an auxiliary row that belongs to an entry.
 func LinkKey(due int64, id []byte) []byte { return append(numberKey(linkPrefix, due), id...) }
 
-// IndexOwner is the plan.RowOwner of an index whose ids are the keys of records.
+// IndexOwner tells a rescale which key owns a row, for an index whose IDs are record keys.
 func IndexOwner(key, _ []byte) (plan.Owner, error) {
 	switch {
 	case len(key) == 0:
@@ -75,10 +74,10 @@ func numberKey(prefix byte, n int64) []byte {
 	return AppendNumber(append(make([]byte, 0, 48), prefix), n)
 }
 
-// AppendNumber appends a number as the rows of an index have it.
+// AppendNumber appends n as 8 big-endian bytes.
 func AppendNumber(dst []byte, n int64) []byte { return binary.BigEndian.AppendUint64(dst, uint64(n)) }
 
-// NumberAt returns the number at an offset of a row.
+// NumberAt decodes the 8-byte big-endian number at the given offset in b.
 func NumberAt(b []byte, at int) int64 { return int64(binary.BigEndian.Uint64(b[at:])) }
 
 // NewIndex returns the index in a store of an operator.
@@ -86,7 +85,7 @@ func NewIndex(i *run.Instance, operator, store string) *Index {
 	return &Index{i: i, operator: operator, storeName: store, store: i.Ctx.Store(store), bound: pendingKey(pendingPrefix)}
 }
 
-// Broken names the operator in an error of the store.
+// Broken wraps a store error with the operator's name.
 func (x *Index) Broken(err error) error { return run.Broken(x.i, x.operator, err) }
 
 // Get reads a row of the store, which must have at least size bytes. It returns nil if there is none.
@@ -130,7 +129,8 @@ func (x *Index) Add(due int64, id, row []byte) error {
 // Remove removes an entry.
 func (x *Index) Remove(due int64, id []byte) error { return x.Put(keyOfPending(due, id), nil) }
 
-// Next returns the time of the first key of the head, or run.Never. No entry is earlier, but the key can be that of a removed one.
+// Next returns the time of the earliest entry, or run.Never if there is none. The entry may turn out to have been
+// removed, so the time is a lower bound.
 func (x *Index) Next() (int64, error) {
 	if len(x.head) == 0 && x.bound != afterPending {
 		head := x.head
@@ -155,13 +155,13 @@ func (x *Index) Next() (int64, error) {
 	return x.head[0].due(), nil
 }
 
-// Empty reports whether it is known without reading the store that there are no entries.
+// Empty reports whether the index is known to be empty. It doesn't read the store, so false means "maybe not".
 func (x *Index) Empty() bool { return len(x.head) == 0 && x.bound == afterPending }
 
-// NextID returns the id in the key that Next has found.
+// NextID returns the ID of the entry that Next found.
 func (x *Index) NextID() []byte { return x.head[0].id() }
 
-// Skip forgets the key that Next has found, whose entry the operator has removed.
+// Skip moves past the entry that Next found, after the operator has removed it.
 func (x *Index) Skip() { x.head.Pop() }
 
 // Row returns the row of an entry, or nil if there is none.

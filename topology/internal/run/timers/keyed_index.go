@@ -1,11 +1,11 @@
 package timers
 
-// KeyedIndex is an [Index] with at most one entry for each id. A second kind of rows finds the entry of an id:
+// KeyedIndex is an [Index] with at most one entry per ID. An additional row maps each ID to its entry's time:
 //
-//	| 'k' | id |  ->  | time (8) |
+//	| 'k' | ID |  ->  | time (8) |
 type KeyedIndex struct{ *Index }
 
-// Find returns the time of the entry with an id.
+// Find returns the time of the entry for id.
 func (x KeyedIndex) Find(id []byte) (due int64, found bool, err error) {
 	row, err := x.Get(IDKey(id), 8)
 	if row == nil {
@@ -14,7 +14,7 @@ func (x KeyedIndex) Find(id []byte) (due int64, found bool, err error) {
 	return NumberAt(row, 0), true, nil
 }
 
-// Set adds or replaces the entry with an id, or removes it if row is nil.
+// Set adds or replaces the entry for id, or removes it if row is nil.
 func (x KeyedIndex) Set(due int64, id, row []byte) error {
 	old, found, err := x.Find(id)
 	if err != nil || (row == nil && !found) {
@@ -23,7 +23,8 @@ func (x KeyedIndex) Set(due int64, id, row []byte) error {
 	return x.Replace(old, found, due, id, row)
 }
 
-// Replace is Set after Find.
+// Replace adds, replaces or removes the entry for id without reading the store. old and found must be the results of
+// Find.
 func (x KeyedIndex) Replace(old int64, found bool, due int64, id, row []byte) error {
 	var index []byte
 	if row != nil {

@@ -6,27 +6,28 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// A Schedule fires the entries of an [Index] when their time has come. Timers and Delay are built on it. Times are in
+// A Schedule fires the entries of an [Index] when they are due. Timers and Delay are built on it. Times are in
 // milliseconds since the Unix epoch.
 //
-// The [run.TimerService] fires the entries in event time, and the schedule itself those of the clock.
+// The [run.TimerService] fires event-time entries. The Schedule fires wall-time entries itself.
 type Schedule struct {
 	*Index
 	Wall bool
-	// OnFire runs an entry. In event time, the current stamp is that of the timer, to which OnFire adds the path.
+	// OnFire handles a due entry. For an event-time entry, the current stamp is already the timer's, and OnFire must add
+	// the path.
 	OnFire func(due int64, id, row []byte) error
-	// owner is the operator whose timers these are, and group tells its schedules apart.
+	// owner is the operator that owns the timers. group distinguishes the operator's schedules.
 	owner *graph.Node
 	group int64
 }
 
-// NewSchedule returns the schedule in the store of a node. wall is set if its times are those of the clock. The operator must
+// NewSchedule returns the schedule in a node's store. wall selects wall time instead of event time. The operator must
 // set OnFire and call Start.
 func NewSchedule(i *run.Instance, n *graph.Node, wall bool) *Schedule {
 	return &Schedule{Index: NewIndex(i, n.Name, n.Store.Name), Wall: wall}
 }
 
-// Start lets the task run the schedule for an operator. If that has several, group is the place of this one among them.
+// Start registers the schedule with the task. If owner has several schedules, group determines their firing order.
 func (s *Schedule) Start(owner *graph.Node, group int64) {
 	s.owner = owner
 	s.group = group
@@ -36,8 +37,8 @@ func (s *Schedule) Start(owner *graph.Node, group int64) {
 	}
 }
 
-// Arm returns the time for an entry that is added now, and makes sure that the schedule runs then. An entry in the past fires
-// as soon as possible.
+// Arm returns the due time to use for a new entry, and ensures that the schedule wakes up then. A time in the past is
+// moved up to the present.
 func (s *Schedule) Arm(at int64) int64 {
 	if s.Wall {
 		at = max(at, s.i.Ctx.WallTime())
@@ -46,13 +47,13 @@ func (s *Schedule) Arm(at int64) int64 {
 	}
 	at = max(at, s.i.Stamp.Time)
 	if at == s.i.Stamp.Time && s.i.Stamp.Rank >= s.i.Time.Rank(s.owner) {
-		at++ // the timers of this operator and time are firing already, so its turn could be over
+		at++ // this millisecond's timers may already have fired
 	}
 	s.i.Timers.Announce(at + 1)
 	return at
 }
 
-// Due implements [run.TimerQueue]. Event time must have passed an entry, while the clock only has to reach it.
+// Due implements [run.TimerQueue]. Event time must pass an entry's time, whereas wall time only has to reach it.
 func (s *Schedule) Due() (int64, error) {
 	due, err := s.Next()
 	if due != run.Never && !s.Wall {
@@ -77,7 +78,7 @@ func (s *Schedule) Fire() error {
 // Open implements [run.Stateful].
 func (s *Schedule) Open() error { return s.wake() }
 
-// wake asks for a punctuation at the first entry of the clock.
+// wake requests a punctuation for the earliest wall-time entry.
 func (s *Schedule) wake() error {
 	due, err := s.Next()
 	if s.Wall && err == nil && due != run.Never {
@@ -86,7 +87,7 @@ func (s *Schedule) wake() error {
 	return err
 }
 
-// Punctuate fires the entries that are due by the clock.
+// Punctuate fires the wall-time entries that are due.
 func (s *Schedule) Punctuate() error {
 	if !s.Wall {
 		return nil

@@ -2,8 +2,8 @@ package timers
 
 import "bytes"
 
-// Sequence numbers the entries of an index. It never repeats a number, because the store has the end of a reserved range
-// before it has any entry of that range:
+// Sequence generates unique numbers for an index's entries. It reserves a range at a time, and stores the end of the
+// range before using it, so numbers never repeat:
 //
 //	| 's' |  ->  | end (8) |
 type Sequence struct{ next, end int64 }
@@ -29,5 +29,5 @@ func (q *Sequence) Take(x *Index) (int64, error) {
 	return q.next - 1, nil
 }
 
-// IsSequenceKey reports whether a key is that of the row of a [Sequence], which belongs to no key of a record.
+// IsSequenceKey reports whether key identifies a [Sequence]'s row, which doesn't belong to any record key.
 func IsSequenceKey(key []byte) bool { return bytes.Equal(key, sequenceKey) }
