@@ -141,7 +141,7 @@ func qualified(f sourceFile, e ast.Expr) string {
 	return f.pkg + "." + typeName(e)
 }
 
-// exported returns the exported declarations of a package, one a line and ordered.
+// exported returns a package's exported declarations, sorted and one per line.
 func (a *api) exported(pkg string) []string {
 	var lines []string
 	for _, f := range a.files[pkg] {
@@ -161,7 +161,7 @@ func (a *api) exported(pkg string) []string {
 }
 
 func (a *api) general(f sourceFile, d *ast.GenDecl) (lines []string) {
-	var kind ast.Expr // of constants, which a group repeats
+	var kind ast.Expr // the type carries over to later constants in a group
 	for _, s := range d.Specs {
 		switch s := s.(type) {
 		case *ast.ValueSpec:
@@ -201,7 +201,7 @@ func (a *api) typeLines(f sourceFile, s *ast.TypeSpec) []string {
 	return append([]string{name}, a.members(s.Name.Name, declaredType{s, f})...)
 }
 
-// members are the exported fields and methods of a type, those of embedded unexported types included.
+// members returns a type's exported fields and methods, including those promoted from unexported embedded types.
 func (a *api) members(name string, of declaredType) (lines []string) {
 	f := of.file
 	var fields *ast.FieldList
@@ -291,7 +291,7 @@ func (a *api) parameters(f sourceFile, fields *ast.FieldList) string {
 	return "[" + strings.Join(list, ", ") + "]"
 }
 
-// text returns a type as text, and notes what users cannot name in it.
+// text formats a type, and records any types within it that users cannot name.
 func (a *api) text(f sourceFile, e ast.Expr) string {
 	if e == nil {
 		return ""
@@ -299,7 +299,7 @@ func (a *api) text(f sourceFile, e ast.Expr) string {
 	var visit func(ast.Node) bool
 	visit = func(n ast.Node) bool {
 		switch n := n.(type) {
-		case *ast.Field: // its names are no types
+		case *ast.Field: // field names aren't types
 			ast.Inspect(n.Type, visit)
 			return false
 		case *ast.Ident, *ast.SelectorExpr:

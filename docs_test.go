@@ -24,7 +24,7 @@ func readText(t *testing.T, name string) string {
 	return string(text)
 }
 
-// filesWithSuffix returns the content of the files of the module by their names, which have slashes.
+// filesWithSuffix returns the contents of the module's matching files, keyed by slash-separated path.
 func filesWithSuffix(t *testing.T, suffix string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
@@ -47,7 +47,8 @@ func filesWithSuffix(t *testing.T, suffix string) map[string]string {
 }
 
 var (
-	// goBlock matches a block of Go, and the file and the beginnings in the comment before it.
+	// goBlock matches a Go code block and the preceding comment, which names the source file and the start of each
+	// excerpt.
 	goBlock   = regexp.MustCompile("(?ms)^(?:<!-- code: (\\S+)([^\n]*) -->\n)?```go\n(.*?)^```$")
 	codeBlock = regexp.MustCompile("(?ms)^<!-- code: [^\n]*$|^```.*?^```$|^\n(?:    [^\n]*\n)+")
 )
@@ -106,8 +107,8 @@ func TestDocsShowRealCode(t *testing.T) {
 	}
 }
 
-// paragraph returns the paragraph of Go source whose first line has this beginning, with its comment and without its
-// indentation. It ends with the enclosing block, or at the first empty line that is not inside a block of its own.
+// paragraph returns the unindented excerpt of source that starts with beginning, including its comment. The excerpt
+// ends with the enclosing block, or at the first blank line outside a nested block.
 func paragraph(source, beginning string) (string, error) {
 	lines := strings.Split(source, "\n")
 	begins := func(line string) bool { return strings.HasPrefix(strings.TrimSpace(line), beginning) }

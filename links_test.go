@@ -29,8 +29,8 @@ var appModules = []string{
 	"golang.org/x/sync", "golang.org/x/sys",
 }
 
-// optionalPackages, and those below them, are parts of this module and of the standard library that an app must not link. A
-// template makes the linker keep every exported method of the program.
+// optionalPackages lists the packages that a minimal app must not link, including their subpackages. text/template is
+// listed because it makes the linker keep every exported method in the program.
 var optionalPackages = []string{
 	module + "/broker", module + "/internal/tool", module + "/internal/testenv", module + "/stream/awslogin", module + "/stream/gokastream",
 	module + "/stream/personal", module + "/stream/tracing",

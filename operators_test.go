@@ -13,8 +13,8 @@ var showKinds = []string{
 	"internal/engine/plan/describe.go", "internal/engine/plan/draw.go", "internal/tool/console/app_drawing.go",
 }
 
-// TestOnlyTopologyDecidesByTheKindOfAnOperator keeps lists of operators out of the features that cut across them. These read
-// the properties of package prop. They may copy the kind and put it into a text, but not examine it, nor the text in Detail.
+// Cross-cutting features must use the properties in package prop instead of keeping their own lists of operators.
+// They may copy or print an operator's kind, but must not branch on the kind or on Detail.
 func TestOnlyTopologyDecidesByTheKindOfAnOperator(t *testing.T) {
 	copies := 0
 	for _, f := range sourceFiles(t) {
@@ -45,10 +45,10 @@ func examinesKind(parent ast.Node) bool {
 		return !isName(p.Key, "KindLabel")
 	case *ast.AssignStmt:
 		return !slices.ContainsFunc(p.Lhs, func(e ast.Expr) bool { return isField(e, "KindLabel") })
-	case *ast.BinaryExpr: // whether a kind has changed is reported, but needs no list of them
+	case *ast.BinaryExpr: // comparing two kinds doesn't require a list of operators
 		return p.Op != token.ADD && (!isField(p.X, "KindLabel") || !isField(p.Y, "KindLabel"))
 	case *ast.CallExpr:
-		return !calls(p, "fmt") && !calls(p, "cmp") && !isName(p.Fun, "changed") // of deploy.Compare, which prints both values
+		return !calls(p, "fmt") && !calls(p, "cmp") && !isName(p.Fun, "changed") // deploy.Compare uses changed to print both values
 	}
 	return true
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// growing is an app that counts the records of each second behind a repartition. Its input has two partitions at first.
+// growing is an app that counts records per second, downstream of a repartition. Its input starts with two partitions.
 type growing struct {
 	*cluster
 	in, other string
@@ -26,7 +26,7 @@ type growing struct {
 	want      map[string]int
 }
 
-// newGrowing gives the app a second input if its tasks are to exist before the partitions do.
+// newGrowing builds the app. If merged is set, a second input makes the tasks exist before the new partitions do.
 func newGrowing(t *testing.T, merged bool) *growing {
 	g := &growing{cluster: newCluster(t), want: map[string]int{}}
 	top := topology.New()
@@ -59,7 +59,7 @@ func (g *growing) run(processes int) {
 	}
 }
 
-// seconds writes a record of each second to some partitions of the input, and to all of the other one.
+// seconds writes one record per second to the given input partitions, and to every partition of the second input.
 func (g *growing) seconds(from, to int, partitions ...int32) {
 	g.t.Helper()
 	p := must(g.client.NewProducer(g.t.Context(), client.ProducerConfig{}))(g.t)

@@ -30,7 +30,7 @@ type advised struct {
 	hour int64
 }
 
-// says fails the test unless a message has some advice. A text that begins with ! must not be in it.
+// says checks that message contains each piece of advice. Advice that starts with ! must be absent instead.
 func (a *advised) says(message any, advice ...string) {
 	a.t.Helper()
 	for _, text := range advice {
@@ -40,7 +40,7 @@ func (a *advised) says(message any, advice ...string) {
 	}
 }
 
-// counting returns a program that counts the keys of the input behind some operators.
+// counting returns a program that passes the input through before, and then counts by key.
 func (a *advised) counting(before func(in texts, from func(string) texts) texts) *topology.Plan {
 	return planOf(a.t, func(from func(string) texts) {
 		before(from(a.in), from).GroupByKey().Count("n").To(topology.NewTopic(a.out, serde.String, serde.Int64))
@@ -78,7 +78,7 @@ func (a *advised) rescale(p *topology.Plan, partitions int32) (*admin.RescaleRep
 
 func (a *advised) reset() { must(admin.Reset(a.t.Context(), a.appConfig(), admin.ResetOptions{}))(a.t) }
 
-// failing puts aside the records of one key while broken is set.
+// failing dead-letters the records with key k0 while broken is set.
 func (a *advised) failing(in texts, dead string, broken *atomic.Bool) texts {
 	return in.FilterRecord(func(r *topology.Record[string, string]) (bool, error) {
 		return true, map[bool]error{true: errors.New("broken")}[broken.Load() && r.Key == "k0"]

@@ -49,7 +49,7 @@ func (c *counts) see(r plan.Record) {
 	c.latest[string(r.Key)] = int64(binary.BigEndian.Uint64(r.Value))
 }
 
-// reach reads until every one of the words is counted to n.
+// reach reads until each word's count is n.
 func (c *counts) reach(r *reader, n int64, words ...string) {
 	r.t.Helper()
 	reached := func() bool {
@@ -172,8 +172,7 @@ func TestRestartGoesOnFromDisk(t *testing.T) {
 		c.produce(in, lines("wN", 100)...)
 		got.reach(r, 10*(round+1), tenWords...)
 		app.stopped()
-		// The marker that ends the last transaction lies behind what is checkpointed, one
-		// for each partition; no record does.
+		// In each partition, only the last transaction's marker follows the checkpoint, so there are no records to restore.
 		if markers := int64(2); restored > markers {
 			t.Errorf("round %d: %d offsets were restored after a clean stop", round, restored)
 		}
@@ -195,8 +194,7 @@ func TestLostDiskIsRestoredFromTheChangelog(t *testing.T) {
 	}
 }
 
-// Windows close once, although the process restarts in between; a window that
-// was open goes on.
+// Each window closes only once, even if the process restarts. Open windows survive the restart.
 func TestWindowsCloseOnceOverRestarts(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -218,7 +216,7 @@ func TestWindowsCloseOnceOverRestarts(t *testing.T) {
 	var got []string
 	for round := range int64(4) {
 		if round == 3 {
-			dir = t.TempDir() // the disk is lost: what was closed is known from the changelog
+			dir = t.TempDir() // lose the disk, so that only the changelog shows which windows have closed
 		}
 		app := c.start(p, func(cfg *stream.Config) { cfg.StateDir = dir })
 		app.reach(stream.Running)
@@ -344,7 +342,7 @@ func TestConfigIsChecked(t *testing.T) {
 	}
 }
 
-// A cluster without transactions is refused with what to do.
+// On a cluster without transactions, the app refuses to start and explains what to do.
 func TestExactlyOnceNeedsTransactions(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// asyncJob passes the numbers below a count, with ten keys, through an asynchronous call.
+// asyncJob passes consecutive numbers, spread over ten keys, through an asynchronous call.
 type asyncJob struct {
 	plan    *topology.Plan
 	results *reader
@@ -50,7 +50,7 @@ func newAsyncJob(c *cluster, count int, call func(ctx context.Context, n int) er
 	return j
 }
 
-// expect reads committed results until there are so many. Each must be the next one of its key.
+// expect reads committed results until it has seen total of them, and checks their order within each key.
 func (j *asyncJob) expect(t *testing.T, total int) {
 	t.Helper()
 	j.results.until("the results", func(r plan.Record) bool {

@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// benchmarkApp measures an App over a broker of the same process: b.N records of
-// 100 bytes over four partitions, from the topic to the topic and committed.
+// benchmarkApp measures an App against an in-process broker, from input topic to committed output. It uses b.N
+// records of 100 bytes across four partitions.
 func benchmarkApp(b *testing.B, build func(in, out string, seen *atomic.Int64) (*topology.Plan, error)) {
 	broker := brokertest.Start(b, brokertest.InMemoryNetwork())
 	cl, err := client.New(client.Config{Bootstrap: []string{broker.Addr()}, Dialer: broker.Dial})

@@ -6,9 +6,8 @@ import (
 	"github.com/leatlog/leat/stream"
 )
 
-// The broker dies in the middle, twice, and comes back: the app goes on, over
-// in-memory connections, and loses nothing. An idempotent producer that goes on
-// doubles nothing either, so the counts are exact.
+// The broker crashes and restarts twice while the app is running. The app loses no records, and its idempotent
+// producer duplicates none, so the counts are exact.
 func TestAppOutlivesItsBroker(t *testing.T) {
 	t.Parallel()
 	b, c := newOutageCluster(t)

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// awaitRows waits until the last values of the keys in a topic are the wanted ones.
+// awaitRows waits until the latest value of each key in the topic matches want.
 func (c *cluster) awaitRows(topic string, want map[string]string) {
 	c.t.Helper()
 	got := map[string]string{}
@@ -132,7 +132,7 @@ func totalsPlan[V any](t *testing.T, in, out string, add func(V, string) V) *top
 	})
 }
 
-// A store keeps its name and its types, but would stand for something else. It must not be kept.
+// A deploy must not keep a store whose meaning has changed, even if its name and types are the same.
 func TestStoreWithAnotherMeaning(t *testing.T) {
 	t.Parallel()
 	type program = func(from func(string) texts)
@@ -223,7 +223,8 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 	}
 }
 
-// The join misses the first record of the pairs until a minute after the deploy, so the windows behind it begin that much later.
+// For a minute after the deploy, the new join may lack the first record of a pair. Downstream windows therefore start
+// a minute later.
 func TestWindowsBehindANewJoin(t *testing.T) {
 	t.Parallel()
 	manifest := func(joins bool) *deploy.Manifest {

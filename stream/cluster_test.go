@@ -22,7 +22,7 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// cluster is a broker for a test, and names that no other test uses.
+// cluster gives a test a broker and a unique prefix for its names.
 type cluster struct {
 	t       *testing.T
 	addr    string
@@ -67,7 +67,7 @@ func newWatchedCluster(t *testing.T) *cluster {
 	return c
 }
 
-// topic creates a topic and returns its full name. It has no retention, which would delete the old timestamps of tests.
+// topic creates a topic and returns its full name. Retention is unlimited, because tests use very old timestamps.
 func (c *cluster) topic(name string, partitions int32) string {
 	c.t.Helper()
 	return c.topicWith(name, partitions, map[string]string{"retention.ms": "-1"})
@@ -174,7 +174,7 @@ type running struct {
 	conns  []net.Conn
 }
 
-// start runs a plan until the test ends, or stop.
+// start runs a plan until the test ends or stop is called.
 func (c *cluster) start(p *topology.Plan, change func(*stream.Config)) *running {
 	c.t.Helper()
 	r := &running{t: c.t, done: make(chan error, 1), states: make(chan stream.State, 1000)}

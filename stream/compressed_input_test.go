@@ -136,7 +136,7 @@ func TestIdleTasksKeepNoRecords(t *testing.T) {
 	app.stopped()
 }
 
-// slowTarget counts records, and the most bytes that it has had at the same time.
+// slowTarget counts records, and tracks the peak number of bytes in flight.
 type slowTarget struct {
 	mu                   sync.Mutex
 	records, bytes, most int

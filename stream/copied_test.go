@@ -12,9 +12,8 @@ import (
 	"github.com/leatlog/leat/stream"
 )
 
-// Processes that are started from copies of one state directory have the same id, and would
-// end each other's transactions for ever. All but one take a new id; nothing is lost or
-// counted twice.
+// Processes started from copies of one state directory share an ID, and would fence each other forever. All but one
+// must pick a new ID, without losing or double-counting records.
 func TestCopiesOfAStateDirectory(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
@@ -70,7 +69,7 @@ func TestCopiesOfAStateDirectory(t *testing.T) {
 	}
 }
 
-// differ returns an error unless the processes of all directories have ids of their own.
+// differ returns an error unless each directory has a distinct process ID.
 func differ(dirs []string) error {
 	ids := make(map[string]string)
 	for _, dir := range dirs {

@@ -40,7 +40,7 @@ func (c keyedConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// pageViews is an app that gives records a new key, and has an operator with a watermark behind that.
+// pageViews is an app that re-keys records and feeds them to an operator that uses a watermark.
 type pageViews struct {
 	*cluster
 	in   string
@@ -89,7 +89,8 @@ func (v *pageViews) entries() (n int64) {
 	return n
 }
 
-// Each record moves the watermark of all tasks behind the repartition. Neither a record for each of them may follow, nor a commit.
+// Each record advances the watermark of every task downstream of the repartition. This must not cost a record or a
+// commit per task.
 func TestRecordCostsTheSameWithMorePartitions(t *testing.T) {
 	t.Parallel()
 	slow.Test(t)
@@ -160,7 +161,7 @@ func TestOrderedRecordNeedsNoCompleteSnapshot(t *testing.T) {
 	}
 }
 
-// An app without input only looks at the ends of its input now and then.
+// An idle app only polls its input's end offsets.
 func TestIdleAppReadsNoCommittedOffsets(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
@@ -229,7 +230,8 @@ func TestOneProcessReadsTheOffsetsForAll(t *testing.T) {
 	readers(2)
 }
 
-// Each task of a new app wants to know whether the cluster has only forgotten its offsets, and that concerns all partitions.
+// Each task of a new app must rule out that its committed offsets were lost. The check covers all partitions, so the
+// tasks share it.
 func TestTasksOfANewAppShareTheirCheck(t *testing.T) {
 	t.Parallel()
 	const tasks = 256

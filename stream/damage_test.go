@@ -35,11 +35,11 @@ type damaged struct {
 	in   string
 	out  *reader
 	got  *counts
-	n    int64 // what each of tenWords is counted to
+	n    int64 // the expected count for each of tenWords
 
-	backend state.Backend // of the run
+	backend state.Backend // used by the current run
 
-	memoryBytes int64 // of the stores: 1 writes all rows to Badger, and 0 none
+	memoryBytes int64 // the stores' memory budget: 1 writes all rows to Badger, and 0 writes none
 }
 
 func newDamaged(t *testing.T) *damaged {
@@ -62,7 +62,7 @@ func (d *damaged) count() {
 	}
 }
 
-// over runs the app with the stores of backend, which logs to what is returned.
+// over starts the app on the given backend, and returns the app and its log.
 func (d *damaged) over(backend func(zerolog.Logger) state.Backend, change func(*stream.Config)) (*running, *shared) {
 	d.t.Helper()
 	log := &shared{}
@@ -78,7 +78,7 @@ func (d *damaged) over(backend func(zerolog.Logger) state.Backend, change func(*
 	return app, log
 }
 
-// end stops the app and lets go of the disk.
+// end stops the app and closes its backend.
 func (d *damaged) end(app *running) {
 	d.t.Helper()
 	app.stopped()
@@ -87,7 +87,7 @@ func (d *damaged) end(app *running) {
 	}
 }
 
-// disk is Badger in dir.
+// disk returns a function that opens a Badger backend in dir.
 func (d *damaged) disk(dir string) func(zerolog.Logger) state.Backend {
 	return func(logger zerolog.Logger) state.Backend {
 		b, err := badger.New(badger.Config{Dir: dir, Logger: logger, MemoryBytes: d.memoryBytes, ReserveBytes: 1 << 20})
@@ -116,8 +116,8 @@ func (s *shared) String() string {
 	return s.text.String()
 }
 
-// keeping is a backend that keeps the files of each store as they are before it is
-// closed: what kill -9 leaves.
+// keeping is a backend that copies each store's files just before closing it, to capture what kill -9 would leave
+// behind.
 type keeping struct {
 	state.Backend
 	dir, to string
@@ -138,8 +138,7 @@ func (e keptEngine) Close() error {
 	return errors.Join(copyStore(e.dir, e.to), e.Engine.Close())
 }
 
-// copyStore copies files and leaves the zeros at their ends, of which Badger's have
-// megabytes, sparse.
+// copyStore makes sparse copies of a store's files, because Badger's files end in megabytes of zeros.
 func copyStore(from, to string) error {
 	return filepath.WalkDir(from, func(path string, entry os.DirEntry, err error) (result error) {
 		defer func() {
@@ -189,7 +188,7 @@ func copySparse(from, to string) error {
 	}
 }
 
-// flipIn flips a bit in the middle of what a file holds before its trailing zeros.
+// flipIn flips a bit in the middle of a file, not counting trailing zeros.
 func flipIn(path string) error {
 	content, err := os.ReadFile(path)
 	if err != nil {
@@ -202,7 +201,7 @@ func flipIn(path string) error {
 	return os.WriteFile(path, content, 0o644)
 }
 
-// everyFile does something to the files of all stores of a disk that match a pattern.
+// everyFile returns a function that calls damage on every store file that matches pattern.
 func everyFile(pattern string, damage func(path string) error) func(t *testing.T, disk string) {
 	return func(t *testing.T, disk string) {
 		t.Helper()
@@ -229,8 +228,7 @@ func cut(path string) error {
 	return os.Truncate(path, info.Size()/2)
 }
 
-// Whatever happens to the files of an app that is not running, its next run counts on
-// as if nothing had happened; and it says in the log what it rebuilt.
+// No matter how a stopped app's files are damaged, the next run produces correct counts and logs what it rebuilt.
 func TestDamagedDisk(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
@@ -251,7 +249,7 @@ func TestDamagedDisk(t *testing.T) {
 	cases := []struct {
 		name   string
 		damage func(t *testing.T, disk string)
-		reason string // of the restores
+		reason string // the expected reason for restoring
 		warns  bool
 	}{
 		{"none", func(*testing.T, string) {}, goesOn, false},
@@ -285,8 +283,8 @@ func TestDamagedDisk(t *testing.T) {
 	}
 }
 
-// A table is damaged under a running app: it says so, begins again from its last
-// commit, rebuilds the store, and counts on.
+// If a table file is damaged while the app is running, the app reports the damage, rebuilds the store, and resumes
+// from its last commit.
 func TestDamageUnderARunningApp(t *testing.T) {
 	t.Parallel()
 	d := newDamaged(t)
@@ -335,7 +333,7 @@ func overwrite(path string, content, old, replacement []byte) error {
 // full is a backend on a disk that is full for a moment.
 type full struct {
 	state.Backend
-	left *atomic.Int64 // batches until the one that has no room
+	left *atomic.Int64 // batches left until the disk is full
 }
 
 func (f full) Open(ctx context.Context, task string, spec state.Spec) (state.Engine, error) {
@@ -355,8 +353,8 @@ func (e fullEngine) Apply(b *state.Batch) error {
 	return e.Engine.Apply(b)
 }
 
-// The disk is full when a commit has ended its transaction and its stores are to take it over:
-// they are restored from their changelogs, and the app counts on.
+// The disk fills up after a transaction commits, but before its writes reach the stores. The app restores the stores
+// from their changelogs and keeps counting.
 func TestFullDiskAfterTheEndOfATransaction(t *testing.T) {
 	t.Parallel()
 	d := newDamaged(t)
@@ -376,8 +374,8 @@ func TestFullDiskAfterTheEndOfATransaction(t *testing.T) {
 	}
 }
 
-// cut deletes the records of a topic below these offsets, which Kafka does only for topics that
-// are not just compacted.
+// cut deletes a topic's records below the given offsets. Kafka only allows this if the cleanup policy includes
+// "delete".
 func (d *damaged) cut(topic string, before map[client.Partition]int64) {
 	d.t.Helper()
 	if err := d.client.AlterConfigs(context.Background(), client.TopicResource(topic), map[string]string{"cleanup.policy": "compact,delete"}); err != nil {
@@ -388,8 +386,8 @@ func (d *damaged) cut(topic string, before map[client.Partition]int64) {
 	}
 }
 
-// While a store is restored its changelog loses the records that come next: the restore
-// begins again, with an empty store, and what it had is not mixed with what is left.
+// If unread changelog records are deleted during a restore, the restore starts over with an empty store. Rows from
+// the first attempt must not survive.
 func TestChangelogIsCutDuringARestore(t *testing.T) {
 	t.Parallel()
 	d := newDamaged(t)
@@ -423,7 +421,7 @@ func TestChangelogIsCutDuringARestore(t *testing.T) {
 	}
 }
 
-// damagedOnce is a backend of which, when armed, a store is found damaged as it applies.
+// damagedOnce is a backend that, when armed, makes one store report damage while applying a batch.
 type damagedOnce struct {
 	state.Backend
 	armed *atomic.Bool
@@ -449,7 +447,7 @@ func (e damagedEngine) Apply(b *state.Batch) error {
 	return e.Engine.Apply(b)
 }
 
-// A store that was found damaged in the commit before its tasks moved ended the app.
+// The app must survive finding a damaged store during the commit that precedes a task handover.
 func TestDamageInTheCommitBeforeTasksMove(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
@@ -469,7 +467,7 @@ func TestDamageInTheCommitBeforeTasksMove(t *testing.T) {
 	var armed atomic.Bool
 	first := c.start(p, func(cfg *stream.Config) {
 		cfg.Stores = damagedOnce{memory.New(), &armed}
-		cfg.CommitInterval = never / 2 // the first commit is that of the move
+		cfg.CommitInterval = never / 2 // nothing commits until the tasks move
 		cfg.TransactionTimeout = never
 	})
 	first.reach(stream.Running)

@@ -174,7 +174,8 @@ func TestDeployFindsRecordsThatWaitForATime(t *testing.T) {
 	}
 }
 
-// An order waits behind a repartition for a price that is still unread. The drain reads that, but nothing that comes after the order.
+// An order waits in a repartition topic for a price that is still unread. The drain reads the price, but no input
+// later than the order.
 func TestDrainReadsOnlyTheInputThatRecordsNeed(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -125,7 +125,7 @@ func TestDerivedStoresBeginTogether(t *testing.T) {
 	}
 }
 
-// An output keeps its name, and gets another table.
+// An output keeps its name, but is fed by a different table.
 func TestOutputGetsAnotherTable(t *testing.T) {
 	t.Parallel()
 	s := newCities(t)
@@ -151,7 +151,7 @@ func TestOutputGetsAnotherTable(t *testing.T) {
 	}
 }
 
-// A rollback removes a join with its left input and its output, and the next deploy brings them back.
+// A rollback removes a join, its left input and its output. The next deploy adds them back.
 func TestJoinInputAndOutputComeBack(t *testing.T) {
 	t.Parallel()
 	s := newCities(t)
@@ -172,7 +172,8 @@ func TestJoinInputAndOutputComeBack(t *testing.T) {
 	s.runUntil(joined, s.out, map[string]string{"ann": "near", "bob": "near"})
 }
 
-// Redriven letters wait while a deploy removes the policy, or puts a Repartition in front of the operator.
+// Redriven dead letters are still pending when a deploy removes the error policy, or adds a Repartition upstream of
+// the operator.
 func TestDeployKeepsRedrivenLetters(t *testing.T) {
 	t.Parallel()
 	for _, withState := range []bool{false, true} {

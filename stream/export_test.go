@@ -21,13 +21,13 @@ func Tune(cfg *Config) *tuning {
 	return &cfg.tuning
 }
 
-// Failpoint calls at at each step of each commit. Before Run.
+// Failpoint registers a function to run at each step of every commit. Call it before Run.
 func (a *App) Failpoint(at func(step string)) { a.failpoint = at }
 
 // Kill ends the App as kill -9 would, see package testhook.
 func (a *App) Kill(cut func()) { a.kill(cut) }
 
-// RefusePeers closes the liveness port, so that other processes take this one for dead.
+// RefusePeers closes the liveness port, so that other processes consider this one dead.
 func (a *App) RefusePeers() {
 	if p := a.process.Load(); p != nil && p.member.Liveness != nil {
 		p.member.Liveness.Close()
@@ -41,5 +41,5 @@ func (a *App) Reopen(topic *client.Topic) {
 	}
 }
 
-// Purge deletes the records of internal topics that are of no more use.
+// Purge deletes records that are no longer needed from internal topics.
 func (a *App) Purge(ctx context.Context) { a.process.Load().topics.Purge(ctx) }

@@ -189,7 +189,8 @@ func TestRemovedProcessWasAlive(t *testing.T) {
 	}
 }
 
-// The copy names a member that is alive. That member is removed only if it cannot show this, and then joins again.
+// The copied directory names a live member. That member is removed only if it can't prove that it is alive, in which
+// case it rejoins.
 func TestCopyOfARunningProcess(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()

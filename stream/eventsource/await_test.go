@@ -27,7 +27,7 @@ func TestAwait(t *testing.T) {
 	began, moved := make(chan struct{}), make(chan struct{})
 	waiting.Go(func() {
 		a, version, err := accounts.Await(c.ctx, "ann", func(a Account) bool {
-			if a.Balance == 1 { // the state that it waits for is over before it looks again
+			if a.Balance == 1 { // the awaited state is replaced before the next check
 				close(began)
 				<-moved
 			}

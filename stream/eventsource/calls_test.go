@@ -30,7 +30,7 @@ type (
 	Receipt struct{ Number int }
 )
 
-// payments is another system. The card decides how it answers.
+// payments is a fake external service. Its response depends on the card.
 type payments struct {
 	mu       sync.Mutex
 	requests []eventsource.Request[Charge]
@@ -56,7 +56,7 @@ func (p *payments) charge(ctx context.Context, r eventsource.Request[Charge]) (R
 	return Receipt{r.Attempt}, nil
 }
 
-// count returns the number of requests with a card, and that of their ids.
+// count returns the number of requests for a card, and the number of distinct IDs among them.
 func (p *payments) count(card string) (requests, ids int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

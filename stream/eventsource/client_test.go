@@ -31,7 +31,7 @@ type cluster struct {
 	config stream.Config
 	admin  *client.Client
 	policy topology.ErrorPolicy
-	app    *stream.App // the one that start has started last
+	app    *stream.App // the most recently started app
 }
 
 func newCluster(t *testing.T, options ...brokertest.Option) *cluster {
@@ -78,7 +78,7 @@ func (c *cluster) start[S any](accounts *eventsource.Entity[S]) (_ *eventsource.
 	return c.startApp(accounts, c.newApp(accounts))
 }
 
-// startApp is start for an app that has more than the accounts.
+// startApp runs app until stop is called, and returns a client for its accounts.
 func (c *cluster) startApp[S any](accounts *eventsource.Entity[S], app *stream.App) (_ *eventsource.Client[S], stop func()) {
 	c.app = app
 	ctx, cancel := context.WithCancel(c.ctx)
@@ -195,7 +195,7 @@ func TestUnknownOutcomeCanBeRetried(t *testing.T) {
 	}
 }
 
-// Neither a changed program nor anything that happens to the app may decide a command again.
+// A command is never decided twice, even if the program changes or the app's state is rebuilt.
 func TestRebuildsDecideNothingAgain(t *testing.T) {
 	c := newCluster(t)
 	buggy := func(a Account, e Deposited) Account { a.Balance += 2 * e.Amount; return a }

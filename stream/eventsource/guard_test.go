@@ -274,7 +274,8 @@ func TestDiffComparesAProjectionAndDecidesNothing(t *testing.T) {
 	}
 }
 
-// While commands keep coming, no segment has only old replies, unless the broker begins new ones.
+// Under a steady flow of commands, the active segment always holds recent replies. Old replies can only expire if the
+// broker rolls segments.
 func TestRepliesExpireWhileNewOnesArrive(t *testing.T) {
 	c := newCluster(t)
 	c.config.Bootstrap = []string{brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("log.retention.check.interval.ms", "20")).Addr()}

@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// This file has odd values, and callers that do their worst.
+// This file tests unusual values and hostile callers.
 
 // scriptOf runs entities without a broker. The first one must be named "accounts".
 func scriptOf(t *testing.T, entities ...eventsource.AnyEntity) *script {
@@ -44,7 +44,8 @@ func (s *script) expectState(key, want string) {
 	}
 }
 
-// The ids of messages between entities can be computed from events, and a header of a request chooses the id of a command.
+// Callers choose their own command IDs, and can derive the IDs of messages between entities from events. They must
+// not be able to claim such an ID.
 func TestCallerCannotTakeTheIDOfAReaction(t *testing.T) {
 	s := newScript(t)
 	sum := sha256.Sum256([]byte("accounts\x00ann\x001\x00a\x00"))
@@ -172,7 +173,7 @@ func (c *cluster) importRaw(key, event string, everywhere bool) {
 	}
 }
 
-// Its reply would not fit into the topic of the replies, which stops the task.
+// The reply would be too large for the reply topic, and writing it would stop the task.
 func TestReadOfAHugeImportedEventFailsAlone(t *testing.T) {
 	c := newCluster(t)
 	c.config.Compression = "none"
@@ -202,7 +203,7 @@ func TestRetrySucceedsAlthoughItsEventsDoNotFitIntoTheReply(t *testing.T) {
 	}
 }
 
-// The task of such a key would not see its events, and begin again with version 1.
+// If a key's events were in the wrong partition, its task would miss them and start again at version 1.
 func TestImportWithAnotherPartitionerIsRefused(t *testing.T) {
 	c := newCluster(t)
 	c.createTopic("accounts-events", forEver)

@@ -24,8 +24,9 @@ import (
 	"github.com/leatlog/leat/stream/eventsource"
 )
 
-// TestBankSurvivesKills lets callers use a bank with three processes on three brokers, while all of these are killed and paused. Package
-// bankcase has the checks. LEAT_FAULTS is the time under faults, and LEAT_SEED chooses them. Without that time, there are only two faults.
+// TestBankSurvivesKills runs a bank on three processes and three brokers, and kills and pauses them under load. The
+// checks are in package bankcase. LEAT_FAULTS sets how long to inject faults, and LEAT_SEED selects them. By default,
+// only two faults are injected.
 func TestBankSurvivesKills(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
@@ -48,7 +49,7 @@ type trial struct {
 	// clients get their replies from the owners, and topicClients from the topics.
 	clients, topicClients map[string]*eventsource.Client[bankcase.State]
 	start                 time.Time
-	// answered counts the calls that have ended, and retries the tries without a reply.
+	// answered counts completed calls, and retries counts attempts that got no reply.
 	answered, tries, retries atomic.Int64
 }
 

@@ -23,7 +23,7 @@ func TestMetadataReachesEveryEvent(t *testing.T) {
 	}
 	s.events["audit"].Read()
 
-	// The way leads through a command, its outcome, a timeout, another command with its outcome, and a reaction.
+	// The metadata travels through a command, its outcome, a timeout, a second command and outcome, and a reaction.
 	start := eventsource.Command{ID: "start", Metadata: eventsource.Metadata{"user": "u-1"}, Data: Start{"ann", "bob", 2000}}
 	s.Input(s.transfers.Commands()).Send("t-1", start, s.Now())
 	s.Advance(time.Minute)

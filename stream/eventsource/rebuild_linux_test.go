@@ -21,8 +21,8 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// rebuiltTopology runs accounts whose balance depends on the version of the program, and on each event and its place. program has
-// that version, and the number of events after which the process is killed, or 0.
+// rebuiltTopology runs accounts whose balance depends on the program version, the events and their order. program
+// holds two numbers: the version, and how many events to apply before the process is killed (0 for never).
 func rebuiltTopology(program string) *topology.Topology {
 	var version, fatal int64
 	if _, err := fmt.Sscan(program, &version, &fatal); err != nil {
@@ -127,7 +127,7 @@ func (c *cluster) importRandomDeposits(entity *eventsource.Entity[Account], keys
 	return want
 }
 
-// compareStates reads the states of all keys, that of the long one last.
+// compareStates checks every key's state, ending with the key "long".
 func compareStates(ctx context.Context, t *testing.T, accounts *eventsource.Client[Account], want map[string]folded, program int) error {
 	compare := func(key string) error {
 		got, version, err := accounts.State(ctx, key)
@@ -150,8 +150,8 @@ func compareStates(ctx context.Context, t *testing.T, accounts *eventsource.Clie
 	return compare("long")
 }
 
-// A rebuild can take longer than a transaction may. If one is open, the cluster aborts it, and the task loses the new state. The next try must
-// not end in the same way.
+// If a rebuild outlasts the transaction timeout, the cluster aborts the open transaction and the task loses the
+// rebuilt state. The retry must not fail the same way.
 func TestRebuildOutlastsTheTransaction(t *testing.T) {
 	slow.Test(t)
 	c := newCluster(t)
@@ -164,7 +164,7 @@ func TestRebuildOutlastsTheTransaction(t *testing.T) {
 	})
 	c.createTopic("accounts-events", forEver)
 	c.importDeposits(entity, "ann", 1, time.Now().Add(-time.Hour))
-	other := "ben" // of the same task. Its events fill batches, which open the transaction.
+	other := "ben" // a key in the same task, whose events fill batches and so open the transaction
 	for client.PartitionOf([]byte(other), 2) != client.PartitionOf([]byte("ann"), 2) {
 		other += "n"
 	}

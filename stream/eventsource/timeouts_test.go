@@ -96,7 +96,7 @@ func TestNamedTimeouts(t *testing.T) {
 		Then(eventsource.Timer{Name: "x", After: time.Second, Timeout: Ring{"x"}}, eventsource.Cancelled{Name: "y"}, Noted{"a"})
 }
 
-// Memory has only the first timeouts.
+// Only the earliest timeouts are kept in memory.
 func TestManyTimeoutsFireInOrder(t *testing.T) {
 	d := runDiary(t, newDiary(nil))
 	set := waits{}
@@ -122,9 +122,8 @@ func TestTimeoutThatSetsItselfLetsTimePass(t *testing.T) {
 	s.expectState("a", "6")
 }
 
-// The topic of the commands exists with the default settings, and the commands have wrong timestamps.
-// newImpatient returns a saga that sends its commands to itself, and sets a timeout for that step. Its state has the times of the
-// command and of the timeout.
+// newImpatient returns a saga that sends its commands to itself, and sets a timeout for that step. Its state records
+// when the command and the timeout happened.
 func newImpatient(wait time.Duration) *eventsource.Entity[[]time.Time] {
 	type Happened struct{ At time.Time }
 	saga := eventsource.New[[]time.Time]("accounts")

@@ -182,7 +182,7 @@ func TestAppWaitsForTheEndOfAnImport(t *testing.T) {
 	}
 	c.expectRefusal(plainWallets(), "an import into the entity accounts")
 
-	// Of two imports at the same time, the later one counts.
+	// When two imports overlap, the later one wins.
 	later := func() { _, err := c.importLines(lines); c.must(err) }
 	if _, err := plainWallets().Import(c.ctx, c.config, &interrupting{ReadSeeker: strings.NewReader(paidLine("w", 1, 100)), interrupt: later}); err == nil {
 		t.Error("both imports have succeeded")
@@ -233,7 +233,8 @@ func TestReaderOfEventsSkipsAStrayRecord(t *testing.T) {
 	}
 }
 
-// A record that looks like the next event cannot be told from one. This follows the steps of the guide.
+// A stray record that looks like the next event is indistinguishable from a real event. This test follows the guide's
+// steps for removing it.
 func TestWrongEventIsRemovedByAnExportAndAnImport(t *testing.T) {
 	c := newCluster(t)
 	c.use(plainWallets(), 1, Paid{1})
