@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -37,8 +38,11 @@ func (s *session) findApps(now *snapshot) {
 		isApp, isSettled := s.isPlan[topic.ID]
 		end := now.ends[client.Partition{Topic: name}]
 		if !isSettled && end > 0 && len(now.gaps) == 0 && ctx.Err() == nil {
-			isApp, _ = apphealth.IsApp(ctx, s.client, id) // the visitor may not be allowed to see the app
-			isSettled = isApp || end > startRecords
+			var err error
+			isApp, err = apphealth.IsApp(ctx, s.client, id)
+			// The visitor may not be allowed to see the app. After any other error, the next snapshot asks again.
+			isAnswered := err == nil || errors.Is(err, client.ErrNotAuthorized)
+			isSettled = isApp || (isAnswered && end > startRecords)
 		}
 		if isSettled {
 			isPlan[topic.ID] = isApp
