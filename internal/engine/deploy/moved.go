@@ -72,6 +72,7 @@ func (c *comparison) movedOperators() {
 		if was.operators == nil || now.operators == nil {
 			continue
 		}
+		c.addedLookups(p, was, now)
 		for _, check := range []func(was, now passage) (why, instead string){divertedInput, movedPlace, movedFunction} {
 			if why, instead := check(was, now); why != "" {
 				c.needsEmpty(p, now.operators[0].Name, why, instead)
@@ -79,6 +80,38 @@ func (c *comparison) movedOperators() {
 			}
 		}
 	}
+}
+
+// addedLookups points out each existing table that a place's records will now look up. Suppose that a record from 12:00
+// waits in a Delay, and the deploy happens at 12:40. The table no longer has the row from 12:00. That isn't refused,
+// because a place such as a window store is never empty, and only the records that are already waiting are affected.
+func (c *comparison) addedLookups(p Place, was, now passage) {
+	previous := was.tablesLookedUp()
+	for _, table := range now.tablesLookedUp() {
+		kept := find(c.old.Stores, table)
+		if kept != nil && !kept.isVersioned() && !slices.Contains(previous, table) {
+			what := fmt.Sprintf("records that are already waiting in %v may join against newer rows of store %q, because that lookup is new", p, table)
+			c.add(New, now.operators[0].Name, "", what, "")
+		}
+	}
+}
+
+// tablesLookedUp returns the stores that are looked up downstream of the passage. A copy counts as its original.
+func (p passage) tablesLookedUp() (tables []string) {
+	for _, first := range p.operators {
+		for _, o := range p.behind(first.Name) {
+			tables = append(tables, p.feedOf(o.Inputs[len(o.senders()):]...).tables...)
+		}
+	}
+	for _, o := range p.Operators {
+		for i := range tables {
+			if o.CopyOf != "" && o.Store == tables[i] {
+				tables[i] = o.CopyOf
+			}
+		}
+	}
+	slices.Sort(tables)
+	return slices.Compact(tables)
 }
 
 // needsEmpty adds a difference that is safe only if no records are waiting in p. instead suggests an alternative to
