@@ -16,6 +16,7 @@ import (
 //   - an unreachable cluster
 //   - topics that are missing or don't match the topology
 //   - incompatible output schemas
+//   - Permanent stores whose rows don't match the program's types
 //   - ports that are in use
 //   - a state directory or certificates that can't be opened
 //

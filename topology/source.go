@@ -178,6 +178,8 @@ func StartLatest() SourceOption {
 //
 // The option applies to the records that are in the topic when the app first starts, or when it starts after a reset.
 // Those records don't advance event time. Later records are processed in event-time order as usual.
+//
+// If the app has already read the topic, adding LoadFirst is refused until you reset the app.
 func LoadFirst() SourceOption {
 	return option(func(s *options) { s.loadFirst = true })
 }

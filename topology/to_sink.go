@@ -77,6 +77,9 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Serd
 	if ordered, ok := target.(sink.Ordered); ok {
 		s.t.targets[node].Order = new(ordered.Order())
 	}
+	if d, ok := target.(interface{ Destination() string }); ok {
+		s.t.targets[node].Destination = d.Destination()
+	}
 	if l, ok := target.(sink.Lister); ok {
 		s.t.targets[node].TopicIDs = l.TopicIDs
 	}

@@ -30,7 +30,7 @@ func TestTableImportedTodayNeedsLoadFirst(t *testing.T) {
 	orders := newTopic("orders")
 	matches := newTopic("matches")
 	config := stream.Config{Bootstrap: []string{brokertest.Start(t, brokertest.InMemoryDisk()).Addr()}}
-	run := func(options []topology.SourceOption, arguments ...string) (warnings string) {
+	try := func(options []topology.SourceOption, arguments ...string) (warnings string, err error) {
 		top := topology.New()
 		names := top.From(customers, options...).ToTable("names")
 		placed := top.From(orders)
@@ -44,8 +44,13 @@ func TestTableImportedTodayNeedsLoadFirst(t *testing.T) {
 		p.Args = append(arguments, "--bootstrap", config.Bootstrap[0], "--data-dir", t.TempDir(), "--http=", "--until-end")
 		p.Stdout = io.Discard
 		p.Stderr = io.Discard
-		check(p.Run(t.Context()))
-		return log.String()
+		err = p.Run(t.Context())
+		return log.String(), err
+	}
+	run := func(options []topology.SourceOption, arguments ...string) string {
+		warnings, err := try(options, arguments...)
+		check(err)
+		return warnings
 	}
 	write := func(topic topology.Topic[string, string], value string, at time.Time) {
 		w, err := stream.NewWriter(config, topic)
@@ -59,6 +64,9 @@ func TestTableImportedTodayNeedsLoadFirst(t *testing.T) {
 	write(orders, "tea", time.Now().Add(-24*time.Hour))
 	if warnings := run(nil); strings.Count(warnings, "topology.LoadFirst()") != 3 {
 		t.Errorf("not all three joins have warned:\n%s", warnings)
+	}
+	if _, err := try([]topology.SourceOption{topology.LoadFirst()}); err == nil || !strings.Contains(err.Error(), "LoadFirst would have no effect") {
+		t.Errorf("adding LoadFirst without a reset returned %v", err)
 	}
 	if warnings := run([]topology.SourceOption{topology.LoadFirst()}, "--reset", "--yes"); strings.Contains(warnings, "LoadFirst") {
 		t.Errorf("the remedy didn't end the warnings:\n%s", warnings)

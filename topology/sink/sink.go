@@ -26,6 +26,9 @@ var (
 //
 // If a target has a method Validate() error, Topology.Build reports its error. If it has a method Close() error, an app
 // calls it when it stops.
+//
+// If a target has a method Destination() string, a deploy will notice when the sink is pointed somewhere else. Return a
+// stable name without credentials, such as `table "totals"`.
 type Target[K, V any] interface {
 	// Position returns Batch.To of the last batch that was stored for the partition, or 0 if there is none. The app
 	// calls it before the first batch, after each failure, and about once a second.

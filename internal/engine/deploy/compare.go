@@ -85,6 +85,8 @@ func (c *comparison) differences() []Difference {
 	c.entities()
 	c.staleOutputs()
 	c.correctedOutputs()
+	c.redirectedSinks()
+	c.ignoredLoadFirst()
 	c.repartitions()
 	c.recordsInFlight()
 	c.movedOperators()

@@ -116,6 +116,10 @@ type ManifestTopic struct {
 	SkipsByClock bool `json:"skips_by_clock,omitempty"`
 	// DisorderMS is a source's disorder bound.
 	DisorderMS int64 `json:"disorder_ms,omitempty"`
+	// LoadFirst is set if a source processes the topic's existing records before all other input.
+	LoadFirst bool `json:"load_first,omitempty"`
+	// Destination says where a sink's target stores the records, such as `table "totals"`. It is "" if unknown.
+	Destination string `json:"destination,omitempty"`
 	// Feed is the name of the [plan.Feed] that writes an input, or "".
 	Feed string `json:"feed,omitempty"`
 	// Reloads is set if the feed loads its table again when the rows get a new field.
@@ -214,6 +218,7 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 				input := &m.Topics[len(m.Topics)-1]
 				input.Partitioner = source.Partitioner
 				input.DisorderMS = source.DisorderMS
+				input.LoadFirst = source.LoadFirst
 				input.SkipsByClock = source.Start == plan.Latest || source.LimitsAhead
 				if feed := p.FeedOf(source.Name); feed != nil {
 					input.Feed = feed.Name
@@ -251,6 +256,7 @@ func (m *Manifest) addTopic(t plan.Topic, operator, role string, partitions map[
 	list := &m.Topics
 	switch {
 	case t.Target != nil:
+		topic.Destination = t.Target.Destination
 		list = &m.Repartitions
 	case t.Internal:
 		list = &m.Repartitions

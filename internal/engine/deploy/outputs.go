@@ -294,3 +294,39 @@ func (m *Manifest) describeOutputs(sinks []*ManifestOperator) string {
 	}
 	return strings.Join(names, " and ")
 }
+
+// redirectedSinks reports the sinks whose destination has changed. Such a sink continues at its position, which is
+// fine for a stream. A copy of a table, though, would lack every row that never changes again, so that is refused.
+func (c *comparison) redirectedSinks() {
+	for _, now := range c.new.Repartitions {
+		was := find(c.old.Repartitions, now.Topic)
+		if was == nil || was.Destination == "" || now.Destination == "" || was.Destination == now.Destination {
+			continue
+		}
+		what := fmt.Sprintf("the sink's destination changed from %s to %s", was.Destination, now.Destination)
+		switch sink := find(c.new.Operators, now.Operator); {
+		case sink == nil || sink.AppendOnly || len(c.new.tablesWrittenTo(sink)) == 0:
+			c.add(New, now.Operator, "", what+", and earlier records won't be written again", "")
+		case c.receivesAllRows(sink):
+			c.add(Safe, now.Operator, "", what, "")
+		default:
+			c.add(Incompatible, now.Operator, "", what+", which would receive only the rows that change from now on",
+				"to fill an empty destination, give the sink a new name; to continue in a destination that you have renamed or copied, raise the sink's topology.Version")
+		}
+	}
+}
+
+// tablesWrittenTo returns the tables whose rows a sink receives.
+func (m *Manifest) tablesWrittenTo(sink *ManifestOperator) []*ManifestOperator {
+	return slices.DeleteFunc(m.storeOperators(), func(table *ManifestOperator) bool {
+		return !slices.Contains(m.outputsOf(table).tables, sink)
+	})
+}
+
+// receivesAllRows reports whether the deploy sends a table's unchanged rows to an existing sink.
+func (c *comparison) receivesAllRows(sink *ManifestOperator) bool {
+	return c.new.isAdded(sink, c.old) || slices.ContainsFunc(c.new.tablesWrittenTo(sink), func(table *ManifestOperator) bool {
+		_, needsAllRows := c.new.outdatedRows(table, sink, c.old)
+		return needsAllRows
+	})
+}

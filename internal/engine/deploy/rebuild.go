@@ -47,7 +47,7 @@ func NeedsHistory(running, program *Manifest) bool {
 	isOutdated := func(o *ManifestOperator) bool { return c.whyOutdated(o) != "" }
 	isRemoved := func(s ManifestStore) bool { return find(program.Stores, s.Name) == nil }
 	isCuttingOver := running.Cutover != nil || len(running.HeadStart.Offsets) > 0
-	return isCuttingOver || len(program.addedHistoryOutputs(running)) > 0 ||
+	return isCuttingOver || len(program.addedHistoryOutputs(running)) > 0 || slices.ContainsFunc(program.Topics, c.addsLoadFirst) ||
 		slices.ContainsFunc(c.new.storeOperators(), isOutdated) || slices.ContainsFunc(running.Stores, isRemoved)
 }
 

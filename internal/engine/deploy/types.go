@@ -156,3 +156,23 @@ func (c typeComparison) version(role string, was, now plan.TypeVersion, current 
 		c.add(Safe, c.operator, "", fmt.Sprintf("%sthe type of its %s has changed, but can read what is stored: %s", c.prefix, role, text), "")
 	}
 }
+
+// UnreadablePermanentStores returns a refusal for each Permanent store whose rows the program would misread. running is
+// the app's recorded manifest, or nil. Call it before a reset, which keeps the rows but deletes that manifest.
+func (m *Manifest) UnreadablePermanentStores(running *Manifest) []Difference {
+	if running == nil {
+		return nil
+	}
+	c := &comparison{old: running, new: m}
+	previous := slices.Concat(running.Stores, running.RetiredStores)
+	for _, now := range m.Stores {
+		i := slices.IndexFunc(previous, func(was ManifestStore) bool { return was.Changelog == now.Changelog })
+		if !now.Permanent || len(now.Types) == 0 || i < 0 {
+			continue
+		}
+		prefix := fmt.Sprintf("store %q is Permanent, so even a reset keeps its rows: ", now.Name)
+		typeComparison{comparison: c, operator: now.Operator, topic: now.Changelog, prefix: prefix, takesNewFields: true}.
+			compare(previous[i].contents(), now.contents())
+	}
+	return slices.DeleteFunc(c.found, func(d Difference) bool { return d.Class != Incompatible })
+}

@@ -163,6 +163,8 @@ type Target struct {
 	TopicIDs func(ctx context.Context, p sink.Partition) ([]string, error)
 	// Order is nil unless the target is sink.Ordered.
 	Order *sink.Order
+	// Destination says where the target stores the records, or is "" if the target has no Destination method.
+	Destination string
 	// Serdes is a topology.Topic with the serdes of the records.
 	Serdes any
 

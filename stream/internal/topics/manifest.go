@@ -94,6 +94,25 @@ func (m *Manager) Check(ctx context.Context) error {
 	if unreadable := program.UnreadableFeeds(); len(unreadable) > 0 {
 		return refusal(unreadable)
 	}
+	return m.checkPermanentStores(ctx, program)
+}
+
+// checkPermanentStores returns an error if the program would misread the rows of a Permanent store.
+func (m *Manager) checkPermanentStores(ctx context.Context, program *deploy.Manifest) error {
+	running, err := plantopic.ReadManifest(ctx, m.client, m.app)
+	if err != nil {
+		return err
+	}
+	unreadable := program.UnreadablePermanentStores(running)
+	for _, d := range unreadable {
+		found, err := m.client.Topics(ctx, d.Topics...)
+		if err != nil {
+			return err
+		}
+		if len(found) > 0 { // otherwise the user has deleted the rows
+			return refusal(unreadable)
+		}
+	}
 	return nil
 }
 

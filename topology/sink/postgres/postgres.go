@@ -24,6 +24,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"strings"
 	"sync"
 
 	"github.com/jackc/pgx/v5"
@@ -113,6 +114,11 @@ func parseConfig(url string) (*pgxpool.Config, error) {
 }
 
 func (t *target[K, V, R]) Validate() error { return t.mistake }
+
+// Destination names the table. It leaves out the server, whose address changes in a failover, and the default schema.
+func (t *target[K, V, R]) Destination() string {
+	return "table " + strings.TrimPrefix(t.table.name.Sanitize(), `"public".`)
+}
 
 func (t *target[K, V, R]) Upserts() bool { return t.upsert }
 
