@@ -51,8 +51,8 @@ func numbered(n int) []plan.Record {
 	return out
 }
 
-// The first three calls for a record fail. It waits for the next attempt with everything before
-// it committed, and other tasks go on.
+// The first three calls for a record fail. While the record waits for a retry, earlier records are committed and
+// other tasks keep running.
 func TestRetryHoldsUpNobodyElse(t *testing.T) {
 	t.Parallel()
 	for _, guarantee := range []stream.Guarantee{stream.ExactlyOnce, stream.AtLeastOnce} {
@@ -187,9 +187,9 @@ func TestFailedTaskStartsAgain(t *testing.T) {
 	app.stopped()
 }
 
-// One record in a hundred makes the result one that cannot be written, one makes the function
-// panic, one is too large for the output and one has a timestamp that it does not take. The
-// policy leaves out these and no others, however many results a flush has.
+// Out of every hundred records, one produces an unwritable result, one causes a panic, one is too large for the
+// output, and one has a timestamp that the output rejects. The policy must drop exactly these records, however many
+// results are flushed together.
 func TestPolicyFindsTheRecordAtFault(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -247,8 +247,8 @@ func TestPolicyFindsTheRecordAtFault(t *testing.T) {
 	app.stopped()
 }
 
-// A record takes longer than a transaction may, several times over. The app commits what is
-// before it, says which record it is, and goes on.
+// A record repeatedly exceeds the transaction timeout. The app commits the preceding records, reports the slow one,
+// and continues.
 func TestRecordThatTakesLongerThanATransaction(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
@@ -280,8 +280,8 @@ func TestRecordThatTakesLongerThanATransaction(t *testing.T) {
 	app.stopped()
 }
 
-// Functions are slow, before a store and behind it: what they have done is committed when a
-// commit is due, or at least before the transaction is over.
+// Slow functions upstream and downstream of a store must not block commits. Their work is committed on schedule, or
+// at least before the transaction times out.
 func TestSlowFunctionsAreCommitted(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
@@ -349,8 +349,8 @@ func TestHealthShowsWhatWaits(t *testing.T) {
 	app.stopped()
 }
 
-// A topic takes less and less while the app runs. The cluster refuses whole batches; the policy
-// leaves out the records at fault.
+// A topic's limits are tightened while the app runs. The cluster rejects whole batches, but the policy drops only the
+// offending records.
 func TestClusterRefusesARecord(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -403,8 +403,8 @@ func TestClusterRefusesARecord(t *testing.T) {
 	app.stopped()
 }
 
-// Records keep coming while a function fails now and then: what was fetched before a task went
-// back to its last commit does not run twice.
+// Records keep arriving while a function fails intermittently. Records fetched before a task rolled back must not be
+// processed twice.
 func TestRecordsThatComeDuringFailures(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -454,8 +454,8 @@ func TestRecordsThatComeDuringFailures(t *testing.T) {
 	app.stopped()
 }
 
-// One record of a key is from the future, as far as the output topic takes no results. The later
-// results of the key come all the same, with the present time.
+// One record's timestamp is too far in the future for the output topic. Later results for its key are still written,
+// with the current time.
 func TestResultsFromTheFutureAreWritten(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -479,8 +479,8 @@ func TestResultsFromTheFutureAreWritten(t *testing.T) {
 	app.stopped()
 }
 
-// A function fails for a record and another one, behind a store, for a key: each policy comes to
-// its end, however the failures alternate. A failure that comes later has all of its attempts.
+// One function fails on a record, and another, downstream of a store, fails on a key. Both policies must finish,
+// however the failures interleave. A later failure still gets its full number of attempts.
 func TestFunctionsThatFailInTurns(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
@@ -535,8 +535,8 @@ func TestDeadLetterOfALongError(t *testing.T) {
 	app.stopped()
 }
 
-// Tasks move while a cache holds a result that cannot be written: that ends no app, and the
-// policy leaves out the records at fault alone.
+// Tasks move while a cache holds an unwritable result. No process may exit, and the policy drops only the offending
+// records.
 func TestTasksMoveWithAResultThatDoesNotEncode(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
@@ -587,8 +587,8 @@ func TestTasksMoveWithAResultThatDoesNotEncode(t *testing.T) {
 	second.stopped()
 }
 
-// A function behind a store fails again and again, sooner than a commit is due. The other task of
-// the worker goes on all the same.
+// A function downstream of a store keeps failing before the next commit is due. The worker's other task must still
+// make progress.
 func TestFailureBehindAStoreHoldsUpNobodyElse(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()

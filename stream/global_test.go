@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Every process has all of a global table before it processes a record, whatever the
-// numbers of partitions are, and follows it from then on.
+// Each process loads the whole global table before processing any record, regardless of partition counts, and then
+// keeps the table up to date.
 func TestGlobalTableOfTwoProcesses(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -53,7 +53,7 @@ func TestGlobalTableOfTwoProcesses(t *testing.T) {
 	second := c.start(p, nil)
 	second.reach(stream.Running)
 
-	// A change reaches both, each when it gets there: they are asked until they know.
+	// The processes see the change at different times, so repeat the lookups until both have seen it.
 	c.produce(names, record("id7", "new"))
 	seen := map[string]bool{}
 	eventually(t, func() error {

@@ -15,8 +15,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// A stream is joined with a table over partitions, over a restart with the state that is
-// on disk, and with state that is restored from the changelog.
+// A partitioned stream-table join survives restarts, whether its state is on disk or restored from the changelog.
 func TestJoinOutlivesItsProcess(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -77,8 +76,8 @@ func TestJoinOutlivesItsProcess(t *testing.T) {
 	}
 }
 
-// Two streams are joined over partitions; records that came before a restart are joined
-// with those that come after it, with the state on disk and with state that is restored.
+// A partitioned stream-stream join matches records across a restart, whether its state is on disk or restored from
+// the changelog.
 func TestStreamJoinOutlivesItsProcess(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -207,8 +206,8 @@ func TestForeignKeyJoinOutlivesItsProcess(t *testing.T) {
 	}
 }
 
-// A key may have more records within the time of a join than a record of the changelog can
-// hold; they are all joined, also when the state is restored.
+// A key's records within the join window may not fit in one changelog record. All of them must be joined, even after
+// a restore.
 func TestStreamJoinOfAHotKey(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()

@@ -12,16 +12,15 @@ import (
 	"github.com/leatlog/leat/stream"
 )
 
-// killPoint is a place at which a victim kills itself. None of them is known to
-// the code under test but those of a commit: the others are seen from outside,
-// on the connections and at the stores.
+// killPoint is a point at which a victim kills itself. Only the commit steps need hooks in the code under test. The
+// other points are detected by wrapping connections and stores.
 type killPoint struct {
 	name string
-	// often is how many times it is passed at most before it kills: what happens
-	// once in a process would not be reached otherwise.
+	// often is the maximum number of times the point is reached before the kill. It must be low for rare events, or the
+	// kill would never happen.
 	often int
-	// request is the Kafka request that it is in, by its key; half says that only
-	// half of it is sent, otherwise all of it is and nobody hears the answer.
+	// request is the API key of the Kafka request to interrupt. If half is set, only half of the request is sent.
+	// Otherwise the process dies before reading the response.
 	request int16
 	half    bool
 }
@@ -77,7 +76,7 @@ func pointNamed(name string) killPoint {
 	return killPoint{request: noRequest}
 }
 
-// assassin kills the process it is in, once, or stops it.
+// assassin kills or suspends its own process, once.
 type assassin struct {
 	victim victim
 	point  killPoint
@@ -104,7 +103,7 @@ func (a *assassin) kill() {
 	select {} // the signal is on its way
 }
 
-// arm has the app pass the assassin at every point.
+// arm hooks the assassin into the app's kill points.
 func (a *assassin) arm(cfg *stream.Config, stores func() state.Backend) {
 	a.point = pointNamed(a.victim.Step)
 	if a.point.request != noRequest {
@@ -168,7 +167,7 @@ func (b watchedBackend) Open(ctx context.Context, task string, spec state.Spec) 
 type watchedEngine struct {
 	state.Engine
 	assassin *assassin
-	file     string // its checkpoint until it has its name
+	file     string // the temporary checkpoint file, before it is renamed
 }
 
 func (e watchedEngine) Apply(b *state.Batch) error {
@@ -188,8 +187,8 @@ func (e watchedEngine) Checkpoint(p state.Position) error {
 	return err
 }
 
-// atCheckpointFile lays a pipe where a store is about to write its checkpoint
-// file: when it opens it the store has synced its database, and has no checkpoint yet.
+// atCheckpointFile creates a named pipe where a store is about to write its checkpoint. When the store opens the
+// pipe, it has synced its database but not yet written the checkpoint.
 func (a *assassin) atCheckpointFile(path string) {
 	if a.passed.Add(1) != int64(a.victim.Nth) {
 		return

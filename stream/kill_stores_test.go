@@ -14,10 +14,9 @@ import (
 	"github.com/leatlog/leat/state/badger"
 )
 
-// verifyStores compares every store that the processes left on their disks with
-// the replay of its changelog: what is in it, and the changelog from its position
-// on, are the table, though a process that lost the task long ago has an old
-// position. One that is at the end has to hold the table as it is.
+// verifyStores compares each store left on disk with its changelog. A store may be stale if its process lost the
+// task, but applying the rest of the changelog must yield the current table. A store that has caught up must already
+// match.
 func (k *killing) verifyStores(t *testing.T, store string) {
 	t.Helper()
 	replayed := make(map[int32][]*kgo.Record)
@@ -73,8 +72,8 @@ func (k *killing) verifyStores(t *testing.T, store string) {
 	}
 }
 
-// isReplay says why an engine is not the replay of its changelog, and whether its
-// position is the end: nothing of the changelog is behind it.
+// isReplay returns an error if the engine's contents don't match its changelog. atEnd reports whether the engine has
+// applied the whole changelog.
 func isReplay(e state.Engine, records []*kgo.Record) (atEnd bool, err error) {
 	position, found := e.Position()
 	if !found {

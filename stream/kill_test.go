@@ -39,11 +39,11 @@ type victim struct {
 	Addr, Prefix, In, Copy, Counts, Dir, Instance string
 
 	Step string // the killPoint at which it kills itself; "" for none
-	Nth  int    // the how-manieth time it comes there; 0 is the first time after SIGUSR1
+	Nth  int    // die on the Nth visit to Step; 0 means the first visit after SIGUSR1
 
 	Dynamic bool // it has no InstanceID, and neither its session nor its transactions time out
 
-	Stops bool // it is stopped there, and not killed: it goes on when it is woken
+	Stops bool // suspend the process instead of killing it
 }
 
 const victimVariable = "LEAT_TEST_VICTIM"
@@ -203,11 +203,10 @@ func (p *process) kill() {
 	<-p.ended
 }
 
-// An app of two processes over eight partitions; in each round one of them is killed
-// at any moment, comes back, is killed at one of killPoints, and comes back. What
-// readers of committed records see is each input once, the tables are what their
-// changelogs say, and no store was rebuilt that had a checkpoint. LEAT_KILLS is the
-// number of rounds, LEAT_SEED the seed.
+// Two processes share eight partitions. In each round, one process is killed and restarted twice: first at a random
+// moment, then at one of killPoints. The committed output must reflect each input exactly once, tables must match
+// their changelogs, and no store with a checkpoint may be rebuilt. LEAT_KILLS sets the number of rounds, and
+// LEAT_SEED the seed.
 func TestKilledAtEveryStepOfACommit(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -324,7 +323,7 @@ func (k *killing) feed(t *testing.T, stopped <-chan struct{}) {
 	}
 }
 
-// run kills, and ends when every input is worked off.
+// run performs the rounds of kills, and returns once all input is processed.
 func (k *killing) run(t *testing.T, rounds int) {
 	settle := k.begin(t)
 	order := k.random.Perm(len(killPoints))
@@ -350,8 +349,8 @@ func (k *killing) run(t *testing.T, rounds int) {
 	settle()
 }
 
-// begin starts both processes and feeds them. The function it returns ends that, waits
-// until every input is worked off, and stops the processes.
+// begin starts both processes and feeds them input. settle stops the feed, waits until all input is processed, and
+// stops the processes.
 func (k *killing) begin(t *testing.T) (settle func()) {
 	stopFeeding := k.startFeeding(t)
 	for i := range k.running {

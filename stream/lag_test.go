@@ -15,8 +15,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// The lag counts partitions for which nothing is committed, also while a user function keeps the
-// task from telling anything.
+// Lag includes partitions without a committed offset, even while the task is stuck in a user function.
 func TestLagOfAStuckApp(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()

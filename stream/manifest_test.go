@@ -312,7 +312,7 @@ func TestRollingUpgrade(t *testing.T) {
 	got.reach(r, 20, tenWords...)
 	same.stopped()
 
-	waits := make(chan error, 1) // that the broker was slow may be told as well
+	waits := make(chan error, 1) // a slow broker may be reported too
 	counted.more = more
 	other := c.start(counted.plan(t), func(cfg *stream.Config) {
 		cfg.OnError = func(err error) {
@@ -354,8 +354,8 @@ func (m meddling) Now() time.Time {
 	return time.Now()
 }
 
-// Of two programs that start together the one whose plan is in the topic first counts: the
-// other compares itself with it though it was not there when it looked.
+// When two programs start together, the first plan written to the topic wins. The other program must check itself
+// against that plan, even though its first read found none.
 func TestPlanThatWasFaster(t *testing.T) {
 	t.Parallel()
 	for name, compatible := range map[string]bool{"compatible": true, "incompatible": false} {
@@ -398,7 +398,7 @@ func TestPlanThatWasFaster(t *testing.T) {
 	}
 }
 
-// A manifest of a later version of Leat, or damage, is no reason to guess.
+// The app must not guess at a manifest that is damaged or was written by a newer version of Leat.
 func TestManifestThatCannotBeRead(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -68,8 +68,7 @@ func awaitTasks(t *testing.T, app *running, n int) []string {
 	return ranTasks(app)
 }
 
-// Processes come and go beside one that stays: the tasks that it keeps run on, without
-// having been closed once.
+// While other processes join and leave, the tasks that stay on a process are never closed.
 func TestRebalanceLeavesOtherTasksAlone(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -103,8 +102,7 @@ func TestRebalanceLeavesOtherTasksAlone(t *testing.T) {
 	}
 }
 
-// A process with an instance id that is back before its session ends takes its tasks up
-// again, and the other processes hear nothing of it.
+// A static member that restarts within its session timeout resumes its tasks, without the other processes noticing.
 func TestStaticMemberReturnsUnnoticed(t *testing.T) {
 	t.Parallel()
 	for _, how := range slow.Size([]string{"killed"}, []string{"stopped", "killed"}) {
@@ -172,9 +170,8 @@ func (l *onLine) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// A process gives up tasks for another one, and dies before it has told the group. Back
-// before its session ends, it is told the same assignment, and no rebalance comes: the tasks that it
-// gave up had no owner until the next one.
+// A static member releases tasks, but dies before telling the group. If it restarts within its session timeout, it
+// receives the same assignment without a rebalance. The released tasks used to stay unowned until the next rebalance.
 func TestStaticMemberDiesAsItGivesUpTasks(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -219,7 +216,7 @@ func stormTime() time.Duration {
 	return 8 * time.Second
 }
 
-// Members join and leave ten times a second; what comes out is each input once.
+// Members join and leave ten times a second. Each input must still be processed exactly once.
 func TestRebalanceStorm(t *testing.T) {
 	t.Parallel()
 	if os.Getenv("LEAT_STORM") == "" {

@@ -27,7 +27,7 @@ const (
 	syncRequest        = 14
 )
 
-// outage ends a broker in the middle of what an app asks of it.
+// outage kills a broker in the middle of an app's request.
 type outage struct {
 	broker  *brokertest.Broker
 	begin   sync.Once
@@ -35,7 +35,7 @@ type outage struct {
 	tell    sync.Once
 	told    chan struct{} // closed when the app's log says that no broker answers
 	started atomic.Bool   // the app is a member of its group
-	loses   bool          // the request at which it begins does not arrive
+	loses   bool          // drop the request that triggers the outage
 }
 
 func newOutage(b *brokertest.Broker) *outage {
@@ -63,8 +63,8 @@ func (o *outage) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// at returns a dialer with which the outage begins when a request with this key is sent, by an
-// app that has started: it may have arrived, and is not answered.
+// at returns a dialer that triggers the outage when a started app sends a request with this API key. The request may
+// reach the broker, but gets no response.
 func (o *outage) at(key int16, dial client.Dialer) client.Dialer {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		c, err := dial(ctx, network, address)
@@ -94,8 +94,7 @@ func (c *lastRequest) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// await waits until the app has had no answer for longer than it tries a request again
-// while it starts, and has said so.
+// await waits until the outage has outlasted the app's startup retries, and the app has logged it.
 func (o *outage) await(t *testing.T) {
 	t.Helper()
 	for _, c := range []chan struct{}{o.began, o.told} {
@@ -124,8 +123,8 @@ func newOutageCluster(t *testing.T) (*brokertest.Broker, *cluster) {
 	return b, c
 }
 
-// All brokers are away for longer than a request is tried, whatever the app is asking of them.
-// It waits, says so, and goes on; everything counts once.
+// All brokers are down for longer than a request is normally retried. Whichever request was interrupted, the app logs
+// the outage, waits, and resumes. Each record is counted exactly once.
 func TestAppOutlivesAnOutage(t *testing.T) {
 	t.Parallel()
 	cases := []struct {
@@ -255,7 +254,7 @@ func TestAppStartsBeforeItsBroker(t *testing.T) {
 	app.stopped()
 }
 
-// A wrong address is a mistake to be told, not an outage to wait for.
+// A wrong address must be reported as an error, not treated as an outage.
 func TestStartFailsWhereNoBrokerIs(t *testing.T) {
 	t.Parallel()
 	app, err := stream.New(wordCount(t, "in", "out"), stream.Config{AppID: "lost", Bootstrap: []string{"127.0.0.1:1"}, StartTimeout: 300 * time.Millisecond})

@@ -99,8 +99,8 @@ func TestJoinOfOtherPartitionersDoesNotBegin(t *testing.T) {
 	c.start(ordersOf(t, topics["sarama"], topics["kafka"], out, topology.PartitionedBy(topology.SaramaHash)), nil).reach(stream.Running)
 }
 
-// The keys of sarama and librdkafka that come after the start are reported, once and with what to do about it; and with
-// that done every order finds its customer.
+// If keys partitioned by sarama or librdkafka arrive after startup, the app reports them once and suggests a fix.
+// With that fix, every order matches its customer.
 func TestKeysOfOtherPartitioners(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()

@@ -46,7 +46,7 @@ type positioned struct {
 	in     topology.Topic[string, string]
 	writer *stream.Writer[string, string]
 	plan   *topology.Plan
-	// near and far count the records of each key, far behind two repartitions.
+	// near and far count records by key. far is downstream of two repartitions.
 	near, far *topology.Table[string, int64]
 	windows   *topology.WindowedTable[string, int64]
 	versions  *topology.Table[string, string]
@@ -82,7 +82,7 @@ func newPositioned(t *testing.T) *positioned {
 	return p
 }
 
-// write writes a record and returns a position behind it.
+// write writes a record and returns the position just after it.
 func (p *positioned) write(key, value string) stream.Position {
 	p.t.Helper()
 	if err := p.writer.Write(p.ctx, key, value); err != nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// A record waits in front of a repartition topic, also over a restart. The window and the row behind the topic are long
-// overdue by the clock, but they wait for the record.
+// A record is held up upstream of a repartition, even across a restart. The downstream window and row are long
+// overdue by the wall clock, but must wait for the record.
 func TestClockWaitsForBacklogAfterRestart(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()

@@ -64,7 +64,7 @@ func TestQueriesOfTwoProcesses(t *testing.T) {
 		if elsewhere != 2 || len(here) == len(want) {
 			t.Errorf("%d partitions are elsewhere, and %q here", elsewhere, here)
 		}
-		// A bound of staleness is the owner's to keep.
+		// The owning process enforces the staleness bound.
 		if _, err := list(counts.All(query.WithoutRetries(ctx), stream.MaxStaleness(time.Nanosecond)), plain); !errors.Is(err, stream.ErrStale) {
 			t.Errorf("stale: %v", err)
 		}
@@ -78,8 +78,7 @@ func TestQueriesOfTwoProcesses(t *testing.T) {
 	lists(t, counts.All(ctx, stream.Here()), plain, want...)
 }
 
-// The endpoint sends on to the owner, over HTTP as any client speaks it, and tells the
-// health.
+// The endpoint routes ordinary HTTP requests to the owning process, and reports health.
 func TestQueryEndpoint(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

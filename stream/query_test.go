@@ -197,7 +197,7 @@ func TestQueryErrors(t *testing.T) {
 	if _, _, err := counts.Get(ctx, "b", stream.InPartition(7)); !errors.Is(err, stream.ErrNoStore) {
 		t.Errorf("no partition: %v", err)
 	}
-	// An idle task learns that it lacks nothing.
+	// An idle task still finds out that it is up to date.
 	if _, _, err := counts.Get(ctx, "b", stream.MaxStaleness(10*time.Second)); err != nil {
 		t.Errorf("fresh: %v", err)
 	}
@@ -207,8 +207,7 @@ func TestQueryErrors(t *testing.T) {
 	}
 }
 
-// Queries go on beside processing, commits and a task that moves away. What is counted
-// never goes back.
+// Queries keep working during processing, commits and task moves. Counts never decrease.
 func TestQueriesBesideProcessing(t *testing.T) {
 	// Not parallel: the busy readers would delay every request of the other tests by a time slice.
 	c := newCluster(t)
@@ -257,7 +256,7 @@ func TestQueriesBesideProcessing(t *testing.T) {
 	second.reach(stream.Running)
 	c.produce(in, lines("wN", 500)...)
 	other := second.Table(q.counts)
-	eventually(t, func() error { // each word is 300 at whoever has it
+	eventually(t, func() error { // each word's owner reports a count of 300
 		for _, w := range tenWords {
 			n, _, err := counts.Get(ctx, w)
 			if errors.Is(err, stream.ErrNotOwner) {

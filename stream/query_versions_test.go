@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// versioned is a topology with a versioned table, what is made of it, and one that is not.
+// versioned is a topology with a versioned table, a table derived from it, and an unversioned table.
 type versioned struct {
 	plan         *topology.Plan
 	table, upper *topology.Table[string, string]
@@ -49,7 +49,7 @@ func span(v topology.VersionedValue[string]) string {
 	return text
 }
 
-// Each of two processes tells what was, and until when, of keys that are here and there.
+// Either process can return past values and their validity periods, for both local and remote keys.
 func TestQueriesOfVersions(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -87,7 +87,7 @@ func TestQueriesOfVersions(t *testing.T) {
 			}
 		}
 	}
-	// Time goes on: what ended before the history is not told, swept or not.
+	// Advance time. Versions that have aged out of the history must not be returned, even if they haven't been swept yet.
 	for _, key := range keys {
 		c.produce(in, valueFrom(160, key, "-"), valueFrom(230, key, "-"))
 	}
@@ -100,7 +100,7 @@ func TestQueriesOfVersions(t *testing.T) {
 	}
 }
 
-// latest is no time.
+// latest is a sentinel time that selects the latest version.
 const latest = -1000
 
 func asOf(ctx context.Context, versions *stream.VersionView[string, string], key string, want map[int64]string) error {
@@ -120,7 +120,7 @@ func asOf(ctx context.Context, versions *stream.VersionView[string, string], key
 	return nil
 }
 
-// between compares what a key was from one second to another, in both orders.
+// between checks a key's versions between two times, given in seconds, in both directions.
 func between(ctx context.Context, versions *stream.VersionView[string, string], key string, from, to int64, want string) error {
 	for _, opts := range [][]stream.QueryOption{nil, {stream.Reverse()}} {
 		var all []string
@@ -140,7 +140,7 @@ func between(ctx context.Context, versions *stream.VersionView[string, string], 
 	return nil
 }
 
-// Each kind of store has its method, which the others name.
+// Querying a store with the wrong method returns an error that names the right one.
 func TestQueriesNameTheRightFunction(t *testing.T) {
 	t.Parallel()
 	q := newVersioned(t, "in")

@@ -117,8 +117,7 @@ func TestRecreatedInputIsReadFromItsBeginning(t *testing.T) {
 	}
 }
 
-// The topic goes while its records are processed and committed: none of the new one's is lost or
-// comes twice.
+// The input is recreated while records are being processed. No record in the new topic is lost or duplicated.
 func TestInputIsRecreatedUnderLoad(t *testing.T) {
 	t.Parallel()
 	for _, guarantee := range []stream.Guarantee{stream.AtLeastOnce, stream.ExactlyOnce} {
@@ -255,8 +254,8 @@ func TestRecreatedInputDoesNotExcuseTheOffsetsOfAnother(t *testing.T) {
 	}
 }
 
-// The state of a deleted changelog is not used, neither by the process that had it nor by one
-// that had a copy: what counts is what the new changelog holds.
+// State from a deleted changelog is discarded by both the owner and the standby. Only the new changelog's contents
+// count.
 func TestStateOfADeletedChangelogIsNotUsed(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -291,8 +290,8 @@ func TestStateOfADeletedChangelogIsNotUsed(t *testing.T) {
 	got.reach(r, 61, "w")
 }
 
-// A store whose changelog was deleted while it was in use begins with what the new one holds,
-// at once: a restart would find no more.
+// If a changelog is recreated while in use, its store immediately starts over from the new changelog, just as it
+// would after a restart.
 func TestChangelogIsRecreatedWhileTheAppRuns(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -328,7 +327,7 @@ func TestChangelogIsRecreatedWhileTheAppRuns(t *testing.T) {
 	app.stopped()
 }
 
-// What the old topic of a global table held is not in the new one.
+// A global table drops its old rows when its topic is recreated.
 func TestRecreatedGlobalTable(t *testing.T) {
 	t.Parallel()
 	c := newWatchedCluster(t)
@@ -368,8 +367,8 @@ func TestRecreatedGlobalTable(t *testing.T) {
 	app.stopped()
 }
 
-// A state directory serves another app, or the same one in another cluster, as an empty one
-// would: nothing in it is of their changelogs.
+// A state directory from another app or cluster is treated as empty, because its stores belong to different
+// changelogs.
 func TestStateDirectoryOfAnother(t *testing.T) {
 	t.Parallel()
 	first, second := newCluster(t), newCluster(t)

@@ -102,7 +102,7 @@ func testRedrive(t *testing.T, repartition bool) {
 	letters.until("5 dead letters", again("0", 5))
 	app.Pause()    // otherwise the letters may fail again between the two redrives
 	redrive("", 5) // while it runs
-	redrive(id, 0) // they were
+	redrive(id, 0) // already redriven
 	app.Resume()
 	letters.until("5 dead letters that were redriven once", again("1", 10))
 	app.stopped()
@@ -116,7 +116,7 @@ func testRedrive(t *testing.T, repartition bool) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 
-	// What comes last ends the reading: nothing is there twice.
+	// Read up to a sentinel record, to check that there are no duplicates.
 	c.produce(copied, plan.Record{Key: []byte("end"), Timestamp: 1})
 	n := 0
 	copies.until("the end of the copies", func(r plan.Record) bool { n++; return string(r.Key) == "end" })
@@ -125,7 +125,7 @@ func testRedrive(t *testing.T, repartition bool) {
 	}
 }
 
-// A redrive that fails on a letter gives none back, so that the next one gives back each once.
+// If a redrive fails on one dead letter, it redrives none, so that a retry causes no duplicates.
 func TestRedriveThatFails(t *testing.T) {
 	t.Parallel()
 	c := newWatchedCluster(t)

@@ -20,9 +20,8 @@ import (
 	"github.com/leatlog/leat/topology/sink/sinktest"
 )
 
-// All processes of an app that was reset begin with empty state, also those that were offline
-// meanwhile and have theirs on disk. A reset that was interrupted, wherever, keeps the app from
-// starting until it is repeated.
+// After a reset, every process starts with empty state, even if it was offline and still has state on disk. If the
+// reset is interrupted at any step, the app refuses to start until the reset is repeated.
 func TestReset(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

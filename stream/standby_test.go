@@ -50,8 +50,8 @@ func (p *pair) start(i int) {
 // restored returns how many offsets tasks have restored since the last call.
 func (p *pair) restored() int64 { return p.begun.Swap(0) }
 
-// settled waits until each process runs tasks stateful tasks and has all others' copies,
-// which hold all that the changelogs do.
+// settled waits until each process has the given numbers of stateful tasks and standbys, and the standbys have caught
+// up.
 func (p *pair) settled(changelog string, tasks, copies int) {
 	p.t.Helper()
 	eventually(p.t, func() error {
@@ -93,8 +93,8 @@ func distinct(n int) (out []plan.Record) {
 	return out
 }
 
-// Processes are killed in turn: the other goes on with its copies, without a rebuild, and
-// nothing is lost or counted twice. Who comes back gets its tasks when it has caught up.
+// The processes are killed in turn. The survivor takes over from its standbys without a rebuild, and nothing is lost
+// or counted twice. A restarted process gets its tasks back once it has caught up.
 func TestStandbysTakeOver(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -118,7 +118,7 @@ func TestStandbysTakeOver(t *testing.T) {
 		sent += 10
 		got.reach(r, sent, tenWords...)
 		t.Logf("round %d: all results were there %v after the kill", round, time.Since(killed).Round(time.Millisecond))
-		// What the copies had not got: the end of a transaction that the dead had begun.
+		// The standbys lack only the end of the killed process's last transaction.
 		if n := p.restored(); n > 2*2 {
 			t.Errorf("round %d: %d offsets were restored after the kill", round, n)
 		}
@@ -137,8 +137,7 @@ func TestStandbysTakeOver(t *testing.T) {
 	got.reach(r, sent+1, tenWords...)
 }
 
-// A process that comes empty-handed gets no task whose state it would have to restore: it
-// warms up, and then the task moves.
+// A process that joins without local state first warms up a standby. Only then does the task move.
 func TestTasksMoveWhenTheirCopiesAreWarm(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -167,7 +166,7 @@ func TestTasksMoveWhenTheirCopiesAreWarm(t *testing.T) {
 	p.apps[1].stopped()
 }
 
-// Copies in memory go with their process, and serve as well as those on disk until then.
+// In-memory standbys work like on-disk standbys for as long as their process lives.
 func TestStandbysInMemory(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

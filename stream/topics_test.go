@@ -31,9 +31,9 @@ func hostileDefaults() []brokertest.Option {
 	}
 }
 
-// The cluster's defaults lose old records, move them to the present, and refuse those of other
-// times. Windows far in the past and in the future are counted all the same, and the counts
-// survive the loss of the state directory.
+// The cluster's defaults delete old records, overwrite timestamps, and reject timestamps far from the present.
+// Windows in the distant past and future must still be counted, and the counts must survive the loss of the state
+// directory.
 func TestClusterDefaultsDoNotReachInternalTopics(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, hostileDefaults()...)
@@ -73,8 +73,8 @@ func TestClusterDefaultsDoNotReachInternalTopics(t *testing.T) {
 	}
 }
 
-// Internal topics that an earlier version or an operator has made get the settings by which
-// nothing is lost. What an operator has chosen otherwise stays.
+// If an existing internal topic has settings that could lose data, the app corrects them. It leaves other settings
+// alone.
 func TestSettingsOfInternalTopicsAreRepaired(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, hostileDefaults()...)
@@ -109,8 +109,8 @@ func TestSettingsOfInternalTopicsAreRepaired(t *testing.T) {
 	app.stopped()
 }
 
-// Windows expire in event time: what nobody needs any more is deleted from the changelog, and a
-// process without state restores all others.
+// Windows that have expired in event time are deleted from the changelog. A process without local state restores all
+// remaining windows.
 func TestExpiredWindowsLeaveTheChangelog(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

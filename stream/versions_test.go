@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// A stream is joined with what was, over a restart with the state that is on disk, and with
-// state that is restored from the changelog, whatever has come in between.
+// A stream joins against past table versions despite later updates and restarts, whether the state is on disk or
+// restored from the changelog.
 func TestVersionedJoinOutlivesItsProcess(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()

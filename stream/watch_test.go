@@ -48,7 +48,7 @@ func (l *errorLog) find(target error) bool {
 	return slices.ContainsFunc(l.list, func(err error) bool { return errors.Is(err, target) })
 }
 
-// await waits until the App has told of target.
+// await waits until the App has reported target.
 func (l *errorLog) await(t *testing.T, target error) {
 	t.Helper()
 	for !l.find(target) {
@@ -185,8 +185,8 @@ func countKeys(t *testing.T, in, out string, repartition bool) *topology.Plan {
 	return build(t, top)
 }
 
-// State that is partitioned by the topic itself cannot follow it: the app says so at once, and at
-// the next start. A repartition before the store keeps the state.
+// State that is partitioned like its input can't adapt to added partitions. The app reports this immediately, and
+// again at the next start. Adding a repartition upstream of the store preserves the state.
 func TestStateOfATopicWithAddedPartitionsIsRefused(t *testing.T) {
 	t.Parallel()
 	c := newWatchedCluster(t)
@@ -220,8 +220,8 @@ func TestStateOfATopicWithAddedPartitionsIsRefused(t *testing.T) {
 	got.reach(r, 2, keys...)
 }
 
-// An app that begins with the latest records begins with the first one of partitions that are
-// added later, whether it runs then or not, and though it has never committed an offset.
+// An app that starts at the latest offset still reads partitions added later from their beginning, even if it was
+// stopped at the time and has never committed an offset.
 func TestLatestIsSettledAtTheFirstStart(t *testing.T) {
 	t.Parallel()
 	c := newWatchedCluster(t)
@@ -314,7 +314,7 @@ func TestAddedPartitionsAreWritten(t *testing.T) {
 	}
 }
 
-// The input loses records that the app has not read: it goes on, and says which.
+// If unread input records are deleted, the app reports which ones and continues.
 func TestLostInputIsReported(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -66,7 +66,7 @@ func TestWindowsOutliveTheirProcess(t *testing.T) {
 	}
 }
 
-// text tells a result; bounds are in seconds.
+// text formats a result, with its window bounds in seconds.
 func text(t *testing.T, key topology.Serde[topology.WindowedKey[string]], r plan.Record) string {
 	t.Helper()
 	k, err := key.Decode(r.Key)

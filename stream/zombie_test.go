@@ -12,11 +12,9 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
-// An app of two processes, of which in each round one stops at one of killPoints, as a
-// machine that is suspended does, for longer than its session and its transaction last.
-// The other takes its tasks over and goes on; then the first one wakes up in the middle of
-// what it was doing. What readers of committed records see is each input once.
-// LEAT_ZOMBIES is the number of rounds, LEAT_SEED the seed.
+// In each round, one of two processes is suspended at one of killPoints until its session and transaction time out.
+// The other process takes over its tasks, and then the first one resumes mid-operation. The committed output must
+// reflect each input exactly once. LEAT_ZOMBIES sets the number of rounds, and LEAT_SEED the seed.
 func TestZombiesWakeInACommit(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -38,7 +36,7 @@ func TestZombiesWakeInACommit(t *testing.T) {
 	settle := k.begin(t)
 	var points []killPoint
 	for _, p := range killPoints {
-		if p.name != syncedOnly { // which only a death gets over
+		if p.name != syncedOnly { // a process can't resume from that point
 			points = append(points, p)
 		}
 	}
@@ -81,7 +79,7 @@ func isStopped(t *testing.T, pid int) bool {
 	return stat[after+2] == 'T'
 }
 
-// awaitProgress waits until what is there now is processed.
+// awaitProgress waits until all input written so far is processed.
 func (k *killing) awaitProgress(t *testing.T) {
 	t.Helper()
 	ends := make(map[client.Partition]int64)

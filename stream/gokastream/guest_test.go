@@ -81,8 +81,8 @@ func app(t *testing.T, b *brokertest.Broker, dir string, highest *atomic.Int64, 
 	return a
 }
 
-// A group graph runs in an app, on connections that never leave the process; its
-// table is in the app's stores and goes on when another app starts over them.
+// A goka group graph runs inside an app, over in-memory connections. Its table lives in the app's stores and survives
+// a restart.
 func TestGuestRunsAndGoesOn(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, brokertest.InMemoryNetwork())

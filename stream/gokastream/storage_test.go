@@ -49,8 +49,8 @@ func open(t *testing.T, b storage.Builder, topic string) storage.Storage {
 	return s
 }
 
-// TestConformance is what goka relies on: it holds for goka's own LevelDB storage,
-// which shows that the test asks for the right thing, and for ours.
+// TestConformance checks the storage behavior that goka relies on. It also runs against goka's own LevelDB storage,
+// to validate the test itself.
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	for name, builder := range map[string]storage.Builder{
@@ -178,8 +178,8 @@ func checkIterators(t *testing.T, s storage.Storage, model map[string][]byte, ra
 	}
 }
 
-// A storage that was closed goes on; one that was not, as in a crash, has its last
-// checkpoint's offset, and no key that is older than it; a damaged one starts over.
+// After a clean close, a storage resumes where it left off. After a crash, it reports the last checkpoint's offset,
+// and its values are at least that recent. A damaged storage starts over.
 func TestStorageGoesOn(t *testing.T) {
 	dir := t.TempDir()
 	backend := onBadger(t, dir)
@@ -234,7 +234,7 @@ func TestStorageGoesOn(t *testing.T) {
 	must(t, backend.Close())
 }
 
-// What was stored of a topic is not that of the one which has been created in its place.
+// Data stored for a deleted topic must not be used for a new topic with the same name.
 func TestStorageOfARecreatedTopic(t *testing.T) {
 	backend := onBadger(t, t.TempDir())
 	defer func() { must(t, backend.Close()) }()

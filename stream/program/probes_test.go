@@ -126,7 +126,7 @@ func TestNoPageIsMissingDuringTheStart(t *testing.T) {
 	}
 }
 
-// A part of Go does not say when it has added its pages.
+// A function passed to program.Go doesn't signal when it has registered its handlers.
 func TestAPartOfGoMayAddPages(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, brokertest.InMemoryDisk())

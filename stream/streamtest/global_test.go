@@ -61,7 +61,7 @@ func TestGlobalTableJoins(t *testing.T) {
 	in.Send("k", "apple", at(100))
 	expect(t, brief(sold))
 	expect(t, brief(all), "k=-1@100")
-	// The table's time is of no meaning: it may be behind and ahead of the stream's.
+	// The table's timestamps don't matter: they may be earlier or later than the stream's.
 	prices.Send([]byte("apple"), 5, at(1))
 	prices.Send([]byte("pear"), 7, at(9000))
 	prices.SendNull([]byte("nothing"), at(1))
@@ -79,8 +79,8 @@ func TestGlobalTableJoins(t *testing.T) {
 	expect(t, brief(sold), "k=6@102")
 	expect(t, brief(all), "k=-1@103", "k=5@101", "k=6@102", "other=7@90")
 
-	// A null of the stream: without a key it is joined, without a value dropped; without a key
-	// of the table it is the left join's alone.
+	// A stream record with a null key is joined, but one with a null value is dropped. A record without a lookup key
+	// appears only in the left join.
 	if err := in.SendRaw(nil, []byte("pear"), at(104)); err != nil {
 		t.Fatal(err)
 	}

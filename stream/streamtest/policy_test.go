@@ -24,8 +24,8 @@ func (m mean) add(v float64) mean {
 	return m
 }
 
-// Whatever keeps results, a record whose result cannot be written, and one that makes the
-// function panic, is left out alone: the others of the same commit count.
+// In every stateful operator, the policy drops only the record that panics or whose result can't be written. Other
+// records in the same commit still count.
 func TestPolicyCoversEveryOperator(t *testing.T) {
 	minute := time.Minute
 	merge := topology.Merger(func(a, b mean) mean { return mean{a.Sum + b.Sum, a.N + b.N, (a.Sum + b.Sum) / (a.N + b.N)} })

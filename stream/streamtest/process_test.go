@@ -49,7 +49,7 @@ func delayed() (*topology.Topology, topology.Topic[string, string], topology.Top
 	return top, in, out
 }
 
-// What only timers change is committed, and comes back after restarts and crashes.
+// Changes made only by timers are committed, and survive restarts and crashes.
 func TestTimersOverRestartsAndCrashes(t *testing.T) {
 	for _, cache := range []int{0, 1 << 20} {
 		top, in, out := delayed()

@@ -72,7 +72,7 @@ func TestCheckSchedules(t *testing.T) {
 	}
 }
 
-// A punctuation follows the records of its processor. Neither restarts nor the other inputs of its task have a say.
+// Punctuations depend only on their processor's records, not on restarts or on the task's other inputs.
 func TestPunctuationsDoNotDependOnTheSchedule(t *testing.T) {
 	topic := func(name string) topology.Topic[string, string] {
 		return topology.NewTopic(name, serde.String, serde.String)

@@ -12,8 +12,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// What a versioned table knows comes back after restarts and crashes, and so
-// does what it does not know any more.
+// A versioned table's history survives restarts and crashes, and expired versions stay expired.
 func TestVersionedTableOverRestartsAndCrashes(t *testing.T) {
 	prices := topology.NewTopic("prices", serde.String, serde.Int64)
 	orders := topology.NewTopic("orders", serde.String, serde.Int64)
@@ -40,7 +39,7 @@ func TestVersionedTableOverRestartsAndCrashes(t *testing.T) {
 			price.SendNull("tea", at(40))
 			price.Send("oil", 2, at(80))
 			crash(d)
-			d.Commit()                   // else what is older and comes now is taken in first
+			d.Commit()                   // otherwise the older record below would be processed first
 			order.Send("tea", 1, at(19)) // before the history of one minute, for oil's partition
 			order.Send("tea", 2, at(25))
 			order.Send("oil", 3, at(100))

@@ -55,7 +55,7 @@ func TestSessionsOverRestartsAndCrashes(t *testing.T) {
 	}
 }
 
-// Whatever crashes, each window has its result once.
+// Each window emits its result exactly once, despite crashes.
 func TestOnWindowCloseLosesNothing(t *testing.T) {
 	results := topology.NewTopic("results", serde.Windowed(serde.String, time.Minute), serde.Int64)
 	top := topology.New()

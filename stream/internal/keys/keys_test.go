@@ -40,8 +40,8 @@ var keyKinds = map[string]func(r *rand.Rand, i int) []byte{
 	"barcodes":  func(r *rand.Rand, _ int) []byte { return barcode(r) },
 }
 
-// barcode returns an EAN-13. The sum of its digits is always even, and so is the FNV hash of
-// all of them, or odd.
+// barcode returns an EAN-13 code. Its digit sum is always even, so the FNV hashes of all barcodes have the same
+// parity.
 func barcode(r *rand.Rand) []byte {
 	b := make([]byte, 13)
 	sum := 0
@@ -100,7 +100,7 @@ func TestPartitionersAreRecognized(t *testing.T) {
 	}
 }
 
-// A program that hashes otherwise has begun to write a topic: half of the keys are misplaced.
+// A producer with a different hash function has started writing to the topic, so half of the keys are misplaced.
 func TestMixedProducersAreRecognized(t *testing.T) {
 	for _, n := range []int32{2, 6, 16} {
 		keys := population(rand.New(rand.NewPCG(1, 2)), "random", 400)
@@ -116,8 +116,8 @@ func TestMixedProducersAreRecognized(t *testing.T) {
 	}
 }
 
-// Thousands of topics that Kafka's partitioner has written, which had fewer partitions once or
-// several times, seen by processes that read one partition or several: nothing is reported.
+// Topics written with Kafka's partitioner must never be reported, even if partitions were added several times, and
+// however many partitions a process reads.
 func TestNoFalseAlarmAfterMorePartitions(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for range slow.Size(20, 300) {
@@ -136,7 +136,7 @@ func TestNoFalseAlarmAfterMorePartitions(t *testing.T) {
 	}
 }
 
-// A partitioner of one's own gets no wrong name.
+// A custom partitioner must not be mistaken for a known one.
 func TestOwnPartitionersGetNoName(t *testing.T) {
 	castagnoli := crc32.MakeTable(crc32.Castagnoli)
 	own := map[string]partitioner{

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/model"
 )
 
-// cluster is where the app runs now.
+// cluster is the cluster that currently hosts the app.
 type cluster struct {
 	address string
 	client  *client.Client

@@ -16,7 +16,7 @@ import (
 
 // This file replaces one program by another.
 
-// planUnchanged is [life.unchanged] for an app that runs. It checks the program in the plan, and the list of partitions.
+// planUnchanged returns a function that checks that a running app's recorded plan and partition list haven't changed.
 func (l *life) planUnchanged() (check func()) {
 	before := l.describePlan()
 	return func() {

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// This file has small versions of the deploys that went wrong in a life.
+// This file contains minimal reproductions of deploy bugs that the random lives found.
 
 func textTopic(name string) topology.Topic[string, string] {
 	return topology.NewTopic(name, serde.String, serde.String)

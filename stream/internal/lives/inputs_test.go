@@ -74,7 +74,7 @@ func (l *life) loseInput() {
 	}
 }
 
-// truncate deletes up to two halves of each partition, but at least its first record.
+// truncate deletes halves/2 of each partition's records, but at least the first record.
 func (l *life) truncate(source int, halves int64) {
 	l.fence()
 	ends := l.ends(l.topic(source))

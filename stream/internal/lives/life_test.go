@@ -233,7 +233,7 @@ func (l *life) stored(step int) []generate.Stored {
 	return nil // no program has had it yet
 }
 
-// allStored returns stored for each To.
+// allStored returns the results of every To step, keyed by step.
 func (l *life) allStored() map[int][]generate.Stored {
 	all := map[int][]generate.Stored{}
 	for id, s := range l.whole.Program {
@@ -244,7 +244,7 @@ func (l *life) allStored() map[int][]generate.Stored {
 	return all
 }
 
-// results is stored for a comparison.
+// results returns a To step's results as plain records, for comparison with the model.
 func (l *life) results(step int) (records []plan.Record) {
 	for _, r := range l.stored(step) {
 		records = append(records, r.Record)

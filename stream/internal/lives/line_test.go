@@ -12,10 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// line has the connections of a process or a command. To the cluster, a line that is cut looks like kill -9.
+// line holds the connections of a process or command. To the cluster, cutting the line looks like kill -9.
 //
-// A kill at a random time would mostly hit a process that waits. So a line has a fuse, which counts the requests that change something.
-// The cluster executes the last one, and the line is cut before the response arrives.
+// A randomly timed kill would usually hit an idle process. Instead, a line has a fuse that counts down with each
+// mutating request. The cluster executes the last request, but the line is cut before the response arrives.
 type line struct {
 	// dead ends when the line is cut.
 	dead context.Context

@@ -13,7 +13,8 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// timeout is that of sessions and transactions. It is long enough for a busy machine, and life.expire saves most of the waiting.
+// timeout is the session and transaction timeout. It is long enough for a busy machine, and life.expire avoids most
+// of the waiting.
 const timeout = 6 * time.Second
 
 // process is a process of the app. It runs in the process of the test.
@@ -151,7 +152,7 @@ func (l *life) tryStart(c generate.Case, dir string) (*process, error) {
 	return p, nil
 }
 
-// start is tryStart for the present program, which must not be refused.
+// start starts a process of the current program, and fails the test if the start is refused.
 func (l *life) start(dir string) {
 	l.t.Helper()
 	_, err := l.tryStart(l.program, dir)
@@ -196,7 +197,7 @@ func (l *life) stopAll() {
 	l.stopAllBy(l.stop)
 }
 
-// stopAllBy is stopAll with a function that ends a process and forgets it.
+// stopAllBy stops all processes by calling stop, which must end a process and forget it.
 func (l *life) stopAllBy(stop func(*process)) {
 	l.t.Helper()
 	if len(l.processes) > 0 {
@@ -226,7 +227,8 @@ func (l *life) tryStartAll(c generate.Case) error {
 	return nil
 }
 
-// startAll is tryStartAll for the present program, which must not be refused.
+// startAll starts the current program in each of the previous state directories, and fails the test if a start is
+// refused.
 func (l *life) startAll() {
 	l.t.Helper()
 	l.expire()
@@ -235,8 +237,8 @@ func (l *life) startAll() {
 	}
 }
 
-// command runs a command of an operator. It is often killed, up to three times, and then repeated. requests is about the number
-// of requests that count for its fuse.
+// command runs an admin command, which may be killed and rerun up to three times. requests estimates how many of the
+// command's requests count toward the fuse.
 func (l *life) command(name string, requests int, run func(context.Context, stream.Config) error) error {
 	for kills := l.IntN(2) * (1 + l.IntN(3)); ; kills-- {
 		fuse := min(kills, 1) * (1 + l.IntN(requests))

@@ -19,7 +19,7 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// This file has the steps that take an app or its broker back, or to another place.
+// This file contains the steps that restore or move an app or its broker.
 
 // save writes a savepoint of the stopped app, and returns its directory. Unless it retires the app, that changes nothing.
 func (l *life) save(options admin.SaveOptions) string {
@@ -54,8 +54,8 @@ func (l *life) restore(dir string) *admin.RestoreReport {
 	return announced
 }
 
-// undoWithSavepoint saves the app, lets another step happen, and restores it. Without what it has written in between, its results are
-// those of the model.
+// undoWithSavepoint saves the app, runs another step, and restores the savepoint. Apart from output written in
+// between, the results must match the model.
 func undoWithSavepoint(l *life) {
 	l.stopAll()
 	dir := l.save(admin.SaveOptions{WholeTopics: l.oneIn(4)})

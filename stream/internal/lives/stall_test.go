@@ -28,7 +28,7 @@ func (l *life) problems() (all []report.Problem) {
 	return slices.DeleteFunc(all, func(p report.Problem) bool { return p.Ending })
 }
 
-// stall lets input wait behind the open transaction of another producer, which nothing in the app fails on.
+// stall blocks the input with another producer's open transaction, which causes no error in the app.
 func stall(l *life) {
 	inputs := l.inputs()
 	topic := inputs[l.IntN(len(inputs))]

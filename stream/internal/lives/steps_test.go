@@ -222,7 +222,8 @@ func (l *life) awaitDiscovery() (continues bool) {
 	return false
 }
 
-// hasCompactedInput leaves the step out if so. The model can skip only the beginning of a partition.
+// hasCompactedInput reports whether an input is compacted, and if so skips the step. The model can only skip records
+// at the start of a partition.
 func (l *life) hasCompactedInput() bool {
 	if l.feed.Compacted() != nil {
 		l.leaveOut("an input is compacted")
@@ -319,7 +320,8 @@ func (l *life) inputsHaveGrown() bool {
 	return slices.ContainsFunc(l.sources(), func(id int) bool { return l.feed.Partitions(id) > l.whole.PartitionsOf(id) })
 }
 
-// checkAnnounced checks that a command has named each output that gets results again. Those in kept do not come again.
+// checkAnnounced checks that a command listed every output that will receive duplicates. The results in kept won't be
+// written again.
 func (l *life) checkAnnounced(announced []string, kept map[int][]generate.Stored) {
 	for id, results := range l.allStored() {
 		if len(results) <= len(kept[id]) || !l.program.Has(id) {

@@ -85,8 +85,9 @@ func TestSteadyLoad(t *testing.T) {
 // growsWithEvents has the figures that must grow.
 var growsWithEvents = []string{"disk of topic accounts-events", "disk of service"}
 
-// checkLevels compares the last sixth of each figure with the middle third. The first third is for filling the windows, and for the series of a
-// rollup to expire. Much has the shape of a saw, so it takes medians.
+// checkLevels compares the last sixth of each measurement with its middle third. The first third is a warm-up, during
+// which windows fill and rollup series start to expire. Many measurements follow a sawtooth pattern, so it compares
+// medians.
 func checkLevels(t *testing.T, figures map[string][]float64) {
 	for _, name := range slices.Sorted(maps.Keys(figures)) {
 		var medians []float64

@@ -83,7 +83,7 @@ func writeData(t *testing.T, file string) {
 		must(t, s.command(t.Context(), app, "--save", filepath.Join(dir, "savepoints", app)))
 	}
 	s.broker.Stop()
-	out, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644) // that of a release never changes
+	out, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644) // never overwrite a release's data
 	must(t, err)
 	archive := zip.NewWriter(out)
 	must(t, archive.AddFS(os.DirFS(dir)))

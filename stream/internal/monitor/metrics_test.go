@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// TestMetricsOfDocsAreRegistered: what the docs tell operators to look at has to be there.
+// Every metric that the docs mention must exist.
 func TestMetricsOfDocsAreRegistered(t *testing.T) {
 	m, err := newMetrics(nil, "app", nil, nil)
 	if err != nil {

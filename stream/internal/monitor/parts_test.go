@@ -76,7 +76,7 @@ func (r *rig) retryBad(ofDone ...topology.Expectation) {
 // changed makes the records of before for half a minute, and then those of after.
 func (r *rig) changed(before, after maker) maker { return r.changedAfter(30*second, before, after) }
 
-// changedAfter is changed for another time.
+// changedAfter makes records with before until d has passed, and then switches to after.
 func (r *rig) changedAfter(d time.Duration, before, after maker) maker {
 	return func(i int) plan.Record { return map[bool]maker{false: before, true: after}[r.after(d)](i) }
 }

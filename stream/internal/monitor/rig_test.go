@@ -40,7 +40,7 @@ type rig struct {
 	// ctx ends before the apps stop. background has the goroutines that use it.
 	ctx        context.Context
 	background sync.WaitGroup
-	// cut keeps the apps from the broker.
+	// cut disconnects the apps from the broker.
 	cut atomic.Bool
 	// ports has each process's query port. laterMetrics has the metrics of the processes after the first.
 	ports        []*broker.MemoryListener
@@ -144,7 +144,7 @@ func (r *rig) after(d time.Duration) bool { return time.Since(r.began) >= d }
 // sleep sleeps for some time, or until the test ends.
 func (r *rig) sleep(d time.Duration) bool { return pause.For(r.ctx, d) }
 
-// maker returns the record with a number.
+// maker returns the ith record.
 type maker func(i int) plan.Record
 
 func record(key, value string) plan.Record {

@@ -33,8 +33,7 @@ func (s stored) raw(kind state.Kind) []byte {
 	return []byte(s.key)
 }
 
-// Pages of any size, in either order, are what is left when all rows are looked at one by
-// one.
+// Paging must return the same rows as filtering a full scan, for any page size and in either direction.
 func TestPagesAgainstAllRows(t *testing.T) {
 	backend := memory.New()
 	opened := 0

@@ -150,7 +150,7 @@ func TestScratchLog(t *testing.T) {
 	}
 }
 
-// A text for people once made a replay take the dead-letter topic of a processor for a timer.
+// Replay once parsed an operator's description, and mistook a processor's dead-letter topic for a timer.
 func TestOnlyResultsOfTimersWaitForTheWatermark(t *testing.T) {
 	for time, closes := range map[prop.Time]int64{prop.Timeless: 0, prop.EventTimers: 8} {
 		n := &node{Operator: plan.Operator{Detail: "dead letters to bad", Properties: prop.Pure(prop.Step, prop.SameKeys, prop.Records)}}

@@ -20,7 +20,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// This file has what else can happen to an app after a rescale.
+// This file tests other operations on an app that has been rescaled.
 
 // The calls of a drain need the order of the input, part of which the new tasks still have to inherit.
 func TestDrainWithInheritedRecords(t *testing.T) {
@@ -85,7 +85,8 @@ func (r *rig) compareReplay() *replay.Report {
 	return report
 }
 
-// The input keeps its older records in the partitions of the former number. Whoever reads them again gives a key two tasks.
+// Older input records stay where the previous partition count put them. Reading them again would split a key across
+// two tasks.
 func TestReadingTheInputAgain(t *testing.T) {
 	r := newRig(t)
 	r.build(func(events, _ func() *text) *text {
@@ -135,7 +136,7 @@ func TestResetNoticesAddedPartitions(t *testing.T) {
 	}
 }
 
-// An app would give a key two tasks if its input has records from before it got more partitions.
+// If the input has records from before partitions were added, a new app would split a key across two tasks.
 func TestAppDoesNotBeginWithAddedPartitions(t *testing.T) {
 	r := newRig(t)
 	directly := func(events, _ func() *text) *text { return events().GroupByKey().Reduce("all", join).Stream() }

@@ -300,7 +300,7 @@ func TestForeignKeyJoinAndSink(t *testing.T) {
 	}
 }
 
-// Calls that are under way at the stop follow their keys, and come before the later records of these.
+// Calls that are in flight at shutdown move with their keys, and complete before those keys' later records.
 func TestWaitingCallsFollowTheirKeys(t *testing.T) {
 	r := newRig(t)
 	var answers atomic.Bool

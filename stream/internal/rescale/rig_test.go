@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// The topics of the tests begin with before partitions, and most get after.
+// before and after are the partition counts before and after a typical rescale.
 const before, after = 2, 6
 
 type (
@@ -289,7 +289,7 @@ func (r *rig) rescaleWith(failpoint func() error) error {
 
 var errInterrupted = errors.New("interrupted by the test")
 
-// interrupt runs a rescale up to its nth failpoint, and reports whether it has as many.
+// interrupt runs a rescale up to its nth failpoint, and reports whether that failpoint was reached.
 func (r *rig) interrupt(n int) bool {
 	r.t.Helper()
 	err := r.rescaleWith(func() error {

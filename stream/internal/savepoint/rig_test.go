@@ -93,7 +93,8 @@ func (c *cluster) create(partitions int32, names ...string) *cluster {
 	return c
 }
 
-// write writes records to a partition in a transaction, behind an aborted one. So no copy of them has the same offsets.
+// write writes records in a transaction that follows an aborted one. This ensures that a copy of the partition has
+// different offsets.
 func (c *cluster) write(p client.Partition, records ...plan.Record) {
 	producer := get(c.client.NewProducer(c.Context(), client.ProducerConfig{TransactionalID: "test", TransactionTimeout: time.Minute}))(c)
 	defer producer.Close()
@@ -224,7 +225,7 @@ func (c *cluster) refuses(top *topology.Topology, texts ...string) {
 	}
 }
 
-// planRefuses checks that --plan finds a text against the app.
+// planRefuses checks that --plan refuses the topology with a message that contains text.
 func (c *cluster) planRefuses(top *topology.Topology, text string) {
 	c.Helper()
 	if compared := get(admin.ComparePlan(c.Context(), get(top.Build())(c), c.config))(c); compared.Compatible() || !strings.Contains(compared.String(), text) {
@@ -259,7 +260,7 @@ func (c *cluster) restore(dir string) *admin.RestoreReport {
 
 func (c *cluster) reset() { get(admin.Reset(c.Context(), c.config, admin.ResetOptions{}))(c) }
 
-// interrupt calls do again and again, and ends its context at each time one step later, until it succeeds.
+// interrupt calls do until it succeeds, canceling its context one step later each time.
 func (c *cluster) interrupt(do func(context.Context, stream.Config) error, afterwards func(steps int)) {
 	c.Helper()
 	for steps := 1; ; steps++ {
