@@ -175,8 +175,7 @@ func TestAggregateRecordErrors(t *testing.T) {
 	}
 }
 
-// Behind a store, the dead letter has the input of the operator, and the error names no source
-// record.
+// Downstream of a store, a dead letter holds the failing operator's input, and the error doesn't name a source record.
 func TestErrorsBehindStores(t *testing.T) {
 	build := func(policy topology.ErrorPolicy) *driver {
 		top := topology.New()

@@ -14,7 +14,7 @@ import (
 
 // benchContext is a task that discards its output.
 type benchContext struct {
-	plan.Context // what the benchmark does not need
+	plan.Context // supplies the methods that benchmarks never call
 
 	stores     map[string]plan.Store
 	commits    int64
@@ -72,8 +72,8 @@ func benchmark(b *testing.B, top *topology.Topology, record func(i int) plan.Rec
 	benchmarkOverTime(b, top, 0, record)
 }
 
-// benchmarkOverTime is benchmark with records that move forward in time each time they are
-// repeated.
+// benchmarkOverTime measures the cost per record, advancing the records' timestamps by shift each time they are
+// reused.
 func benchmarkOverTime(b *testing.B, top *topology.Topology, shift int64, record func(i int) plan.Record) {
 	ctx := &benchContext{streamTime: -1}
 	processor, err := content(b, top).SubTopologies[0].New(ctx)

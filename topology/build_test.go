@@ -63,8 +63,7 @@ func webTopology() *topology.Topology {
 	return t
 }
 
-// The manifest stays the same, byte for byte. With another one, existing apps would refuse to
-// start.
+// The manifest must stay the same, byte for byte. If it changed, existing apps would refuse to start.
 func TestManifest(t *testing.T) {
 	m, err := deploy.NewManifest(content(t, webTopology()), "web", map[string]int32{"http-requests": 4, "web-by-route-repartition": 4, "counts": 1}).Encode()
 	if err != nil {
@@ -187,8 +186,7 @@ func TestNamesLast(t *testing.T) {
 	}
 }
 
-// Build reports all mistakes together.
-// A table can have the name of its topic.
+// A table can have the same name as its topic.
 func TestTableNamedLikeItsTopic(t *testing.T) {
 	top := topology.New()
 	people := topology.NewTopic("people", serde.String, serde.String)

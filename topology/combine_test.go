@@ -112,7 +112,7 @@ func runWords(d *streamtest.Driver, steps []wordStep) map[string]string {
 		}
 	}
 	d.Commit()
-	d.Commit() // of the task behind the repartition
+	d.Commit() // commits the task downstream of the repartition
 	results := map[string]string{"late": fmt.Sprint(d.Dropped("counts", "late"))}
 	for _, r := range out.Read() {
 		results[r.Key] = fmt.Sprint(r.Value, " at ", r.Time)
@@ -120,7 +120,7 @@ func runWords(d *streamtest.Driver, steps []wordStep) map[string]string {
 	return results
 }
 
-// A field that the serde leaves out is empty behind the repartition topic. A Merger must not change that.
+// A field that the serde omits is empty downstream of the repartition. A Merger must not change that.
 func TestCombiningShowsNoOmittedField(t *testing.T) {
 	type note struct {
 		Text   string
@@ -237,7 +237,8 @@ func TestPartialAggregateOfAClosedWindow(t *testing.T) {
 	}
 }
 
-// The aggregation gets a record on which its function fails as it is, and names it in the error.
+// If the function fails on a record, that record reaches the aggregation uncombined, so that the error can identify
+// it.
 func TestFailingRecordIsNotCombined(t *testing.T) {
 	top := topology.New()
 	join := func(a, b string) string { return a + b }
@@ -256,8 +257,9 @@ func TestFailingRecordIsNotCombined(t *testing.T) {
 	}
 }
 
-// A program that drops records writes no partial aggregates, but can find those of a former one. One on which the merger fails counts
-// with all of its records, and a redrive merges it.
+// A program whose policy drops records doesn't write partial aggregates, but may read some left by a previous
+// version. If the merger fails on a partial aggregate, all of its records count as dropped, and a redrive merges it
+// later.
 func TestRedriveOfAPartialAggregate(t *testing.T) {
 	broken := true
 	join := func(a, b string) string { return a + b }

@@ -29,7 +29,7 @@ type driver struct {
 	offset     int64
 	wallTime   int64
 	progress   plan.Progress
-	// These fields are results of the methods of plan.Context.
+	// These fields back the plan.Context methods.
 	interrupted, isolating bool
 	attempts, rowLimit     int
 	warnings, lost         []string
@@ -229,7 +229,7 @@ func (f *fakeTask) Approach(_ *plan.Record, eventTime int64) plan.Turn {
 	return plan.Turn{Time: max(f.streamTime, eventTime)}
 }
 
-// These make it a plan.CallContext, which work needs that yields to a commit.
+// These methods implement plan.CallContext, which operators need in order to pause their work for a commit.
 func (f *fakeTask) Calling(int64)   {}
 func (f *fakeTask) Start(plan.Call) { panic("the driver runs no calls") }
 func (f *fakeTask) Block(bool)      {}
@@ -259,7 +259,7 @@ func (f *fakeTask) Dropped(operator string, reason plan.DropReason, err error) {
 	f.d.dropped = append(f.d.dropped, line)
 }
 
-// text returns bytes as text. Eight binary bytes at the end become a number behind a #.
+// text formats b for comparison. A trailing 8-byte integer is shown as #N.
 func text(b []byte) string {
 	if b == nil {
 		return "null"

@@ -66,14 +66,14 @@ func TestForeignKeyJoin(t *testing.T) {
 	d.expect("inner: 1=ann cherries for Ann @6", "left-join: 1=ann cherries for Anntrue @6")
 	d.send("in", rec("1", "?", 6), rec("2", "?", 6), rec("9", "?", 6))
 	d.expect("joined: 1=?ann cherries for Anntrue @6", "joined: 2=?false @6", "joined: 9=?false @6")
-	// The order gets another customer, first without and then with a row.
+	// The order moves to another customer, whose row doesn't exist at first.
 	d.send("left", rec("1", "bob cherries", 7))
 	d.commitAll()
 	d.expect("inner: 1=null @7", "left-join: 1=bob cherries for false @7")
 	d.send("left", rec("2", "ann pears", 8))
 	d.commitAll()
 	d.expect("inner: 2=ann pears for Ann @8", "left-join: 2=ann pears for Anntrue @8")
-	// The order gets no customer, and then it is removed.
+	// One order loses its customer, and another order is deleted.
 	d.send("left", rec("3", " plums", 9), gone("2", 10), gone("5", 11))
 	d.commitAll()
 	d.expect("inner: 3=null @9", "inner: 2=null @10", "left-join: 3= plums for false @9", "left-join: 2=null @10")
@@ -104,8 +104,8 @@ func TestForeignKeySelfJoin(t *testing.T) {
 	d.expect("managed: bob=ann Bob under  Anna @3")
 }
 
-// The last update of each row is the join of the current rows, whatever changes in either table,
-// with caches of any size and over restarts.
+// Each row's last update must equal the join of the current rows, for any sequence of changes, cache sizes and
+// restarts.
 func TestForeignKeyJoinAgainstModel(t *testing.T) {
 	for seed := range slow.Size[uint64](8, 40) {
 		random := rand.New(rand.NewPCG(seed, 0))

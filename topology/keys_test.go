@@ -27,7 +27,8 @@ func TestKeysThatMeetNeedTheSameSerde(t *testing.T) {
 	}
 }
 
-// Each task would have a part of the state of a new key. A processor without state can run anywhere.
+// After re-keying without a repartition, a key's state would be split across tasks. A stateless processor can run
+// anywhere.
 func TestProcessorWithStateWorksByKey(t *testing.T) {
 	store := topology.NewKeyValueStore("seen", serde.String, serde.Int64)
 	nothing := func(*topology.ProcessorContext, *topology.Record[string, string]) error { return nil }

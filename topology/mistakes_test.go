@@ -28,7 +28,7 @@ func withoutSites(text string) string {
 // expectedMistakes has a pattern for each mistake that Build must report.
 type expectedMistakes []string
 
-// above expects a mistake with a text in the line above the call.
+// above expects Build to report a mistake containing text, on the line above the call.
 func (e *expectedMistakes) above(text string) {
 	_, _, line, _ := runtime.Caller(1)
 	*e = append(*e, fmt.Sprintf(`^mistakes_test\.go:%d: operator .*%s`, line-1, regexp.QuoteMeta(text)))

@@ -89,7 +89,8 @@ func placesToDrain(old, next *deploy.Manifest) string {
 	return strings.Join(places, " ")
 }
 
-// Records that waited in a repartition topic missed an operator that a deploy had moved in front of it, or passed one twice.
+// If a deploy moves an operator across a repartition, records waiting in that topic would skip the operator or pass
+// through it twice.
 func TestPlaceMustBeEmptyIfAnOperatorMovesAcrossIt(t *testing.T) {
 	for _, c := range []struct {
 		one, other, drain string
@@ -134,7 +135,8 @@ func TestPlaceMustBeEmptyIfAnOperatorMovesAcrossIt(t *testing.T) {
 	}
 }
 
-// A new lookup behind a repartition gave the unread records there the newest rows of a table that the app had long had.
+// If a deploy adds a lookup downstream of a repartition, records waiting in that topic would join against table rows
+// that are too new.
 func TestPlacesInFrontOfANewCopyOfATableMustBeEmpty(t *testing.T) {
 	old := chainOf(t, "lookup:first key repartition:r call repartition:later to:a")
 	if got := placesToDrain(old, chainOf(t, "lookup:first key repartition:r call lookup:second repartition:later to:a")); got != "later r call" {
@@ -145,7 +147,7 @@ func TestPlacesInFrontOfANewCopyOfATableMustBeEmpty(t *testing.T) {
 	}
 }
 
-// The waiting records of an input went to its former output after a deploy had given that input a way of its own.
+// If a deploy reroutes an input, that input's waiting records would still go to the previous output.
 func TestPlaceMustBeEmptyIfOneOfItsInputsGoesElsewhere(t *testing.T) {
 	if got := placesToDrain(chainOf(t, "merge:x call to:a"), chainOf(t, "call to:a from:x to:b")); got != "call" {
 		t.Errorf("drain %q", got)
@@ -158,7 +160,8 @@ func TestPlaceMustBeEmptyIfOneOfItsInputsGoesElsewhere(t *testing.T) {
 	}
 }
 
-// An output got all rows of its table again when a deploy removed a Peek in front of it, and a new Suppress there was refused.
+// Changing the operators between a table and its output must not make the output count as new. Removing a Peek used
+// to resend every row, and adding a Suppress used to be refused.
 func TestOutputOfATableStaysTheSameWhenItsWayChanges(t *testing.T) {
 	ways := []string{"table to:a", "table peek to:a", "table map to:a", "table call to:a", "suppress to:a"}
 	for _, was := range ways {

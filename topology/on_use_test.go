@@ -8,7 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
-// Users compile their package after every edit, and the time for that follows the number of functions in it. See onUse.
+// Users recompile their package after every edit, and compile time grows with the number of instantiated functions.
+// See onUse.
 func TestExamplesCompileFewFunctions(t *testing.T) {
 	t.Parallel()
 	slow.Test(t)

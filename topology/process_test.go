@@ -64,8 +64,8 @@ func counting(opts ...topology.Option) *topology.Topology {
 	return top
 }
 
-// Timers by event time run with the first record and at multiples of their interval, once if event
-// time passes several. Timers by the clock start again after a restart.
+// Event-time timers fire on the first record and at multiples of their interval, but only once if time skips several
+// intervals. Wall-clock timers start over after a restart.
 func TestProcess(t *testing.T) {
 	for _, cache := range []int{0, 1 << 20} {
 		d := newDriver(t, counting())
@@ -109,8 +109,8 @@ func TestProcessErrors(t *testing.T) {
 		"pairs: stream= @1", "dropped by counter: dead-letter: bad value")
 }
 
-// The task stops if an operator behind a processor or a timer fails, or if the processor uses an
-// undeclared store. Neither the policy nor the code of the processor can prevent that.
+// The task stops if an operator downstream of a processor or timer fails, or if the processor uses an undeclared
+// store. Neither the error policy nor the processor can prevent this.
 func TestProcessDoesNotHideFailures(t *testing.T) {
 	store := topology.NewKeyValueStore("known", serde.String, serde.String)
 	other := topology.NewKeyValueStore("other", serde.String, serde.String)
@@ -151,8 +151,8 @@ func strings2(topic string) topology.Topic[string, string] {
 	return topology.NewTopic(topic, serde.String, serde.String)
 }
 
-// ProcessValues keeps the keys, so a grouping behind it needs no repartition. Two processors share
-// a store, which is flushed after both.
+// ProcessValues preserves keys, so a downstream grouping needs no repartition. Two processors share a store, which is
+// flushed after both.
 func TestProcessValuesAndSharedStore(t *testing.T) {
 	top := topology.New()
 	seen := topology.NewKeyValueStore("seen", serde.String, serde.String)

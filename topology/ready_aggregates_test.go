@@ -31,7 +31,8 @@ var readings = topology.NewTopic("readings", serde.String, serde.JSON[reading]()
 
 var readyKinds = []string{"sum", "sum of floats", "min", "max", "mean", "first", "last"}
 
-// computeSlowly defines the ready aggregates, for readings in the order in which an ordered operator gets them.
+// computeSlowly is the reference implementation of the built-in aggregates. The readings must be in the order in
+// which an ordered operator would receive them.
 func computeSlowly(kind string, all []reading) string {
 	var numbers []int64
 	sum := int64(0)
@@ -84,7 +85,7 @@ func readyByWindow(g *topology.WindowedGroup[string, reading], kind string) *top
 	return g.Last("a").MapValues(sprint)
 }
 
-// lastRows returns the rows that the records of a topic leave.
+// lastRows returns the table that results from applying a topic's records.
 func lastRows[K any](d *streamtest.Driver, topic topology.Topic[K, string]) map[string]string {
 	rows := map[string]string{}
 	for _, r := range d.Output(topic).Read() {
@@ -96,7 +97,8 @@ func lastRows[K any](d *streamtest.Driver, topic topology.Topic[K, string]) map[
 	return rows
 }
 
-// The ready aggregates get their input as it comes, and partly combined. Their rows equal those of an ordered Reduce.
+// The built-in aggregates receive unsorted, partly combined input. Their rows must still match those of an ordered
+// Reduce.
 func TestReadyAggregatesEqualAnOrderedReduce(t *testing.T) {
 	const ms = time.Millisecond
 	kindsOfWindows := []struct {

@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// The package takes pointers to one of the types for pointers to the other.
+// The package casts pointers between the two Record types, so their layouts must match.
 func TestRecordHasTheLayoutOfTheRuntime(t *testing.T) {
 	outer := reflect.TypeFor[Record[byte, string]]()
 	inner := reflect.TypeFor[run.Record[byte, string]]()

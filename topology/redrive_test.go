@@ -50,8 +50,7 @@ func manyWays(fails func(operator string, words ...string) error) *topology.Topo
 	return top
 }
 
-// After a redrive the output is that of a run without failures, and nothing is repeated, whichever
-// operators had failed.
+// Whichever operators fail, the output after a redrive matches a failure-free run, with no duplicates.
 func TestRedriveEqualsARunWithoutFailures(t *testing.T) {
 	run := func(fails func(string, ...string) error, redrives int) []string {
 		broken := true
@@ -67,7 +66,7 @@ func TestRedriveEqualsARunWithoutFailures(t *testing.T) {
 			d.send("in", r)
 		}
 		for i := range redrives {
-			broken = i < redrives-1 // it fails again but the last time
+			broken = i < redrives-1 // only the last redrive succeeds
 			for _, letter := range d.letters {
 				if _, about := plan.SplitDeadLetter(letter.Headers); string(about[plan.HeaderRedrives]) != fmt.Sprint(i) {
 					t.Fatalf("redrive %d meets %q", i, about)
@@ -96,7 +95,7 @@ func TestRedriveEqualsARunWithoutFailures(t *testing.T) {
 		},
 		"everything": func(string, ...string) error { return errors.New("refused") },
 	} {
-		// The next redrive finds failures behind the failed operator.
+		// A redriven record may fail again further downstream, which takes another redrive.
 		for redrives := 1; redrives <= 3; redrives++ {
 			if got := run(fails, redrives); !slices.Equal(got, want) {
 				t.Errorf("%s, %d redrives: got %d lines, want %d\n%s", name, redrives, len(got), len(want), strings.Join(got, "\n"))

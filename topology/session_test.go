@@ -46,8 +46,8 @@ func (s *fakeStore) sessionRows() []string {
 	return rows
 }
 
-// Sessions grow in any order of the records. A record between two sessions joins them. Then the old
-// sessions are removed, also downstream if they were emitted.
+// Records can extend a session in any order. A record that bridges two sessions merges them. The old sessions are
+// then deleted, and retracted downstream if they were already emitted.
 func TestSessionsOnUpdate(t *testing.T) {
 	d := newDriver(t, sessionTopology(topology.Session(10*ms).Grace(100*ms)))
 	d.send("in", rec("a", "", 100), rec("b", "", 103), rec("a", "", 105))
@@ -268,8 +268,8 @@ func (s modelSession) line(key string) string {
 	return fmt.Sprintf("out: %s[%d,%d]=#%d @%d", key, s.start, s.end, s.count, s.end)
 }
 
-// With random records, commits, restarts and cache sizes, the output and the store have the
-// sessions of the model. On close each session is emitted once.
+// With random records, commits, restarts and cache sizes, the output and the store must match the model. With
+// OnWindowClose, each session is emitted once.
 func TestSessionsAgainstModel(t *testing.T) {
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { testSessionsAgainstModel(t, seed) })
@@ -351,7 +351,7 @@ func mustEqualSorted(t *testing.T, what string, got, want []string) {
 	}
 }
 
-// Behind a store, sessions use the timestamps of the updates that reach them.
+// Downstream of a store, sessions use the timestamps of the updates that reach them.
 func TestSessionsBehindAnAggregation(t *testing.T) {
 	top := topology.New()
 	updates := top.From(in).GroupByKey().Count("n").Stream()

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// sliceCosts is what an aggregation has done.
+// sliceCosts counts the work done by an aggregation.
 type sliceCosts struct{ adds, merges, writes, bytes int }
 
 // costsOf sends records with a commit after each one, which is the worst case for the changelogs, and closes all windows.
@@ -62,7 +62,7 @@ func TestCostDoesNotGrowWithWindows(t *testing.T) {
 	}
 }
 
-// letters collects the values of each window. With a Merger, that changes both of its arguments.
+// letters collects each window's values. If sliced is set, it uses a Merger that mutates both arguments.
 func letters(w topology.Windows, sliced bool, opts ...topology.WindowOption) *topology.Topology {
 	top := topology.New()
 	opts = append(opts, topology.OnWindowClose())

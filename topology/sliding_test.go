@@ -73,7 +73,7 @@ func TestLateInSlidingWindows(t *testing.T) {
 	d.send("in", rec("k", "c", 100)) // now it is, and there is no other window that holds it
 	d.commit()
 	d.expect("out: k[90,100]=ab @100", "out: x[106,116]=y @106", "out: x[96,106]=xy @106", "dropped by t: late")
-	d.send("in", rec("k", "d", 102)) // behind a's left window, which is closed, and in a's right one
+	d.send("in", rec("k", "d", 102)) // after a's left window, which is closed, but inside a's right window
 	d.send("in", rec("k", "e", 101)) // in a's right window, and its own right window has d
 	d.send("in", rec("x", "z", 116))
 	d.commit()
@@ -170,8 +170,8 @@ func TestSlidingMistakes(t *testing.T) {
 	}
 }
 
-// slidingModel computes the windows of all records at once: for each record the window that ends
-// with it and the one behind it.
+// slidingModel computes all windows in one batch. Each record defines two windows: one that ends at the record, and
+// one that starts just after it.
 func slidingModel(records []plan.Record, difference int64) []string {
 	var lines []string
 	seen := map[string]bool{}

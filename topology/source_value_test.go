@@ -207,7 +207,7 @@ func TestPointersAndOtherSerdesAreEncodedAgain(t *testing.T) {
 	}
 }
 
-// The letter enters behind the source, so the latest source record has nothing to do with it.
+// The redriven record enters downstream of the source, so it must not reuse the bytes of the latest source record.
 func TestRedrivenValuesAreEncodedAgain(t *testing.T) {
 	top := topology.New(topology.OnError(topology.DeadLetter("dead")))
 	broken := true

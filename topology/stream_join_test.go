@@ -260,7 +260,7 @@ func TestStreamStreamJoinsAgainstModel(t *testing.T) {
 		at := int64(0)
 		tail := "."
 		if seed%6 == 0 {
-			tail = strings.Repeat(".", 20<<10) // no two in a row of the store
+			tail = strings.Repeat(".", 20<<10) // so large that two can't share a store row
 		}
 		for n := range 400 {
 			at += random.Int64N(5)

@@ -68,10 +68,10 @@ func TestSuppressEmitsEarly(t *testing.T) {
 	d.commit()
 	d.expect("out: b=2 @3")
 	d.restart()
-	d.send("in", rec("a", "4", 9)) // no more than before
+	d.send("in", rec("a", "4", 9)) // the buffer doesn't grow
 	d.commit()
 	d.expect()
-	d.send("in", rec("d", "5", 2)) // the oldest is the one that comes
+	d.send("in", rec("d", "5", 2)) // the incoming update is the oldest
 	d.commit()
 	d.expect("out: d=5 @2")
 	d = newDriver(t, limited(topology.UntilTimeLimit(time.Hour).MaxBytes(10).EmitEarly()))
@@ -81,7 +81,7 @@ func TestSuppressEmitsEarly(t *testing.T) {
 	d.send("in", rec("b", "12345", 7))
 	d.commit()
 	d.expect("out: a=1234 @5")
-	d.send("in", rec("c", "1234567890", 8)) // more than there may be by itself
+	d.send("in", rec("c", "1234567890", 8)) // exceeds the limit on its own
 	d.commit()
 	d.expect("out: b=12345 @7", "out: c=1234567890 @8")
 }

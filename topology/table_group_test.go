@@ -41,12 +41,12 @@ func TestTableAggregation(t *testing.T) {
 	d.send("in", rec("ann", "rome 30", 1), rec("bob", "rome 40", 2), rec("cem", "oslo 50", 3))
 	d.commit()
 	d.expect("count: rome=2 @2", "count: oslo=1 @3", "sum: rome=70 @2", "sum: oslo=50 @3", "weight: rome=1070 @2", "weight: oslo=1050 @3")
-	// Older, in the same city.
+	// Ann's age changes, but her city doesn't.
 	d.send("in", rec("ann", "rome 31", 4))
 	d.commit()
 	d.expect("count: rome=2 @4", "sum: rome=71 @4", "weight: rome=1071 @4")
 	d.restart()
-	// To another city, and gone; a key that never was changes nothing.
+	// Bob moves to another city, and Cem is deleted. Deleting an unknown key changes nothing.
 	d.send("in", rec("bob", "oslo 41", 5), gone("cem", 6), gone("nobody", 7))
 	d.commit()
 	d.expect("count: rome=1 @5", "count: oslo=1 @6", "sum: rome=31 @5", "sum: oslo=41 @6", "weight: rome=1031 @5", "weight: oslo=1041 @6")
@@ -78,8 +78,7 @@ func TestTableRowsInNoGroup(t *testing.T) {
 	d.expect("out: a=ac @4")
 }
 
-// The groups always match the current rows, whatever changes in which order, with caches of any
-// size and over restarts.
+// The groups must match the current rows, for any sequence of changes, cache sizes and restarts.
 func TestTableAggregationAgainstModel(t *testing.T) {
 	for seed := range uint64(30) {
 		random := rand.New(rand.NewPCG(seed, 0))

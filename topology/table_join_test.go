@@ -73,8 +73,8 @@ func TestTableTableJoins(t *testing.T) {
 	}
 }
 
-// The last update of each key is the join of the latest values, whatever changes in which order,
-// with caches of any size and over restarts.
+// Each key's last update must equal the join of the latest values, for any sequence of changes, cache sizes and
+// restarts.
 func TestTableJoinsAgainstModel(t *testing.T) {
 	for seed := range uint64(30) {
 		random := rand.New(rand.NewPCG(seed, 0))

@@ -22,8 +22,8 @@ var lastYear = time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli() - 1
 // largeNumbers matches timestamps in the output.
 var largeNumbers = regexp.MustCompile(`\d{12,}`)
 
-// Operators work the same up to the last valid millisecond. Later timestamps are errors of their
-// records, which leave no trace.
+// Operators behave the same up to the last valid millisecond. A record with a later timestamp fails, without
+// affecting any state.
 func TestExtremeTimestamps(t *testing.T) {
 	operators := clocks()
 	operators["timers"] = func(top *topology.Topology) {
@@ -42,7 +42,7 @@ func TestExtremeTimestamps(t *testing.T) {
 	for name, build := range operators {
 		t.Run(name, func(t *testing.T) {
 			for seed := range slow.Size[uint64](5, 20) {
-				// What comes out with times relative to base, and with wrong timestamps in between.
+				// run returns the output for timestamps relative to base. If wrong is set, it mixes in invalid timestamps.
 				run := func(base int64, wrong bool) []string {
 					random, noise := rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2))
 					top := topology.New(topology.OnError(topology.Skip()))

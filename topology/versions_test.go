@@ -70,7 +70,7 @@ func TestVersionedJoinIsAsOfTheRecordsTime(t *testing.T) {
 			d.click("c", 130, "")
 		}
 		d.commit()
-		d.output = nil // of the caches' size depends when it leaves
+		d.output = nil // when updates are emitted depends on the cache size
 		check()
 		d.restart()
 		check()
@@ -102,7 +102,7 @@ func TestVersionedTableEmitsLatestValues(t *testing.T) {
 	d.send("users", gone("a", 25), rec("b", "0", 25))
 	d.commit()
 	d.expect("updates: a=null @25")
-	for n := range int64(2) { // of what is not there any more
+	for n := range int64(2) { // the key is already deleted
 		d.send("users", gone("a", 25+n))
 		d.commit()
 		d.expect()
@@ -113,7 +113,7 @@ func TestVersionedTableEmitsLatestValues(t *testing.T) {
 	d.expect("updates: a=again @27")
 }
 
-// A removal is a version. A version that is older but arrives later comes before it.
+// A deletion is a version too. An older version that arrives later is inserted before the deletion.
 func TestRemovalOfAVersionAndWhatIsOlder(t *testing.T) {
 	d := newDriver(t, versionedTopology(time.Minute))
 	d.send("users", gone("a", 20), rec("a", "old", 10))
@@ -143,8 +143,8 @@ func TestVersionsOfTheSameTime(t *testing.T) {
 	}
 }
 
-// Records before the history are dropped and counted. A lookup before the history finds the latest
-// value if it is as old, or nothing. The time is that of the turn.
+// Records older than the history are dropped and counted. A lookup that far back finds the key's latest value only if
+// that value already existed at the time. The history is measured from the time of the record's turn.
 func TestVersionsBeyondTheHistory(t *testing.T) {
 	d := newDriver(t, versionedTopology(100*ms))
 	d.send("users", rec("a", "old", 50), rec("b", "1", 50), rec("b", "2", 60))

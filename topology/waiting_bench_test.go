@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// benchmarkWaiting is benchmark for operators that need a plan.CallContext. Calls run after each
-// 200 records, without goroutines. There are a thousand keys and a record in each millisecond.
+// benchmarkWaiting measures an operator that needs a plan.CallContext. Calls run synchronously after every 200
+// records. The input has a thousand keys and one record per millisecond.
 func benchmarkWaiting(b *testing.B, name string, declare func(s *textStream) *textStream) {
 	b.Run(name, func(b *testing.B) {
 		top := topology.New()

@@ -106,8 +106,8 @@ func TestHopping(t *testing.T) {
 	d.expect("out: a#4=#4 @13", "out: a#8=#3 @13", "out: a#12=#1 @13", "dropped by n: late")
 }
 
-// A record that is dropped because the function failed is in none of its windows, also if
-// aggregates change in place.
+// If the function fails on a record, none of the record's windows include it, even if aggregates are modified in
+// place.
 func TestHoppingSkipsWholly(t *testing.T) {
 	type list struct{ Values []string }
 	top := topology.New(topology.OnError(topology.Skip()))
@@ -148,8 +148,7 @@ func TestHoppingSkipsWholly(t *testing.T) {
 	d.expect(`lists: a#0={"Values":["x","y"]} @7`, `lists: a#5={"Values":["x","x","x","y"]} @12`, "counts: a#0=#2 @7", "counts: a#5=#4 @12")
 }
 
-// With overlapping windows, restarts and small caches, the results on close are those of a simple
-// computation.
+// With overlapping windows, restarts and small caches, the final results must match a simple model.
 func TestHoppingAgainstModel(t *testing.T) {
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 7))
@@ -230,8 +229,7 @@ func TestOnCloseWithSmallCache(t *testing.T) {
 	}
 }
 
-// The results on close are those of a simple computation over the records that are not late, each
-// window once.
+// Each window is emitted once, and matches a simple model that ignores late records.
 func TestOnCloseAgainstModel(t *testing.T) {
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 0))
@@ -276,7 +274,7 @@ func TestOnCloseAgainstModel(t *testing.T) {
 	}
 }
 
-// Windows behind an aggregation use the timestamps of the updates that reach them at commits.
+// Windows downstream of an aggregation use the timestamps of the updates that it emits at each commit.
 func TestWindowsBehindAnAggregation(t *testing.T) {
 	top := topology.New()
 	updates := top.From(in).GroupByKey().Count("n").Stream()

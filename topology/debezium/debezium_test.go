@@ -289,7 +289,7 @@ func TestReadingAnotherColumnNeedsAllRowsAgain(t *testing.T) {
 	}
 }
 
-// withSchema returns a row of texts as JsonConverter writes it behind ExtractNewRecordState.
+// withSchema returns a row of strings as JsonConverter writes it after the ExtractNewRecordState transform.
 func withSchema(columns map[string]string) rawRecord {
 	var fields []any
 	for _, name := range slices.Sorted(maps.Keys(columns)) {
@@ -334,7 +334,8 @@ func TestThePolicyOfATopologyHandlesWhatCannotBeStored(t *testing.T) {
 	}
 }
 
-// A delete has a value, and its tombstone can be turned off. No function of the program may take it for a row.
+// A Debezium delete has a non-null value, and the tombstone that follows is optional. User functions must never see a
+// delete as a row.
 func TestADeleteIsNull(t *testing.T) {
 	t.Parallel()
 	type city struct{ At time.Time }

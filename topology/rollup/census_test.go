@@ -8,7 +8,7 @@ import (
 func TestWhenTheSeriesOfARuleHaveEnded(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		// minutes has an x for each minute with series, and an E for each one without in which they count as ended.
+		// minutes has one character per minute: x if there are series, and E if there are none and they count as ended.
 		minutes string
 	}{
 		{"a metric is renamed", "xxxx.....EEEE"},

@@ -15,7 +15,8 @@ import (
 	"github.com/leatlog/leat/topology/rollup"
 )
 
-// visibleGrowth returns what PromQL sees in each series of the results: the differences between samples, and all of a value after a fall.
+// visibleGrowth returns each result series' increase as PromQL sees it: the sum of the differences between samples,
+// treating a decrease as a counter reset.
 func (r *rig) visibleGrowth() map[string]float64 {
 	growth, last := map[string]float64{}, map[string]float64{}
 	for _, record := range r.Output(results).Read() {
@@ -160,7 +161,7 @@ func TestCollidingSendersInventNothing(t *testing.T) {
 	}
 }
 
-// Their values alone could also be those of two senders.
+// Judging by their values alone, these jobs could be mistaken for two colliding senders.
 func TestJobsThatRepeatTheirValuesLoseNothing(t *testing.T) {
 	for want, values := range map[float64][]float64{
 		300:   slices.Repeat([]float64{0, 100, 100, 100}, 3),
@@ -182,7 +183,7 @@ func TestJobsThatRepeatTheirValuesLoseNothing(t *testing.T) {
 // A busy server scrapes late now and then, so the next sample comes early. That must not make one sender look like two.
 func TestUnpunctualSendersLoseNothing(t *testing.T) {
 	for name, sender := range map[string]struct {
-		// delay is the greatest one of a scrape, as a part of the interval. next returns the value of a scrape.
+		// delay is the maximum scrape delay, as a fraction of the interval. next returns a scrape's value.
 		delay float64
 		next  func(random *rand.Rand, scrape int, last float64) float64
 	}{
@@ -227,7 +228,8 @@ func TestUnpunctualSendersLoseNothing(t *testing.T) {
 	}
 }
 
-// The first step of a busy young counter begins a doubt, which must not hide the arrival of a second sender.
+// A busy new counter's first increase looks like a possible collision. That suspicion must not hide the arrival of a
+// real second sender.
 func TestCollisionDuringAnEarlierDoubt(t *testing.T) {
 	for joins := 60.0; joins < 240; joins += 30 {
 		r := newRig(t, 1, oneRule(rollup.Total))
@@ -277,7 +279,8 @@ func TestChangeOfReplicaIsNoReset(t *testing.T) {
 // generatedSender is a process with one counter, which its sender reads every 30 seconds.
 type generatedSender struct {
 	requests []modelRequest
-	// growth is that from its first sample to its last one. mayLose is set if it is away for longer than the rollup remembers.
+	// growth is the increase from the first sample to the last. mayLose is set if the sender is away long enough for the
+	// rollup to forget it.
 	growth  float64
 	mayLose bool
 }
@@ -325,7 +328,7 @@ func generateSender(random *rand.Rand, name string) (s generatedSender) {
 			queue = append(queue, p)
 			unsent = 0
 		}
-		// The answer to the last request before an outage is lost, and so is one now and then.
+		// The last response before an outage is always lost. Other responses are lost at random.
 		if !isAway && len(queue) > 0 {
 			s.requests = append(s.requests, modelRequest{noon + now, queue})
 			if random.IntN(10) > 0 && (now > outage || now+30*second <= outage) {

@@ -159,7 +159,7 @@ func TestForKeepsTheSignOfZero(t *testing.T) {
 	}
 }
 
-// Before 1893, the offset of Berlin has seconds, for which the JSON of a time has no place.
+// Before 1893, Berlin's UTC offset included seconds, which the JSON time format can't represent.
 func TestForKeepsTheInstantOfATime(t *testing.T) {
 	never := time.Time{}.In(time.FixedZone("Berlin", 53*60+28))
 	summer := time.Date(2026, 7, 1, 0, 0, 0, 0, time.FixedZone("Berlin", 7200))

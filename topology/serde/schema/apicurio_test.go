@@ -110,7 +110,7 @@ func TestApicurioAndJava(t *testing.T) {
 	var jobs bytes.Buffer
 	records := make([]javaRecord, len(javaCases))
 	for i, c := range javaCases {
-		// Apicurio's own API accepts more than that for Confluent's clients.
+		// Apicurio's native API accepts more schemas than its Confluent-compatible API.
 		artifact, _ := json.Marshal(map[string]any{"artifactId": fmt.Sprint("case-", i), "artifactType": c.format.String(),
 			"firstVersion": map[string]any{"content": map[string]string{"content": withFlaws(c.schema), "contentType": "text/plain"}}})
 		response, err := http.Post(apicurio+"/apis/registry/v3/groups/default/artifacts", "application/json", bytes.NewReader(artifact))
@@ -163,7 +163,8 @@ func TestRecordedApicurioAndJava(t *testing.T) {
 	checkJavaRecords(r, records)
 }
 
-// checkJavaRecords checks that a serde reads each record, that the command shows it, and that it makes the same bytes of what it shows.
+// checkJavaRecords checks that a serde can decode each record, that the leat command can display it, and that the
+// displayed form encodes back to the same bytes.
 func checkJavaRecords(r *registry, records []javaRecord) {
 	t, client := r.t, schemas.Of(r.to)
 	for i, c := range javaCases {

@@ -32,7 +32,7 @@ const (
 	regionField = `{"name":"region","type":"string","default":"eu"}`
 )
 
-// outage makes the registry fail while the result is set.
+// outage makes the registry fail until the returned flag is cleared.
 func (r *registry) outage(fail func(http.ResponseWriter, *http.Request)) *atomic.Bool {
 	down := new(atomic.Bool)
 	down.Store(true)

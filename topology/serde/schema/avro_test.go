@@ -81,7 +81,7 @@ type holder[T any] struct {
 
 func holding(avroType string) string { return avroRecord("H", `{"name":"v","type":`+avroType+`}`) }
 
-// heldAs returns the serde for a holder, whose Go name is no name for Avro.
+// heldAs returns a holder's serde. It sets a name, because the generic Go type's name isn't valid in Avro.
 func heldAs[T any](opts ...schema.Option) serde.Serde[holder[T]] {
 	return schema.Avro[holder[T]](append(opts, schema.Name("shop.H"))...)
 }

@@ -228,7 +228,7 @@ func TestRecordedConfluentPython(t *testing.T) {
 	}
 	c.produce(recorded.Input...)
 
-	// The test says something about keys only if those of one customer are in different partitions.
+	// The test only exercises key handling if a customer's keys are spread over several partitions.
 	for _, topic := range shopInputs[:3] {
 		partitions := map[string]bool{}
 		for _, r := range recorded.Input {

@@ -98,7 +98,7 @@ func TestOnlyInvalidRowsAreRejected(t *testing.T) {
 		t.Errorf("missing table: got %v", err)
 	}
 	db.Query(t, `CREATE TABLE counts (word text PRIMARY KEY, "order" smallint CHECK ("order" >= 0))`)
-	long := "" // too long for the index, also after compression
+	long := "" // too long for the index, even after compression
 	for len(long) < 10_000 {
 		long += rand.Text()
 	}

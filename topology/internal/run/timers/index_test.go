@@ -24,7 +24,7 @@ func (c storeContext) Store(string) plan.Store { return c.store }
 func (storeContext) Changed()                  {}
 func (storeContext) WallTime() int64           { return 0 }
 
-// An index that has all entries in its head, and then gets too many, still returns each once and in order.
+// An index that outgrows its in-memory head still returns each entry once, in order.
 func TestTimeIndexBeyondItsHead(t *testing.T) {
 	store, err := changelog.Open(context.Background(), memory.New(), "0_0", state.Spec{Name: "s", NoChangelog: true}, changelog.Bounds{}, time.Hour)
 	if err != nil {
