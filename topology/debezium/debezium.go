@@ -1,4 +1,4 @@
-// Package debezium reads the topics in which Debezium publishes the changes of a database table.
+// Package debezium reads Debezium's change data capture topics as typed rows.
 //
 //	type Order struct {
 //		CustomerID int64
@@ -8,7 +8,7 @@
 //
 //	orders := t.From(debezium.Topic[int64, Order]("shop.public.orders")).ToTable("orders")
 //
-// See docs/guides/debezium.md for the settings of the connector.
+// See docs/guides/debezium.md for the connector settings.
 package debezium
 
 import (
@@ -24,27 +24,31 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Topic returns the topic with the changes of a table. The value of a record is the row after the change, or nil if it was deleted. So
-// ToTable gives a copy of the table. An app can only read such a topic, but a test can send rows to it.
+// Topic declares the topic to which Debezium publishes a table's changes. Each record's value is the row after the
+// change, or nil if the row was deleted, so ToTable produces a copy of the database table. Apps can only read such a
+// topic, but tests can send rows to it.
 //
-// K is the type of the primary key, or a struct with its columns if it has several. Row is a struct with the columns that the program uses.
-// The field CustomerID gets the column customer_id, or any other that differs only in case and underscores. The tag `db:"name"` sets
-// the name, and `db:"-"` leaves the field out.
+// K is the primary key's type. For a composite key, use a struct with one field per column. Row is a struct with the
+// columns that your program needs. Fields are matched to columns ignoring case and underscores, so CustomerID matches
+// customer_id. Use the tag `db:"name"` to name the column explicitly, or `db:"-"` to skip a field.
 //
-// It is an error if a record lacks the column of a field, also for a pointer. Records from before a change of the table need an option in the tag:
+// A record that lacks a field's column is an error, even if the field is a pointer. To read records from before a
+// schema change, add a tag option:
 //
-//	`db:",default=null"`       the column was added, and is NULL in the rows that existed
+//	`db:",default=null"`       the column was added, and is NULL in existing rows
 //	`db:",default=EUR"`        the column was added with this default; it must be the last option
 //	`db:"remark,alias=note"`   the column was renamed from note
 //
-// If you add a field to Row, the next deploy will rebuild the stored rows from the topic, because they lack that column.
+// If you add a field to Row, the next deploy will rebuild the stored rows from the topic, because they lack that
+// column.
 //
-// A value arrives unchanged, or its record is an error that names the column. The Go types are:
+// Decoding never silently alters a value. If a field can't represent a value exactly, the record fails with an error
+// that names the column. Use these Go types:
 //
-//	smallint, integer, bigint       any type of integer that holds the value
+//	smallint, integer, bigint       any integer type that can hold the value
 //	real, double precision          float32, float64
 //	numeric, money                  *big.Rat, string, or a struct with UnmarshalText
-//	date, timestamp, timestamptz    time.Time in UTC, or string, which also holds infinity
+//	date, timestamp, timestamptz    time.Time in UTC, or string, which can also hold infinity
 //	time, interval                  time.Duration or string
 //	json, jsonb, hstore             json.RawMessage, string, or any type for encoding/json
 //	bytea                           []byte
@@ -52,11 +56,12 @@ import (
 //	arrays                          slices
 //	NULL                            a pointer, slice or map
 //
-// Records can be JSON or, with the Schema Registry of the app, Avro. JSON needs its schemas for times other than timestamptz,
-// and for decimals unless they are written as numbers. The transformation ExtractNewRecordState may have removed the envelope.
+// Records can be JSON, or Avro if the app has a Schema Registry. JSON records must include their schemas if they
+// contain times other than timestamptz, or decimals that aren't written as numbers. Records that were unwrapped by
+// the ExtractNewRecordState transformation are supported too.
 //
-// Two more changes are errors, because the table would become wrong: a TRUNCATE, and an update for which PostgreSQL has left out a
-// large column of Row.
+// Two kinds of changes are reported as errors, because ignoring them would corrupt the table: a TRUNCATE, and an
+// update from which PostgreSQL omitted a large (TOASTed) column that Row needs.
 func Topic[K, Row any](name string, opts ...topology.TopicOption) topology.Topic[K, *Row] {
 	keys := newFormat(reflect.TypeFor[K](), true)
 	rows := newFormat(reflect.TypeFor[Row](), false)
@@ -72,7 +77,7 @@ type typed[T any] struct {
 func (s *typed[T]) Name() string         { return s.format.name }
 func (s *typed[T]) Schema() serde.Schema { return s.format }
 
-// Check keeps the serde out of stores, see serde.Check.
+// Check always fails, which prevents this read-only serde from being used for a store. See serde.Check.
 func (s *typed[T]) Check() error { return errReadOnly }
 
 func (s *typed[T]) Bind(at serde.Place) serde.Serde[T] {
@@ -107,10 +112,10 @@ func (f *format) Check() error {
 // Prepare implements serde.Schema.
 func (f *format) Prepare(context.Context, serde.Place, bool) (string, error) { return "", errReadOnly }
 
-// Converter is for plan.Physical.SchemaConverter.
+// Converter returns the registry's schema converter. plan.Physical.SchemaConverter calls it.
 func (f *format) Converter(r *serde.Registry) plan.SchemaConverter { return schemas.Of(r).Converter() }
 
-// RegistryIsOptional is for plan.TopicSchema.NeedsRegistry, because JSON needs none.
+// RegistryIsOptional is a marker method for plan.TopicSchema.NeedsRegistry. JSON records don't need a registry.
 func (f *format) RegistryIsOptional() {}
 
 // Deletes implements plan.Deleter.

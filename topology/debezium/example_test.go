@@ -53,7 +53,7 @@ func salesTable(url string) sink.Target[int64, Sale] {
 	return postgres.Upsert(url, "sales", func(id int64, s Sale) row { return row{id, s} }, postgres.CreateTable())
 }
 
-// This program keeps the table sales equal to a join of the tables orders and customers.
+// This program keeps a sales table in sync with the join of the orders and customers tables.
 func Example() {
 	t := topology.New()
 	sales(t).ToSink("report", salesTable(os.Getenv("DATABASE_URL")))

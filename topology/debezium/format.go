@@ -21,13 +21,15 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// format decodes the keys or the rows of a table. Whatever the converter was, it gets a record as Avro data, see package avro.
+// format decodes a table's keys or rows. Whichever converter Debezium used, records are first translated to Avro
+// data. See package avro.
 type format struct {
 	name    string
 	goType  reflect.Type
 	options avro.Options
 
-	// types has the types for JSON by the text of their schema, or without one by the names of the members.
+	// types caches the Avro types for JSON records. The cache key is the schema text, or the member names if there is no
+	// schema.
 	types    cache[string, *avro.Type]
 	decoders cache[*avro.Type, avro.Decoder]
 }
@@ -51,7 +53,7 @@ func (r *record) part(name string) (part record, err error) {
 	return part, err
 }
 
-// decode sets the key, or the pointer to a row, to which to points.
+// decode decodes src into the given target, which is a *K for keys and a **Row for rows.
 func (f *format) decode(registry *serde.Registry, src []byte, to any) error {
 	read := f.keyOf
 	goType := f.goType
@@ -70,7 +72,7 @@ func (f *format) decode(registry *serde.Registry, src []byte, to any) error {
 	return err
 }
 
-// keyOf returns the record of a key, or its only column if the Go type is not a struct.
+// keyOf parses a key. If the Go type isn't a struct, it returns just the key's single column.
 func (f *format) keyOf(registry *serde.Registry, src []byte) (*record, error) {
 	key, err := f.open(registry, src)
 	switch {
@@ -131,7 +133,8 @@ const deletedField = "__deleted"
 
 var errNoRow = errors.New(`the change has no row in its field "after"`)
 
-// isEnvelope tells a change from a row without an envelope. The row of an audit table can have columns with the same names, but its source is not a record.
+// isEnvelope reports whether r is a change envelope rather than a bare row. An audit table may have columns with the
+// same names as an envelope's fields, but its "source" column isn't a record.
 func (r *record) isEnvelope() bool {
 	source := r.Field("source")
 	isRecord := func(t *avro.Type) bool { return t.Kind == avro.Record }
@@ -139,7 +142,8 @@ func (r *record) isEnvelope() bool {
 	return hasFields && (isRecord(source.Type) || slices.ContainsFunc(source.Type.Branches, isRecord))
 }
 
-// checkOperation reports whether a change leaves a row, and returns an error unless it is about one row.
+// checkOperation reports whether the row still exists after an operation. It fails for operations that don't apply to
+// a single row.
 func checkOperation(op string) (hasRow bool, err error) {
 	switch op {
 	case "c", "u", "r":
@@ -153,7 +157,7 @@ func checkOperation(op string) (hasRow bool, err error) {
 	return false, fmt.Errorf("the operation %.20q is not a change of a row", op)
 }
 
-// open returns the record in a key or value. It returns nil for JSON that stands for no row.
+// open parses a key or value. It returns nil if the data represents no row.
 func (f *format) open(registry *serde.Registry, src []byte) (*record, error) {
 	if len(src) > 0 && src[0] > 1 {
 		return f.openJSON(src)
@@ -194,7 +198,8 @@ func (f *format) openJSON(src []byte) (*record, error) {
 	return &record{t, data}, err
 }
 
-// openWithoutSchema removes the envelope itself, because only the Go type of the row can stand in for the schema.
+// openWithoutSchema parses schemaless JSON, inferring a schema from the Go type. That type describes only the row, so
+// the envelope is removed first.
 func (f *format) openWithoutSchema(text []byte, top members) (*record, error) {
 	if !f.options.Key && top["op"] != nil && top["after"] != nil && top["source"].Kind() == '{' { // see record.isEnvelope
 		if hasRow, err := checkOperation(strings.Trim(string(top["op"]), `"`)); !hasRow {
@@ -213,9 +218,9 @@ func (f *format) openWithoutSchema(text []byte, top members) (*record, error) {
 	return &record{t, data}, err
 }
 
-// PostgreSQL stores large values outside of their row, and its log omits them if an update has not changed them. Debezium then writes a
-// placeholder. placeholders has its Avro data in a string or bytes, in bytes that have become a text, in an array of UUIDs, and in an
-// array of integers.
+// PostgreSQL stores large values out of line, and omits them from its log if an update didn't change them. Debezium
+// then writes a placeholder. placeholders lists the forms it can take in Avro data: a string or bytes, base64 or hex
+// text, a UUID, and an array of integers.
 var placeholders = func() [][]byte {
 	text := []byte("__debezium_unavailable_value")
 	all := [][]byte{text, base64.RawStdEncoding.AppendEncode(nil, text), hex.AppendEncode(nil, text), []byte("b68a35a7-17ad-35b3-af2a-ae46edb4545a")}
@@ -232,7 +237,7 @@ var placeholders = func() [][]byte {
 	return all
 }()
 
-// maxBranches is more than the unions of a converter or of avro.ConnectTypeFor have.
+// maxBranches is an upper bound on the branches in any union that a converter or avro.ConnectTypeFor produces.
 const maxBranches = 8
 
 func checkAvailable(column []byte) string {
@@ -243,7 +248,8 @@ func checkAvailable(column []byte) string {
 	return "is a large value that PostgreSQL has left out of an update: run ALTER TABLE ... REPLICA IDENTITY FULL, skip this record, and update the row again"
 }
 
-// cache keeps what is derived from schemas. Producers decide how many there are, so it has a limit. It is safe for concurrent use.
+// cache holds values derived from schemas. Its size is limited, because producers control how many schemas there are.
+// It is safe for concurrent use.
 type cache[K comparable, V any] struct {
 	mu      sync.RWMutex
 	entries map[K]V

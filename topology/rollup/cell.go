@@ -8,24 +8,26 @@ import (
 	"github.com/leatlog/leat/topology/sketch"
 )
 
-// cell is the aggregate of one group in one window. The fields that each sample changes come first, and fit into a line of the cache.
+// cell is the aggregate of one group in one window. The fields that every sample updates come first, so that they
+// share a CPU cache line.
 type cell struct {
 	// end is the end of the window.
 	end int64
 	// samples counts the samples that have a value, so that the merger can report them if they are late.
 	samples int64
-	// bounds says how its series spell the label le.
+	// bounds records how the cell's series format their "le" label.
 	bounds kind
-	// increase is that of the counters.
+	// increase is the combined increase of the counters.
 	increase float64
-	// count, sum, min, max and quantiles are about the samples that are numbers.
+	// count, sum, min, max and quantiles cover the float samples, but not histograms.
 	count         int64
 	sum, min, max float64
 	quantiles     sketch.Quantiles
 	// series is the number of series at the end of the window, and last the sum of their values.
 	series int64
 	last   float64
-	// missed counts the samples that last lacks, because their series had already been counted with an older value.
+	// missed counts the samples that aren't reflected in c.last, because their series had already been counted with an
+	// older value.
 	missed int64
 	// histogram is the increase of the histograms, or nil if the group has none.
 	histogram *metric.Histogram
@@ -34,7 +36,7 @@ type cell struct {
 // hasSeries reports whether the window has had a sample, or has a series at its end.
 func (c *cell) hasSeries() bool { return c.count > 0 || c.series > 0 || c.histogram != nil }
 
-// takeBack removes growth that was added.
+// takeBack subtracts growth that was added by mistake.
 func (c *cell) takeBack(g *growth) {
 	c.increase = max(0, c.increase-g.value)
 	if c.histogram != nil && g.histogram != nil && g.histogram.Count > 0 {
@@ -45,7 +47,7 @@ func (c *cell) takeBack(g *growth) {
 // noObservations is the increase of a histogram that has not changed.
 var noObservations = &metric.Histogram{}
 
-// addValue adds a sample that is a number.
+// addValue adds a float sample.
 func (c *cell) addValue(value float64, quantiles bool) {
 	if c.count == 0 {
 		c.min = value
@@ -71,8 +73,8 @@ func (c *cell) addSeries(s *series) {
 	}
 }
 
-// merge adds the samples of another cell, and its series if both windows have the same end. It leaves out samples and missed,
-// which the merger needs only when a cell arrives.
+// merge adds another cell's aggregates to c. The series count and last values are added only if both windows end at
+// the same time. The samples and missed counters are skipped, because the merger needs them only when a cell arrives.
 func (c *cell) merge(other *cell) {
 	if c.count == 0 {
 		c.min = other.min
@@ -143,7 +145,7 @@ func readOptional(d *metric.Decoder) *metric.Histogram {
 // cells are the cells of one group, the earliest window first.
 type cells []cell
 
-// upTo returns the cells whose windows end at or before a time. It shares their memory.
+// upTo returns the subslice of cells whose windows end at or before time.
 func (cs cells) upTo(time int64) cells {
 	n := len(cs)
 	for n > 0 && cs[n-1].end > time { // most samples belong to one of the last windows
@@ -152,7 +154,7 @@ func (cs cells) upTo(time int64) cells {
 	return cs[:n]
 }
 
-// at returns the cell of the window with an end, and adds it if it is missing. The result is valid until the next change.
+// at returns the cell for the window that ends at end, creating it if needed. The pointer is valid until cs changes.
 func (cs *cells) at(end int64) *cell {
 	i := len(cs.upTo(end))
 	if i > 0 && (*cs)[i-1].end == end {

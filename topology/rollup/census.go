@@ -13,22 +13,22 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// census has what a collector reports to the console, besides the counts in its rules.
+// census holds the collector-wide statistics for the console. Per-rule counts are in collectedRule.
 type census struct {
-	// figures is nil if they have to be computed again.
+	// figures caches the last report. It is nil when the report must be recomputed.
 	figures *rollupinfo.Figures
 	resets  int64
 	// removed is the number of removed series whose labels are still counted.
 	removed int
-	// survey is the one in progress, or nil.
+	// survey is the survey in progress, or nil.
 	survey   *survey
 	surveyor surveyor
 }
 
-// maxCountedLabels limits the memory that a sender can use up with ever new names of labels.
+// maxCountedLabels limits the memory that a sender can consume by inventing new label names.
 const maxCountedLabels = 200
 
-// countLabels notes the values of the labels of a series.
+// countLabels adds a series' label values to the rule's cardinality estimates.
 func (r *collectedRule) countLabels(labels metric.Labels) {
 	for name, value := range labels.All() {
 		l := r.labels[name]
@@ -42,7 +42,8 @@ func (r *collectedRule) countLabels(labels metric.Labels) {
 	}
 }
 
-// recount notes that series were removed. Their values cannot be taken out of the counts, so it counts again when a tenth has gone.
+// recount notes that series were removed. The cardinality estimates don't support removal, so it rebuilds them once a
+// tenth of the series are gone.
 func (c *collector) recount(removed int) error {
 	c.census.removed += removed
 	if c.census.removed <= c.slots.Len()/10 {
@@ -110,11 +111,14 @@ func (c *collector) isDelayed(r *collectedRule) bool {
 	return r.slowest.time != 0 && r.slowest.time < c.head.Newest-lookback
 }
 
-// presence tells whether the series of a rule have ended, as after their metric was renamed. A collector keeps such series for about an hour, so
-// their number would show that much too late. But the series of a job that runs now and then end, too. So they must have been there for three minutes
-// on end, and be gone for five and for twice as long as ever before. Times are those of moment.Clock.
+// presence detects that a rule's series have disappeared, for example because their metric was renamed. The series
+// count would reveal this much too late, since a collector keeps ended series for about an hour.
+//
+// However, the series of a periodic job also come and go. So series count as ended only if they were present for
+// three minutes without a break, and have now been absent for five minutes and for twice as long as ever before. All
+// times are moment.Clock values.
 type presence struct {
-	// The rule has had series from since to until, if seen is set.
+	// If seen is set, the rule most recently had series during [since, until].
 	seen, gone   bool
 	since, until int64
 	longestPause int64
@@ -140,17 +144,18 @@ func (p *presence) hasEnded(now int64) bool {
 	return p.gone && p.until-p.since >= steadyPresence && now-p.until > max(lookback, 2*p.longestPause)
 }
 
-// findings are what a collector has noticed about a rule. A merger adds up those of all collectors, because a rule can have all its
-// series in one partition.
+// findings are a collector's observations about a rule. A merger combines the findings of all collectors, because a
+// rule's series may all be in one partition.
 type findings struct {
-	// Settled is set if the rule has had time to meet its series. Series is their number, or 0 if they have ended.
+	// Settled is set once the rule has run long enough to have seen its series. Series is the number of series, or 0 if
+	// they have ended.
 	Settled bool
 	Series  int64
-	// Labels has a bit for each label of By or Without that a series has, in the order of their names.
+	// Labels has one bit per label in By or Without, sorted by name. A bit is set if some series has that label.
 	Labels uint64
-	// Step is the interval of a series that has had too few samples for the windows for some time, or 0.
+	// Step is the sample interval of a series that has persistently been too sparse for the rule's windows, or 0.
 	Step int64
-	// Twin is the result of findTwin.
+	// Twin names an input series that has the same labels as one of the rule's results, or is "".
 	Twin string
 }
 
@@ -176,7 +181,7 @@ func (c *collector) findings(r *collectedRule) findings {
 	return f
 }
 
-// updateDoubts logs the doubts that are new.
+// updateDoubts recomputes each rule's warning, and logs it if it changed.
 func (m *merger) updateDoubts() {
 	if m.replaying {
 		return
@@ -190,7 +195,7 @@ func (m *merger) updateDoubts() {
 	}
 }
 
-// doubt returns why a rule may not do what its author wants, or "".
+// doubt returns a warning if a rule may not be doing what its author intended, or "".
 func (m *merger) doubt(r *mergedRule) string {
 	if r.conflict != "" {
 		return r.conflict
@@ -207,7 +212,7 @@ func (m *merger) doubt(r *mergedRule) string {
 		if alike == 0 || !all.Settled { // a deploy takes some time
 			return ""
 		}
-		return "not all processes have this version of it, so its results are incomplete: give all the same rules"
+		return "not all processes have this version of it, so its results are incomplete: give all processes the same rules"
 	}
 	var missing []string
 	for i, name := range r.groupLabels() {
@@ -231,12 +236,12 @@ func (m *merger) doubt(r *mergedRule) string {
 	return ""
 }
 
-// unmatchedDoubt returns the doubt about a rule without series.
+// unmatchedDoubt returns the warning for a rule that matches no series.
 func (r *mergedRule) unmatchedDoubt() string {
 	return "no series matches " + r.Match + ": check the name of the metric and the labels"
 }
 
-// Rollup returns the figures for the console, and continues a survey that it has asked for.
+// Rollup returns statistics for the console. It also advances any survey that the console has requested.
 func (c *collector) Rollup() *rollupinfo.Figures {
 	c.continueSurvey()
 	if c.census.figures != nil {

@@ -33,14 +33,14 @@ type collector struct {
 	journal    journal
 	head       collectorHead
 
-	// A series has a slot in one of the pages, which it keeps until it is forgotten. slots finds it by the id. free has the slots
-	// without a series, the lowest one last.
+	// Each series occupies a slot in one of the pages until it is forgotten. slots maps series IDs to slots. free lists
+	// the unused slots in descending order.
 	pages []*page
 	slots metric.Index
 	free  []int32
 	// relabeled has the labels of the slots that have changed since the last flush, by page. Those of a freed slot are empty.
 	relabeled map[int32]map[int32]metric.Labels
-	// lastSlot is that of the last sample of the current record.
+	// lastSlot is the slot of the previous sample in the current record.
 	lastSlot int32
 	// hasRequests is set once rewind has seen a request.
 	hasRequests bool
@@ -56,7 +56,7 @@ type collectorHead struct {
 	// Reviewed is the Clock at the last review. HasNews is set if the next review must be a full one.
 	Reviewed int64
 	HasNews  bool
-	// Partitions is that of the batches. Latest is the greatest time of a sample that the collector has taken.
+	// Partitions is the partition count that the batches declare. Latest is the time of the newest accepted sample.
 	Partitions int
 	Latest     int64
 	// Swept is the watermark at which old series were last removed.
@@ -67,25 +67,25 @@ type collectorHead struct {
 // ruleTimes is the state of a rule that a collector writes whenever it has changed.
 type ruleTimes struct {
 	coverage
-	// Edited is moment.Clock at the last edit of the groups. Sparse is moment.Clock since which a series has had too few
-	// samples for the windows, plus one, or 0.
+	// Edited is the Clock at the last edit that affected the groups. Sparse is 1 plus the Clock at which a series became
+	// too sparse for the windows, or 0 if none is.
 	Edited, Sparse int64
 }
 
-// collectedRule is a rule in a collector.
+// collectedRule is a collector's state for one rule.
 type collectedRule struct {
 	*rule
 	ruleTimes
 	groups map[metric.Labels]*group
-	// held has the groups that have a hold.
+	// held lists the groups that are being held open. See hold.go.
 	held    []*group
 	slowest slowest
-	// members is the number of its series, and series counts the ones that existed at the last census.
+	// members counts all of the rule's series. series counts those that were live at the last census.
 	members, series int64
 	// step is the longest interval of a live series.
 	step     int64
 	presence presence
-	// labels has the values of their labels.
+	// labels estimates the number of distinct values of each label.
 	labels map[string]*rollupinfo.LabelFigures
 }
 
@@ -97,12 +97,13 @@ func (r *collectedRule) reviewed(full bool) iter.Seq[*group] {
 	return slices.Values(r.held)
 }
 
-// group is the series of a partition that a rule aggregates together. The fields that each sample needs come first.
+// group is a set of series in one partition that a rule aggregates together. The fields that every sample needs come
+// first.
 type group struct {
 	// alone is the list with only this group.
 	alone groupList
 	rule  *collectedRule
-	// cells have the samples that the merger doesn't know yet.
+	// cells holds the aggregates that haven't been sent to the merger yet.
 	cells cells
 	// hold is nil unless the group waits for one of its series.
 	hold *hold
@@ -112,17 +113,17 @@ type group struct {
 	members       int
 	// marks go to the merger with the next update.
 	marks marks
-	// bound is another spelling of the label le that a series has, or "".
+	// bound is an alternative spelling of the "le" value that some series uses, such as "1" for "1.0". It is usually "".
 	bound string
-	// id is that of a series with the labels of the group.
+	// id is the ID that a series with exactly the group's labels would have.
 	id uint64
 }
 
 // hasUnsent reports whether the merger still needs an update of the group.
 func (g *group) hasUnsent() bool { return len(g.cells) > 0 || g.hold != nil || g.marks != marks{} }
 
-// groupList is a linked list of groups, and nil if it is empty. A slice would take four times the memory for each series. Most
-// series have one group, and share its list.
+// groupList is a linked list of groups; nil is the empty list. A slice would take four times as much memory per
+// series. Most series belong to just one group, and share that group's single-element list.
 type groupList struct {
 	group *group
 	rest  *groupList
@@ -142,7 +143,7 @@ func (l *groupList) all(yield func(*group) bool) {
 	}
 }
 
-// newCollector returns a collector that sends its cells through the repartition with a name.
+// newCollector returns a collector that sends its cells through the named repartition.
 func newCollector(i *run.Instance, n *graph.Node, repartition string, configured settings) *collector {
 	c := &collector{i: i, operator: n.Name, configured: configured, relabeled: map[int32]map[int32]metric.Labels{}}
 	c.out = outbox{i: i, next: run.Next[string, []byte](i, n), repartition: repartition}
@@ -166,7 +167,7 @@ func (c *collector) all() iter.Seq2[int32, *series] {
 	}
 }
 
-// process takes a record of the topic of samples.
+// process handles one record from the samples topic.
 func (c *collector) process(r *run.Record[string, Batch]) error {
 	b := metric.ContentsOf(&r.Value)
 	h := &c.head
@@ -229,12 +230,12 @@ type droppedSamples struct {
 	example *metric.Point
 }
 
-// dropCauses explains the reasons that are a problem.
+// dropCauses explains the drop reasons that indicate a problem.
 var dropCauses = map[plan.DropReason]string{
-	rollupinfo.DropOldSample:       "does not count, because it is too old to be told from a repeated one",
+	rollupinfo.DropOldSample:       "was dropped, because it is too old to be distinguished from a duplicate",
 	rollupinfo.DropUnorderedSample: "has arrived after a later one",
 	rollupinfo.DropCollision:       "does not fit the others, so the series probably has two senders, and only the growth of one counts",
-	rollupinfo.DropUnknownSeries:   "has its labels in a part of the topic that the rollup has not read, so the windows until then have no results",
+	rollupinfo.DropUnknownSeries:   "has unknown labels, because they are in a part of the topic that the rollup has not read, so windows up to that time have no results",
 }
 
 func (c *collector) drop(reason plan.DropReason, samples int, cause error) {
@@ -250,7 +251,7 @@ func (c *collector) find(id uint64) (slot int32, known bool) {
 	})
 }
 
-// take adds a sample. It returns why the sample does not count, or "".
+// take adds a sample. It returns the reason if the sample was dropped, and "" otherwise.
 func (c *collector) take(p *metric.Point) plan.DropReason {
 	slot, known := c.find(p.Series)
 	switch {
@@ -284,7 +285,7 @@ func (c *collector) missUntil(time int64) {
 	}
 }
 
-// apply adds a sample to the windows of its series, and returns the result of take.
+// apply adds a sample to its series' windows. It returns the reason if the sample was dropped, and "" otherwise.
 func (c *collector) apply(s *series, r *metric.Reading) (reason plan.DropReason) {
 	p := &c.head.eventTime
 	s.hear(r, &p.moment, c.head.Limits)
@@ -321,7 +322,7 @@ func (g *group) add(s *series, r *metric.Reading, v *verdict, h *collectorHead) 
 	for i := range v.mistaken {
 		g.cells.at(rule.windowEnd(v.mistaken[i].time)).takeBack(&v.mistaken[i])
 	}
-	// The server gets either the sample or its growth.
+	// The server must receive either the raw sample or its growth, but not both.
 	isLeftOut := rule.replacesInput && r.Passed
 	if hasNoValue(r) || isLeftOut {
 		return
@@ -378,7 +379,7 @@ func (c *collector) register(slot int32, labels metric.Labels) {
 	c.join(s, labels)
 }
 
-// join puts a series without groups into its group in each rule that selects it.
+// join adds a series to the matching group of each rule that selects it. The series must not be in any group yet.
 func (c *collector) join(s *series, labels metric.Labels) {
 	for _, r := range c.rules {
 		input := r.input(labels)
@@ -427,10 +428,11 @@ func (r *collectedRule) group(labels []byte) *group {
 	return g
 }
 
-// silentAfter is the silence after which every receiver has forgotten a series, and sends its labels again.
+// silentAfter is how long a series must be silent before every receiver has forgotten it, and will resend its labels.
 const silentAfter = int64(17 * time.Minute / time.Millisecond)
 
-// sweep removes the series that have ended long ago. Their slots get other labels, so the journal cannot be applied any more.
+// sweep removes series that ended long ago. Their slots will be reused, which invalidates the journal and forces a
+// snapshot.
 func (c *collector) sweep() error {
 	h := &c.head
 	h.Swept = h.Watermark
@@ -461,7 +463,7 @@ func (c *collector) forget(slot int32) {
 	c.relabel(slot, "")
 }
 
-// tidy removes what only forgotten series have needed. before is the number of series before that.
+// tidy cleans up after series have been forgotten. before is the number of series there were beforehand.
 func (c *collector) tidy(before int) error {
 	slices.SortFunc(c.free, func(a, b int32) int { return int(b - a) }) // so that new series fill few pages
 	for _, r := range c.rules {
@@ -470,10 +472,11 @@ func (c *collector) tidy(before int) error {
 	return c.recount(before - c.slots.Len())
 }
 
-// Punctuate implements run.Stateful. Only records move the time of a collector.
+// Punctuate implements run.Stateful. It does nothing, because only records advance a collector's time.
 func (c *collector) Punctuate() error { return nil }
 
-// Follow implements run.Timed. The watermark of the input is that of the timestamps of the records, and not that of the samples.
+// Follow implements run.Timed. It ignores the input watermark, which tracks record timestamps rather than sample
+// times.
 func (c *collector) Follow(int64) {}
 
 // Hold implements run.Timed. It promises the mergers that all messages up to the Clock have been sent. A collector never counts as

@@ -14,12 +14,12 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// pageSize is small enough for the longest labels of all series of a page to fit into a record. Go adds a header of 8 bytes to
-// the array, so 56 series are the most that fit into 4 KiB.
+// pageSize is the number of series per page. It is small enough that a page's labels always fit into one record. It
+// is also the most series that fit into 4 KiB, given the 8-byte header that Go adds to the array.
 const pageSize = 56
 
-// page has the series with adjacent slots. Their labels share a row of the store, because they compress well together, and because
-// a row costs memory of its own. Labels rarely change, so they are not in the snapshot.
+// page holds the series in a range of adjacent slots. Their labels share one store row, because they compress well
+// together and each row has a memory overhead. Labels rarely change, so they aren't part of the snapshot.
 type page [pageSize]series
 
 // relabel sets the labels of a slot.
@@ -66,7 +66,7 @@ func (c *collector) eachLabels(f func(slot int32, labels metric.Labels)) error {
 	return nil
 }
 
-// nameOf returns the labels of a series for a message.
+// nameOf formats a series' labels for a log message.
 func (c *collector) nameOf(id uint64) string {
 	if slot, known := c.find(id); known {
 		if page, err := c.labelsOf(slot / pageSize); err == nil {
@@ -219,7 +219,8 @@ func (c *collector) addRule(r *rule, times ruleTimes) {
 	c.rules = append(c.rules, c.byID[r.id])
 }
 
-// slot reads the distance to the next slot. It returns nil if there is no such slot.
+// slot advances *slot by distance, and returns the series there. If the slot is out of range, it fails the decoder
+// and returns nil.
 func (c *collector) slot(d *metric.Decoder, slot *int64, distance int64) *series {
 	*slot += distance
 	if *slot < 0 || *slot >= int64(len(c.pages))*pageSize {

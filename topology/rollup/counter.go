@@ -7,51 +7,57 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// This file decides how much a counter has grown.
+// This file determines how much a counter has grown.
 //
-// A counter that falls has been reset, so all of its new value is growth. But suppose that two processes send the same labels, and their
-// counters stand at 1,000,000 and at 50. The series then falls and rises with every sample, and seems to grow by a million each time.
-// The same happens if two servers with different clocks scrape one counter, which then seems to fall a little.
+// A counter that decreases has been reset, so its whole new value counts as growth. But suppose that two processes
+// send the same labels, with counters at 1,000,000 and 50. The series then alternates between the two, and appears to
+// grow by a million each time. Something similar happens if two servers with different clocks scrape the same
+// counter, which then appears to dip slightly.
 //
-// Start times tell most such senders apart. The series then stays with one of them, as it does with a replica. Without start times,
-// the values alone cannot tell: a job that counts to 100 in each run also falls and returns. But one sender has a steady interval,
-// and the sample of a second one comes early. So a fall or a large jump next to an early sample counts at once, but begins a doubt.
-// The doubt ends after a while, or it is confirmed:
+// Start times distinguish most such senders, and the series then sticks with one of them, as it does with replicas.
+// Without start times, the values alone are ambiguous: a job that counts to 100 in each run also falls and climbs
+// back. But a single sender has a steady interval, so a second sender's sample arrives early. A fall or a large jump
+// next to an early sample is therefore counted immediately, but puts the series in doubt. The doubt either times out,
+// or is confirmed by a swing:
 //
-//   - After a jump, the counter falls back to just above where it was.
-//   - After a fall, it jumps back to just above its peak. Small counters have to do that three times in a row, and tiny ones eight times.
+//   - After a jump, the counter falls back to just above its previous value.
+//   - After a fall, it jumps back to just above its peak. Small counters must do this three times in a row, and tiny
+//     ones eight times.
 //
-// A busy server also scrapes a little late now and then, which makes the next sample early. So such a swing confirms the doubt only if
-// it has the rhythm of two senders. Either they take turns, or the sample of the rarer one cuts an interval of the other in two.
+// A busy server occasionally scrapes late, which also makes the next sample look early. So a swing confirms the doubt
+// only if the timing fits two senders: either they alternate, or the less frequent sender's sample splits one of the
+// other's intervals.
 //
-// The collector then takes back what it has counted during the doubt, and follows only the highest values until the collision has ended.
-// That leaves out the growth of the other sender, so each of its samples is reported. Growth can be taken back only from an open
-// window, which is why a large step holds its groups for one more sample.
+// Once a collision is confirmed, the collector retracts the growth it counted during the doubt, and follows only the
+// highest values until the collision ends. This ignores the other sender's growth, so each of its samples is reported
+// as dropped. Growth can only be retracted from an open window, which is why a large step holds its groups open for
+// one more sample.
 
 const (
-	// doubtTime is the time without a sign of a second sender after which a doubt or a collision has ended, in milliseconds.
+	// doubtTime is how long a doubt or collision lasts after the last sign of a second sender, in milliseconds.
 	doubtTime = lookback / 2
 	// maxCounted limits doubt.counted.
 	maxCounted = 64
-	// largeCounter is the size from which a step is large, and from which one return to the peak proves a collision.
+	// largeCounter is the threshold for a large step. For a counter at least this large, a single return to the peak
+	// proves a collision.
 	largeCounter = 100
 	// startTolerance is how far two start times of the same counter can differ, in milliseconds. Some senders compute them from the uptime.
 	startTolerance = 4096
 )
 
-// growth is what a counter or a histogram has gained with the sample of a time.
+// growth is the increase that one sample contributes to a counter or histogram.
 type growth struct {
 	time      int64
 	value     float64
 	histogram *metric.Histogram
 }
 
-// verdict is the result of series.grow.
+// verdict describes how a sample affects its counter. series.grow returns it.
 type verdict struct {
 	growth
-	// first is set if the growth is all of a counter whose start is not known.
+	// first is set if the growth is the entire first value of a counter whose start time is unknown.
 	first bool
-	// mistaken is earlier growth that has not happened.
+	// mistaken lists previously counted growth that must be retracted.
 	mistaken []growth
 	// reset and colliding say why the sample is lower than an earlier one.
 	reset, colliding bool
@@ -59,31 +65,34 @@ type verdict struct {
 
 // doubt is what a series remembers after a suspect sample.
 type doubt struct {
-	// peak is the highest sample, with its whole value. counted has the growth since the doubt has begun.
+	// peak is the highest sample, as an absolute value. counted lists the growth counted since the doubt began.
 	peak    growth
 	counted []growth
-	// base is the amount before the doubt, and jump the growth that has begun it, or 0 for a fall. low is the amount after the last fall.
+	// base is the value before the doubt. jump is the increase that triggered the doubt, or 0 if a fall did. low is the
+	// value after the latest fall.
 	base, jump, low float64
-	// since is the time of the last sign of a second sender. The window of the first step waits until the series has passed holdUntil.
+	// since is the time of the last sign of a second sender. The first suspect sample's window stays open until the
+	// series passes holdUntil.
 	since, holdUntil int64
 	// interval is the time within which the next sample is due, judging by the samples before the doubt.
 	interval int64
 	// returns is how often the series has reached the peak again. A jump counts twice.
 	returns int64
-	// samples counts those since the last return. uneven is set if the interval before one of them was much longer or shorter than the last.
+	// samples counts the samples since the last return to the peak. uneven is set if any of their intervals was much
+	// longer or shorter than the one before.
 	samples           int64
 	uneven, colliding bool
 }
 
-// hasTwoBeats reports whether the samples since the last return have come like those of several senders.
+// hasTwoBeats reports whether the timing of the samples since the last return suggests several senders.
 func (d *doubt) hasTwoBeats() bool { return d.samples <= 3 || d.uneven }
 
-// isOnlyJump reports whether a series has not fallen since its doubt has begun. A greater jump then begins the doubt again.
+// isOnlyJump reports whether the series has only risen since the doubt began. If so, a larger jump restarts the doubt.
 func (d *doubt) isOnlyJump(s *series) bool {
 	return !d.colliding && d.returns == 0 && s.valueTime == d.peak.time
 }
 
-// amountOf returns the number that grows with a counter or a histogram.
+// amountOf returns a counter's value, or a histogram's observation count.
 func amountOf(r *metric.Reading) float64 {
 	if r.Histogram != nil {
 		return r.Histogram.Count
@@ -99,18 +108,19 @@ func startCode(start int64) uint16 {
 	return uint16(start/startTolerance%math.MaxUint16) + 1
 }
 
-// hasOtherStart reports whether a sample belongs to another run of a counter than the last one.
+// hasOtherStart reports whether a sample's start time differs from the previous sample's.
 func (s *series) hasOtherStart(r *metric.Reading) bool {
 	distance := (int(startCode(r.Start)) - int(s.start) + math.MaxUint16) % math.MaxUint16
 	return s.start != 0 && r.Start != 0 && r.Start < r.Time && distance > 1 && distance < math.MaxUint16-1
 }
 
-// isForeign reports whether a sample is of another counter, which was already running at the last sample of the series.
+// isForeign reports whether a sample comes from a different counter, one that was already running at the series'
+// previous sample.
 func (s *series) isForeign(r *metric.Reading) bool {
 	return s.kind&isCounter != 0 && !r.Delta && r.Replica == s.replica && s.hasOtherStart(r) && r.Start < s.valueTime-startTolerance
 }
 
-// grow returns what a sample with a value adds to its series.
+// grow determines how much a sample adds to its series. The sample must have a value.
 func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
 	v := verdict{growth: growth{r.Time, r.Value, r.Histogram}}
 	isRecent := r.Start != 0 && r.Start < r.Time && r.Time-r.Start <= lookback
@@ -125,7 +135,7 @@ func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
 			v.growth = nothingOf(r)
 		}
 	case r.Start > s.valueTime && r.Start < r.Time, s.hasOtherStart(r) && amountOf(r) < s.value:
-		v.reset = true // it may have passed its former value already
+		v.reset = true // the counter may already have passed its previous value
 		s.endDoubt()
 	case r.Time-s.valueTime >= lookback && !s.isColliding(): // after a long pause, any value can come from the same sender
 		v.growth, v.reset = since(s.last(), r)
@@ -154,7 +164,7 @@ func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
 	return v
 }
 
-// isAllNew reports whether none of the first value of a series can have counted before.
+// isAllNew reports whether a series' first value is entirely new growth, none of which can have been counted before.
 func isAllNew(r *metric.Reading, p *eventTime, isRecent bool) bool {
 	switch {
 	case r.Origin == metric.MayHaveCounted:
@@ -181,7 +191,8 @@ func (s *series) last() growth {
 	return growth{time: s.valueTime, value: s.value}
 }
 
-// since returns the growth from an earlier sample to a reading, which is all of the reading if it has fallen.
+// since returns the growth between an earlier sample and r. If the counter has fallen, r's whole value counts as
+// growth.
 func since(earlier growth, r *metric.Reading) (g growth, fallen bool) {
 	switch {
 	case r.Histogram != nil:
@@ -193,7 +204,7 @@ func since(earlier growth, r *metric.Reading) (g growth, fallen bool) {
 	return growth{time: r.Time, value: r.Value}, true
 }
 
-// nothingOf returns no growth, of the kind of a reading.
+// nothingOf returns zero growth of the same kind (float or histogram) as r.
 func nothingOf(r *metric.Reading) growth {
 	if r.Histogram != nil {
 		return growth{time: r.Time, histogram: noObservations}
@@ -201,7 +212,7 @@ func nothingOf(r *metric.Reading) growth {
 	return growth{time: r.Time}
 }
 
-// isEarly reports whether a sample comes before it is due, or whether that is not known.
+// isEarly reports whether a sample arrived before it was due. It also returns true if the interval is unknown.
 func (s *series) isEarly(r *metric.Reading) bool {
 	return s.step == 0 || 20*(r.Time-s.time) < 19*int64(s.step)
 }
@@ -212,7 +223,8 @@ func (s *series) isUneven(r *metric.Reading) bool {
 	return last != 0 && 5*min(last, now) <= 3*max(last, now)
 }
 
-// isOffBeat reports whether a sample or the one before it can be from another sender. After a stale marker the target was down.
+// isOffBeat reports whether this sample or the previous one may be from a different sender. It returns false after a
+// stale marker, since the target was down.
 func (s *series) isOffBeat(r *metric.Reading) bool {
 	return s.kind&isStale == 0 && (s.kind&wasEarly != 0 || s.isEarly(r) || r.Replica != s.replica)
 }
@@ -221,7 +233,7 @@ func (s *series) isInDoubt() bool { return s.more != nil && s.more.doubt != nil 
 
 func (s *series) isColliding() bool { return s.isInDoubt() && s.more.doubt.colliding }
 
-// isSuspect reports whether a sample begins a doubt.
+// isSuspect reports whether a sample should put its series in doubt.
 func (s *series) isSuspect(r *metric.Reading, v *verdict) bool {
 	gain := v.amount()
 	if !v.reset && (gain < largeCounter || gain < math.Ldexp(16, int(s.grew))) {
@@ -231,7 +243,7 @@ func (s *series) isSuspect(r *metric.Reading, v *verdict) bool {
 	return s.isOffBeat(r) || (gain >= largeCounter && s.kind&isStale == 0)
 }
 
-// examine corrects the verdict about a suspect sample, or one that follows it.
+// examine revises the verdict for a suspect sample, or for any sample while the series is in doubt.
 func (s *series) examine(r *metric.Reading, v *verdict) {
 	isGreaterJump := s.isInDoubt() && !v.reset && s.more.doubt.isOnlyJump(s) && v.amount() > s.more.doubt.jump &&
 		s.isSuspect(r, v)
@@ -261,7 +273,8 @@ func (s *series) examine(r *metric.Reading, v *verdict) {
 	case hasReturned && !d.hasTwoBeats():
 		d.returns = 0
 	case hasReturned:
-		// A young counter can also climb to its peak. But with three senders, the last step is not the whole way either.
+		// A recently reset counter can also climb back to its peak gradually. But we can't require a single step, because
+		// with three senders the return takes several.
 		step, over := now-s.value, now-peak
 		isClose := step >= 100*max(over, 1)
 		d.returns++
@@ -308,7 +321,7 @@ func (s *series) examine(r *metric.Reading, v *verdict) {
 func (s *series) beginDoubt(r *metric.Reading, v *verdict) {
 	d := &doubt{peak: s.last(), base: s.value, since: r.Time, interval: cmp.Or(int64(s.step), longestRound)}
 	isNear := v.reset && 2*amountOf(r) >= s.value
-	// Replicas scrape the same counter. So if the series changes to one that has a little less, the clocks differ.
+	// Replicas scrape the same counter, so a slightly lower value from another replica means that their clocks differ.
 	d.colliding = isNear && r.Replica != s.replica
 	if !v.reset {
 		d.jump = v.amount()

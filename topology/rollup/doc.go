@@ -1,4 +1,5 @@
-// Package rollup aggregates metrics by rules: it turns many series into few, and short intervals into long ones.
+// Package rollup aggregates metrics according to rules. It turns many series into few, and short intervals into long
+// ones.
 //
 //	samples := rollup.NewTopic("samples", topology.Partitions(8))
 //	t := topology.New()
@@ -10,25 +11,30 @@
 //		Outputs: []rollup.Output{rollup.Rate, rollup.Total},
 //	}}}).ToSink("prometheus", metrics.RemoteWrite("http://prometheus:9090/api/v1/write"))
 //
-// Package stream/metrics receives the samples from Prometheus and OpenTelemetry, and sends the results on. The command `leat rollup`
-// does all of that from a file. docs/guides/metrics.md is the guide for both.
+// Package stream/metrics receives samples from Prometheus and OpenTelemetry, and forwards the results. The `leat
+// rollup` command does all of this from a configuration file. See docs/guides/metrics.md for both approaches.
+//
+// A rollup requires the default guarantee, stream.ExactlyOnce. Its results depend only on the contents of the samples
+// topic, apart from floating-point rounding.
 //
 // # How it works
 //
-//	receiver -> topic of samples -> collector -> repartition topic -> merger -> results
-//	            by series                        by group
+//	receiver -> samples topic -> collector -> repartition topic -> merger -> results
+//	            by series                     by group
 //
-// A collector has all samples of its series. It drops repeated samples, turns counters into increases, and adds the samples to a
-// cell for each rule, group and window. When a window closes, it sends its cells on. So the repartition topic has one small value for
-// each group, window and partition, however many samples there are. A merger adds the cells of a group to its windows of all lengths,
-// and emits the results when all collectors have reported that they have closed a window, and none holds the group.
+// Each series is handled by one collector. The collector drops duplicate samples, converts counters to increases, and
+// accumulates a partial aggregate, called a cell, for each rule, group and window. It sends the cells downstream when
+// their window closes. The repartition topic therefore carries just one small value per group, window and partition,
+// regardless of the number of samples.
 //
-// The results depend only on what is in the topic of samples, apart from the rounding of sums. A rollup needs the default guarantee,
-// stream.ExactlyOnce. These files explain the mechanisms:
+// Each group is handled by one merger, which adds the group's cells to windows of every configured length. It emits a
+// result once all collectors have closed the window, and none of them is waiting for a lagging series in that group.
+//
+// These source files explain the details:
 //
 //   - event_time.go and hold.go: when a window closes
-//   - review.go and inbox.go: how collectors tell the mergers, in an order that a replay repeats
+//   - review.go and inbox.go: how collectors update the mergers in a deterministic order
 //   - counter.go: what counts as growth
-//   - first_window.go, edit.go and rewind.go: what happens at the first start, after a change of the rules, and after a reset
+//   - first_window.go, edit.go and rewind.go: what happens at the first start, after a rule change, and after a reset
 //   - journal.go: how the state is saved
 package rollup

@@ -8,34 +8,38 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// This file changes the rules of a running rollup.
+// This file applies rule changes to a running rollup.
 //
-// Suppose that a rule with windows of a minute and a day gets one more metric, and windows of an hour. The day of the former metrics must
-// go on, and so must their totals. But the first hour, and the first day of the new metric, lack the samples before the edit, and must not
-// look complete.
+// Suppose that a rule with one-minute and one-day windows is edited to match another metric and to add hourly
+// windows. The existing metrics' current day must continue, and so must their totals. But the first hour, and the new
+// metric's first day, lack the samples from before the edit, and must not be presented as complete.
 //
-// The store of a task has the rules that its state was made with. The task restores the state with those, and then changes it to fit the
-// rules of the program. In a rolling deploy each task does that at another time, and can go back. So no task assumes anything about the
-// others. Collectors report since when their cells are good for what, and a merger emits a result only if all cells of its window are:
+// Each task's store records the rules that its state was built with. The task restores the state under those rules,
+// and then adapts it to the program's rules. In a rolling deploy, tasks do this at different times, and may be rolled
+// back, so no task can assume anything about the others. Instead, collectors report which results their cells
+// support, and since when. A merger emits a result only if every cell in the window supports it:
 //
 //   - A window can be computed from cells whose length divides its own.
 //   - Quantiles need cells with sketches.
-//   - A collector knows the labels of all its series, so it finds the groups that have gained or lost one, and marks them. Only these
-//     wait for a window that begins after all collectors have changed. Their totals go on, as they do when any series appears or ends.
+//   - A collector knows the labels of all its series, so it can mark the groups that gained or lost series. Only
+//     those groups wait for a window that begins after all collectors have switched. Their totals continue, just as
+//     when any series appears or ends.
 //
-// The totals of a new rule have all growth from the edit on, and those of a removed one all growth up to it, see retire.go.
+// A new rule's totals include all growth after the edit, and a removed rule's totals include all growth before it.
+// See retire.go.
 
-// coverage says which results can be computed from a collector's cells. Each time is the start of the first such window.
+// coverage describes which results a collector's cells can support. Each time is the start of the first supported
+// window.
 type coverage struct {
 	// Added is the time of the edit that added the rule, or 0. Unlike the other times, it can lie within a window.
 	Added int64
 	// Since is the time after which the collector has added all samples.
 	Since int64
-	// Length is that of the cells. Before LengthSince, it could be any divisor of FormerLength.
+	// Length is the cells' window length. Before LengthSince, it may have been any divisor of FormerLength.
 	Length, FormerLength, LengthSince int64
-	// QuantilesSince is never if the cells have no sketches.
+	// QuantilesSince is when the cells started to include sketches. It equals never if they don't.
 	QuantilesSince int64
-	// Version is that of the rule.
+	// Version is the rule's version, which has applied since VersionSince.
 	Version      uint64
 	VersionSince int64
 	// TotalsSince is the time at which the totals start again, or 0. See rewind.go.
@@ -52,7 +56,7 @@ func (s settings) equal(rules []*rule, l limits) bool {
 	return s.limits == l && slices.EqualFunc(s.rules, rules, func(a, b *rule) bool { return reflect.DeepEqual(a.Rule, b.Rule) })
 }
 
-// edit changes to the rules of the program.
+// edit switches from the saved rules to the program's rules.
 func (c *collector) edit() error {
 	former := c.byID
 	regrouping := map[*collectedRule]bool{}
@@ -68,7 +72,7 @@ func (c *collector) edit() error {
 		kept := former[r.id]
 		if kept == nil {
 			c.addRule(r, ruleTimes{})
-			added[c.byID[r.id]] = max(min(latest, c.head.Clock), watermark) // a clock that is ahead counts only for its own rules
+			added[c.byID[r.id]] = max(min(latest, c.head.Clock), watermark) // a sender with a fast clock affects only the rules that select it
 			continue
 		}
 		regrouping[kept] = kept.version != r.version
@@ -117,7 +121,7 @@ func (c *collector) edit() error {
 	return err
 }
 
-// change replaces the definition of a rule, whose cells have no sample after the time latest.
+// change replaces a rule's definition. latest is the time of the newest sample that its cells may contain.
 func (r *collectedRule) change(to *rule, latest, watermark int64) {
 	r.rule = to
 	if r.Length != to.every[0] {
@@ -147,7 +151,7 @@ func greatestDivisor(a, b int64) int64 {
 	return a
 }
 
-// edit changes to the rules of the program.
+// edit switches from the saved rules to the program's rules.
 func (m *merger) edit() {
 	former := slices.Concat(m.rules, m.retired)
 	since := m.head.Since
@@ -159,7 +163,8 @@ func (m *merger) edit() {
 	m.journal.outdated = true
 	for _, to := range m.configured.rules {
 		r := newMergedRule(to)
-		// The merger has ignored the cells of a new rule if a collector has had it first. A removed rule can have had the same series.
+		// If a collector got the new rule first, the merger has been ignoring its cells. Also, a removed rule may have
+		// produced the same series.
 		begins := int64(0)
 		if m.head.Latest > 0 {
 			begins = m.head.Latest + 1
@@ -190,7 +195,8 @@ func (m *merger) edit() {
 	}
 }
 
-// carryOver moves the groups of a rule to its new definition, and ends the series that this does not have.
+// carryOver moves a rule's groups to its new definition, and ends the result series that the new definition no longer
+// produces.
 func (m *merger) carryOver(was, r *mergedRule) {
 	r.written = was.written
 	r.groups = was.groups
@@ -236,10 +242,11 @@ func (m *merger) noteCellLengths(from *report) {
 	}
 }
 
-// completeness has the earliest starts of the windows of a rule that have results, or never.
+// completeness records when each kind of a rule's results becomes complete: the start of the first complete window,
+// or never.
 type completeness struct {
 	levels []int64
-	// quantiles is for those of gauges, and version for the groups that an edit has changed.
+	// quantiles applies to quantiles of gauges. version applies to the groups that an edit changed.
 	quantiles, version int64
 	// totals is the time at which the totals start again.
 	totals int64

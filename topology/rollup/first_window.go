@@ -2,14 +2,14 @@ package rollup
 
 import "github.com/leatlog/leat/internal/metric"
 
-// This file keeps back the windows that a new rollup has seen only in part.
+// This file withholds the windows that a new rollup has seen only in part.
 //
-// Suppose that a rollup starts at 12:50:55, and its targets are scraped every 15 seconds. The hour from 12:00 obviously lacks
-// samples. But so does the minute from 12:51: a counter that is first scraped at 12:51:05 shows no growth until its second sample.
-// So a group's first complete window begins after its first round of samples. Each group has its own first round, because a sender
-// that lags by 20 minutes begins at 12:30.
+// Suppose that a rollup starts at 12:50:55, and its targets are scraped every 15 seconds. The hour from 12:00
+// obviously lacks samples. But so does the minute from 12:51: a counter that is first scraped at 12:51:05 shows no
+// growth until its second sample. So a group's first complete window begins after its first round of samples. Each
+// group has its own first round, because a sender that lags by 20 minutes begins at 12:30.
 //
-// Totals don't wait. They make no claim about a window, and PromQL would miss their first growth.
+// Totals aren't withheld. They make no claim about any one window, and PromQL would miss their first growth.
 
 // longestRound is the longest usual interval between two samples, in milliseconds.
 const longestRound = 60_000
@@ -41,7 +41,8 @@ func (g *mergedGroup) noteFirstRound(r *rule, time int64) {
 	}
 }
 
-// hasSeenAll reports whether the rollup, which began at a time, has watched the group throughout a window.
+// hasSeenAll reports whether the rollup watched the group for the whole window from start to end. began is when the
+// rollup started.
 func (g *mergedGroup) hasSeenAll(start, end, began int64) bool {
 	if g.firstRound != 0 {
 		return start >= g.firstRound

@@ -14,15 +14,15 @@ import "github.com/leatlog/leat/internal/metric"
 //
 // The rejected alternative is to follow senders. A request doesn't say which server or shard has sent it.
 
-// hold keeps the windows of a group open. Its times are never if they hold nothing.
+// hold keeps a group's windows open. A time equal to never places no restriction.
 type hold struct {
-	// behind follows promised, which is the least promise of the group's series at the current review. It trails by the leeway,
-	// because a sender that is behind can also bring new series.
+	// promised is the earliest promise among the group's series at the current review. behind follows it after a delay of
+	// one leeway, because a lagging sender may also introduce new series.
 	behind   trailingTime
 	promised int64
 	// doubted precedes the first window whose growth may have to be taken back. See counter.go.
 	doubted int64
-	// announced is the hold that the merger knows.
+	// announced is the value that was last sent to the merger.
 	announced int64
 }
 
@@ -42,7 +42,7 @@ func (r *rule) holdAt(promise int64) int64 {
 	return r.lastEnd(promise)
 }
 
-// ensureHold returns the group's hold, and adds one that holds nothing if it is missing.
+// ensureHold returns the group's hold, creating an empty one if needed.
 func (g *group) ensureHold() *hold {
 	if g.hold == nil {
 		g.hold = &hold{behind: trailingTime{Time: never}, promised: never, doubted: never, announced: never}
@@ -53,7 +53,8 @@ func (g *group) ensureHold() *hold {
 
 func (s *series) isBehind(l limits) bool { return int64(s.lag) > l.leeway() }
 
-// promise returns the time up to which windows can close without the series' next sample, if they wait for it at all.
+// promise returns the time up to which windows can close without the series' next sample. waits is false if windows
+// don't need to wait for this series.
 func (s *series) promise(m *moment, l limits) (time int64, waits bool) {
 	if !s.isBehind(l) || s.silence(m) > l.Silence {
 		return 0, false

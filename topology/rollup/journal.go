@@ -14,21 +14,23 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// This file saves the state of the two operators.
+// This file persists the state of the collector and the merger.
 //
-// Other operators keep a row for each key, and write the changed rows at each commit. That is cheap if keys repeat. But a series has
-// one sample in 15 seconds, and a task commits ten times a second. So each sample would write the row of its series and a row for
-// each rule: several records in the changelog, which cost far more than the sample itself.
+// Other operators keep one row per key, and write the changed rows at each commit. That is cheap when keys repeat.
+// But a series gets one sample every 15 seconds, while a task commits ten times a second. Every sample would write
+// its series' row plus a row per rule, and those changelog records would cost far more than the sample itself.
 //
-// Instead, an operator keeps its state in memory, and its store has a snapshot and a journal of the changes since then. A commit
-// adds one row to the journal, with about four bytes for each sample. When the journal is several times as large as the snapshot, a
-// new snapshot replaces both. A task starts by loading the snapshot and applying the journal, with the code that has made the
-// changes but without emitting anything. All rows belong to the transaction of the task, so they always match its offsets.
+// Instead, each operator keeps its state in memory, and stores a snapshot plus a journal of later changes. A commit
+// appends one row to the journal, at about four bytes per sample. When the journal grows to several times the
+// snapshot's size, a new snapshot replaces both. At startup, a task loads the snapshot and replays the journal
+// through the normal processing code, without emitting anything. All rows are written in the task's transaction, so
+// they always match its offsets.
 //
-// The rejected alternative is to take snapshots only, and to read the input again from the last one. That writes less. But the
-// state would depend on the retention of the input, and a standby could not follow it.
+// We could have taken only snapshots, and reread the input since the last one. That writes less, but the state would
+// depend on the input's retention, and a standby couldn't follow it.
 
-// The first byte of a key in the store. A number follows. The rows are compressed, because the store keeps them in memory.
+// Each store key is one of these bytes, followed by a number. Rows are compressed, because the store keeps them in
+// memory.
 const (
 	headRow     = 'h' // JSON with the small part of a collector's state, which is always up to date
 	timesRow    = 't' // the same for a part that changes less often
@@ -41,22 +43,22 @@ const (
 const (
 	// rowBytes is far below the size that changelogs accept by default.
 	rowBytes = 256 << 10
-	// A snapshot is due when the journal has journalFactor times its size, and at least minJournal bytes. A row counts as rowCost
-	// bytes more, so that a quiet task does not collect a great many small ones.
+	// A snapshot is due when the journal reaches journalFactor times the snapshot's size, and at least minJournal bytes.
+	// Each row is charged an extra rowCost bytes, so that a quiet task doesn't accumulate many tiny rows.
 	journalFactor = 4
 	minJournal    = 64 << 10
 	rowCost       = 100
 )
 
-// journal has the rows of an operator.
+// journal manages an operator's snapshot and journal rows.
 type journal struct {
 	store plan.Store
 	// changes are the entries since the last flush. Operators append to them.
 	changes []byte
-	// outdated is set after a change that has no entry. The next flush then takes a snapshot.
+	// outdated is set after a change that the journal can't express. It forces a snapshot at the next flush.
 	outdated bool
 
-	// saved has the JSON in the rows of save.
+	// saved caches the stored JSON rows by kind, so that save can skip unchanged values.
 	saved            map[byte][]byte
 	snapshot, logged extent
 }
@@ -77,7 +79,7 @@ func decompress(buffer, row []byte) ([]byte, error) {
 	return plain, nil
 }
 
-// read decodes a row of save. It leaves the value as it is if there is none.
+// read decodes a row written by save. If the row doesn't exist, value is left unchanged.
 func (j *journal) read(kind byte, value any) error {
 	row, found, err := j.store.Get(nil, rowKey(kind, 0))
 	if err != nil || !found {
@@ -90,7 +92,7 @@ func (j *journal) read(kind byte, value any) error {
 	return json.Unmarshal(j.saved[kind], value)
 }
 
-// save writes a value as JSON, unless the row has it already.
+// save writes a value as JSON, unless it is unchanged.
 func (j *journal) save(kind byte, value any, now int64) error {
 	encoded, err := json.Marshal(value)
 	if err != nil || bytes.Equal(encoded, j.saved[kind]) {
@@ -128,7 +130,8 @@ func (j *journal) load() (rules []*rule, snapshot, changes []byte, err error) {
 	return rules, snapshot, changes, err
 }
 
-// flush writes the changes or a new snapshot. Other rules need a snapshot. now is the timestamp of the rows.
+// flush appends the pending changes, or writes a new snapshot. A rule change always requires a snapshot. now is the
+// rows' timestamp.
 func (j *journal) flush(rules []Rule, snapshot func([]byte) []byte, now int64) error {
 	if j.outdated {
 		if err := j.save(rulesRow, rules, now); err != nil {

@@ -7,13 +7,13 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// mergedGroup is a group in a merger.
+// mergedGroup is a merger's state for one group.
 type mergedGroup struct {
 	labels metric.Labels
 	// closed is the time up to which the group's windows have closed. It stands still while there is nothing to emit, so that a
 	// sender that is behind can still fill those windows.
 	closed int64
-	// holds has the hold of each collector that has one, by partition.
+	// holds maps the partition of each collector that is holding the group open to the hold's time.
 	holds map[int64]int64
 	// cells haven't been added to the levels yet. Late cells wait here for the next window that closes.
 	cells cells
@@ -21,23 +21,26 @@ type mergedGroup struct {
 	firstRound int64
 	// levels has an element for each interval.
 	levels []level
-	// total has the increases of all cells. Its time is the end of the last window that has had one.
+	// total is the sum of all cells' increases. Its time is the end of the last window that received a cell.
 	total growth
 	// needed is the end of the last window whose histogram was as coarse as the total's.
 	needed int64
-	// bound is how the results spell the label le, or "" if they use the group's spelling. otherBound is a spelling that cells have used.
+	// bound is how results spell the "le" value, or "" for the canonical spelling. otherBound is an alternative spelling
+	// seen in the input.
 	bound, otherBound string
-	// regrouped is set from an edit that has changed the series of the group until its longest window begins after that.
+	// regrouped is set when an edit changes which series are in the group. It is cleared once all of the group's open
+	// windows start after the edit.
 	regrouped bool
 }
 
-// level is the current window of one length.
+// level is a group's open window for one of the rule's intervals.
 type level struct {
 	cell cell
-	// before is the total at its start. grown is set if late samples have been added to the total since then.
+	// before is the total at the window's start. grown is set if late samples have been added to the total since then.
 	before growth
 	grown  bool
-	// shown has the outputs that the last window had. Those that the next one lacks get a stale marker.
+	// shown is the set of outputs that the previous window emitted. Any that the next window doesn't emit get a stale
+	// marker.
 	shown outputSet
 }
 
@@ -95,8 +98,8 @@ func (g *mergedGroup) nextCellEnd(r *mergedRule, watermark int64) int64 {
 	return max(r.windowEnd(closed+1), r.lastEnd(g.limit(watermark)))
 }
 
-// takeCells adds the cells up to an end to the total, and to the windows that contain theirs. It returns how they spell the bound.
-// The total has only the windows after totalsSince.
+// takeCells adds the cells up to end to the windows that contain them. Cells after totalsSince are also added to the
+// total. It returns the spellings of "le" that the cells used.
 func (g *mergedGroup) takeCells(every []int64, end, totalsSince int64) (used kind) {
 	due := g.cells.upTo(end)
 	for _, c := range due {
@@ -120,7 +123,7 @@ func (g *mergedGroup) takeCells(every []int64, end, totalsSince int64) (used kin
 	return used
 }
 
-// addToTotal adds the increase of a cell to the running total, in the window with an end.
+// addToTotal adds a cell's increase to the running total. end is the end of the window being closed.
 func (g *mergedGroup) addToTotal(c *cell, end int64) {
 	total := &g.total
 	h := c.histogram
@@ -143,9 +146,9 @@ func (g *mergedGroup) addToTotal(c *cell, end int64) {
 	}
 }
 
-// regainsResolution reports whether the total's histogram starts again with a window's. One coarse sender would otherwise
-// lower its resolution for ever. PromQL takes a finer layout for a reset. That loses the observations since the last result, so it
-// waits until the longest window has shown all of them.
+// regainsResolution reports whether the total's histogram should restart at c's finer resolution. Otherwise, one
+// coarse sender would lower the resolution forever. PromQL treats a finer layout as a reset, which loses the
+// observations since the last result, so the restart waits until the longest window has emitted them all.
 func (g *mergedGroup) regainsResolution(c *cell, end int64) bool {
 	h := c.histogram
 	total := g.total.histogram
@@ -159,8 +162,9 @@ func isFiner(a, b *metric.Histogram) bool {
 	return a.Schema > b.Schema || a.ZeroThreshold < b.ZeroThreshold
 }
 
-// swallows reports whether a total is so large that rounding would lose much of an increase. One counter that wraps around to 2^64
-// is enough for that. The total then starts again at zero, which PromQL takes for a reset. Steady growth never gets there.
+// swallows reports whether a total is so large that rounding would lose much of an increase. Steady growth never gets
+// that far, but a single counter that wraps around to 2^64 does. The total then restarts at zero, which PromQL treats
+// as a reset.
 func swallows(total, increase float64) bool {
 	return math.Abs(total) >= 1<<53 && increase != 0 && math.Abs(increase) < math.Abs(total)/(1<<40)
 }

@@ -12,10 +12,11 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// merger adds up the cells of all collectors for some of the groups, and emits the results when all have closed a window.
+// merger combines all collectors' cells for its share of the groups, and emits a result once every collector has
+// closed the window.
 //
-// It works in steps. A step closes the earliest windows that are due, or if there are none, applies the next messages in the inbox.
-// The steps depend only on the messages, and not on when they were received.
+// It works in steps. A step closes the earliest windows that are due, or if there are none, applies the next messages
+// in the inbox. The steps depend only on the messages, and not on when they were received.
 type merger struct {
 	i        *run.Instance
 	operator string
@@ -31,11 +32,11 @@ type merger struct {
 	delivered int64
 	// reports has the last applied report of each collector.
 	reports map[int64]*report
-	// ended has the series that still need a stale marker because they have got other labels or were removed.
+	// ended lists result series that were relabeled or removed, and still need a stale marker.
 	ended []ending
-	// relabeled has the series of the current window if its rule relabels them.
+	// relabeled collects the current window's relabeled results, to detect collisions.
 	relabeled map[metric.Labels]bool
-	// replaying is set while the journal is applied, whose results were emitted before.
+	// replaying is set while the journal is being replayed. The results have already been emitted.
 	replaying bool
 	recent    recent
 }
@@ -48,18 +49,18 @@ type ending struct {
 // mergerHead is the part of a merger's state that belongs to no group.
 type mergerHead struct {
 	Limits limits
-	// Watermark and Latest are the least and the greatest watermark that the collectors have reported.
+	// Watermark and Latest are the lowest and highest watermarks that the collectors have reported.
 	Watermark, Latest int64
-	// Retired has the time at which the totals of each removed rule end, by its id.
+	// Retired maps the ID of each removed rule to the time at which its totals end.
 	Retired map[uint32]int64
 	// Partitions is the number of collectors.
 	Partitions int64
-	// Since has the time from which the windows of each length have got all cells, by the id of their rule.
+	// Since maps a rule ID and a window length to the time since which those windows have received all cells.
 	Since map[uint32]map[int64]int64
 	place
 }
 
-// mergedRule is a rule in a merger.
+// mergedRule is a merger's state for one rule.
 type mergedRule struct {
 	*rule
 	groups map[metric.Labels]*mergedGroup
@@ -71,7 +72,8 @@ type mergedRule struct {
 	earliestHold int64
 	// written is the end of the latest window with results. shown is the number of result series that haven't ended.
 	written, shown int64
-	// doubt is the last result of merger.doubt. conflict describes a group of the last window that has had a rival, or is "".
+	// doubt is the rule's current warning. conflict describes a collision with another rule's results in the last window,
+	// or is "".
 	doubt, conflict string
 }
 
@@ -87,7 +89,7 @@ func newMergedRule(r *rule) *mergedRule {
 	return &mergedRule{rule: r, groups: map[metric.Labels]*mergedGroup{}, due: map[int64][]*mergedGroup{}, earliestHold: never}
 }
 
-// rule returns the rule with an id, which can be retired, or nil.
+// rule returns the active or retired rule with the given ID, or nil.
 func (m *merger) rule(id uint32) *mergedRule {
 	for _, rules := range [...][]*mergedRule{m.rules, m.retired} {
 		if i := slices.IndexFunc(rules, func(r *mergedRule) bool { return r.id == id }); i >= 0 {
@@ -169,7 +171,7 @@ func (m *merger) step(clock int64) (worked bool, err error) {
 	return true, run.Broken(m.i, m.operator, m.apply(messages))
 }
 
-// apply applies the messages with one Clock, and then finds the windows that they have made due.
+// apply applies a batch of messages that share a Clock, and then schedules the windows that have become due.
 func (m *merger) apply(messages []message) error {
 	updated := map[*mergedGroup]*mergedRule{}
 	hasReports := false
@@ -243,7 +245,7 @@ func (m *merger) reportLate(r *mergedRule, g *mergedGroup, c *cell) {
 	}
 }
 
-// noteReport makes a report the last one of its collector.
+// noteReport records a collector's latest report.
 func (m *merger) noteReport(collector int64, from *report) {
 	m.reports[collector] = from
 	m.head.Partitions = max(m.head.Partitions, from.partitions)
@@ -251,7 +253,8 @@ func (m *merger) noteReport(collector int64, from *report) {
 	m.noteCellLengths(from)
 }
 
-// sumUpReports updates what the merger knows from all reports together. It reports whether any group can have become due.
+// sumUpReports recomputes the state that is derived from all collectors' reports. It returns true if any group may
+// have become due.
 func (m *merger) sumUpReports() (changed bool) {
 	if int64(len(m.reports)) >= max(1, m.head.Partitions) {
 		least := int64(never)
@@ -322,7 +325,7 @@ func (r *mergedRule) firstDue() int64 {
 	return first
 }
 
-// sendEnded emits the stale markers of ended.
+// sendEnded emits a stale marker for each series in m.ended.
 func (m *merger) sendEnded() error {
 	for _, e := range m.ended {
 		m.i.Ctx.Changed()
@@ -334,27 +337,27 @@ func (m *merger) sendEnded() error {
 	return nil
 }
 
-// warn logs a warning, unless it was logged before the journal was written.
+// warn logs a warning, unless the journal is being replayed.
 func (m *merger) warn(format string, arguments ...any) {
 	if !m.replaying {
 		m.i.Ctx.Warn(m.operator, fmt.Errorf(format, arguments...))
 	}
 }
 
-// explainGaps says why the window with an end, or the one before, lacks results.
+// explainGaps logs why results are missing for the window that ends at end, or for the preceding window.
 func (m *merger) explainGaps(r *mergedRule, end int64) {
 	switch since := r.complete.levels[0]; {
 	case since == never:
-		m.warn("rule %s has no results for %s, because not all processes had it then: give all the same rules", r.Name, plan.TimeText(end))
+		m.warn("rule %s has no results for %s, because not all processes had it then: give all processes the same rules", r.Name, plan.TimeText(end))
 	case r.complete.version == never:
-		m.warn("the processes have different series for rule %s, so its totals can count too much or too little: give all the same rules", r.Name)
+		m.warn("the processes have different series for rule %s, so its totals can count too much or too little: give all processes the same rules", r.Name)
 	case since > r.every[0] && end-r.every[0] == r.windowEnd(since):
 		m.warn("the results of rule %s every %s begin at %s, because they are new or the topic lacks earlier samples",
 			r.Name, intervalText(r.Every[0]), plan.TimeText(end))
 	}
 }
 
-// closeAt closes a rule's due windows with one end.
+// closeAt closes the rule's due windows that end at the given time.
 func (m *merger) closeAt(r *mergedRule, end int64) error {
 	groups := r.due[end]
 	delete(r.due, end)
@@ -374,7 +377,7 @@ func (m *merger) closeAt(r *mergedRule, end int64) error {
 	return nil
 }
 
-// closeGroup emits a group's windows with one end.
+// closeGroup emits the group's windows that end at the given time.
 func (m *merger) closeGroup(r *mergedRule, g *mergedGroup, end int64) error {
 	g.closed = end
 	g.restartTotal(r.complete.totals)

@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// result is a series that each group of a rule can have.
+// result describes one of the output series that a rule produces for each group.
 type result struct {
 	// output is "" for a quantile.
 	output   Output
@@ -36,7 +36,7 @@ func (r *result) meaning() string {
 	return cmp.Or(string(r.output), fmt.Sprint("quantile ", r.quantile)) + " every " + intervalText(r.every)
 }
 
-// resultsOf returns the results of the windows with a length.
+// resultsOf returns the rule's results for one window length.
 func (r *Rule) resultsOf(every time.Duration) (results []result) {
 	name := func(output string) string {
 		return strings.NewReplacer("{rule}", r.Name, "{output}", output, "{interval}", intervalText(every)).Replace(cmp.Or(r.As, defaultName))
@@ -50,7 +50,7 @@ func (r *Rule) resultsOf(every time.Duration) (results []result) {
 	return results
 }
 
-// nameOf returns the name of a result as far as the rule alone decides it.
+// nameOf returns a result's metric name. If the name depends on the input, it still contains metricPlaceholder.
 func (r *rule) nameOf(result result) string {
 	if name := r.selector.Name(); name != "" && len(r.inputs) == 0 {
 		return strings.ReplaceAll(result.name, metricPlaceholder, name)
@@ -58,10 +58,10 @@ func (r *rule) nameOf(result result) string {
 	return result.name
 }
 
-// labelsOf returns the labels of a result of a group, or "" if the relabeling drops it.
+// labelsOf returns the labels for one of a group's results, or "" if relabeling drops the result.
 func (r *rule) labelsOf(result *result, group metric.Labels) metric.Labels {
 	if result.output == "" {
-		if own := group.Get(quantileLabel); own != "" { // of a summary. Prometheus resolves such a conflict in the same way.
+		if own := group.Get(quantileLabel); own != "" { // the input is a summary; rename its label, as Prometheus would
 			group = group.With("exported_"+quantileLabel, own)
 		}
 		group = group.With(quantileLabel, strconv.FormatFloat(result.quantile, 'g', -1, 64))
@@ -92,7 +92,7 @@ func (r *rule) checkNames(earlier []*rule, complain func(field, format string, a
 	}
 }
 
-// sharedName returns the name of a series that both rules are certain to have if both have input, or "".
+// sharedName returns the name of a series that both rules would certainly produce, or "".
 func (r *rule) sharedName(other *rule) string {
 	outline := func(r *rule) string {
 		kept := r.selector.On(func(name string) bool { return r.keeps(name) && (name != metric.NameLabel || r.selector.Name() == "") })
@@ -114,8 +114,9 @@ func (r *rule) sharedName(other *rule) string {
 	return ""
 }
 
-// rival returns a rule that has results for a group with the same labels as those of a rule, or nil. Which series two selectors have
-// in common shows only when they arrive. The rule with the shorter windows has its results first and keeps them, or else the earlier one.
+// rival returns another rule that produces the same series as r for a group and takes precedence, or nil. Such
+// overlaps can only be detected once the series arrive. The rule with shorter windows wins, because it emits first.
+// On a tie, the rule that is listed first wins.
 func (m *merger) rival(r *mergedRule, group metric.Labels) *mergedRule {
 	if r.As == "" {
 		return nil
@@ -141,8 +142,9 @@ func (m *merger) rival(r *mergedRule, group metric.Labels) *mergedRule {
 	return nil
 }
 
-// isEcho reports whether a sample is a result that has come back, because its server also writes to the rollup. A rule that keeps the name
-// would add it to itself for ever. It has the labels of its own group, and the time of a result that was emitted.
+// isEcho reports whether a sample is one of the rollup's own results, sent back by a server that also feeds the
+// rollup. A rule that keeps the metric name would otherwise keep adding its results to themselves. An echo has
+// exactly its group's labels, and the time of a result that was already emitted.
 func (s *series) isEcho(r *metric.Reading, watermark int64) bool {
 	for g := range s.groups.all {
 		if rule := g.rule; r.Time <= watermark && rule.replacesInput && s.id == g.id && r.Time-rule.lastEnd(r.Time) <= startOffset {
@@ -152,7 +154,8 @@ func (s *series) isEcho(r *metric.Reading, watermark int64) bool {
 	return false
 }
 
-// findTwin returns the labels of a result of a rule if the server has another series with them, or "".
+// findTwin looks for a passed-through series with the same labels as one of the rule's results. It returns those
+// labels, or "".
 func (c *collector) findTwin(r *collectedRule) (twin string) {
 	if !r.replacesInput {
 		return ""

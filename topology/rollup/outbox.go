@@ -30,7 +30,7 @@ func messageKey(group metric.Labels) int { return int(xxhash.Sum64String(string(
 // groupUpdate is what a collector tells a merger about a group.
 type groupUpdate struct {
 	labels metric.Labels
-	// bound is another spelling of the label le, or "".
+	// bound is an alternative spelling of the "le" value, or "".
 	bound string
 	// held is the time after which the collector keeps the group's windows open, or never.
 	held  int64
@@ -138,7 +138,7 @@ type report struct {
 	// partitions is the number of collectors.
 	partitions int64
 	watermark  int64
-	// began is eventTime.FirstNewest.
+	// began is the newest sample time in the collector's first request.
 	began int64
 	rules map[uint32]*ruleReport
 }
@@ -197,7 +197,7 @@ func (o *outbox) report(r *report) error {
 	return nil
 }
 
-// findMergers sets everyMerger. It takes all keys if their partitions are not known.
+// findMergers picks one message key per merger. If it can't tell which partition a key maps to, it uses all keys.
 func (o *outbox) findMergers() {
 	ctx := o.i.Ctx
 	reached := map[int32]bool{}
@@ -218,7 +218,7 @@ func (o *outbox) send(key int, body []byte) error {
 	return emit(o.i, o.next, strconv.Itoa(key), m.append(nil), o.time)
 }
 
-// emit sends a result that belongs to a time, and not to the current record.
+// emit sends a result stamped with the given time, instead of with the current record's stamp.
 func emit[V any](i *run.Instance, next *run.Outlet[string, V], key string, value V, time int64) error {
 	current := i.Stamp
 	i.Stamp = plan.Stamp{Turn: plan.Turn{Time: time, Rank: plan.LastRank, Partition: i.Ctx.Task().Partition}, Origin: plan.Exempt}

@@ -7,8 +7,8 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// of returns a result of a window, other than the total. It returns false if there is none, such as the average of no samples. If a
-// group has both numbers and histograms, the histograms count.
+// of computes this result from a window's cell. It doesn't handle Total. It returns false if the result is undefined,
+// such as the average of no samples. If a group contains both floats and histograms, the histograms take precedence.
 func (r *result) of(c *cell) (s Sample, exists bool) {
 	o := r.output
 	seconds := r.every.Seconds()
@@ -51,15 +51,17 @@ func (c *cell) quantile(q float64) (Sample, bool) {
 	return Sample{Value: c.quantiles.Quantile(q)}, c.quantiles.Count() > 0
 }
 
-// A series has one sample for each time. Besides the ends of windows, these times after an end are used, in milliseconds.
+// A series can have only one sample per timestamp, so extra samples are offset from a window's end by these numbers
+// of milliseconds.
 const (
-	// endOffset is for the stale marker of a result that has got other labels or was removed. A total can need three times from then on.
+	// endOffset is for the stale marker of a result that was relabeled or removed. Ending a total can take three
+	// consecutive timestamps.
 	endOffset = 1
 	// startOffset is for the value with which a total begins.
 	startOffset = 4
 )
 
-// emitWindow emits the results of a group for the window of a level that has just closed.
+// emitWindow emits a group's results for the window that has just closed at the given level.
 func (m *merger) emitWindow(r *mergedRule, level int, g *mergedGroup) error {
 	since := &r.complete
 	l := &g.levels[level]
@@ -130,7 +132,7 @@ func (m *merger) growthSince(r *mergedRule, level int, g *mergedGroup) int64 {
 	return (edited + 999) / 1000 * 1000 // whole seconds, like the ends of windows
 }
 
-// totalOf returns the total at the end and at the start of the window of a level.
+// totalOf returns the total at the end and at the start of a level's window.
 func (g *mergedGroup) totalOf(l *level) (now, before Sample, exists bool) {
 	exists = l.cell.hasSeries() || l.grown
 	if l.cell.histogram == nil && (l.cell.hasSeries() || g.total.histogram == nil) {
@@ -156,7 +158,7 @@ func (m *merger) noteSeries(r *mergedRule, labels metric.Labels) {
 	m.relabeled[labels] = true
 }
 
-// send emits a sample, unless the relabeling has dropped it. The record has the time at.
+// send emits a sample, unless relabeling dropped it. time is the sample's timestamp, and at is the record's.
 func (m *merger) send(labels metric.Labels, s Sample, time, at int64) error {
 	if labels == "" {
 		return nil
@@ -189,7 +191,7 @@ func (r *mergedRule) countShown(g *mergedGroup) (n int64) {
 	return n
 }
 
-// spelled returns the labels of a group with the bound as its results spell it.
+// spelled returns the group's labels, with the "le" value spelled as in its results.
 func (g *mergedGroup) spelled() metric.Labels {
 	if g.bound == "" {
 		return g.labels
@@ -197,7 +199,8 @@ func (g *mergedGroup) spelled() metric.Labels {
 	return g.labels.With(bucketLabel, g.bound)
 }
 
-// respell changes the spelling of the bound if no series of a window has the present one. Existing queries then find the results.
+// respell switches the results to the input's spelling of "le" if no series in the window uses the current spelling.
+// This keeps existing queries working.
 func (m *merger) respell(r *mergedRule, g *mergedGroup, used kind) {
 	bound := g.bound
 	if used == hasUsualBound {

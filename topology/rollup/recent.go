@@ -11,21 +11,23 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// recent keeps the latest results of a merger for the charts of the console. It is safe for concurrent use.
+// recent keeps a merger's latest results for the console's charts. It is safe for concurrent use.
 //
-// A rollup can have a million series of results, whose past would need more memory than the rollup. So it keeps the first series, a few
-// of each further name, and those that the console has asked for. The chart of any other series begins with its next window.
+// A rollup can produce a million series, and their history would take more memory than the rollup itself. So recent
+// keeps only the first few hundred series, a few for each further metric name, and any that the console requests. A
+// newly requested chart starts at the next window.
 type recent struct {
 	mu     sync.Mutex
 	series map[metric.Labels]*rollupinfo.ResultSeries
 	// names has the number of series with each name.
 	names map[string]int
-	// wishes are the last requests that have not found enough series. granted has the series that are kept for those, the oldest first.
+	// wishes lists recent console queries that found too few series. granted lists the series that are kept because of
+	// them, oldest first.
 	wishes  []wish
 	granted []metric.Labels
 }
 
-// wish asks for some more series that match, until a time.
+// wish is a time-limited request to keep more series that match a selector.
 type wish struct {
 	match    string
 	selector metric.Selector
@@ -34,14 +36,15 @@ type wish struct {
 }
 
 const (
-	// Up to firstSeries all series are kept, and up to twice that seriesPerName of each name.
+	// The first firstSeries series are all kept. After that, and up to twice that total, seriesPerName series are kept
+	// per metric name.
 	firstSeries, seriesPerName = 400, 3
 	maxWishes, maxGranted      = 8, 200
 	// wishLifetime is longer than most windows.
 	wishLifetime = 25 * time.Hour
 )
 
-// note takes a result, and the text of its labels.
+// note records a result. text is its formatted labels.
 func (r *recent) note(text string, s *Sample) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -73,7 +76,7 @@ func (r *recent) note(text string, s *Sample) {
 	}
 }
 
-// admits reports whether a further series is kept.
+// admits reports whether a new series should be kept.
 func (r *recent) admits(labels metric.Labels, time int64) bool {
 	if len(r.series) < firstSeries || (len(r.series) < 2*firstSeries && r.names[labels.Name()] < seriesPerName) {
 		return true

@@ -16,25 +16,27 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// Relabel is a step that changes the labels of a series or drops it. The fields and their defaults are those of a relabel_config of
-// Prometheus. No step changes the tenant of a series, and a series that loses its name is dropped.
+// Relabel is a step that rewrites a series' labels or drops the series. The fields and defaults are the same as in a
+// Prometheus relabel_config. A step can't change a series' tenant, and a series that loses its metric name is dropped.
 type Relabel struct {
 	// Action is replace (the default), keep, drop, keepequal, dropequal, hashmod, labelmap, labeldrop, labelkeep, lowercase or uppercase.
 	Action string `json:",omitempty"`
-	// The values of SourceLabels, joined by Separator, are the input of the step. Default: ";".
+	// The step's input is the values of SourceLabels, joined by Separator. Separator defaults to ";".
 	SourceLabels []string `json:",omitempty"`
 	Separator    *string  `json:",omitempty"`
-	// Regex must match all of the input, or the name of a label for the actions that begin with "label". Default: "(.*)".
+	// Regex must match the entire input. For labelmap, labeldrop and labelkeep, it is matched against label names
+	// instead. It defaults to "(.*)".
 	Regex string `json:",omitempty"`
-	// TargetLabel gets Replacement, in which $1 is the first group of Regex. Default: "$1". An empty value removes the label.
+	// TargetLabel is set to Replacement, in which $1 refers to the first capture group in Regex. Replacement defaults to
+	// "$1". If the result is empty, the label is removed.
 	TargetLabel string  `json:",omitempty"`
 	Replacement *string `json:",omitempty"`
-	// Modulus is the number of values that hashmod gives.
+	// Modulus is the modulus for the hashmod action.
 	Modulus uint64 `json:",omitempty"`
 }
 
-// relabeler is a list of steps whose defaults are filled in. The package of Prometheus would bring the hundreds of requirements of its
-// module into every program that uses Leat.
+// relabeler is a list of steps with their defaults filled in. We don't use Prometheus's implementation, because it
+// would add hundreds of module requirements to every program that uses Leat.
 type relabeler []relabelStep
 
 type relabelStep struct {
@@ -79,7 +81,7 @@ func (s *Relabel) check() error {
 	return nil
 }
 
-// String returns a text that differs if the steps do.
+// String returns a representation that can be used to compare relabelers.
 func (r relabeler) String() string {
 	if len(r) == 0 {
 		return ""
@@ -107,7 +109,7 @@ func (r relabeler) apply(labels metric.Labels) metric.Labels {
 	return metric.FromMap(m)
 }
 
-// apply changes labels, and reports whether the series stays.
+// apply modifies labels in place, and reports whether the series is kept.
 func (s *relabelStep) apply(labels map[string]string) bool {
 	var values []string
 	for _, name := range s.SourceLabels {

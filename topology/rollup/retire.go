@@ -5,17 +5,19 @@ import (
 	"slices"
 )
 
-// This file ends the totals of a rule that an edit has removed.
+// This file finalizes the totals of a removed rule.
 //
-// Suppose that a rule is removed at 12:00:50, so that its counters pass through again, or because another rule takes them over. The last
-// result of its totals is from 12:00, and whatever follows counts from 12:00:50. The growth in between is in windows that will never
-// close. So a collector sends its open cells of such a rule at once. A merger keeps the rule until no collector has it any more,
-// and then gives each total a last sample with all growth, and a stale marker.
+// Suppose that a rule is removed at 12:00:50, either so that its counters pass through again, or because another rule
+// takes them over. Its totals were last emitted at 12:00, and whatever replaces them counts from 12:00:50. The growth
+// in between belongs to windows that will never close. So collectors send the rule's open cells immediately. A merger
+// keeps the rule until all collectors have dropped it, and then emits a final sample for each total, followed by a
+// stale marker.
 //
-// These samples follow the watermark at once, because another rule can continue the same series with its next window.
+// These samples are dated just after the watermark, because another rule may continue the same series with its next
+// window.
 
-// sendRetired sends the cells of the rules that edit has removed, and ends their holds. They are not in the store, so it must precede
-// the next flush. The report tells the mergers that the released windows are incomplete.
+// sendRetired sends the cells of removed rules, and releases their holds. These cells aren't stored, so it must run
+// before the next flush. The accompanying report tells the mergers that the released windows are incomplete.
 func (c *collector) sendRetired() error {
 	if len(c.retired) == 0 {
 		return nil
@@ -35,7 +37,7 @@ func (c *collector) sendRetired() error {
 	return c.out.report(c.report())
 }
 
-// retire ends all results of a removed rule but its totals.
+// retire ends all of a removed rule's results, except for its totals.
 func (m *merger) retire(was *mergedRule) {
 	if !was.has(Total) {
 		m.carryOver(was, newMergedRule(&rule{}))
@@ -50,7 +52,8 @@ func (m *merger) retire(was *mergedRule) {
 	m.retired = append(m.retired, r)
 }
 
-// endRetired emits the last samples of the removed rules that have got all cells. It does not wait for ever for a process that keeps a rule.
+// endRetired emits the final samples for removed rules whose cells have all arrived. If some process keeps running a
+// removed rule, it eventually stops waiting.
 func (m *merger) endRetired() error {
 	for i := len(m.retired) - 1; i >= 0; i-- {
 		r := m.retired[i]
@@ -72,7 +75,7 @@ func (m *merger) endRetired() error {
 	return nil
 }
 
-// endTotals emits the last samples of the totals of a group.
+// endTotals emits the final samples for a group's totals.
 func (m *merger) endTotals(r *mergedRule, g *mergedGroup, end int64) error {
 	for _, c := range g.cells {
 		g.addToTotal(&c, end)

@@ -50,7 +50,7 @@ func (c *collector) reviewIfDue() error {
 	return nil
 }
 
-// hasEndBetween reports whether a minute or a window ends after one time and up to another.
+// hasEndBetween reports whether a minute or a window ends in the interval (from, to].
 func (c *collector) hasEndBetween(from, to int64) bool {
 	minute := time.Minute.Milliseconds()
 	return to/minute > from/minute || slices.ContainsFunc(c.rules, func(r *collectedRule) bool { return r.lastEnd(to) > from })

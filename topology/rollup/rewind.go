@@ -6,26 +6,27 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// This file continues the totals after a reset or a restore.
+// This file handles totals after a reset or a restore.
 //
-// Suppose that a total has reached 30 million in a month, and the app is reset. It reads the last day again, which is all that the
-// topic has, and gets to one million. The server keeps its samples, and gets this lower one next. PromQL takes that for a counter that
-// has started again, and shows a million as the growth of one minute. The same happens after the restore of a savepoint, if the
-// app has lost some of the samples since the save, or has had other rules.
+// Suppose that a total has reached 30 million over a month, and the app is reset. It rereads the last day, which is
+// all that the topic retains, and arrives at one million. The server still has the old samples, and receives this
+// lower value next. PromQL interprets it as a counter reset, and shows an increase of a million in one minute. The
+// same can happen after restoring a savepoint, if some samples since the save were lost or the rules were different.
 //
-// So totals have no results for the windows that the server can have got before. After these, they really start again at zero.
-// The other outputs are emitted again, with Sample.Recomputed.
+// So totals skip the windows that the server may already have received, and then restart from zero. The other outputs
+// are emitted again, marked with Sample.Recomputed.
 //
-// The command that rewinds the app notes how far its results had got, see [checkpoint.Task.Rewound]. It cannot know that if the former
-// cluster is lost. But then the samples since the save are lost too, and the collector finds a gap before the first new ones. The
-// next sample of each counter has the growth in that gap, which the server has got already. So the totals wait until all senders have had
-// the silence to come back.
+// The command that rewinds the app records how far the results had progressed (see [checkpoint.Task.Rewound]). It
+// can't do that if the previous cluster is lost. But then the samples since the save are lost too, and the collector
+// notices a gap before the first new ones. Each counter's next sample includes the growth during that gap, which the
+// server already has. So the totals wait for Config.Silence, which gives all senders time to reconnect.
 
 // shortestGap is longer than the interval of any usual sender, in milliseconds.
 const shortestGap = 2 * 60 * 1000
 
-// rewind sets the time at which the totals start again, for a record whose newest sample has a time. until is the result of
-// [plan.PartitionContext.Rewound], so the call is repeated with the same effect until the task has passed that.
+// rewind sets the time at which the totals restart. until comes from [plan.PartitionContext.Rewound], and newest is
+// the newest sample time in the current record. It is idempotent, and is called for each record until the task has
+// passed until.
 func (c *collector) rewind(until, newest int64) {
 	last := c.head.Newest
 	hasGap := !c.hasRequests && last > 0 && newest > max(until, last+max(c.head.Limits.Silence, shortestGap))
@@ -46,7 +47,7 @@ func (c *collector) rewind(until, newest int64) {
 	}
 }
 
-// restartTotal sets the total of a group to zero unless it has grown in a window after a time.
+// restartTotal resets the group's total to zero, unless it has already grown after the given time.
 func (g *mergedGroup) restartTotal(since int64) {
 	if g.total.time > since {
 		return

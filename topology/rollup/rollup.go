@@ -16,19 +16,19 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// NewTopic returns a topic of samples, which a receiver writes and [Aggregate] reads. Its number of partitions limits the
-// parallelism of a rollup. A rescale can multiply it, while the receivers are stopped.
+// NewTopic declares a samples topic, which a receiver writes and [Aggregate] reads. Its partition count limits the
+// rollup's parallelism. To multiply the count later, stop the receivers and rescale the app.
 func NewTopic(name string, opts ...topology.TopicOption) topology.Topic[string, Batch] {
 	return topology.NewTopic(name, serde.String, topology.Serde[Batch](batchSerde{}), opts...)
 }
 
-// Aggregate applies rules to the stream of a topic of samples. It emits each result once, when its window closes. The key is the
-// text of the labels, and the results of a series are in the order of their times. When a series of results ends, it gets a stale
-// marker.
+// Aggregate applies rollup rules to a stream of samples. It emits each result once, when its window closes. Results
+// are keyed by their formatted labels, and each series' results are in time order. When a result series ends,
+// Aggregate emits a stale marker for it.
 //
-// The operator has the stores <name>-series and <name>, and the internal topic <app>-<name>-cells-repartition. It keeps its
-// series and open windows in memory, so a receiver limits the series by the budget of stream.Config.MemoryBytes. The samples that it drops are counted
-// like dropped records.
+// The operator uses two stores, <name>-series and <name>, and the internal topic <app>-<name>-cells-repartition. It
+// keeps series and open windows in memory, so receivers limit the number of series according to
+// stream.Config.MemoryBytes. Dropped samples are counted as dropped records.
 func Aggregate(samples *topology.Stream[string, Batch], name string, config Config) *topology.Stream[string, Sample] {
 	var rules []*rule
 	var planned []rollupinfo.Rule
@@ -70,22 +70,23 @@ func extend[R, V any](input *topology.Stream[string, V], e run.Extension) *topol
 	return results
 }
 
-// Sample is the value of a series at a time. In JSON it looks like this:
+// Sample is a series' value at one point in time. In JSON it looks like this:
 //
 //	{"labels":{"__name__":"job:up:last1m","job":"api"},"time":"2026-01-31T12:00:00Z","value":3}
 //
-// A histogram has the field "histogram" instead of "value", and a stale marker has "stale":true. A value that JSON has no number
-// for is one of the strings "NaN", "+Inf" and "-Inf".
+// A histogram has a "histogram" field instead of "value", and a stale marker has "stale":true. Non-finite values are
+// written as the strings "NaN", "+Inf" and "-Inf".
 type Sample struct {
 	Labels Labels
-	// Time has whole milliseconds.
+	// Time has millisecond precision.
 	Time time.Time
 	// Value is unused if Histogram or Stale is set.
 	Value     float64
 	Histogram *Histogram
 	// Stale marks the end of the series, so that queries do not show its last value for five more minutes.
 	Stale bool
-	// Recomputed is set after a reset or a restore, if an earlier run may have emitted this result. JSON leaves it out.
+	// Recomputed is set after a reset or a restore if an earlier run may already have emitted this result. It is omitted
+	// from JSON.
 	Recomputed bool
 }
 
@@ -125,7 +126,7 @@ func (s *Sample) UnmarshalJSON(text []byte) error {
 	return err
 }
 
-// sampleSerde encodes results for internal topics, such as that of a sink.
+// sampleSerde encodes results for internal topics, such as a sink's topic.
 type sampleSerde struct{}
 
 func (sampleSerde) Name() string { return "sample" }
@@ -157,10 +158,11 @@ func (sampleSerde) Decode(data []byte) (Sample, error) {
 
 // Times in milliseconds.
 const (
-	// lookback is how long the last value of a series stays valid. It is the default of Prometheus.
+	// lookback is how long a series' last value stays valid. It matches the Prometheus default.
 	lookback = int64(5 * time.Minute / time.Millisecond)
-	// forgetAfter is the least pause after which a series is a new one. A collector that removed it earlier could miss its labels: they
-	// can be one period old, and can have come with a sample that was dropped up to lookback after the last one of the series.
+	// forgetAfter is the minimum time that a collector remembers a silent series. If it forgot sooner, it could be left
+	// without the labels: they are resent only once per label period, possibly with a dropped sample that is up to
+	// lookback newer than the last accepted one.
 	forgetAfter = metric.LabelPeriod + lookback
 	never       = math.MaxInt64
 )

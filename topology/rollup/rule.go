@@ -15,10 +15,11 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// Output is a number that a rule computes for each group and window.
+// Output is a statistic that a rule computes for each group and window.
 type Output string
 
-// The outputs. The comments name the PromQL that gives the same result at the end of the window.
+// These are the available outputs. Where there is an equivalent PromQL expression, evaluated at the end of the
+// window, the comment shows it.
 const (
 	// Sum is the sum of all samples: sum(sum_over_time(x)).
 	Sum Output = "sum"
@@ -26,80 +27,98 @@ const (
 	Count Output = "count"
 	// Min is the smallest sample: min(min_over_time(x)).
 	Min Output = "min"
-	// Max is the greatest sample: max(max_over_time(x)).
+	// Max is the largest sample: max(max_over_time(x)).
 	Max Output = "max"
 	// Avg is Sum divided by Count.
 	Avg Output = "avg"
-	// Last is the sum of the latest values of the series: sum(x). A series counts until its stale marker, and for at most five
-	// minutes after its last sample.
+	// Last is the sum of each series' latest value: sum(x). A series is included until its stale marker, or for at most
+	// five minutes after its last sample.
 	Last Output = "last"
-	// Series is the number of the series that count for Last: count(x).
+	// Series is the number of series included in Last: count(x).
 	Series Output = "series"
-	// Increase is how much the counters or histograms have grown. The growth between two samples belongs to the window of the
-	// later one. Unlike increase in PromQL, it is not extrapolated, so the increases of all windows add up to the real growth.
+	// Increase is how much the counters or histograms have grown. The growth between two samples is attributed to the
+	// later sample's window. Unlike PromQL's increase, it is not extrapolated, so the increases of all windows add up to
+	// the true growth.
 	Increase Output = "increase"
-	// Rate is Increase for each second.
+	// Rate is Increase per second.
 	Rate Output = "rate"
-	// Total is the sum of all increases so far, including those that came too late for their windows. It is a counter that does not
-	// fall when a series restarts or ends. Its first result follows an extra sample with the value before the window, so that PromQL
-	// sees the first growth too. It starts again at zero if its group has had no series for Config.MaxDelay, or if it has become
-	// too large to show further increases. After a reset of the app or the restore of an earlier savepoint, it leaves out the windows that
-	// it has had before, and then starts again at zero.
+	// Total is the running sum of all increases, including those that arrived too late for their windows. It is a counter
+	// that doesn't drop when an input series restarts or ends. Its first result is preceded by an extra sample with the
+	// starting value, so that PromQL sees the first window's growth.
+	//
+	// Total restarts from zero if its group has had no series for Config.MaxDelay, or if it grows so large that rounding
+	// would swallow further increases. After you reset the app or restore an earlier savepoint, it skips the windows that
+	// it had already emitted, and then restarts from zero.
 	Total Output = "total"
 )
 
 var allOutputs = []Output{Sum, Count, Min, Max, Avg, Last, Series, Increase, Rate, Total}
 
-// Rule says which series are aggregated, and how. The time of a result is the end of its window. A window includes its end, but not
-// its start.
+// Rule selects series and describes how to aggregate them. Each result is timestamped with the end of its window. A
+// window includes its end, but not its start.
 //
-// A rule keeps its state as long as it has its name. After an edit, results whose meaning is the same continue without a gap. Those
-// that are new, or whose group has gained or lost series, begin with their next complete window, and a [Total] of such a group
-// continues. Results that the rule no longer has get a stale marker. The totals of a removed rule first get the growth of its open windows.
+// You can edit a rule without losing its state, as long as you keep its name. Results whose meaning hasn't changed
+// continue without a gap. New results start with their next complete window. So do the results of a group that gained
+// or lost series, except for [Total], which continues. Results that the rule no longer produces get a stale marker.
+// If you remove a rule, its totals get one final sample that includes the growth in its open windows.
 type Rule struct {
-	// Name is unique in the rollup, and has letters, digits and underscores.
+	// Name identifies the rule, and must be unique within the rollup. It may contain letters, digits and underscores.
 	Name string
 	// Match selects series as in PromQL, such as `http_requests_total{status=~"5.."}` or `{__name__=~"node_.+"}`.
 	Match string
-	// RelabelInput changes the labels of the selected series before they are grouped. A series that it drops does not count.
+	// RelabelInput rewrites the labels of the selected series before they are grouped. The rule ignores any series that
+	// it drops.
 	RelabelInput []Relabel `json:",omitempty"`
-	// By has the labels that the results keep, or Without those that they lose. If both are nil, each series is a group of its own.
-	// An empty By that is not nil keeps no label. The name of the metric always stays. So does the label le, which merges classic
-	// histograms bucket by bucket, unless Without has it.
+	// By lists the labels to keep, and Without lists the labels to remove. Set at most one of them. If both are nil, each
+	// series forms its own group. An empty, non-nil By keeps no labels.
+	//
+	// The metric name is always kept. So is the "le" label, unless Without lists it, so that classic histograms are
+	// merged bucket by bucket.
 	By, Without []string
-	// Every has the lengths of the windows, in whole seconds. Each is a multiple of the one before, and is computed from it.
+	// Every lists the window lengths, shortest first. Each must be a whole number of seconds, and a multiple of the
+	// previous length.
 	Every []time.Duration
-	// Outputs are the numbers to compute. Native and exponential histograms have only Increase, Rate, Total and Series.
+	// Outputs lists the statistics to compute. Native and exponential histograms support only Increase, Rate, Total and
+	// Series.
 	Outputs []Output
-	// Quantiles, such as 0.99, are estimated from all samples of gauges, within 1 % of their value, and from the Increase of native
-	// and exponential histograms. Their output is called quantile, and has a label with that name.
+	// Quantiles lists the quantiles to estimate, such as 0.99. For gauges, they are estimated from all samples, with a
+	// relative error of at most 1%. For native and exponential histograms, they are estimated from the Increase. The
+	// results use the output name "quantile", and carry a "quantile" label.
 	Quantiles []float64
-	// As is the name of the results, in which {rule}, {metric}, {output} and {interval} are replaced. "{metric}" keeps the name of
-	// the metric. The default, "{rule}:{metric}:{output}{interval}", gives names such as job:http_requests_total:rate1m.
+	// As is a template for the results' metric names. It can contain the placeholders {rule}, {metric}, {output} and
+	// {interval}. Use "{metric}" to keep the original name. The default, "{rule}:{metric}:{output}{interval}", produces
+	// names such as job:http_requests_total:rate1m.
 	As string
-	// RelabelResults changes the labels of the results, including their names. It must not make two results the same series.
+	// RelabelResults rewrites the results' labels, including their metric names. It must not give two results the same
+	// labels.
 	RelabelResults []Relabel `json:",omitempty"`
-	// FromZero counts the first value of a new counter as an increase. That is right for a counter that appears with its first
-	// event, but causes a spike if an old counter gets other labels, comes from a new sender, or returns after the rollup has forgotten
-	// it. By default the first value counts only if the sender says when the counter has started, and the rollup would have seen an
-	// earlier sample. FromZero does not apply in the first five minutes of the topic, or in the first fifteen if its oldest records are deleted.
+	// FromZero counts a new counter's first value as an increase. That is correct for a counter that is created by its
+	// first event. However, it causes a spike if an existing counter changes its labels, comes from a new sender, or
+	// returns after the rollup has forgotten it.
+	//
+	// By default, the first value counts only if the sender reports the counter's start time, and the rollup would have
+	// seen any earlier sample.
+	//
+	// FromZero has no effect during the topic's first five minutes of data, or the first fifteen if its oldest records
+	// have been deleted.
 	FromZero bool
 }
 
-// Config configures a rollup. A duration of zero has the default.
+// Config configures a rollup. A zero duration selects the default.
 //
-// A result is emitted Grace after its window ends, unless a series in its own group is behind. A series is behind if its samples
-// are more than half of Grace old when they arrive. A series that merely falls silent delays nothing. If all input stops, time stands still.
+// A result is emitted Grace after its window ends, unless a series in its group is lagging. A series is lagging if
+// its samples are older than Grace/2 when they arrive. A series that simply falls silent delays nothing. If all input
+// stops, the rollup's time stops too.
 type Config struct {
 	Rules []Rule
 	// Grace is how long a window stays open after its end. Default: 15 seconds.
 	Grace time.Duration
-	// Silence is the longest wait for a sender that has a backlog but sends nothing: for all senders after an outage, and for a series
-	// that is behind. Default: 2 minutes.
+	// Silence is the longest that the rollup waits for a silent sender that probably has a backlog. It applies to lagging
+	// series, and to all senders after an outage. Default: 2 minutes.
 	Silence time.Duration
-	// MaxDelay is how far a series can be behind the newest sample and still keep its groups' windows open. It is also how long a series without
-	// samples is remembered, if that is more than 15 minutes, so that its growth counts when it returns. Default: 55 minutes,
-	// because Prometheus rejects results that are an hour old.
+	// MaxDelay is how far a series can lag the newest sample and still keep its groups' windows open. The rollup also
+	// remembers a silent series for this long, but for at least 15 minutes, so that its growth is counted if it returns.
+	// Default: 55 minutes, because Prometheus rejects results that are an hour old.
 	MaxDelay time.Duration
 }
 
@@ -122,7 +141,7 @@ func (c Config) mistakes() (mistakes rollupinfo.Mistakes) {
 		}
 	}
 	if l := c.limits(); len(mistakes) == 0 && l.MaxDelay < l.Grace {
-		add(-1, "MaxDelay", "the greatest delay is shorter than the grace, and would cut it short: raise it, or lower the grace")
+		add(-1, "MaxDelay", "the maximum delay is shorter than the grace, and would cut it short: raise it, or lower the grace")
 	}
 	var valid []*rule
 	for i, r := range c.Rules {
@@ -187,12 +206,12 @@ func (r *Rule) check(complain func(field, format string, arguments ...any)) {
 		if !slices.Contains(allOutputs, o) {
 			complain("Outputs", "unknown output %q: use one of %v", o, allOutputs)
 		} else if slices.Index(r.Outputs, o) < i {
-			complain("Outputs", "the output %s is there twice: remove one", o)
+			complain("Outputs", "the output %s is listed twice: remove one", o)
 		}
 	}
 	for i, q := range r.Quantiles {
 		if !(q >= 0 && q <= 1) || slices.Index(r.Quantiles, q) < i {
-			complain("Quantiles", "the quantile %v is out of range or is there twice: use different numbers from 0 to 1, such as 0.99", q)
+			complain("Quantiles", "the quantile %v is out of range or is listed twice: use distinct numbers from 0 to 1, such as 0.99", q)
 		}
 	}
 }
@@ -211,25 +230,26 @@ func intervalText(d time.Duration) string {
 type rule struct {
 	Rule
 	id uint32
-	// version is a hash of what decides about the group of a series.
+	// version is a hash of the settings that determine which group a series belongs to.
 	version          uint64
 	selector         metric.Selector
 	inputs, renaming relabeler
 	// every is Rule.Every in milliseconds.
 	every []int64
-	// results has what a window of each of these lengths can emit.
+	// results lists the possible results for each window length.
 	results [][]result
-	// replacesInput is set if queries cannot tell the results from the selected series. The receivers change to new rules at other
-	// times than the collectors, so they can still pass such a series through. The rule leaves it out then, or sums would have it twice.
+	// replacesInput is set if queries can't distinguish the results from the input series. Receivers and collectors
+	// switch to new rules at different times, so a receiver may still be passing such a series through. The rule must
+	// then ignore the series, or sums would count it twice.
 	replacesInput bool
 }
 
-// leavesOut reports whether the last sample of a series does not count, because the server has it.
+// leavesOut reports whether the rule ignores a series' latest sample because it was passed through to the server.
 func (r *rule) leavesOut(s *series) bool { return r.replacesInput && s.kind&hasPassed != 0 }
 
 func newRule(r Rule) *rule {
 	c := &rule{Rule: r, id: uint32(xxhash.Sum64String(r.Name)), replacesInput: r.As == metricPlaceholder && len(r.RelabelResults) == 0}
-	c.selector, _ = metric.ParseSelector(r.Match) // Check reports these errors
+	c.selector, _ = metric.ParseSelector(r.Match) // Config.Validate reports these errors
 	c.inputs, _ = newRelabeler(r.RelabelInput)
 	c.renaming, _ = newRelabeler(r.RelabelResults)
 	for _, d := range r.Every {
@@ -241,19 +261,19 @@ func newRule(r Rule) *rule {
 	return c
 }
 
-// windowEnd returns the end of the shortest window that contains a time, and lastEnd the greatest such end up to a time.
+// windowEnd rounds time up to a boundary of the shortest window, and lastEnd rounds it down.
 func (r *rule) windowEnd(time int64) int64 { return r.lastEnd(time + r.every[0] - 1) }
 func (r *rule) lastEnd(time int64) int64   { return time / r.every[0] * r.every[0] }
 
-// has reports whether the rule has any of some outputs.
+// has reports whether the rule computes any of the given outputs.
 func (r *Rule) has(outputs ...Output) bool {
 	return slices.ContainsFunc(r.Outputs, func(o Output) bool { return slices.Contains(outputs, o) })
 }
 
-// bucketLabel has the upper bound of a bucket of a classic histogram.
+// bucketLabel is the label that holds a classic histogram bucket's upper bound.
 const bucketLabel = "le"
 
-// keeps reports whether the groups have a label.
+// keeps reports whether a label survives grouping.
 func (r *rule) keeps(name string) bool {
 	switch {
 	case name == metric.NameLabel || name == metric.TenantLabel:
@@ -264,7 +284,7 @@ func (r *rule) keeps(name string) bool {
 	return name == bucketLabel || slices.Contains(r.By, name)
 }
 
-// input returns the labels with which the rule groups a series, or "" if the series does not count.
+// input returns a series' labels after RelabelInput, or "" if the rule doesn't select the series.
 func (r *rule) input(labels metric.Labels) metric.Labels {
 	if !r.selector.Matches(labels) {
 		return ""
@@ -272,8 +292,8 @@ func (r *rule) input(labels metric.Labels) metric.Labels {
 	return r.inputs.apply(labels)
 }
 
-// appendGroup appends the labels of the group for a result of input. Senders disagree on whether a bound is "1" or "1.0", so a group
-// always has the latter. bound is the spelling of the series if that is another one.
+// appendGroup appends the group labels for a relabeled series. Senders disagree on whether to write a bucket bound as
+// "1" or "1.0", so groups always use "1.0". bound is the series' own spelling, if it differs.
 func (r *rule) appendGroup(dst []byte, labels metric.Labels) (group []byte, bound string) {
 	for name, value := range labels.All() {
 		if !r.keeps(name) {
@@ -298,7 +318,7 @@ func boundText(bound float64) string {
 	return text
 }
 
-// text describes the rule for people.
+// text returns a human-readable description of the rule.
 func (r *rule) text() string {
 	var outputs, every []string
 	for _, o := range r.Outputs {

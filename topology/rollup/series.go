@@ -10,28 +10,30 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// series is what a collector knows about a series. The labels are only in the store. It has 72 bytes.
+// series is a collector's in-memory state for one series. It takes 72 bytes; the labels are kept only in the store.
 type series struct {
 	id uint64
-	// time is that of the last sample, which can be a stale marker. It is 0 in a free slot.
+	// time is the timestamp of the last sample, which may be a stale marker. It is 0 in a free slot.
 	time int64
-	// value is the last value or count of a histogram, and valueTime its time, or 0 if there is none.
+	// value is the last sample's value, or its count if it was a histogram. valueTime is that sample's timestamp, or 0 if
+	// there is none.
 	valueTime int64
 	value     float64
-	// heard has the lower half of moment.Clock at the arrival of the last sample, which is enough for a silence of 49 days.
+	// heard is the low 32 bits of moment.Clock when the last sample arrived. That is enough to measure 49 days of silence.
 	heard uint32
-	// lag is the age at which the series' oldest sample in its last request arrived, or 0 if there is no point in waiting for it.
+	// lag is how old the series' oldest sample was when its last request arrived. It is 0 if there is no point in waiting
+	// for the series.
 	lag int32
 	// counted says that the series has been added to the windows that end before time+counted. See countUntil.
 	counted int32
-	// replica has sent the last sample. step is the time between two of its samples, or 0 if that is not known yet.
+	// replica identifies the sender of the last sample. step is its sample interval, or 0 if that isn't known yet.
 	replica uint32
 	step    int32
 	kind    kind
-	// The growth of the last sample was less than 2^grew. start is its startCode.
+	// The last sample's growth was less than 2^grew. start is that sample's start time, encoded by startCode.
 	grew  uint8
 	start uint16
-	// groups has the group of the series in each rule that selects it.
+	// groups lists the series' groups, one for each rule that selects it.
 	groups *groupList
 	// more is nil unless the series is a histogram, has deltas, or is in doubt.
 	more *seriesMore
@@ -53,7 +55,7 @@ func compareDeltas(a, b delta) int {
 	return cmp.Or(cmp.Compare(a.end, b.end), cmp.Compare(a.start, b.start))
 }
 
-// maxDeltas limits the time that a sample takes, however close together the samples of its series are.
+// maxDeltas bounds the work per sample, however closely a series' samples are spaced.
 const maxDeltas = 1024
 
 type kind uint8
@@ -61,14 +63,14 @@ type kind uint8
 const (
 	isStale kind = 1 << iota
 	isHistogram
-	// hasPassed is Reading.Passed of the last sample.
+	// hasPassed is set if the receiver passed the last sample through to the server.
 	hasPassed
-	// wasEarly is the result of isEarly for the last sample.
+	// wasEarly is set if the last sample came before it was due.
 	wasEarly
 	// mayRepeat is set while the samples are so old that they could have counted before the series was forgotten.
 	mayRepeat
-	// These follow from the labels and the rules. isCounter is set if a rule uses the growth of the series. The other two say whether
-	// its label le is spelled like that of its group.
+	// The following flags are derived from the labels and the rules. isCounter is set if a rule uses the series' growth.
+	// The other two record whether the series spells its "le" value the same way as its group.
 	isCounter
 	hasUsualBound
 	hasOtherBound
@@ -77,20 +79,22 @@ const (
 	fromLabels = isCounter | bounds
 )
 
-// retryTime is about the longest time in milliseconds for which one request has samples, and after which its sender repeats it.
+// retryTime is a rough upper bound, in milliseconds, on both the time span of one request and the delay before a
+// sender retries it.
 const retryTime = 60_000
 
-// refuses returns the reason why a sample does not count, or "".
+// refuses returns the reason to drop a sample, or "" to accept it.
 //
-// Replicas of Prometheus scrape a target at the same interval, but at different times. A series stays with its replica, and changes
-// to another one when that has a sample for which the own one is due. So the samples that count are about one interval apart,
-// whichever replica fails or falls behind, and a counter does not seem to fall because two samples are very close.
+// Prometheus replicas scrape a target at the same interval, but at different times. A series sticks with one replica,
+// and switches only when another replica delivers a sample at the time the current one's is due. Accepted samples are
+// therefore about one interval apart, even if a replica fails or lags, and two nearly simultaneous samples can't make
+// a counter appear to fall.
 func (s *series) refuses(r *metric.Reading, p *eventTime, l limits) plan.DropReason {
 	switch elapsed := r.Time - s.time; {
 	case s.time == 0:
 	case r.Replica != s.replica:
-		// While the interval is not known, it is only certain to be less than the silence. A shorter wait could change the replica
-		// with every sample, and the interval would never be known.
+		// Until the interval is known, all we can assume is that it is shorter than Silence. With a shorter wait, the series
+		// could switch replicas on every sample, and we would never learn the interval.
 		due := cmp.Or(int64(s.step)*9/10, min(l.Silence/2, lookback))
 		if hasNoValue(r) { // the scrape can have failed for that replica alone
 			due = lookback
@@ -122,8 +126,8 @@ func (s *series) refuses(r *metric.Reading, p *eventTime, l limits) plan.DropRea
 	return ""
 }
 
-// refusesDelta is like refuses, for a delta that is not the newest one. A delta up to the time forgotten may have counted before
-// the collector forgot its series.
+// refusesDelta returns the reason to drop an out-of-order delta, or "". A delta at or before forgotten may already
+// have been counted before the collector forgot its series.
 func (m *seriesMore) refusesDelta(r *metric.Reading, forgotten int64) plan.DropReason {
 	if _, found := slices.BinarySearchFunc(m.deltas, delta{r.Time, r.Start}, compareDeltas); found {
 		return plan.DropDuplicate
@@ -170,7 +174,7 @@ func (s *series) hear(r *metric.Reading, now *moment, l limits) {
 	s.heard = uint32(now.Clock)
 }
 
-// remember makes a sample the last one of the series.
+// remember records r as the series' latest sample.
 func (s *series) remember(r *metric.Reading, watermark int64) {
 	if s.more == nil && (r.Delta || r.Histogram != nil) {
 		s.more = &seriesMore{}
@@ -194,8 +198,8 @@ func (s *series) remember(r *metric.Reading, watermark int64) {
 	case r.Replica == s.replica:
 		s.step = int32(min(r.Time-s.time, lookback, cmp.Or(2*int64(s.step), lookback))) // one gap is not a new interval
 	default:
-		// The former replica may only seem overdue because the interval has grown. With the old step, the replicas would then take
-		// turns for ever. The next sample of the new replica corrects the step.
+		// The previous replica may only seem overdue because the interval has grown. With the old step, the replicas would
+		// then alternate forever. The new replica's next sample corrects the step.
 		s.step = int32(min(2*int64(s.step), lookback))
 	}
 	s.counted = int32(max(0, s.uncounted()-r.Time))
@@ -226,8 +230,9 @@ func (s *series) existsAt(time int64) bool {
 // uncounted returns the earliest time at which the series hasn't been counted yet.
 func (s *series) uncounted() int64 { return s.time + int64(s.counted) }
 
-// countUntil adds the series with its last value to the windows that end up to a time, for the outputs Last and Series. Either the
-// next sample does that, or the review that closes the window. Whichever comes first, each window counts the series once.
+// countUntil adds the series and its last value to the windows that end at or before time, for the Last and Series
+// outputs. It is called by the next sample and by the review that closes the window. Whichever comes first, each
+// window counts the series only once.
 func (s *series) countUntil(time int64) {
 	from := s.uncounted()
 	time = min(time, s.time+lookback-1)
@@ -248,15 +253,16 @@ func (s *series) countUntil(time int64) {
 // heardAt returns the Clock at which the last sample arrived.
 func (s *series) heardAt(now *moment) int64 { return now.Clock - int64(uint32(now.Clock)-s.heard) }
 
-// silence returns for how long requests have arrived without a sample of the series. It stands still if all input stops.
+// silence returns how long requests have been arriving without a sample for this series. It stops growing if all
+// input stops.
 func (s *series) silence(now *moment) int64 { return max(0, now.Requested-s.heardAt(now)) }
 
-// expected returns a guess at the next sample. The journal has only the difference from it.
+// expected predicts the next sample. The journal stores only the difference from the prediction.
 func (s *series) expected() metric.Reading {
 	return metric.Reading{Time: s.time + int64(s.step), Value: s.value, Replica: s.replica}
 }
 
-// append appends the series for a snapshot. The id and the groups follow from the labels.
+// append encodes the series for a snapshot. It omits the ID and the groups, which are derived from the labels.
 func (s *series) append(dst []byte, p *moment) []byte {
 	dst = metric.AppendInts(dst, p.Newest-s.time, p.Clock-s.heardAt(p), int64(s.lag), int64(s.counted), s.time-s.valueTime)
 	dst = metric.AppendInts(dst, int64(s.replica), int64(s.step), int64(s.kind&^fromLabels), int64(s.grew), int64(s.start))

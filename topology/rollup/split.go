@@ -9,26 +9,27 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// This file continues after a rescale.
+// This file adapts the state after a rescale.
 //
-// A rescale splits each task into several, and gives each of them a copy of the whole store. A task notices that at its start, and forgets
-// the series or groups that now belong to the others. The open cells of a collector cannot be divided by series, and need not be, because
-// the mergers add them up: they stay with the task that has kept its number.
+// A rescale splits each task into several, and gives each of them a copy of the whole store. A task notices this at
+// startup, and forgets the series or groups that now belong to its siblings. A collector's open cells can't be split
+// by series, but they don't need to be, because the mergers add them up anyway. They stay with the task that kept its
+// number.
 //
-// The rejected alternative is a snapshot and a journal for each of many key groups, as Flink has them. Each commit would then write a row for
-// each key group, and each request a record, every day, to save one copy at a rescale.
+// We could have kept a snapshot and a journal for each of many key groups, as Flink does. But then every commit would
+// write a row per key group, and every request a record per key group, just to save one copy during a rescale.
 
-// place says for which task a store was written.
+// place identifies the task that wrote a store, and how many tasks there were.
 type place struct{ Task, Tasks int32 }
 
-// move sets the place to that of a task, and returns the former one if the number of tasks has changed.
+// move updates p to the current task. It returns the previous place, and whether the number of tasks changed.
 func (p *place) move(ctx plan.Context) (former place, moved bool) {
 	former = *p
 	*p = place{ctx.Task().Partition, ctx.Tasks()}
 	return former, former.Tasks != 0 && former.Tasks != p.Tasks
 }
 
-// owns reports whether receivers write the samples of a series to the partition of the task.
+// owns reports whether a series belongs to this task's partition.
 func (p *place) owns(series uint64) bool {
 	return metric.PartitionOf(series, int(p.Tasks)) == int(p.Task)
 }

@@ -13,25 +13,26 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// This file finds out for the console which metrics have the most series, and who sends them.
+// This file tells the console which metrics have the most series, and who sends them.
 //
-// Counting when a series appears would cost time whether or not anybody looks, would need sketches for each of thousands of metrics, and
-// could not forget a series. So a collector reads the labels in its store when the console asks, a few pages at a time. The first pass finds the
-// largest metrics, and the second one examines only these.
+// Counting series as they appear would cost time even when nobody is looking, would need sketches for thousands of
+// metrics, and couldn't forget ended series. So a collector scans its stored labels on request, a few pages at a
+// time. The first pass finds the largest metrics, and the second examines only those.
 
 const (
-	// surveyStep is the number of pages that all tasks together read in one call each of collector.Rollup, which takes about 60 ms.
-	// A busy worker makes that call five times a second.
+	// surveyStep is the number of pages read per call to collector.Rollup, summed over all tasks. That takes about 60 ms,
+	// and a busy worker makes the call five times a second.
 	surveyStep = 2048
-	// seriesPerMillisecond decides about the pause between two surveys, so that they take a few percent of a core.
+	// seriesPerMillisecond sets the pause between surveys, so that they use only a few percent of a core.
 	seriesPerMillisecond = 40
-	// surveyLifetime is how long a survey is still shown when the next one is due, in milliseconds.
+	// surveyLifetime is how long a survey is still shown after the next one became due, in milliseconds.
 	surveyLifetime = 300_000
-	// maxSurveyedNames and maxSurveyedLabels limit the memory for the names of metrics, and for the labels of one.
+	// maxSurveyedNames limits the number of metric names that a survey tracks, and maxSurveyedLabels the labels per
+	// metric.
 	maxSurveyedNames, maxSurveyedLabels = 10_000, 64
 )
 
-// surveyor passes requests to a collector, and its surveys back. It is safe for concurrent use.
+// surveyor passes survey requests to a collector, and passes the results back. It is safe for concurrent use.
 type surveyor struct {
 	mu   sync.Mutex
 	last *rollupinfo.Survey
@@ -86,9 +87,9 @@ func (c *collector) continueSurvey() {
 // survey is a rollupinfo.Survey in progress.
 type survey struct {
 	rollupinfo.Survey
-	// page is the next one to read.
+	// page is the next page to read.
 	page int32
-	// names has the numbers of series in the first pass. metrics is nil until the second one.
+	// names counts the series per metric during the first pass. metrics is nil until the second pass.
 	names   map[string]*int64
 	metrics map[string]*metricTally
 	senders map[senderKey]*rollupinfo.Sender
@@ -130,7 +131,7 @@ func (v *survey) step(c *collector) (done bool, err error) {
 	return false, nil
 }
 
-// clip cuts a text that is longer than some bytes.
+// clip truncates text to the given number of bytes, and marks the truncation with an ellipsis.
 func clip(text string, bytes int) string {
 	if len(text) <= bytes {
 		return text
@@ -138,7 +139,7 @@ func clip(text string, bytes int) string {
 	return strings.ToValidUTF8(text[:bytes], "") + "…"
 }
 
-// count is the first pass for a series.
+// count processes one series in the first pass.
 func (v *survey) count(labels metric.Labels, delay, age int64) {
 	var name, instance string
 	var key senderKey
@@ -159,7 +160,7 @@ func (v *survey) count(labels metric.Labels, delay, age int64) {
 		*v.names[name]++
 	} else if len(v.names) < maxSurveyedNames {
 		v.names[strings.Clone(name)] = new(int64(1))
-	} else { // Misra and Gries, 1982: a metric stays if it has more than one of maxSurveyedNames series
+	} else { // Misra and Gries, 1982: keeps every metric with more than 1/maxSurveyedNames of all series
 		v.More = true
 		maps.DeleteFunc(v.names, func(_ string, series *int64) bool { *series--; return *series == 0 })
 	}
@@ -195,7 +196,7 @@ type metricTally struct {
 	index map[string]int
 }
 
-// examine is the second pass for a series.
+// examine processes one series in the second pass.
 func (v *survey) examine(labels metric.Labels, s *series) {
 	m := v.metrics[clip(labels.Name(), rollupinfo.MaxMetricName)]
 	if m == nil {
@@ -241,7 +242,7 @@ func (v *survey) result(partitions int) *rollupinfo.Survey {
 			v.Metrics = append(v.Metrics, m.SurveyedMetric)
 		}
 	}
-	// The order decides which senders keep their names in a sum of surveys.
+	// The order determines which senders are listed by name when surveys are merged.
 	for _, s := range slices.SortedFunc(maps.Values(v.senders), func(a, b *rollupinfo.Sender) int { return cmp.Compare(b.Series, a.Series) }) {
 		v.Senders = append(v.Senders, *s)
 	}

@@ -6,14 +6,15 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// trailingTime is the least value that another time has had during the last leeway. It falls at once, and rises a leeway later.
+// trailingTime follows another time value, and equals that value's minimum over the last limits.leeway. It falls
+// immediately, but rises only after that delay.
 type trailingTime struct {
 	Time int64
-	// Rises are the future values of Time. Both of their fields ascend.
+	// Rises lists the scheduled increases of Time, in ascending order.
 	Rises []rise
 }
 
-// rise says that a trailingTime will advance To a time At a value of moment.Clock.
+// rise is a scheduled increase: when moment.Clock reaches At, the time advances to To.
 type rise struct{ To, At int64 }
 
 // lower notes that the other time is at most limit now.

@@ -10,12 +10,12 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// Labels identify a series, and include the name of its metric as __name__. Create them with [NewLabels], because the string
-// is encoded. Equal sets of labels are equal values, so they can be the keys of a map. A label with an empty value is the same
-// as no label.
+// Labels identifies a series. It includes the metric name as the label __name__. The underlying string is encoded, so
+// create values with [NewLabels]. Equal label sets compare equal, and can be used as map keys. A label with an empty
+// value is the same as no label.
 type Labels string
 
-// NewLabels returns the labels of a series of a metric. labels can be nil.
+// NewLabels returns the Labels for a metric name and a set of labels, which may be nil.
 func NewLabels(name string, labels map[string]string) Labels {
 	return Labels(metric.FromMap(labels)).With(metric.NameLabel, name)
 }
@@ -26,19 +26,19 @@ func (l Labels) Name() string { return l.Get(metric.NameLabel) }
 // Get returns the value of a label, or "".
 func (l Labels) Get(name string) string { return metric.Labels(l).Get(name) }
 
-// All returns the names and values in the order of the names.
+// All returns an iterator over the label names and values, sorted by name.
 func (l Labels) All() iter.Seq2[string, string] { return metric.Labels(l).All() }
 
-// With returns the labels with another value for a name. An empty value removes the label.
+// With returns a copy of l with one label set to value. An empty value removes the label.
 func (l Labels) With(name, value string) Labels { return Labels(metric.Labels(l).With(name, value)) }
 
 // String returns the labels as PromQL writes them, such as up{job="api"}.
 func (l Labels) String() string { return metric.Labels(l).String() }
 
-// MarshalJSON returns an object with the names and values.
+// MarshalJSON encodes the labels as a JSON object.
 func (l Labels) MarshalJSON() ([]byte, error) { return json.Marshal(maps.Collect(l.All())) }
 
-// UnmarshalJSON reads the result of MarshalJSON.
+// UnmarshalJSON decodes labels from a JSON object.
 func (l *Labels) UnmarshalJSON(text []byte) error {
 	var m map[string]string
 	err := json.Unmarshal(text, &m)
@@ -46,23 +46,24 @@ func (l *Labels) UnmarshalJSON(text []byte) error {
 	return err
 }
 
-// Histogram is a native histogram of Prometheus, or an exponential histogram of OpenTelemetry. Do not change one, because
-// several samples can share it.
+// Histogram is a Prometheus native histogram or an OpenTelemetry exponential histogram. Treat it as read-only,
+// because several samples may share it.
 type Histogram struct {
-	// Schema is the resolution, from -4 to 8: bucket i has the upper bound 2^(i / 2^Schema). If it is -53, bucket i has the upper
-	// bound Bounds[i] instead, and one more bucket has all greater values.
+	// Schema is the resolution, from -4 to 8: bucket i has the upper bound 2^(i / 2^Schema). The special value -53 means
+	// custom buckets: bucket i has the upper bound Bounds[i], and one extra bucket holds all larger values.
 	Schema int32     `json:"schema"`
 	Bounds []float64 `json:"bounds,omitempty"`
-	// Count and Sum are those of all observations.
+	// Count and Sum are the number and the sum of all observations.
 	Count float64 `json:"count"`
 	Sum   float64 `json:"sum"`
 	// ZeroCount is the number of observations between -ZeroThreshold and ZeroThreshold.
 	ZeroThreshold float64 `json:"zero_threshold,omitempty"`
 	ZeroCount     float64 `json:"zero_count,omitempty"`
-	// Positive and Negative have the buckets that are not empty, in the order of their indexes.
+	// Positive and Negative list the non-empty buckets, sorted by index.
 	Positive []Bucket `json:"positive,omitempty"`
 	Negative []Bucket `json:"negative,omitempty"`
-	// Gauge is set for the increase or rate of one window, whose counts can be less than those of the window before.
+	// Gauge is set if the histogram is one window's increase or rate, so that its counts can be lower than the previous
+	// window's.
 	Gauge bool `json:"gauge,omitempty"`
 }
 
@@ -72,11 +73,12 @@ type Bucket = struct {
 	Count float64 `json:"count"`
 }
 
-// Quantile estimates the value below which a share q of the observations lie, as histogram_quantile of Prometheus 3 does. It returns
-// NaN for an empty histogram.
+// Quantile estimates the q-quantile of the observations, like histogram_quantile in Prometheus 3. It returns NaN for
+// an empty histogram.
 func (h *Histogram) Quantile(q float64) float64 { return (*metric.Histogram)(h).Quantile(q) }
 
-// Batch is the value of a record in a topic of samples. Only a receiver of package stream/metrics writes such records.
+// Batch is the value of a record in a samples topic. It is opaque, and only the receivers in package stream/metrics
+// create it.
 type Batch struct {
 	//lint:ignore U1000 metric.ContentsOf calls its method
 	sealedBatch

@@ -15,9 +15,9 @@ import (
 	"github.com/leatlog/leat/internal/jsonfield"
 )
 
-// Check returns an error if a serde is known to decode other values than it has encoded. It calls the method
-// Check() error of the serde, if there is one. Topology.Build checks every serde of a store or an internal topic in this
-// way, so a serde that wraps another one should pass the call on.
+// Check returns an error if a serde is known to lose or alter data in a round trip. It calls the serde's "Check()
+// error" method, if there is one. Topology.Build checks every serde that is used for a store or an internal topic, so
+// a serde that wraps another should forward the call.
 func Check(serde interface{ Name() string }) error {
 	if s, ok := serde.(interface{ Check() error }); ok {
 		return s.Check()
@@ -31,19 +31,19 @@ func (s windowedSerde[K]) Check() error { return Check(s.inner) }
 func (s sessionSerde[K]) Check() error  { return Check(s.inner) }
 func (s *jsonSerde[T]) Check() error    { return s.lost }
 
-// CheckJSON returns an error that names a part of a type which does not survive encoding/json, such as an unexported field. It
-// is the check of [JSON], for other serdes that use encoding/json.
+// CheckJSON returns an error if some part of a type, such as an unexported field, would not survive a round trip
+// through encoding/json. [JSON] performs this check. Call CheckJSON from your own serdes that use encoding/json.
 func CheckJSON(t reflect.Type) error { return checkJSON(t, false).lost }
 
 // jsonCheck finds the parts of a type that do not survive encoding/json.
 type jsonCheck struct {
 	seen map[jsonPlace]bool
-	// lost describes the first such part. garbled describes the first one whose JSON is wrong for every reader.
+	// lost describes the first part that doesn't survive. garbled describes the first part whose JSON would be wrong for
+	// any reader.
 	lost, garbled error
-	// exact is set for the JSON of [For]. The other fields say what that has to do differently.
+	// exact is set when checking for [For]. The remaining fields describe the special handling that For needs.
 	exact bool
-	// dynamic is set if a part has a type for which withTypes has functions.
-	// hasAny is set if that part is an interface.
+	// dynamic is set if some part needs the marshalers in withTypes. hasAny is set if such a part is an interface.
 	dynamic, hasAny bool
 	hasTime         bool
 	substitutes     substitutes
@@ -51,8 +51,8 @@ type jsonCheck struct {
 	ownForm bool
 }
 
-// jsonPlace is a type in a value. encoding/json calls methods with a pointer receiver only if it can take the address, which
-// it cannot in the values of a map.
+// jsonPlace is a type, together with whether it is addressable where it occurs. encoding/json calls pointer-receiver
+// methods only on addressable values, and map values aren't addressable.
 type jsonPlace struct {
 	reflect.Type
 	addressable bool
@@ -78,7 +78,7 @@ func unmarshals(t reflect.Type) bool {
 	return implements[json.Unmarshaler](t) || implements[jsonv2.UnmarshalerFrom](t) || implements[encoding.TextUnmarshaler](t)
 }
 
-// value checks a type. path names its place for messages.
+// value checks a type. path describes where it occurs, for error messages.
 func (c *jsonCheck) value(path string, t reflect.Type, addressable bool) {
 	if c.seen[jsonPlace{t, addressable}] {
 		return
@@ -87,7 +87,7 @@ func (c *jsonCheck) value(path string, t reflect.Type, addressable bool) {
 	c.dynamic = c.dynamic || t == reflect.TypeFor[json.RawMessage]() || t == reflect.TypeFor[json.Number]()
 	c.hasTime = c.hasTime || t == reflect.TypeFor[time.Time]()
 	if t == reflect.TypeFor[big.Float]() {
-		c.lose("%s is a big.Float, which returns from JSON rounded to 64 bits: use a *big.Rat", path)
+		c.lose("%s is a big.Float, which is rounded to 64 bits when decoded from JSON: use a *big.Rat", path)
 	}
 	if c.exact && isMessage(t) {
 		c.substitutes[t] = nil
@@ -143,7 +143,7 @@ func isJSONKey(t reflect.Type) bool {
 	return t.Kind() == reflect.String || (writes == reads && (writes || isInteger))
 }
 
-// methods checks the methods with which a type encodes and decodes itself, and reports whether it has both.
+// methods checks a type's marshal and unmarshal methods, and reports whether it has both.
 func (c *jsonCheck) methods(path string, t reflect.Type, addressable bool) bool {
 	writes, reads := marshals(reflect.PointerTo(t)), unmarshals(reflect.PointerTo(t))
 	if writes != reads && c.exact {
@@ -189,8 +189,8 @@ func (c *jsonCheck) promoted(path string, t reflect.Type) {
 	}
 }
 
-// fields checks the fields of a struct and of those that it embeds. names has their paths by their names in JSON. It reports whether
-// a field is stored exactly only by the plain type of the struct.
+// fields checks a struct's fields, including promoted ones. names maps the JSON names seen so far to their paths. It
+// reports whether the struct must be stored as its plain type to preserve some field.
 func (c *jsonCheck) fields(path string, t reflect.Type, addressable bool, names map[string]string, embedded map[reflect.Type]bool) (needsPlain bool) {
 	embedded[t] = true
 	defer delete(embedded, t)
@@ -260,8 +260,8 @@ func unmarshalNew(t reflect.Type, text []byte) error {
 	return nil
 }
 
-// changesSample reports whether a string or a number that is not zero returns from JSON as another one. Like unmarshalNew, it ignores
-// the errors of the type's own methods.
+// changesSample reports whether a sample string or number changes in a JSON round trip. Like unmarshalNew, it ignores
+// errors from the type's own methods.
 func changesSample(t reflect.Type) bool {
 	defer func() { _ = recover() }() // as in marshalZero
 	sample, back := reflect.New(t), reflect.New(t)

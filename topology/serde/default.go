@@ -8,27 +8,33 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// For returns the default serde of a type. A topology uses it for the stores and internal topics of keys and values that
-// have no serde yet.
+// For returns the default serde for a type. A topology uses it in stores and internal topics for keys and values that
+// don't have a serde.
 //
 //	string, []byte, bool             String, Bytes, Bool
 //	int32, int64, uint64, float64    Int32, Int64, Uint64, Float64
-//	int                              as Int64
-//	a type defined as one of these   as that type, so a "type ID string" as String
-//	a pointer to a protobuf message  as Proto
+//	int                              like Int64
+//	a type defined as one of these   like its underlying type: "type ID string" uses String
+//	a pointer to a protobuf message  like Proto
 //	all other types                  JSON
 //
-// An exception is a type defined as []byte, which gets JSON.
+// As an exception, a type defined as []byte uses JSON.
 //
-// Unlike [JSON], it returns each value as it was, or fails to encode it. A string must be UTF-8. A field of type any keeps its type
-// if it holds what JSON decodes to, a number, a []byte, a time.Time, a time.Duration, a *big.Int, a *big.Rat, a json.Number, a
-// json.RawMessage, a []string, []int, []int64 or []float64, or a map[string]string. It stores these with the name of their type.
+// For's JSON is stricter than [JSON]: if a value wouldn't survive a round trip, encoding it fails. In detail:
 //
-// It calls the marshal and unmarshal methods of a type only if that has both. A protobuf message within a value keeps its unknown
-// fields. A NaN, an infinity or a year after 9999 within a value is an error that names the field. An empty slice or map with the
-// tag omitempty returns as nil. A time.Time keeps its instant and its offset, but returns in UTC if that offset has seconds.
+//   - Strings must be valid UTF-8.
+//   - A field of type any keeps its dynamic type. It may hold the types that JSON decodes to, any number, []byte,
+//     time.Time, time.Duration, *big.Int, *big.Rat, json.Number, json.RawMessage, []string, []int, []int64, []float64
+//     or map[string]string.
+//   - A type's marshal and unmarshal methods are used only if it has both.
+//   - A nested protobuf message keeps its unknown fields.
+//   - A nested NaN, infinity or year after 9999 causes an error that names the field.
+//   - An empty slice or map that is tagged omitempty decodes as nil.
+//   - A time.Time keeps its instant and its UTC offset. If the offset isn't a whole number of minutes, the time
+//     decodes in UTC.
 //
-// Keys are equal if their bytes are. So with JSON, the same time.Time in two zones is two keys: convert it to UTC.
+// Keys are compared by their encoded bytes. The same instant in two time zones makes two different keys, so convert
+// times in keys to UTC.
 func For[T any]() Serde[T] {
 	for _, basic := range []any{String, Bytes, Bool, Int32, Int64, Uint64, Float64} {
 		if s, ok := basic.(Serde[T]); ok {
@@ -50,13 +56,13 @@ var basicNames = map[reflect.Kind]string{
 	reflect.Uint64: "uint64", reflect.Float64: "float64",
 }
 
-// defaultSerde encodes a T as its underlying basic type, or as a protobuf message. Generic code cannot convert a T to its
-// underlying type, but the two have the same representation in memory. It is one type for all kinds, because [For] is
-// compiled for every type of a topology.
+// defaultSerde encodes a T as its underlying basic type, or as a protobuf message. Generic code can't convert a T to
+// its underlying type, so it relies on both having the same memory layout. One type handles all kinds, because [For]
+// is instantiated for every type in a topology.
 type defaultSerde[T any] struct {
 	name string
 	kind reflect.Kind
-	// null is a nil T, if that is a protobuf message.
+	// null is a nil T if T is a protobuf message. Otherwise it is unset.
 	null proto.Message
 }
 
@@ -81,7 +87,7 @@ func (s *defaultSerde[T]) Decode(src []byte) (v T, err error) {
 	return v, err
 }
 
-// appendBasic encodes the value at p, which has one of the kinds of basicNames.
+// appendBasic encodes the value at p, whose kind must be listed in basicNames.
 func appendBasic(dst []byte, kind reflect.Kind, p unsafe.Pointer) ([]byte, error) {
 	switch kind {
 	case reflect.String:

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Append extends a buffer, which can be used again.
+// Append adds to a buffer, which you can reuse.
 func ExampleSerde() {
 	buffer, _ := serde.Int64.Append(nil, 258)
 	value, _ := serde.Int64.Decode(buffer)

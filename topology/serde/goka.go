@@ -2,14 +2,14 @@ package serde
 
 import "fmt"
 
-// Codec has the methods of the Codec interface of github.com/lovoo/goka, so you can use either as the other.
+// Codec is interchangeable with the Codec interface in github.com/lovoo/goka.
 type Codec interface {
 	Encode(value any) (data []byte, err error)
 	Decode(data []byte) (value any, err error)
 }
 
-// FromCodec returns a serde that uses a goka codec. name is its Name. It is an error if the codec
-// decodes a value of another type than T. The codec gets a copy of the bytes, which it can keep.
+// FromCodec returns a serde with the given name that wraps a goka codec. Decoding fails if the codec returns anything
+// other than a T. The codec receives its own copy of the bytes, which it may keep.
 func FromCodec[T any](name string, codec Codec) Serde[T] {
 	return codecSerde[T]{name: name, codec: codec}
 }
@@ -42,7 +42,7 @@ func (s codecSerde[T]) Decode(src []byte) (T, error) {
 	return v, nil
 }
 
-// ToCodec returns a goka codec that uses a serde. Its Encode accepts values of type T only.
+// ToCodec returns a goka codec that wraps a serde. Its Encode method accepts only values of type T.
 func ToCodec[T any](s Serde[T]) Codec { return serdeCodec[T]{s} }
 
 type serdeCodec[T any] struct{ serde Serde[T] }

@@ -14,13 +14,14 @@ import (
 	"github.com/leatlog/leat/internal/jsonfield"
 )
 
-// Some types tell encoding/json to do what a store must not. An UnmarshalText that turns the "P" of a producer into "paid" would be
-// called again for "paid". A MarshalJSON that masks a number would lose it. And omitempty takes -0 for 0. So [For] stores such a value
-// as its plain type, which has the same layout in memory, but neither the methods nor that option.
+// Some types customize encoding/json in ways that are wrong for a store. An UnmarshalText that turns a producer's "P"
+// into "paid" would be called again on "paid". A MarshalJSON that masks a number would lose it. And omitempty treats
+// -0 as 0. So [For] stores such a value as its plain type: a type with the same memory layout, but without those
+// methods and options.
 //
-// The JSON of a protobuf message lacks its unknown fields, so a message is stored as its own encoding in base64.
+// A protobuf message's JSON omits unknown fields, so messages are stored as base64-encoded protobuf.
 
-// substitutes has the plain types by the types that they stand for. The entry of a protobuf message is nil.
+// substitutes maps each type to the plain type that replaces it. Protobuf messages map to nil.
 type substitutes map[reflect.Type]reflect.Type
 
 // addTo returns options that use the substitutes.
@@ -32,7 +33,7 @@ func (s substitutes) addTo(options jsonv2.Options) jsonv2.Options {
 		jsonv2.WithUnmarshalers(jsonv2.JoinUnmarshalers(unmarshalers, jsonv2.UnmarshalFromFunc(s.unmarshal))))
 }
 
-// marshal and unmarshal get a pointer to each part of a value.
+// marshal and unmarshal are called with a pointer to each part of a value.
 func (s substitutes) marshal(e *jsontext.Encoder, pointer any) error {
 	plain, found := s[reflect.TypeOf(pointer).Elem()]
 	if !found {
@@ -61,7 +62,7 @@ func (s substitutes) unmarshal(d *jsontext.Decoder, pointer any) error {
 	return proto.UnmarshalOptions{AllowPartial: true}.Unmarshal(data, pointer.(proto.Message))
 }
 
-// isMessage reports whether a type is a generated protobuf message. A struct that embeds one has its methods, but is none.
+// isMessage reports whether t is a generated protobuf message, as opposed to a struct that merely embeds one.
 func isMessage(t reflect.Type) bool {
 	if t.Kind() != reflect.Struct || !implements[proto.Message](reflect.PointerTo(t)) {
 		return false
@@ -79,7 +80,7 @@ func omitsFloat(f jsonfield.Field) bool {
 
 func isOmitOption(option string) bool { return strings.HasPrefix(option, "omit") }
 
-// plainType returns the plain type for a type. outer has the structs that embed it.
+// plainType returns a type with t's layout but none of its methods. outer lists the structs that embed t.
 func plainType(t reflect.Type, outer ...reflect.Type) reflect.Type {
 	switch t.Kind() {
 	case reflect.Slice:
@@ -105,7 +106,8 @@ func plainType(t reflect.Type, outer ...reflect.Type) reflect.Type {
 	return reflect.TypeFor[func()]() // JSON can store none of the other kinds, and refuses this one without reading it
 }
 
-// plainField returns a field that is exported and not embedded, because reflect.StructOf supports no others. Its tag makes up for that.
+// plainField converts a field for reflect.StructOf, which supports only exported, non-embedded fields. It adjusts the
+// tag so that the JSON stays the same.
 func plainField(declared reflect.StructField, outer []reflect.Type) reflect.StructField {
 	f := jsonfield.Parse(declared, "json")
 	if omitsFloat(f) {

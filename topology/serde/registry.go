@@ -5,26 +5,26 @@ import (
 	"crypto/tls"
 )
 
-// Registry is how to connect to a Schema Registry, for the serdes of package schema. stream.LoadProperties and package program
-// read it from a client.properties file. Everything that uses the same pointer shares a cache of schemas. Do not change a
-// Registry after its first use.
+// Registry holds the connection settings for a Schema Registry, which the serdes in package schema use.
+// stream.LoadProperties and package program read them from a client.properties file. All users of the same *Registry
+// share one schema cache. Do not modify a Registry after its first use.
 type Registry struct {
 	// URLs are the addresses of the registry, such as "https://registry.example.com". If one cannot be reached, the next is
 	// tried.
 	URLs []string
-	// TLS is for addresses with https, and can contain a client certificate. Default: the authorities of the system.
+	// TLS configures https connections, and can include a client certificate. By default, the system's root CAs are used.
 	TLS *tls.Config
-	// User and Password are for basic authentication. Default: those in the URL, or none.
+	// User and Password are the credentials for basic authentication. They default to the credentials in the URL, if any.
 	User, Password string
-	// Headers returns further headers for a request, such as Authorization with a bearer token. It must be safe for concurrent
-	// use. If it fails, the request is not sent. Default: none.
+	// Headers, if not nil, returns extra headers for each request, such as Authorization with a bearer token. It must be
+	// safe for concurrent use. If it fails, the request is not sent.
 	Headers func() (map[string]string, error)
-	// Scratch keeps the registry unchanged. A schema that a serde would register gets an id that only this process knows, so its
-	// records must not reach a cluster. It is for a replay.
+	// Scratch prevents writes to the registry, and is meant for replays. A schema that would have been registered gets an
+	// ID that only this process knows, so records that use it must not be written to a real cluster.
 	Scratch bool
 }
 
-// Place is where a serde is used: for the keys or the values of a topic. The zero value is the inside of an app, which means its
+// Place describes where a serde is used: for a topic's keys or for its values. The zero value stands for an app's
 // stores and internal topics.
 type Place struct {
 	Topic    string
@@ -32,17 +32,19 @@ type Place struct {
 	Registry *Registry
 }
 
-// Schema is the part of a serde that has to do with a [Registry]. Leat calls its methods, and programs do not need to.
+// Schema is the part of a serde that interacts with a [Registry]. Leat calls its methods; your program doesn't need
+// to.
 type Schema interface {
-	// Check returns an error if the program has made a mistake in creating the serde.
+	// Check returns an error if the serde is misconfigured.
 	Check() error
-	// Prepare finds the schemas with which the serde writes to a place, and describes them for the log. It returns an error that
-	// names the field if they do not fit. Unless dryRun is set, it also registers schemas if the program has asked for that.
+	// Prepare looks up the schemas that the serde will write with, and returns a description for the log. If they don't
+	// match the Go type, it returns an error that names the field. It also registers schemas if the program asked for
+	// that, unless dryRun is set.
 	Prepare(ctx context.Context, at Place, dryRun bool) (description string, err error)
 }
 
-// SchemaOf returns the result of the method Schema() Schema of a serde. It returns nil if there is no such method, which means
-// that the serde needs no registry. A serde that wraps another one should pass this call on, and that of [Bind].
+// SchemaOf calls a serde's "Schema() Schema" method. If there is no such method, the serde needs no registry, and
+// SchemaOf returns nil. A serde that wraps another should forward both this call and [Bind].
 func SchemaOf(serde interface{ Name() string }) Schema {
 	if s, ok := serde.(interface{ Schema() Schema }); ok {
 		return s.Schema()
@@ -50,8 +52,8 @@ func SchemaOf(serde interface{ Name() string }) Schema {
 	return nil
 }
 
-// Bind returns the serde that encodes for s at a place. If s has a [Schema], that is the result of its method
-// Bind(Place) Serde[T]. Any other serde is the same everywhere.
+// Bind returns the serde to use for s at the given place. If s has a [Schema], Bind calls its "Bind(Place) Serde[T]"
+// method. Any other serde is returned unchanged.
 //
 //go:noinline
 func Bind[T any](s Serde[T], at Place) Serde[T] {

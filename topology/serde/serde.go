@@ -28,18 +28,17 @@ import (
 
 // Serde encodes and decodes values of one type. Implementations must be safe for concurrent use.
 //
-// The bytes of a key decide its partition and its row in a store, so a serde for keys must write
-// equal bytes for equal values.
+// A key's encoded bytes determine its partition and its row in a store, so a key serde must encode equal values
+// identically.
 type Serde[T any] interface {
 	// Append appends the encoding of v to dst and returns the extended slice.
 	Append(dst []byte, v T) ([]byte, error)
 	// Decode returns the value that src encodes. The value must not share memory with src, which is
 	// overwritten after the call. For invalid bytes Decode must return an error and not panic.
 	Decode(src []byte) (T, error)
-	// Name identifies the encoding, such as "string" or "json(main.Stats)". A deploy rebuilds a store
-	// that was written by a serde with another name, or whose type has different fields.
-	// Change the name when the encoding changes. If it has the form "avro(main.Stats)", the struct
-	// tags with the key "avro" count as the names of the fields.
+	// Name identifies the encoding, such as "string" or "json(main.Stats)". Change the name whenever the encoding
+	// changes. A deploy rebuilds a store if its serde's name or its type's fields have changed. If the name has the form
+	// "avro(main.Stats)", field names are taken from the "avro" struct tags.
 	Name() string
 }
 
@@ -48,9 +47,9 @@ var ErrFormat = errors.New("serde: bytes do not hold a value of this type")
 
 // Serdes of basic types.
 var (
-	// String encodes text. It keeps bytes that are not UTF-8.
+	// String encodes a string as its bytes. It preserves invalid UTF-8.
 	String Serde[string] = stringSerde{}
-	// Bytes encodes bytes. Decode copies them.
+	// Bytes passes bytes through unchanged. Decode returns a copy.
 	Bytes Serde[[]byte] = bytesSerde{}
 	// Bool encodes a bool as one byte.
 	Bool Serde[bool] = boolSerde{}

@@ -16,15 +16,17 @@ import (
 	"github.com/leatlog/leat/internal/jsonplan"
 )
 
-// JSON encodes T with encoding/json. A fast path handles ordinary structs, with the same values, bytes and errors. For an
-// unusual record, a field's marshal or unmarshal method can run twice. A T with a MarshalJSON method can be a key only if
-// equal values give equal text.
+// JSON returns a serde that encodes T with encoding/json. Ordinary structs take a fast path that produces the same
+// values, bytes and errors. For unusual records, a field's marshal or unmarshal method may be called twice. If T has
+// a MarshalJSON method and is used as a key, equal values must produce equal text.
 //
-// State must survive the encoding, so [Check] rejects types of which JSON loses a part, such as structs with unexported
-// fields. Tag a field with `json:"-"` if it may be lost. Losses that depend on the value are not found: a number in a
-// field of type any returns as a float64, bytes of a string that are not UTF-8 are replaced, and a marshal or unmarshal method
-// without its counterpart can change a value. The JSON of [For] has none of these losses. If a value could suffer one,
-// stores and internal topics use For instead, unless you choose this serde for them explicitly.
+// State must survive a round trip, so [Check] rejects types that JSON can't fully represent, such as structs with
+// unexported fields. Tag a field with `json:"-"` if it is fine to lose it.
+//
+// Check can't detect losses that depend on the value: a number in a field of type any decodes as a float64, invalid
+// UTF-8 is replaced, and a marshal or unmarshal method without its counterpart can alter a value. [For] has none of
+// these problems. If T has a field of type any or such a method, stores and internal topics use For instead, unless
+// you explicitly choose this serde for them.
 func JSON[T any]() Serde[T] { return (*jsonSerde[T])(newJSON(reflect.TypeFor[T](), false)) }
 
 type jsonSerde[T any] jsonFormat
@@ -68,7 +70,8 @@ func newJSON(t reflect.Type, exact bool) *jsonFormat {
 	return f
 }
 
-// append encodes the value behind a pointer. Without the pointer, encoding/json would not call the methods of a big.Int.
+// append encodes the value that pointer refers to. It takes a pointer so that encoding/json calls pointer-receiver
+// methods, such as big.Int's.
 func (f *jsonFormat) append(dst []byte, pointer any) ([]byte, error) {
 	if extended, ok := f.plan.Append(dst, pointer); ok {
 		return extended, nil
@@ -80,7 +83,7 @@ func (f *jsonFormat) append(dst []byte, pointer any) ([]byte, error) {
 	return append(dst, encoded...), nil
 }
 
-// decode decodes into the zero value behind a pointer. After an error, the value is still zero.
+// decode decodes src into the zero value that pointer refers to. On error, the value is left zero.
 func (f *jsonFormat) decode(src []byte, pointer any, newString func([]byte) string) error {
 	if f.plan.Decode(src, pointer, newString) {
 		return nil
@@ -94,8 +97,8 @@ func (f *jsonFormat) decode(src []byte, pointer any, newString func([]byte) stri
 	return nil
 }
 
-// encodingError adds the field to the error for the value behind a pointer. The errors of encoding/json lack it, and those of its
-// version 2 have it.
+// encodingError adds the offending field's name to an encoding error. Only json/v2 errors include it, so the value is
+// encoded again with v2 error reporting.
 func (f *jsonFormat) encodingError(pointer any, err error) error {
 	_, detailed := jsonv2.Marshal(pointer, f.options, json.ReportErrorsWithLegacySemantics(false))
 	var at jsontext.Pointer
@@ -124,7 +127,8 @@ func (s *jsonSerde[T]) Decode(src []byte) (T, error) {
 
 func allocateString(text []byte) string { return string(text) }
 
-// Decoder returns a Decode function for use by one goroutine, which allocates less. newString must return a copy.
+// Decoder returns a Decode function that allocates less, but is not safe for concurrent use. newString must return a
+// copy of its argument.
 func (s *jsonSerde[T]) Decoder(newString func([]byte) string) func([]byte) (T, error) {
 	var scratch *T
 	return func(src []byte) (T, error) {
@@ -144,9 +148,9 @@ type Message[T any] interface {
 	proto.Message
 }
 
-// Proto encodes the protobuf message T. For example, Proto[pb.Order]() is a Serde[*pb.Order]. Equal
-// messages have equal bytes as long as the version of the protobuf library stays the same. Keep
-// that in mind for keys.
+// Proto returns a serde for the protobuf message T. For example, Proto[pb.Order]() is a Serde[*pb.Order]. Be careful
+// with messages as keys: equal messages are only guaranteed to encode identically within one version of the protobuf
+// library.
 func Proto[T any, M Message[T]]() Serde[M] { return For[M]() }
 
 // Pointer returns a serde for values that can be null: user functions get nil for null, and nil is
@@ -172,8 +176,9 @@ func (s pointerSerde[T]) Decode(src []byte) (*T, error) {
 	return &v, nil
 }
 
-// WithName returns a serde with another name. Use it when you replace a serde by one that reads and writes the same bytes, so
-// that its state stays valid. Renaming the Go type of [JSON] or [Proto] does not need it.
+// WithName returns s under a different name. If you replace a serde with one that reads and writes the same bytes,
+// use WithName to keep the old name, so that existing state stays valid. You don't need it to rename the Go type of a
+// [JSON] or [Proto] serde.
 //
 //	serde.WithName("order-v1", fasterOrderSerde)
 func WithName[T any](name string, s Serde[T]) Serde[T] { return namedSerde[T]{s, name} }
@@ -190,7 +195,7 @@ func typeName[T any]() string { return reflect.TypeFor[T]().String() }
 // ForState returns the Serde[T] for a store or an internal topic that inherits its values from a topic with this serde.
 func (s *jsonSerde[T]) ForState() any { return (*jsonSerde[T])(s.forState) }
 
-// ForState passes the call on.
+// ForState forwards the call to the wrapped serde.
 func (s pointerSerde[T]) ForState() any {
 	if inner, ok := s.inner.(interface{ ForState() any }); ok {
 		s.inner = inner.ForState().(Serde[T])

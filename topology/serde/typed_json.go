@@ -12,9 +12,10 @@ import (
 	"time"
 )
 
-// JSON forgets what a field of type any holds: an int64 returns as a rounded float64, and bytes return as a string. So [For] writes
-// such a value as {"$type":"int64","value":7}. And it writes a json.RawMessage as a string, because otherwise nil would return as
-// the text null, and other texts would lose their spaces. An empty json.Number would return as 0, so it is an empty string.
+// JSON loses the dynamic type of a field of type any: an int64 decodes as a rounded float64, and bytes decode as a
+// string. So [For] writes such a value as {"$type":"int64","value":7}. It writes a json.RawMessage as a string,
+// because otherwise nil would decode as the text null, and whitespace would be lost. An empty json.Number would
+// decode as 0, so it is written as an empty string.
 
 var (
 	onlyUTF8  = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false))
@@ -67,7 +68,7 @@ func marshalAny(e *jsontext.Encoder, v *any) error {
 			return e.WriteValue(fmt.Appendf(nil, `{"$type":%q,"value":%s}`, name, value))
 		}
 	}
-	return fmt.Errorf("a field of type any holds a %T, which would return as another type: give the field that type, "+
+	return fmt.Errorf("a field of type any holds a %T, which would decode as a different type: give the field that type, "+
 		"or choose serde.JSON with topology.ValueSerde if the type may be lost", *v)
 }
 
@@ -92,7 +93,8 @@ func unmarshalAny(d *jsontext.Decoder, v *any) error {
 	return err
 }
 
-// marshalTime keeps the instant of a time whose offset has seconds, such as the zero time in Berlin. Its usual text would leave them out.
+// marshalTime writes a time in UTC if its offset isn't a whole number of minutes, as for the zero time in Berlin. The
+// usual format would drop the offset's seconds, and so change the instant.
 func marshalTime(e *jsontext.Encoder, at *time.Time) error {
 	if _, offset := at.Zone(); offset%60 == 0 {
 		return errors.ErrUnsupported

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Window is a span of event time in milliseconds since the Unix epoch. Start belongs to it. End
-// belongs to sessions, where it is the time of the last record, and to sliding windows, but not to
-// tumbling, hopping and calendar windows.
+// Window is a span of event time, in milliseconds since the Unix epoch. Start is inclusive. End is exclusive for
+// tumbling, hopping and calendar windows. It is inclusive for sliding windows and for sessions, where it is the time
+// of the last record.
 type Window struct{ Start, End int64 }
 
 // StartTime returns Start as a time in UTC.
@@ -24,7 +24,7 @@ func (w Window) String() string {
 	return w.StartTime().Format(layout) + "/" + w.EndTime().Format(layout)
 }
 
-// WindowedKey is a key and a window. The results of aggregations with windows have such keys.
+// WindowedKey pairs a key with a window. It is the key type of a windowed aggregation's results.
 type WindowedKey[K any] struct {
 	Key K
 	Window
@@ -33,9 +33,9 @@ type WindowedKey[K any] struct {
 // String returns "key@start/end".
 func (k WindowedKey[K]) String() string { return fmt.Sprintf("%v@%v", k.Key, k.Window) }
 
-// Windowed encodes keys with a tumbling, hopping or sliding window, as Kafka Streams does: the
-// bytes of the key, then the start of the window. The end is not encoded, so size must be the size
-// of the windows. A window must not start before 1970.
+// Windowed returns a serde for the keys of tumbling, hopping or sliding windows. As in Kafka Streams, the encoding is
+// the key followed by the window's start. The end isn't encoded, so size must equal the window size. Windows must not
+// start before 1970.
 func Windowed[K any](inner Serde[K], size time.Duration) Serde[WindowedKey[K]] {
 	return windowedSerde[K]{inner: inner, size: size.Milliseconds()}
 }
@@ -49,7 +49,8 @@ func (s windowedSerde[K]) Name() string {
 	return fmt.Sprintf("windowed(%s,%v)", s.inner.Name(), time.Duration(s.size)*time.Millisecond)
 }
 
-// WindowSize returns the only size of windows that the serde can encode. Topology.Build compares it with the windows.
+// WindowSize returns the window size that the serde was created for. Topology.Build checks it against the actual
+// windows.
 func (s windowedSerde[K]) WindowSize() (size time.Duration, fixed bool) {
 	return time.Duration(s.size) * time.Millisecond, true
 }
@@ -96,12 +97,12 @@ func splitBounds(name string, src []byte, size int) (key, bounds []byte, err err
 	return src[:split:split], src[split:], nil
 }
 
-// Session encodes keys with a session, as Kafka Streams does: the bytes of the key, then the end
-// and the start of the session.
+// Session returns a serde for the keys of session windows. As in Kafka Streams, the encoding is the key followed by
+// the session's end and start.
 func Session[K any](inner Serde[K]) Serde[WindowedKey[K]] { return sessionSerde[K]{inner} }
 
-// Calendar encodes keys with a day, week or month. These windows differ in length, so it encodes
-// both bounds, like [Session].
+// Calendar returns a serde for the keys of calendar windows: days, weeks or months. These vary in length, so it
+// encodes both bounds, like [Session].
 func Calendar[K any](inner Serde[K]) Serde[WindowedKey[K]] { return Session(inner) }
 
 type sessionSerde[K any] struct{ inner Serde[K] }

@@ -1,5 +1,6 @@
-// Package sink is the interface between a topology and the systems that store its results, such as databases. Pass a
-// [Target] to topology.Stream.ToSink. The packages postgres, jsonl and sinktest below this one have targets.
+// Package sink defines the interface between a topology and the external systems that store its results, such as
+// databases. Pass a [Target] to topology.Stream.ToSink. The subpackages postgres, jsonl and sinktest provide
+// ready-made targets.
 package sink
 
 import (
@@ -13,53 +14,57 @@ var (
 	// ErrFenced means that the stored position is not the start of the batch, usually because another process has taken
 	// over the partition.
 	ErrFenced = errors.New("the stored position is not the start of the batch")
-	// ErrRejected means that a batch has a record that the target cannot store. The app finds the record by writing
-	// smaller batches, and applies the error policy of the sink to it.
+	// ErrRejected means that a batch contains a record that the target cannot store. The app isolates the record by
+	// retrying with smaller batches, and then applies the sink's error policy to it.
 	ErrRejected = errors.New("the target rejects a record")
-	// ErrNoPosition is the answer of Position for a target that cannot store one. The app then commits the position to its
-	// consumer group after each batch. After a failure the target gets the last batch again, and perhaps later records with it.
+	// ErrNoPosition is returned by Position if the target can't store positions. The app then commits the position to its
+	// consumer group after each batch. Delivery is at least once: after a failure, the target receives the last batch
+	// again, possibly along with later records.
 	ErrNoPosition = errors.New("the target stores no position")
 )
 
-// Target stores records together with its position in each partition. It must be safe for concurrent use, and return
-// when ctx ends.
+// Target stores records together with its position in each partition. Its methods must be safe for concurrent use,
+// and must return when ctx is done.
 //
-// If a target has a method Validate() error, Topology.Build reports its error. If it has a method Close() error, an app
-// calls it when it stops.
+// A target can also have these optional methods:
 //
-// If a target has a method Destination() string, a deploy will notice when the sink is pointed somewhere else. Return a
-// stable name without credentials, such as `table "totals"`.
+//   - Validate() error: Topology.Build calls it and reports the error.
+//   - Close() error: the app calls it on shutdown.
+//   - Destination() string: lets a deploy notice when the sink is pointed somewhere else. Return a stable name
+//     without credentials, such as `table "totals"`.
 type Target[K, V any] interface {
 	// Position returns Batch.To of the last batch that was stored for the partition, or 0 if there is none. The app
 	// calls it before the first batch, after each failure, and about once a second.
 	Position(ctx context.Context, p Partition) (int64, error)
-	// Write stores the records and sets the position to b.To. It stores nothing and returns [ErrFenced] if the position is
-	// not b.From. If all of this is one transaction, each record is stored exactly once. A target without transactions
-	// stores the records first, and can get them again after a failure.
+	// Write stores the records and sets the position to b.To. If the current position isn't b.From, it must store nothing
+	// and return [ErrFenced]. If it does all this in one transaction, each record is stored exactly once. A target
+	// without transactions should store the records before the position, and may receive them again after a failure.
 	//
-	// After [ErrRejected], the position must be unchanged. After any other error, the batch may be stored or not. The app then waits, reads the
-	// position and continues there with smaller batches. An error with a method RetryAfter() time.Duration prolongs the wait, up to an hour.
+	// If Write returns [ErrRejected], the position must be unchanged. After any other error, the batch may or may not
+	// have been stored. The app then waits, rereads the position, and resumes from there with smaller batches. An error
+	// with a "RetryAfter() time.Duration" method can extend the wait to up to an hour.
 	Write(ctx context.Context, b Batch[K, V]) error
 }
 
-// Upserter is an optional interface of a [Target]. Before dead letters are redriven to a target that upserts, Leat warns that they
-// can replace newer values.
+// Upserter is an optional interface for a [Target]. Before redriving dead letters to a target that upserts, Leat
+// warns that they may overwrite newer values.
 type Upserter interface {
 	// Upserts reports whether a record replaces the earlier ones with the same key.
 	Upserts() bool
 }
 
-// Lister is an optional interface of a [Target]. It lets an app notice that its cluster has forgotten the sink, for example because it was
-// restored from a backup from before the sink began. The app then stops, and does not write the results a second time.
+// Lister is an optional interface for a [Target]. It lets an app detect that its cluster has lost track of the sink,
+// for example because the cluster was restored from a backup that predates the sink. The app then stops instead of
+// writing the results a second time.
 type Lister interface {
-	// TopicIDs returns each Partition.TopicID under which the target has a position for the topic and the number of p.
+	// TopicIDs returns every TopicID for which the target has a position with the same Topic and Number as p.
 	TopicIDs(ctx context.Context, p Partition) ([]string, error)
 }
 
-// FinalOnly is an optional interface of a [Target].
+// FinalOnly is an optional interface for a [Target] that can't accept provisional records.
 type FinalOnly interface {
-	// FinalOnly reports whether the target can neither replace nor mark a provisional record. It then gets none, and the app logs
-	// a warning.
+	// FinalOnly reports whether the target can neither replace nor mark a provisional record. If so, the app withholds
+	// such records and logs a warning.
 	FinalOnly() bool
 }
 
@@ -86,23 +91,23 @@ type Order struct {
 // Partition identifies a partition of the topic that a sink reads.
 type Partition struct {
 	Topic string
-	// TopicID changes when the topic is deleted and created again, or has lost records, which invalidates its positions. Keep the
-	// positions of former ids: the app asks for them after the restore of a savepoint.
+	// TopicID changes when the topic is recreated or loses records, since that invalidates its positions. Keep the
+	// positions for previous IDs: the app asks for them after a savepoint is restored.
 	TopicID string
 	Number  int32
 }
 
-// String returns a unique name for the partition, which is also valid for files.
+// String returns a unique name for the partition, which is safe to use as a file name.
 func (p Partition) String() string { return fmt.Sprintf("%s.%s.%d", p.Topic, p.TopicID, p.Number) }
 
-// Batch has consecutive records of a partition.
+// Batch holds consecutive records from one partition.
 type Batch[K, V any] struct {
 	Partition Partition
 	// From and To are the positions before and after the batch.
 	From, To int64
 	// Repeated reports whether an [Ordered] target may have received these records before a failure, perhaps from another process.
 	Repeated bool
-	// Records can be empty, because not every offset has a committed record. The target can keep them.
+	// Records may be empty, because not every offset holds a committed record. The target may retain the slice.
 	Records []Record[K, V]
 }
 
@@ -112,11 +117,12 @@ type Record[K, V any] struct {
 	Value V
 	// Null reports whether the value is null, which deletes the key from a table. Value is then a zero value.
 	Null bool
-	// Provisional reports whether the record is the result of a window that was still open at the end of the input. A later run
-	// writes the key again. A target that appends records must store this mark, or implement [FinalOnly].
+	// Provisional reports whether the record is the result of a window that was still open when the input ended. A later
+	// run will write the same key again. A target that appends records must either store this flag or implement
+	// [FinalOnly].
 	Provisional bool
 	// Time is the event time.
 	Time time.Time
-	// Offset and the partition identify the record. They are the same if the record is written again.
+	// Offset identifies the record within its partition. It stays the same if the record is delivered again.
 	Offset int64
 }

@@ -2,8 +2,8 @@ package sketch
 
 import "github.com/axiomhq/hyperloglog"
 
-// Distinct estimates the number of different values, with a standard error of 0.8%. It is a HyperLogLog
-// with 16 KiB of registers. Up to a few thousand values it is smaller and almost exact.
+// Distinct estimates the number of distinct values, with a standard error of 0.8%. It is a HyperLogLog with 16 KiB of
+// registers. For up to a few thousand values, it is smaller and almost exact.
 type Distinct struct{ sketch *hyperloglog.Sketch }
 
 // Add adds a value.
@@ -14,7 +14,7 @@ func (d *Distinct) Add(value string) {
 	d.sketch.Insert([]byte(value))
 }
 
-// Count estimates how many different values were added.
+// Count estimates how many distinct values were added.
 func (d Distinct) Count() int64 {
 	if d.sketch == nil {
 		return 0
@@ -22,7 +22,7 @@ func (d Distinct) Count() int64 {
 	return int64(d.sketch.Estimate())
 }
 
-// Merged returns a new sketch with the values of both. A value that both have counts once.
+// Merged returns a new sketch for the union of d and other.
 func (d Distinct) Merged(other Distinct) Distinct {
 	merged := hyperloglog.New14()
 	for _, part := range []Distinct{d, other} {
@@ -31,7 +31,7 @@ func (d Distinct) Merged(other Distinct) Distinct {
 	return Distinct{merged}
 }
 
-// MarshalText returns the binary format of github.com/axiomhq/hyperloglog in base64.
+// MarshalText encodes the sketch as base64, using the binary format of github.com/axiomhq/hyperloglog.
 func (d Distinct) MarshalText() ([]byte, error) {
 	if d.sketch == nil {
 		return nil, nil
@@ -40,7 +40,7 @@ func (d Distinct) MarshalText() ([]byte, error) {
 	return toText(encoded), err
 }
 
-// UnmarshalText replaces the sketch with a result of MarshalText.
+// UnmarshalText decodes the output of MarshalText, replacing the sketch's contents.
 func (d *Distinct) UnmarshalText(text []byte) error {
 	d.sketch = nil
 	return fromText("Distinct", text, func(encoded []byte) error {

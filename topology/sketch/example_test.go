@@ -25,7 +25,7 @@ func (s Stats) Add(r Request) Stats {
 	return s
 }
 
-// Merged is the function for topology.Merger, and for topology.Reduce of results.
+// Merged combines two Stats. Pass it to topology.Merger or Reduce.
 func (s Stats) Merged(other Stats) Stats {
 	return Stats{s.Millis.Merged(other.Millis), s.Users.Merged(other.Users), s.Pages.Merged(other.Pages)}
 }

@@ -12,8 +12,8 @@ import (
 // buckets assigns numbers to buckets. Stored sketches depend on its accuracy.
 var buckets, _ = mapping.NewLogarithmicMapping(0.01) // fails only for an invalid accuracy
 
-// Quantiles estimates quantiles of numbers, such as the median or the p99, within 1% of their value. It is a
-// DDSketch (Masson, Rim and Lee, 2019), with 115 counters for each power of ten that the numbers span.
+// Quantiles estimates quantiles, such as the median or the p99, with a relative error of at most 1%. It is a DDSketch
+// (Masson, Rim and Lee, 2019), and uses 115 counters for each power of ten that the numbers span.
 type Quantiles struct{ sketch *ddsketch.DDSketch }
 
 func newDDSketch() *ddsketch.DDSketch {
@@ -40,9 +40,9 @@ func (q Quantiles) Count() int64 {
 	return int64(q.sketch.GetCount())
 }
 
-// Quantile estimates the smallest of the numbers that is not less than a share p of them, as percentile_disc does in
-// PostgreSQL. For example, the p99 of 10, 20 and 900 is 900. It returns 0 if there are no numbers. It panics unless p is
-// between 0 and 1.
+// Quantile estimates the p-quantile: the smallest added number that is greater than or equal to a fraction p of all
+// the numbers. This matches percentile_disc in PostgreSQL. For example, the p99 of 10, 20 and 900 is 900. Quantile
+// returns 0 if the sketch is empty, and panics unless p is between 0 and 1.
 func (q Quantiles) Quantile(p float64) float64 {
 	if !(p >= 0 && p <= 1) {
 		panic(fmt.Sprintf("sketch: invalid quantile %v: use a number from 0 to 1, such as 0.99", p))
@@ -63,7 +63,7 @@ func (q Quantiles) Quantile(p float64) float64 {
 	return buckets.Value(q.sketch.GetPositiveValueStore().KeyAtRank(index - negatives - zeros))
 }
 
-// Merged returns a new sketch with the numbers of both.
+// Merged returns a new sketch that combines q and other.
 func (q Quantiles) Merged(other Quantiles) Quantiles {
 	merged := newDDSketch()
 	for _, part := range []Quantiles{q, other} {
@@ -74,7 +74,7 @@ func (q Quantiles) Merged(other Quantiles) Quantiles {
 	return Quantiles{merged}
 }
 
-// MarshalText returns the binary format of github.com/DataDog/sketches-go in base64.
+// MarshalText encodes the sketch as base64, using the binary format of github.com/DataDog/sketches-go.
 func (q Quantiles) MarshalText() ([]byte, error) {
 	var encoded []byte
 	if q.sketch != nil {
@@ -83,8 +83,8 @@ func (q Quantiles) MarshalText() ([]byte, error) {
 	return toText(encoded), nil
 }
 
-// UnmarshalText replaces the sketch with a result of MarshalText. The text must come from a trusted
-// program, because it determines how much memory the sketch takes.
+// UnmarshalText decodes the output of MarshalText, replacing the sketch's contents. Use it only on trusted input,
+// because the text determines how much memory the sketch allocates.
 func (q *Quantiles) UnmarshalText(text []byte) error {
 	q.sketch = newDDSketch()
 	return fromText("Quantiles", text, q.sketch.DecodeAndMergeWith)

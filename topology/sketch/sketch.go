@@ -1,5 +1,5 @@
-// Package sketch has aggregates that summarize any number of values in little space: [Quantiles], [Distinct]
-// and [TopK]. Use them as fields of your own aggregate, and store that with serde.JSON:
+// Package sketch provides compact, approximate summaries of any number of values: [Quantiles], [Distinct] and [TopK].
+// Use them as fields in your own aggregate type, which you can store with serde.JSON:
 //
 //	type Stats struct {
 //		Millis sketch.Quantiles
@@ -12,11 +12,11 @@
 //		return s
 //	}
 //
-// The zero value of a sketch is empty and ready to use. Merged combines two sketches with the same bound of
-// the error, for example for topology.Merger or to roll minutes up into hours.
+// The zero value of each sketch is empty and ready to use. Merged combines two sketches without weakening the error
+// bound, which is useful for topology.Merger or for rolling minutes up into hours.
 //
-// A copy of a sketch shares memory with the original, so do not use one after you have added to the other.
-// No method is safe for concurrent use.
+// A copy of a sketch shares memory with the original, so once you add to one, don't use the other. Sketches are not
+// safe for concurrent use.
 package sketch
 
 import (
@@ -26,7 +26,8 @@ import (
 
 func toText(encoded []byte) []byte { return base64.StdEncoding.AppendEncode(nil, encoded) }
 
-// fromText passes the bytes of a text to decode. It does nothing for "", which is an empty sketch.
+// fromText decodes base64 text and passes the bytes to decode. It does nothing for "", which represents an empty
+// sketch.
 func fromText(kind string, text []byte, decode func([]byte) error) error {
 	encoded, err := base64.StdEncoding.AppendDecode(nil, text)
 	if err == nil && len(encoded) > 0 {

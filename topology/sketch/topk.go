@@ -8,16 +8,16 @@ import (
 	"strings"
 )
 
-// kept is the number of counters that remain at most when a [TopK] makes room.
+// kept is the maximum number of counters left after a [TopK] makes room.
 const kept = 250
 
-// TopK finds the most frequent values. It is exact for up to 500 different values. Beyond that, a count can
-// be too low by 0.4% of the number of all added values, so values with a smaller share can be missing.
+// TopK finds the most frequent values. It is exact for up to 500 distinct values. Beyond that, a count can be too low
+// by up to 0.4% of the total number of values added, so rarer values may be missing.
 //
-// It is a Misra-Gries summary (Agarwal and others, "Mergeable Summaries", 2012).
+// It is a Misra-Gries summary (Agarwal et al., "Mergeable Summaries", 2012).
 type TopK struct{ counts map[string]*int64 }
 
-// Item is a value of a [TopK] and how often it was added at least.
+// Item is a value in a [TopK], with a lower bound on the number of times it was added.
 type Item struct {
 	Value string `json:"value"`
 	Count int64  `json:"count"`
@@ -40,8 +40,8 @@ func (t *TopK) add(value string, n int64) {
 	}
 }
 
-// makeRoom subtracts the median from all counts. More than kept counts lose that much, which bounds the
-// error of each.
+// makeRoom subtracts the median count from every counter, and deletes those that reach zero. Over half of the
+// counters lose the full amount, which is what bounds the error.
 func (t *TopK) makeRoom() {
 	counts := make([]int64, 0, len(t.counts))
 	for _, count := range t.counts {
@@ -70,7 +70,7 @@ func (t TopK) items() []Item {
 	return items
 }
 
-// Merged returns a new sketch with the values of both.
+// Merged returns a new sketch that combines t and other.
 func (t TopK) Merged(other TopK) TopK {
 	var merged TopK
 	for _, item := range append(t.items(), other.items()...) {
@@ -79,7 +79,8 @@ func (t TopK) Merged(other TopK) TopK {
 	return merged
 }
 
-// MarshalText returns, in base64, the count, length and bytes of each value. The numbers are unsigned varints.
+// MarshalText encodes the sketch as base64. Each value is written as its count and length, both unsigned varints,
+// followed by its bytes.
 func (t TopK) MarshalText() ([]byte, error) {
 	var encoded []byte
 	for _, item := range t.items() {
@@ -90,7 +91,7 @@ func (t TopK) MarshalText() ([]byte, error) {
 	return toText(encoded), nil
 }
 
-// UnmarshalText replaces the sketch with a result of MarshalText.
+// UnmarshalText decodes the output of MarshalText, replacing the sketch's contents.
 func (t *TopK) UnmarshalText(text []byte) error {
 	t.counts = nil
 	return fromText("TopK", text, func(rest []byte) error {

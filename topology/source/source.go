@@ -1,9 +1,9 @@
-// Package source is the interface between a topology and the systems that its input comes from, such as files and databases.
-// Pass a [Source] to topology.Topology.FromSource or TableFromSource. The packages below this one have ready-made sources, and
-// package sourcetest checks the ones that you write.
+// Package source defines the interface between a topology and the external systems that supply its input, such as
+// files and databases. Pass a [Source] to topology.Topology.FromSource or TableFromSource. The subpackages provide
+// ready-made sources, and package sourcetest helps you test your own.
 //
-// Leat runs each source in one process at a time. It writes the source's records and its position to the cluster in one
-// transaction, so each record arrives exactly once.
+// Leat runs each source in one process at a time. It writes the source's records and its position to the cluster in
+// one transaction, so each record arrives exactly once.
 package source
 
 import (
@@ -21,58 +21,64 @@ import (
 // reason. Leat stops the source, reports a problem, and tells the user how to start the source over.
 var ErrCannotResume = errors.New("the source cannot continue from its stored position")
 
-// ErrBadRecord matches an error of Emit or Reject if the error policy has stopped the source at that record. The same record
-// will fail again, so a source can check for this error to avoid an expensive retry.
+// ErrBadRecord is wrapped by the error that Emit or Reject returns when the error policy stops the source at a
+// record. The same record will fail again, so a source can check for this error to avoid an expensive retry.
 var ErrBadRecord = errors.New("the error policy has stopped the source at a record")
 
 // MaxPosition is the size limit of a position, in bytes.
 const MaxPosition = 512 << 10
 
-// Source reads records from another system.
+// Source reads records from an external system.
 //
-// If a source has a method Validate() error, Topology.Build reports its error. If it has a method Close() error, an app calls
-// it when it stops. [Opener], [Confirmer], [Finite] and [Serdes] are optional too.
+// If a source has a "Validate() error" method, Topology.Build calls it and reports the error. If it has a "Close()
+// error" method, the app calls it on shutdown. A source may also implement [Opener], [Confirmer], [Finite] and
+// [Serdes].
 type Source[K, V any] interface {
-	// Read emits the records after a position. The position is nil at first, and after the user has started the source over.
-	// Read returns nil at the end of the input, which must follow a checkpoint. It must return soon after ctx ends, or after
-	// a method of out has failed.
+	// Read emits the records that follow the position from. The position is nil on the first run, and after the user
+	// restarts the source from scratch. At the end of the input, Read must checkpoint and then return nil. It must return
+	// promptly when ctx is done or when a method of out fails.
 	//
-	// After any error except [ErrCannotResume], Leat discards the uncommitted records, waits, and calls Read again with the
-	// last committed position. Calls in one process never overlap.
+	// After any error except [ErrCannotResume], Leat discards the uncommitted records, waits, and calls Read again with
+	// the last committed position. Calls in one process never overlap.
 	Read(ctx context.Context, from []byte, out Output[K, V]) error
 }
 
-// Output takes the records of one call to [Source.Read]. Only Report and Host are safe for concurrent use.
+// Output receives the records from one call to [Source.Read]. Only Report and Host are safe for concurrent use.
 type Output[K, V any] interface {
 	// Emit adds a record, and encodes it before it returns. It blocks while the cluster can't keep up.
 	Emit(r Record[K, V]) error
 	// Reject applies the error policy to input that can't be decoded. The origin says where the input is, such as
 	// "orders.csv:17". If Reject returns nil, continue with the next record.
 	Reject(origin string, raw []byte, cause error) error
-	// Clear deletes every row that the source has emitted so far, including those of earlier runs. Use it when the table
-	// was truncated, or when a snapshot starts over. The deletions have the event time at. Pass zero if you don't know
-	// when the rows changed, and Leat will date the deletions like the rows of a later snapshot; see [Record]. If the snapshot
-	// after a previous Clear hasn't ended, they keep that Clear's time. For a stream, Clear does nothing.
+	// Clear deletes every row that the source has emitted so far, including rows from earlier runs. Call it when the
+	// table was truncated, or when a snapshot starts over. For a stream, Clear does nothing.
+	//
+	// The argument is the event time of the deletions. If you don't know when the rows changed, pass the zero time, and
+	// Leat will choose a time as described at [Record.Snapshot]. If the snapshot that followed a previous Clear hasn't
+	// ended yet, that Clear's time is reused.
 	Clear(at time.Time) error
-	// Checkpoint says that a Read from this position would continue after the records emitted so far. It copies the position,
-	// which must not be empty. Leat commits only at checkpoints, and decides at which ones. So checkpoint often, and always
-	// before you wait for input. The records between two checkpoints needn't fit in memory, but must take under ten minutes.
+	// Checkpoint declares that a Read from this position would resume right after the records emitted so far. It copies
+	// the position, which must not be empty. Leat commits only at checkpoints, though not at every one, so checkpoint
+	// often, and always before you wait for input. The records between two checkpoints don't have to fit in memory, but
+	// you must emit them within ten minutes.
 	Checkpoint(position []byte) error
 	// Commit waits until the last checkpoint is durable. Call it right after Checkpoint, and only if somebody is waiting for
 	// an answer. After an error, the position of the next Read shows whether the commit took effect.
 	Commit() error
-	// CaughtUp says that the last checkpoint covers all input that the other system had at the time asOf. Take asOf from
-	// time.Now before you ask that system for more. If clients push their input to the source, pass the current time.
+	// CaughtUp declares that the last checkpoint covers all input that the external system had at the time asOf. Take
+	// asOf from time.Now before you ask that system for more. If clients push their input to the source, pass the current
+	// time.
 	//
-	// Joins, windows and --until-end wait for a recent asOf, so a source that hangs can't be mistaken for a quiet one. Call
-	// CaughtUp several times a second, also while nothing arrives; it is cheap. After two seconds, the source counts as behind.
+	// Joins, windows and --until-end wait for a recent asOf, so that a hung source isn't mistaken for a quiet one.
+	// CaughtUp is cheap: call it several times a second, even while nothing arrives. After two seconds without it, the
+	// source is considered to be lagging.
 	CaughtUp(asOf time.Time) error
 	// Note stores a value under a key, in the same transaction as the records around it. nil deletes the key. Use notes for
 	// state that is too large to repeat in every position, such as idempotency keys. They remain if the source starts over.
 	Note(key string, value []byte) error
 	// Notes fetches all notes. Call it at the start of Read.
 	Notes() (map[string][]byte, error)
-	// Report publishes a figure as a metric and in the console. The name ends with the unit, as in "retained_wal_bytes".
+	// Report publishes a value as a metric and in the console. End the name with its unit, as in "retained_wal_bytes".
 	Report(name string, value float64)
 	// Host describes the app that runs the source.
 	Host() Host
@@ -88,12 +94,12 @@ type Record[K, V any] struct {
 	Null bool
 	// Time is the event time, unless the topology sets EventTime. The zero value stands for the current time.
 	Time time.Time
-	// Snapshot marks a row that the source has found without knowing when it was written. Streams ignore the mark. A snapshot
-	// ends with the first unmarked record, or when the source has caught up.
+	// Snapshot marks an existing row whose write time the source doesn't know. Streams ignore it. A snapshot ends at the
+	// first unmarked record, or when the source catches up.
 	//
-	// A table's first snapshot comes before all other input of the app. In a later snapshot, a zero Time stands for the last
-	// time at which the table was known to be current, so the row precedes the input that has waited since. After Clear, a
-	// later snapshot's rows always take the time of the deletions.
+	// A table's first snapshot is processed before all other input. In later snapshots, a zero Time means the last time
+	// at which the table was known to be current, so the row precedes any input that has been waiting since then. If a
+	// later snapshot follows a Clear, its rows always take the time of the deletions.
 	Snapshot bool
 	// Origin is optional, and says where the record comes from, such as "orders.csv:17". Emit uses it if the record can't be
 	// stored, and doesn't keep it.
@@ -128,10 +134,11 @@ type Opener interface {
 
 // Confirmer is an optional interface of a [Source] whose system keeps input until it is acknowledged.
 type Confirmer interface {
-	// Confirm is called after a position was committed, possibly while Read runs in another goroutine or after Read has
-	// returned. It must not wait for Read or use the Output. An error is treated like an error of Read.
+	// Confirm is called after a position has been committed, possibly while Read is running in another goroutine or after
+	// Read has returned. It must not wait for Read or use the Output. If it fails, Leat proceeds as if Read had failed.
 	//
-	// Not every checkpoint is confirmed, and a crash can lose the call. The position that Read starts from is always committed.
+	// Not every checkpoint is confirmed, and a crash can lose the call. The position that Read starts from is always
+	// committed.
 	Confirm(ctx context.Context, position []byte) error
 }
 

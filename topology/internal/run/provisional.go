@@ -64,7 +64,8 @@ func refusalOfProvisional(i *Instance, id int) func() {
 	if why == "" {
 		return nil
 	}
-	err := fmt.Errorf("the input has ended, but the results of open windows are missing downstream of this operator, because %s: they will appear when later records close the windows", why)
+	err := fmt.Errorf("the input has ended, but the results of open windows are missing downstream of this operator, because %s: "+
+		"they will appear when later records close the windows", why)
 	return func() { i.Ctx.Warn(n.Name, err) }
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Avro returns the serde for Avro data. T is a struct, or a basic type such as the string of a key.
+// Avro returns a serde for Avro data. T is a struct, or a basic type such as a string key.
 //
 //	type Order struct {
 //		ID       string    `avro:"id"`
@@ -25,12 +25,13 @@ import (
 //		Currency string    `avro:"currency,default=EUR"`
 //	}
 //
-// A value arrives unchanged, or its record is an error that names the field. These Go types hold the types of Avro, and those of
-// Kafka Connect and Debezium:
+// Decoding never silently alters a value. If a field can't represent a value exactly, the record fails with an error
+// that names the field. Avro's types, including the logical types of Kafka Connect and Debezium, map to these Go
+// types:
 //
-//	int, long, float, double   any type of number, as long as it holds the value exactly
-//	decimal, big-decimal       *big.Rat, string, json.Number, a struct with UnmarshalText, or a number that holds it
-//	timestamp, date            time.Time in UTC, string, or an integer for the number in the data
+//	int, long, float, double   any numeric type that can hold the value exactly
+//	decimal, big-decimal       *big.Rat, string, json.Number, a struct with UnmarshalText, or a number that can hold it
+//	timestamp, date            time.Time in UTC, string, or an integer for the raw value
 //	time of day, interval      time.Duration, string, or an integer
 //	string, enum               string, or a type with UnmarshalText
 //	bytes, fixed, uuid         []byte, [N]byte or string
@@ -38,36 +39,45 @@ import (
 //	null                       a pointer, slice or map
 //	any type                   any
 //
-// T needs only the fields that the program uses. A field that the schema of a record lacks gets its default, and a pointer is nil. For
-// any other field that is an error, so that a misspelled name does not read as zero. It is always an error if the schema has the name with
-// other case or underscores. A field that a producer has renamed is found by the aliases in its schema.
+// T needs only the fields that your program uses. If a record's schema lacks one of T's fields, the field gets its
+// default, or nil if it is a pointer. Otherwise decoding fails, so that a misspelled name isn't read as zero.
+// Decoding always fails if the schema spells the name with different case or underscores. If a producer renames a
+// field, it is found through the aliases in the producer's schema.
 //
-// For a union of several records, use a struct with a pointer for each. Exactly one of them is set. A pointer gets the record that
-// is named by its tag, or else by the name of the field or of its Go type. Any other branch is an error, unless the struct has a
-// string field without a tag, which then gets the branch's name. To [Register] a union, pass a [Definition].
+// # Unions
+//
+// For a union of several record types, use a struct with one pointer per type. Exactly one pointer will be set. A
+// pointer is matched to a record type by its tag, or else by the name of the field or its Go type. An unmatched
+// branch is an error, unless the struct has an untagged string field, which then receives the branch's name. To
+// [Register] a union, pass a [Definition].
 //
 //	type Payload struct {
 //		Deposited *Deposited
 //		Paid      *Payment `avro:"bank.Withdrawn"`
 //	}
 //
-// A field of type any gets such a record under its full name, as in {"bank.Deposited": {"cents": 50}}. An ordinary struct holds
-// the record with the name of its Go type, or else the only one whose fields fit, and the other records are errors.
+// A field of type any receives the record under its full name, as in {"bank.Deposited": {"cents": 50}}. An ordinary
+// struct accepts just one branch: the record named like its Go type, or else the only record whose fields fit. Other
+// branches are errors.
+//
+// # Tag options
 //
 // A tag can have these options after the name:
 //
-//	default=VALUE              the value if the schema lacks the field; it must be the last option
-//	alias=NAME                 another name that the field has had
-//	omitzero                   the zero value stands for null, except in a key that is read
-//	inline                     the fields of a struct belong to the struct around it
-//	decimal(PRECISION,SCALE)   the type that [Register] gives the field; also date, uuid, timestamp-micros and the like
+//	default=VALUE              the value to use if the schema lacks the field; it must be the last option
+//	alias=NAME                 a previous name of the field
+//	omitzero                   the zero value stands for null, except when reading a key
+//	inline                     treat a struct's fields as part of the enclosing struct
+//	decimal(PRECISION,SCALE)   the logical type for [Register]; also date, uuid, timestamp-micros and so on
 //
-// If the whole schema is bytes, a record has no length in front of them, as with Confluent's serializers.
+// A [Definition] must include every field of T. Its defaults and aliases work like those in tags, and its enums
+// restrict the allowed symbols.
 //
-// Writing cuts a time to the unit of the schema, and rounds nothing else. It refuses a uuid that is none, and a time of day that is
-// negative or has 24 hours, because other readers would fail.
+// # Writing
 //
-// A [Definition] must have every field of T. Its defaults and aliases count like those of tags, and its enums limit the symbols.
+// Times are truncated to the schema's unit. Nothing else is rounded. Invalid UUIDs and times of day outside [0, 24h)
+// are rejected, because other readers would fail on them. If the whole schema is "bytes", the data has no length
+// prefix, as with Confluent's serializers.
 func Avro[T any](opts ...Option) serde.Serde[T] {
 	return newSerde[T](sr.TypeAvro, "avro", opts, func(o *options) (codec, error) {
 		c := &avroCodec{goType: reflect.TypeFor[T]()}
@@ -107,11 +117,12 @@ func avroOf[T any](name string) (*strict.Schema, error) {
 	return strict.SchemaFor[T](strict.WithName(name[dot+1:]), strict.WithNamespace(name[:max(0, dot)]))
 }
 
-// avroCodec reads and writes a Go type directly with the schema from the registry.
+// avroCodec maps a Go type directly to the schema from the registry.
 //
-// The usual way is to resolve that schema against the one of the Go type. But a derived schema has to guess: string or enum, int or
-// long, milliseconds or microseconds. Resolution would refuse the first two, and silently misread the third. So the schema of the Go
-// type is only for registering. It comes from a library that follows the specification strictly.
+// The usual approach is to resolve that schema against a schema derived from the Go type. But a derived schema has to
+// guess: string or enum, int or long, milliseconds or microseconds. Resolution would reject a wrong guess in the
+// first two cases, and silently misread the third. So the derived schema is used only for registering. It comes from
+// a library that follows the specification strictly.
 type avroCodec struct {
 	goType reflect.Type
 	// own is nil if the Go type has no schema, as with a field of type any. underivable then says why.

@@ -69,7 +69,7 @@ func pass[A, B any](r *serde.Registry, value A, from topology.Topic[string, A], 
 	}
 }
 
-// A record of an older schema gets the defaults of the Go type.
+// When a record was written with an older schema, the missing fields get the defaults from the Go type.
 func ExampleAvro() {
 	registry, stop := fakeRegistry()
 	defer stop()

@@ -25,15 +25,20 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// JSON returns the serde for JSON with a JSON Schema. It validates each value that it writes against the schema in the registry.
+// JSON returns a serde for JSON with a JSON Schema. Each value that it writes is validated against the schema in the
+// registry.
 //
-// It decodes with encoding/json, and does not validate what it reads. A missing field gets the default in the schema of the record, or
-// else stays zero. It is an error if a value would change: a null needs a pointer, slice or map, and an integer must fit exactly,
-// also into a float or a field of type any. A field gets the member with exactly its name, or else the only one that differs from it in case,
-// unless the schema has both names. It is an error if the schema has the name only with other underscores or hyphens.
+// It decodes with encoding/json, and doesn't validate what it reads. A missing field gets the default from the
+// record's schema, or stays zero. Decoding fails rather than alter a value: null requires a pointer, slice or map,
+// and an integer must fit exactly, even in a float or a field of type any.
 //
-// In the schema that is derived from T, a field is required unless its tag has omitempty or omitzero, and other fields are not
-// allowed. A field whose type has a MarshalJSON method can be any JSON. A type that contains itself needs a [Definition] to be written.
+// A field matches the JSON member with exactly its name. Failing that, it matches the only member that differs just
+// in case, unless the schema defines both spellings. Decoding fails if the schema's name differs in underscores or
+// hyphens.
+//
+// In the schema derived from T, fields are required unless they are tagged omitempty or omitzero, and additional
+// fields aren't allowed. A field whose type has a MarshalJSON method can be any JSON value. To write a recursive
+// type, supply a [Definition].
 func JSON[T any](opts ...Option) serde.Serde[T] {
 	return newSerde[T](sr.TypeJSON, "jsonschema", opts, func(o *options) (codec, error) {
 		var defined struct{ Title string }
@@ -82,8 +87,8 @@ func newJSONCodec(t reflect.Type, o options) *jsonCodec {
 	return c
 }
 
-// correctJSONTypes adds a schema for each part of a Go type that encoding/json writes in another way than the library assumes. Values
-// are validated, so with a wrong schema they could not be written.
+// correctJSONTypes overrides the inferred schema for types that encoding/json writes differently than the inference
+// library assumes. Without this, their values would fail validation.
 func correctJSONTypes(t reflect.Type, corrected map[reflect.Type]*infer.Schema, seen map[reflect.Type]bool) {
 	if seen[t] {
 		return
@@ -139,7 +144,7 @@ func (c *jsonCodec) decoder(t *schemas.Type, key bool) (decoder, error) {
 	}, nil
 }
 
-// checkKey returns an error unless the fields that the Go type lacks are empty.
+// checkKey returns an error if a key has a non-empty field that the Go type lacks.
 func (c *jsonCodec) checkKey(t *schemas.Type, data []byte) error {
 	var lacked string
 	data = exact.WithoutOtherCases(data, c.goType, t.CaseMatters, func(name string, value []byte) {
@@ -220,8 +225,8 @@ func (c *jsonCodec) encoder(t *schemas.Type) (encoder, error) {
 	}, err
 }
 
-// jsonMatch finds the fields in which the schema of a Go type contradicts one from the registry. It looks only at types and at the
-// names of fields. What else a schema demands depends on the values, which are validated when they are written.
+// jsonMatch finds conflicts between a Go type's schema and a schema from the registry. It compares only types and
+// field names. Other constraints depend on the values, which are validated as they are written.
 type jsonMatch struct {
 	writes bool
 	seen   map[[2]*jsonschema.Schema]bool

@@ -12,9 +12,10 @@ import (
 	"github.com/leatlog/leat/internal/kafka/schemas"
 )
 
-// defaultsOf returns a function that adds the defaults of a schema to the objects that lack their fields. It leaves invalid JSON as it is.
+// defaultsOf returns a function that fills in missing fields with the schema's defaults. Invalid JSON is left
+// unchanged.
 //
-// A producer may leave out "currency" because its schema says that this means "EUR". Without the default we would read "".
+// A producer may omit "currency" because its schema defaults it to "EUR". Without the default we would read "".
 func defaultsOf(t *schemas.Type) func(data []byte) []byte {
 	var s *jsonschema.Schema
 	if t.MayHaveDefaults {
@@ -35,8 +36,9 @@ func defaultsOf(t *schemas.Type) func(data []byte) []byte {
 // maxApplying limits the work for one value.
 const maxApplying = 100
 
-// applying returns some schemas and those that always apply together with them, each once. Of a choice, only that between null and
-// one other type counts, which is how producers write an optional field.
+// applying returns the given schemas plus all that apply with them through $ref and allOf, without duplicates. It
+// follows oneOf and anyOf only if they choose between null and one other type, which is how producers write an
+// optional field.
 func applying(next ...*jsonschema.Schema) (all []*jsonschema.Schema) {
 	for ; len(next) > 0 && len(all) < maxApplying; next = next[1:] {
 		if s := next[0]; s != nil && !slices.Contains(all, s) {
@@ -52,15 +54,16 @@ func applying(next ...*jsonschema.Schema) (all []*jsonschema.Schema) {
 	return all
 }
 
-// completer inserts defaults into JSON. It keeps all other bytes, because a json.RawMessage shows them.
+// completer inserts defaults into JSON. It preserves all other bytes, because a json.RawMessage would expose any
+// change.
 type completer struct {
 	*jsontext.Decoder
-	// out has the first copied bytes of data with their defaults. It is nil until there is one.
+	// out holds data[:copied] with defaults inserted. It stays nil until the first insertion.
 	data, out []byte
 	copied    int64
 }
 
-// value reads a value to which some schemas apply.
+// value processes the next JSON value, which the given schemas describe.
 func (c *completer) value(of []*jsonschema.Schema) error {
 	kind := c.PeekKind()
 	if (kind != '{' && kind != '[') || len(of) == 0 {
@@ -87,7 +90,7 @@ func (c *completer) value(of []*jsonschema.Schema) error {
 	return err
 }
 
-// members reads the members of an object, and adds those that it lacks. It removes the others from missing.
+// members reads an object's members, deleting each from missing, and then inserts defaults for the rest.
 func (c *completer) members(missing map[string][]*jsonschema.Schema) error {
 	comma := ""
 	for ; c.PeekKind() != '}'; comma = "," {

@@ -12,8 +12,9 @@ import (
 	"github.com/leatlog/leat/internal/kafka/exact"
 )
 
-// nameCheck finds a field such as CustomerID that a JSON schema calls customer_id. It would stay zero in every record, and look like
-// one that the producer has left out. The map has what is checked already, because types and schemas can contain themselves.
+// nameCheck detects near misses, such as a field CustomerID that the JSON schema calls customer_id. Such a field
+// would be zero in every record, as if the producer had omitted it. The map records what has been checked, because
+// types and schemas can be recursive.
 type nameCheck map[typeAndSchema]bool
 
 type typeAndSchema struct {

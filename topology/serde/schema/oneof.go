@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// OneOf returns the serde for a topic with several types of events. T is a struct with a pointer field for each type, of which
-// exactly one is set. types are the serdes of these types, from [Avro], [Protobuf] or [JSON]:
+// OneOf returns a serde for a topic with several event types. T is a struct with one pointer field per type, exactly
+// one of which is set. Pass a serde from [Avro], [Protobuf] or [JSON] for each type:
 //
 //	type OrderEvent struct {
 //		Placed    *Placed
@@ -21,11 +21,11 @@ import (
 //
 //	schema.OneOf[OrderEvent](schema.Avro[Placed](), schema.Avro[Cancelled]())
 //
-// The [Name] of a type decides which records it gets. A record of another type is an error, unless T has a string field. That field
-// then gets the name of the record's type. Such a value cannot be written.
+// Records are matched to types by [Name]. A record of an unknown type is an error, unless T has a string field, which
+// then receives the type's name. Such a value can be read but not written.
 //
-// Each type has its own subject by default, see [Subject]. With [TopicName] they share one schema, which is an Avro union or a
-// protobuf file with several messages.
+// By default, each type has its own subject (see [Subject]). With [TopicName], the types share one schema: an Avro
+// union, or a protobuf file with several messages.
 func OneOf[T any](types ...interface{ Name() string }) serde.Serde[T] {
 	t := reflect.TypeFor[T]()
 	s := &set{name: fmt.Sprintf("oneof(%v)", t), oneOf: true, other: -1}
@@ -76,7 +76,7 @@ func (s *set) addTypes(t reflect.Type, types []interface{ Name() string }) error
 	return nil
 }
 
-// pointerIn returns a pointer to the member's Go type for its field in the struct of a OneOf.
+// pointerIn returns a pointer to the member's value in a OneOf struct field, allocating the value if needed.
 func (m *member) pointerIn(field reflect.Value) any {
 	if field.Type() == m.goType { // a protobuf message
 		return field.Addr().Interface()
@@ -96,7 +96,7 @@ func (s *set) decodeField(r *reader, t *schemas.Type, data []byte, to any) error
 	return r.decode(data, r.member.pointerIn(fields.Field(r.member.field)))
 }
 
-// chosen returns the member whose field is set in the struct of a OneOf, and the pointer to its value.
+// chosen returns the member that is set in a OneOf struct, and a pointer to its value.
 func (s *set) chosen(from any) (chosen *member, pointer any, err error) {
 	fields := reflect.ValueOf(from).Elem()
 	count := 0

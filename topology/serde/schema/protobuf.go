@@ -19,13 +19,18 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Protobuf returns the serde for the generated protobuf message T. For example, Protobuf[pb.Order]() is a Serde[*pb.Order].
+// Protobuf returns a serde for the generated protobuf message T. For example, Protobuf[pb.Order]() is a
+// Serde[*pb.Order].
 //
-// Fields are matched by their numbers. A record is an error if it is another message, or if a number has another type in its schema.
-// Other differences are errors only if they would change a value: an integer that does not fit, a field or a symbol of an enum that has another
-// number, a missing field with another default, and two fields that are alternatives in only one of the messages.
+// Fields are matched by number. Decoding fails if the record is a different message type, or if its schema gives a
+// field an incompatible type. Other differences are errors only if they would alter a value:
 //
-// With [Register], each imported file gets a subject that is named like its path, as with Confluent's clients.
+//   - an integer doesn't fit
+//   - a field or an enum symbol has a different number
+//   - an unset field has a different default
+//   - two fields are both set, but share a oneof in only one of the two definitions
+//
+// With [Register], each imported file is registered under a subject named after its path, as with Confluent's clients.
 func Protobuf[T any, M serde.Message[T]](opts ...Option) serde.Serde[M] {
 	return newSerde[M](sr.TypeProtobuf, "protobuf", opts, func(o *options) (codec, error) {
 		if o.definition != "" {
@@ -44,7 +49,7 @@ func Protobuf[T any, M serde.Message[T]](opts ...Option) serde.Serde[M] {
 
 type protoCodec struct {
 	own protoreflect.MessageDescriptor
-	// at returns the message behind a pointer to the Go type, which is itself a pointer.
+	// at returns the message that pointer, a **T, refers to. If create is set, it allocates a new message first.
 	at func(pointer any, create bool) proto.Message
 }
 
@@ -100,7 +105,7 @@ func defineFile(file protoreflect.FileDescriptor) (definition, error) {
 	return d, err
 }
 
-// protoClasses are the kinds that can be read as each other.
+// protoClasses groups the kinds that are wire-compatible with each other.
 var protoClasses = [][]protoreflect.Kind{
 	{protoreflect.Int32Kind, protoreflect.Int64Kind, protoreflect.Uint32Kind, protoreflect.Uint64Kind, protoreflect.BoolKind, protoreflect.EnumKind},
 	{protoreflect.Sint32Kind, protoreflect.Sint64Kind},
@@ -116,8 +121,8 @@ func sameProtoClass(a, b protoreflect.Kind) bool {
 	return a == b || slices.ContainsFunc(protoClasses, func(class []protoreflect.Kind) bool { return slices.Contains(class, a) && slices.Contains(class, b) })
 }
 
-// otherCommonType reports whether two messages are different built-in types, such as Timestamp and Duration, whose fields are alike.
-// Wrappers such as Int32Value mean no more than their field.
+// otherCommonType reports whether a and b are different well-known types, such as Timestamp and Duration, which have
+// identical fields but different meanings. Wrappers such as Int32Value are exempt, since they add no meaning.
 func otherCommonType(a, b protoreflect.MessageDescriptor) bool {
 	common := func(m protoreflect.MessageDescriptor) bool {
 		return !m.IsPlaceholder() && schemas.BuiltIn(m.ParentFile().Path()) && m.ParentFile().Path() != "google/protobuf/wrappers.proto"
@@ -125,9 +130,9 @@ func otherCommonType(a, b protoreflect.MessageDescriptor) bool {
 	return a.FullName() != b.FullName() && common(a) && common(b)
 }
 
-// matchProto returns an error for a field whose number has another type in a message from the registry. The library would
-// silently leave such a field empty. If the Go type is written, all of its fields must exist there. converts is set if
-// the messages differ in a way that changes only some values, see checkValues.
+// matchProto returns an error if a field number has an incompatible type in the registry's message. The protobuf
+// library would silently leave such a field empty. For writing, every Go field must also exist in the registry's
+// message. converts is set if the differences affect only some values; see checkValues.
 func matchProto(own, other protoreflect.MessageDescriptor, writes bool) (converts bool, err error) {
 	type pair struct {
 		own, other protoreflect.MessageDescriptor
@@ -153,7 +158,7 @@ func matchProto(own, other protoreflect.MessageDescriptor, writes bool) (convert
 			case !writes && g.Cardinality() == protoreflect.Repeated && f.Cardinality() != protoreflect.Repeated:
 				return false, fmt.Errorf("field %q is repeated in the schema, but not in Go", f.FullName())
 			case f.Name() != g.Name() && p.other.Fields().ByName(f.Name()) != nil && p.own.Fields().ByName(g.Name()) != nil:
-				return false, fmt.Errorf("number %d is field %q in Go and %.100q in the schema, and both have both: generate the Go type from the schema",
+				return false, fmt.Errorf("number %d is field %q in Go and %.100q in the schema, and both names exist on both sides: generate the Go type from the schema",
 					f.Number(), f.FullName(), g.Name())
 			case f.Message() != nil && g.Message() != nil && otherCommonType(f.Message(), g.Message()):
 				return false, fmt.Errorf("field %q is a %s in Go and a %.100s in the schema", f.FullName(), f.Message().FullName(), g.Message().FullName())

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// mayChange reports whether checkValues can find a mistake in two fields with the same number.
+// mayChange reports whether two fields with the same number could interpret some value differently.
 func mayChange(f, g protoreflect.FieldDescriptor) bool {
 	if g.Kind() == 0 {
 		return false
@@ -28,8 +28,8 @@ func mayChange(f, g protoreflect.FieldDescriptor) bool {
 	return f.Kind() != g.Kind() || differInDefault(f, g)
 }
 
-// hasMoved reports whether another message has the name of a field, but not its number. That is how producers change the type of a field,
-// which would then stay zero in Go.
+// hasMoved reports whether other has a field with f's name, but none with its number. Producers renumber a field when
+// they change its type, and it would then always be zero in Go.
 func hasMoved(f protoreflect.FieldDescriptor, other protoreflect.MessageDescriptor) bool {
 	return other.Fields().ByNumber(f.Number()) == nil && other.Fields().ByName(f.Name()) != nil
 }
@@ -50,7 +50,8 @@ func differInDefault(f, g protoreflect.FieldDescriptor) bool {
 	return (f.HasDefault() || g.HasDefault()) && f.Default().String() != g.Default().String()
 }
 
-// checkSymbol returns an error if Go knows the symbol for a number in the schema by another number. A symbol that is only renamed is the same.
+// checkSymbol returns an error if the schema's enum symbol has a different number in Go. Merely renaming a symbol is
+// fine.
 func checkSymbol(f, g protoreflect.FieldDescriptor, number protoreflect.EnumNumber) error {
 	if f.Enum() == nil || g.Enum() == nil {
 		return nil
@@ -63,10 +64,12 @@ func checkSymbol(f, g protoreflect.FieldDescriptor, number protoreflect.EnumNumb
 	return nil
 }
 
-// checkValues returns an error if an encoded message has other values for the Go type than for the schema.
+// checkValues returns an error if an encoded message means something different under the Go type than under its
+// schema.
 //
-// Registries let a producer change a field from int32 to int64. That does no harm until a number needs more than 32 bits, of which
-// the library then silently cuts off the rest. The decoded message does not show that, so this looks at the data.
+// Registries let a producer change a field from int32 to int64. That is harmless until a value needs more than 32
+// bits, when the library silently truncates it. The decoded message doesn't reveal this, so checkValues inspects the
+// wire data.
 func checkValues(own, other protoreflect.MessageDescriptor, data []byte) error {
 	var present []protoreflect.FieldNumber
 	for len(data) > 0 {
@@ -107,7 +110,7 @@ func checkValues(own, other protoreflect.MessageDescriptor, data []byte) error {
 	return checkPresence(own, other, present)
 }
 
-// checkPresence is the part of checkValues that depends on which fields a message has.
+// checkPresence checks for differences that depend on which fields are set: oneofs and defaults.
 func checkPresence(own, other protoreflect.MessageDescriptor, present []protoreflect.FieldNumber) error {
 	for i := range own.Fields().Len() {
 		f := own.Fields().Get(i)
@@ -129,7 +132,7 @@ func checkPresence(own, other protoreflect.MessageDescriptor, present []protoref
 	return nil
 }
 
-// checkIntegers is checkValues for the value of one field, which is an integer or a packed list of them.
+// checkIntegers checks that an integer, or a packed list of integers, decodes to the same values for both fields.
 func checkIntegers(f, g protoreflect.FieldDescriptor, data []byte) error {
 	other := g.Kind()
 	for len(data) > 0 {
@@ -170,7 +173,7 @@ func (i integer) String() string {
 	return strconv.FormatUint(i.bits, 10)
 }
 
-// integerOf returns the number that a field of a kind makes of an encoded value.
+// integerOf interprets a raw wire value as a field of the given kind would.
 func integerOf(kind protoreflect.Kind, raw uint64) integer {
 	var signed int64
 	switch kind {

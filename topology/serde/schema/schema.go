@@ -1,34 +1,38 @@
-// Package schema has serdes for topics in the format of Confluent's Schema Registry: [Avro], [Protobuf] and [JSON], and [OneOf] for
-// a topic with several types of events.
+// Package schema provides serdes for topics that use Confluent's Schema Registry format: [Avro], [Protobuf] and
+// [JSON]. Use [OneOf] for a topic with several event types.
 //
 //	var (
 //		orders = topology.NewTopic("orders", serde.String, schema.Avro[Order]())
 //		totals = topology.NewTopic("totals", serde.String, schema.Avro[Total](schema.Register()))
 //	)
 //
-// The serdes get the registry from the app, which reads schema.registry.url and the credentials from its client.properties. See
-// stream.Config.SchemaRegistry and docs/guides/schemas.md. They are safe for concurrent use.
+// The serdes use the app's registry, which you configure with schema.registry.url and credentials in
+// client.properties. See stream.Config.SchemaRegistry and docs/guides/schemas.md. The serdes are safe for concurrent
+// use.
 //
 // # Reading
 //
-// Each record has the id of the schema that it was written with, as a prefix or in a header. The serde gets that schema and its
-// references once, and decodes the record to the Go type. A record whose schema is unknown or does not fit is an error that the policy
-// of the source handles. While the registry does not answer, the task waits under every policy.
+// Each record carries the ID of the schema it was written with, in a prefix or a header. The serde fetches that
+// schema and its references once, and decodes the record into the Go type. If the schema is unknown or doesn't match
+// the type, the source's error policy applies. If the registry is unreachable, the task waits, regardless of the
+// policy.
 //
 // # Writing
 //
-// A serde writes with the newest version of its subject that fits the Go type, and puts the id in the prefix. A version fits if it
-// has every field of the type, and needs no other. An app checks that at its start, and names the field otherwise. With [Register]
-// the serde adds the schema of the Go type instead.
+// A serde writes with the newest version in its subject that matches the Go type, and prefixes each record with the
+// schema ID. A version matches if it contains all of the type's fields and requires no others. The app checks this at
+// startup, and names the offending field if no version matches. With [Register], the serde registers the Go type's
+// own schema instead.
 //
 // # Keys and state
 //
-// Schema ids exist only in your own topics. In stores and internal topics, keys and values have the encoding of serde.For. So a key
-// is the same in all versions of its schema, and state does not depend on the registry. Operators that work by key read a topic
-// with such keys through a repartition topic, because producers send each version of a key to another partition.
+// Schema IDs appear only in your own topics. Stores and internal topics encode keys and values with serde.For, so a
+// key stays the same across schema versions, and state doesn't depend on the registry. Producers may send the same
+// key to a different partition for each schema version, so keyed operators read such a topic through a repartition.
 //
-// A key must not have a value in a field that its Go type lacks, because different keys would become one. That is an error of the
-// record. Keys are written with the oldest version that fits, so that their bytes stay the same when other versions are added.
+// A record fails to decode if its key has a value in a field that the Go type lacks, because distinct keys would
+// otherwise collapse into one. Keys are written with the oldest matching version, so that their bytes don't change
+// when versions are added.
 package schema
 
 import (
@@ -47,7 +51,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Option is an option of [Avro], [Protobuf] and [JSON].
+// Option configures [Avro], [Protobuf] or [JSON].
 type Option func(*options)
 
 type options struct {
@@ -56,23 +60,24 @@ type options struct {
 	name, definition string
 }
 
-// Register makes the serde register the schema of its Go type when an app or a writer first needs it. By default it registers
-// nothing. The app does not start if the schema is not compatible with the earlier versions of its subject.
+// Register makes the serde register its Go type's schema when an app or a writer first needs it. By default, nothing
+// is registered. If the schema is incompatible with the subject's earlier versions, the app won't start.
 //
-// For keys it registers only the first version of a subject. Another one would change the bytes and the partition of every key.
+// For keys, only a subject's first version is ever registered. A second version would change every key's bytes, and
+// therefore its partition.
 func Register() Option { return func(o *options) { o.register = true } }
 
-// Name sets the name of the type in its schema, such as "com.example.Order": the full name of the Avro record or protobuf message,
-// or the title of the JSON schema. A name without a dot matches in any namespace. The default is the name in the [Definition] or of the
-// protobuf message, or else that of the Go type.
+// Name sets the type's name in its schema, such as "com.example.Order". This is the full name of the Avro record or
+// protobuf message, or the title of the JSON schema. A name without a dot matches in any namespace. By default, the
+// name comes from the [Definition] or the protobuf message, or else from the Go type.
 func Name(name string) Option { return func(o *options) { o.name = name } }
 
-// Definition gives [Avro] or [JSON] the text of a schema without references. By default the schema is derived from the Go type. Use
-// it to register what Go cannot express, such as enums.
+// Definition supplies the schema text for [Avro] or [JSON], instead of deriving the schema from the Go type. Use it
+// to register features that Go can't express, such as enums. The schema must not have references.
 func Definition(text string) Option { return func(o *options) { o.definition = text } }
 
-// Subject sets in which subject the serde looks for its schema when it writes. The default is [TopicName], and [TopicRecordName]
-// in a [OneOf]. Reading needs no subject.
+// Subject sets the naming strategy for the subject that the serde writes with. The default is [TopicName], or
+// [TopicRecordName] inside a [OneOf]. Reading doesn't use subjects.
 func Subject(s Strategy) Option { return func(o *options) { o.subject = s } }
 
 // Strategy returns the subject for the keys or values of a topic. name is the name of the type, see [Name].
@@ -92,20 +97,20 @@ func RecordName(_ string, _ bool, name string) string { return name }
 // TopicRecordName is the [Strategy] for subjects such as "orders-com.example.Order".
 func TopicRecordName(topic string, _ bool, name string) string { return topic + "-" + name }
 
-// A decoder and an encoder get a pointer to a value of the Go type.
+// decoder and encoder both take a pointer to a value of the Go type.
 type (
 	decoder func(data []byte, to any) error
 	encoder func(dst []byte, from any) ([]byte, error)
 )
 
-// codec is what the formats do differently for a Go type.
+// codec is the format-specific part of a serde.
 type codec interface {
 	// decoder and encoder return an error that names the field if a type from the registry does not fit.
 	decoder(from *schemas.Type, key bool) (decoder, error)
 	encoder(to *schemas.Type) (encoder, error)
 	// definition returns the schema to register.
 	definition() (definition, error)
-	// compare returns an error that names a field in which that schema violates a compatibility level.
+	// compare checks the codec's schema for compatibility with old. Its error names the offending field.
 	compare(old *schemas.Type, backward, forward bool) error
 }
 
@@ -120,18 +125,18 @@ type member struct {
 	field   int
 }
 
-// set is a serde without its type parameter. It implements serde.Schema.
+// set is the non-generic part of a serde. It implements serde.Schema.
 type set struct {
 	name    string
 	members []*member
-	err     error // a mistake of the program
-	// oneOf is set for a OneOf. other is its field for the names of other types, or -1.
+	err     error // a configuration mistake
+	// oneOf is set for a OneOf. other is the index of the field that receives the names of unknown types, or -1.
 	oneOf   bool
 	other   int
 	writers schemas.Cache[writerKey, *writer]
 }
 
-// newSerde returns the serde of one type. create also completes the name in the options.
+// newSerde returns the serde for a single type. create builds the codec, and fills in the default name in the options.
 func newSerde[T any](format sr.SchemaType, word string, opts []Option, create func(*options) (codec, error)) serde.Serde[T] {
 	m := &member{format: format, goType: reflect.TypeFor[T]()}
 	for _, option := range opts {
@@ -149,14 +154,14 @@ func newSerde[T any](format sr.SchemaType, word string, opts []Option, create fu
 // Check implements serde.Schema.
 func (s *set) Check() error { return s.err }
 
-// Converter is for plan.Physical.SchemaConverter.
+// Converter returns the registry's schema converter. plan.Physical.SchemaConverter calls it.
 func (s *set) Converter(r *serde.Registry) plan.SchemaConverter { return schemas.Of(r).Converter() }
 
-// errUnbound is the error of a serde that does not know its topic.
+// errUnbound is returned by a serde that hasn't been bound to a topic.
 var errUnbound = errors.New("a serde of package schema works only as the key or value serde of a topic: " +
 	"use it in topology.NewTopic, and call Topic.Using before Topic.Decode or Topic.Encode")
 
-// typed is the serde. client is nil until it is bound to a topic.
+// typed implements serde.Serde. client is nil until the serde is bound to a topic.
 type typed[T any] struct {
 	set    *set
 	at     serde.Place
@@ -167,7 +172,7 @@ type typed[T any] struct {
 func (s *typed[T]) Name() string         { return s.set.name }
 func (s *typed[T]) Schema() serde.Schema { return s.set }
 
-// Check keeps the serde out of stores, see serde.Check.
+// Check fails for an unbound serde, which prevents it from being used for a store. See serde.Check.
 func (s *typed[T]) Check() error {
 	if s.client == nil {
 		return errUnbound
@@ -212,7 +217,7 @@ func (s *typed[T]) Append(dst []byte, v T) (extended []byte, err error) {
 	return extended, nil
 }
 
-// reader is how a serde decodes a type from the registry. member is nil for a type that a OneOf does not know.
+// reader decodes one type from the registry. member is nil if a OneOf doesn't know the type.
 type reader struct {
 	member *member
 	decode decoder
@@ -251,8 +256,9 @@ func (s *set) decode(c *schemas.Client, key bool, src []byte, to any) error {
 func (s *set) newReader(t *schemas.Type, key bool) *reader {
 	i := slices.IndexFunc(s.members, func(m *member) bool { return m.format == t.Format && m.name == t.Name })
 	if i < 0 {
-		// Names of Avro records and JSON schemas often differ from those in Go, and their fields show a wrong type.
-		// But any protobuf message can be decoded as almost any other, and the records of a union are often alike.
+		// Avro records and JSON schemas are often named differently in Go, and their fields will expose a wrong type anyway.
+		// But almost any protobuf message can be decoded as any other, and a union's records are often alike, so those must
+		// match by name.
 		anyName := !s.oneOf && t.Format != sr.TypeProtobuf && !t.Several
 		i = slices.IndexFunc(s.members, func(m *member) bool { return m.format == t.Format && (anyName || t.Is(m.name)) })
 	}
@@ -276,7 +282,7 @@ func errKeyField(field string) error {
 	return fmt.Errorf("the key has a value in field %s, which the Go type lacks, so different keys would become one: add the field", field)
 }
 
-// errLostField and errNeededField are the errors for a schema with which a Go type cannot be written.
+// errLostField and errNeededField explain why a Go type can't be written with a schema.
 func errLostField(field string) error {
 	return fmt.Errorf("field %s of the Go type is not in the schema", field)
 }

@@ -16,13 +16,13 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// maxVersions is the number of versions of a subject that are tried.
+// maxVersions limits how many of a subject's versions are tried.
 const maxVersions = 100
 
 // allVersions makes sr.Client.CheckCompatibility compare a schema with all versions of a subject.
 const allVersions = -2
 
-// writer is how a member is written to a place.
+// writer encodes one member for one topic's keys or values.
 type writer struct {
 	member      *member
 	prefix      []byte
@@ -30,7 +30,8 @@ type writer struct {
 	description string
 }
 
-// Size is 0 because the program, and no input, decides how many writers there are.
+// Size returns 0, so writers don't count toward the cache's limit. Their number depends only on the program, not on
+// its input.
 func (*writer) Size() int { return 0 }
 
 type writerKey struct {
@@ -38,7 +39,8 @@ type writerKey struct {
 	at     serde.Place
 }
 
-// definition is a schema to register, with the files that it imports. name is how another definition imports it, and then its subject.
+// definition is a schema to register, along with the files that it imports. For an imported file, name is both its
+// import path and its subject.
 type definition struct {
 	name, text string
 	imports    []definition
@@ -63,8 +65,8 @@ func (s *set) Prepare(ctx context.Context, at serde.Place, dryRun bool) (string,
 	return strings.Join(descriptions, ", "), nil
 }
 
-// encode appends a value. last is the writer that the caller has used before. An app has prepared its writers, so only other
-// programs ask the registry here.
+// encode appends a value. last caches the caller's most recent writer. An app prepares its writers at startup, so
+// only standalone clients contact the registry here.
 func (s *set) encode(c *schemas.Client, at serde.Place, last *atomic.Pointer[writer], dst []byte, from any) (_ []byte, err error) {
 	m := s.members[0]
 	if s.oneOf {
@@ -162,7 +164,7 @@ func (m *member) typeIn(s *schemas.Schema) (*schemas.Type, error) {
 	if i >= 0 {
 		return s.Types[i], nil
 	}
-	// The only type of a schema may have another name, unless readers go by the name. See set.newReader.
+	// If the schema has just one type, its name doesn't have to match, unless readers match by name. See set.newReader.
 	types := slices.DeleteFunc(slices.Clone(s.Types), func(t *schemas.Type) bool { return t.Name == "null" })
 	if len(types) == 1 && !m.inOneOf && m.format != sr.TypeProtobuf {
 		return types[0], nil
@@ -232,7 +234,8 @@ func (s search) add(ctx context.Context, hasVersions bool) (*writer, error) {
 	return w, err
 }
 
-// stored returns a schema as readers get it. A registry turns a file descriptor into text, which can change the indexes of messages.
+// stored fetches a schema in the form that readers will see. The registry converts a file descriptor to text, which
+// can change the message indexes.
 func (s search) stored(ctx context.Context, id int) (*schemas.Schema, error) {
 	found, err := schemas.Ask(s.client, func(api *sr.Client) (sr.Schema, error) { return api.SchemaByID(ctx, id) })
 	if errors.Is(err, schemas.ErrNotFound) {
@@ -243,7 +246,7 @@ func (s search) stored(ctx context.Context, id int) (*schemas.Schema, error) {
 	return s.client.Parse(ctx, found)
 }
 
-// lookUp returns a zero value if the subject does not have the schema.
+// lookUp finds a schema in a subject. It returns the zero value if the schema isn't registered there.
 func (s search) lookUp(ctx context.Context, subject string, own sr.Schema) (sr.SubjectSchema, error) {
 	found, err := schemas.Ask(s.client, func(api *sr.Client) (sr.SubjectSchema, error) { return api.LookupSchema(ctx, subject, own) })
 	if errors.Is(err, schemas.ErrNotFound) {
@@ -256,8 +259,8 @@ func (s search) create(ctx context.Context, subject string, own sr.Schema) (id i
 	return schemas.Ask(s.client, func(api *sr.Client) (int, error) { return api.RegisterSchema(ctx, subject, own, -1, -1) })
 }
 
-// withReferences registers the imports of a definition, and returns it as a schema. In a dry run, it is not complete if an import is
-// not registered yet.
+// withReferences registers a definition's imports, and returns the definition as a schema. A dry run registers
+// nothing, so complete is false if an import is missing.
 func (s search) withReferences(ctx context.Context, d definition) (own sr.Schema, complete bool, err error) {
 	own = sr.Schema{Type: s.format, Schema: d.text}
 	for _, imported := range d.imports {
@@ -281,15 +284,16 @@ func (s search) withReferences(ctx context.Context, d definition) (own sr.Schema
 	return own, true, nil
 }
 
-// checkCompatible returns an error if the member's schema cannot become the next version. The registry decides that. But not every
-// registry says which field is wrong, so the latest version is compared here first.
+// checkCompatible returns an error if the member's schema can't become the subject's next version. The registry has
+// the final say. But not every registry names the offending field, so we first compare with the latest version
+// locally.
 func (s search) checkCompatible(ctx context.Context, own sr.Schema, complete bool) error {
 	const advice = "change the Go type, or write to a new topic"
 	level, err := schemas.Ask(s.client, func(api *sr.Client) (sr.CompatibilityLevel, error) {
 		result := api.Compatibility(sr.WithParams(ctx, sr.DefaultToGlobal), s.subject)[0]
 		return result.Level, result.Err
 	})
-	if err == nil && level > sr.CompatNone { // the permission to read the level is a separate one, and the check below needs none
+	if err == nil && level > sr.CompatNone { // reading the level needs an extra permission, which the check below doesn't
 		latest, _, err := s.client.Version(ctx, s.subject, schemas.Latest)
 		if err != nil {
 			return err

@@ -22,7 +22,7 @@ import (
 	"github.com/leatlog/leat/topology/sink"
 )
 
-// Option is an option of [Dir]: [MaxBytes] or [MaxAge].
+// Option configures [Dir].
 type Option func(*limits)
 
 // limits say when a file is complete.
@@ -31,23 +31,23 @@ type limits struct {
 	age   time.Duration
 }
 
-// MaxBytes completes a file with the line that reaches this size. The default is 128 MiB.
+// MaxBytes completes a file as soon as a line brings it to at least n bytes. The default is 128 MiB.
 func MaxBytes(n int64) Option { return func(l *limits) { l.bytes = n } }
 
-// MaxAge completes a file when this time has passed since its first line was written, even if no further record comes. The
-// app checks that about once a second. The default is one minute.
+// MaxAge completes a file once d has passed since its first line was written, even if no more records arrive. The app
+// checks the age about once a second. The default is one minute.
 func MaxAge(d time.Duration) Option { return func(l *limits) { l.age = d } }
 
-// Dir returns a target that writes files *.jsonl to a directory, which all processes of the app must share. Each record is in
-// exactly one file, also after crashes. A line looks like this:
+// Dir returns a target that writes *.jsonl files to a directory. All of the app's processes must share the directory.
+// Each record ends up in exactly one file, even after a crash. A line looks like this:
 //
 //	{"id":"shop-orders-sink.Zl0xJ6nKQ0Sx1uV9c2b7Aw.0.17","time":"2026-01-02T15:04:05Z","key":"anna","value":{"total":3}}
 //
-// The line of a provisional result also has "provisional":true, see [sink.Record].
+// A provisional result also has "provisional":true. See [sink.Record].
 //
-// Each partition has files of its own, whose names sort in the order of its records. A file appears when it is complete: when
-// it has reached [MaxBytes] or [MaxAge], or when the app stops. It never changes afterwards, and other programs can move or
-// delete it. They must leave the subdirectory .open alone, which has the incomplete files and the positions.
+// Each partition has its own files, whose names sort in record order. A file appears only once it is complete: when
+// it reaches [MaxBytes] or [MaxAge], or when the app stops. It never changes after that, so other programs can move
+// or delete it. They must not touch the .open subdirectory, which holds the incomplete files and the positions.
 func Dir[K, V any](path string, options ...Option) sink.Target[K, V] {
 	d := &dir{path: path, limits: limits{bytes: 128 << 20, age: time.Minute}, partitions: map[sink.Partition]*partition{}}
 	for _, option := range options {
@@ -90,8 +90,8 @@ func (d *dir) Position(ctx context.Context, id sink.Partition) (int64, error) {
 	return d.partition(id).position(time.Now())
 }
 
-// completeFormer completes the files that a partition has under other ids, once. If a process was killed before a reset or a move, no
-// other one continues its file.
+// completeFormer completes any files that the partition left open under previous topic IDs. If a process was killed
+// before a reset or a move, nothing else would ever finish its file. The check runs once per partition.
 func (d *dir) completeFormer(ctx context.Context, id sink.Partition) error {
 	p := d.partition(id)
 	if p.followsFormer.Load() {

@@ -16,27 +16,31 @@ import (
 	"github.com/leatlog/leat/topology/sink"
 )
 
-// partition writes the files of one partition.
+// partition writes one partition's files.
 //
-// A file system has no transactions, but it renames atomically, and of two renames of the same name only one succeeds. So the
-// whole state of the partition is the name of one empty file, the checkpoint, and renaming it is the commit. The directory
-// .open/<partition> has the checkpoint and the incomplete file. These rules give exactly-once:
+// A file system has no transactions, but renames are atomic, and if two processes rename the same file, only one
+// succeeds. So the partition's entire state is encoded in the name of an empty file, the checkpoint, and renaming
+// that file is the commit. The checkpoint and the incomplete data file are in the directory .open/<partition>. These
+// rules make delivery exactly-once:
 //
-//  1. Lines are on disk before the checkpoint counts them. Bytes behind the counted ones are left over from a crash and are cut off.
-//  2. A process changes only a file that it has created. One that takes the partition over copies the counted bytes to a new
-//     file. A predecessor that was suspended in a write can thus only change a file that no checkpoint names, and its commit fails.
-//  3. The checkpoint calls a file complete before the file moves to its public name. Whoever finds such a checkpoint repeats the move.
-//     If the file is gone, it has moved, so it does not matter whether another program has deleted it since.
-//  4. No name of a checkpoint occurs twice, because each commit advances the position or completes a file.
+//  1. Lines are synced to disk before the checkpoint includes them. Any bytes beyond the checkpoint's size are left
+//     over from a crash, and are truncated.
+//  2. A process modifies only files that it created. When it takes over a partition, it copies the committed bytes
+//     to a new file. A predecessor that was suspended in mid-write can therefore only modify an abandoned file, and
+//     its commit will fail.
+//  3. The checkpoint marks a file as complete before the file is moved to its public name. Any process that finds
+//     such a checkpoint retries the move. If the file is gone, it was already moved, even if another program has
+//     since deleted it.
+//  4. Checkpoint names never repeat, because each commit advances the position or completes a file.
 //
-// A lock on the file would avoid the copy of rule 2, but a suspended process would keep it and stop the partition.
+// A file lock would avoid the copy in rule 2, but a suspended process would keep holding it and block the partition.
 type partition struct {
 	public, private string // directories
 	name            string
 	limits          limits
 	// failpoint is called between the steps of a change, so that tests can crash or suspend a process there.
 	failpoint func()
-	// followsFormer is set once the files of the partition under other ids are complete.
+	// followsFormer is set once the partition's files under previous topic IDs are complete.
 	followsFormer atomic.Bool
 
 	mu         sync.Mutex
@@ -48,8 +52,8 @@ type partition struct {
 // checkpoint is the state of a partition.
 type checkpoint struct {
 	position int64
-	// file is the name of the latest file, or noFile. It begins at position from, and its first line was written at began, in
-	// milliseconds since the Unix epoch.
+	// file names the latest data file, or is noFile. from is its starting position, and began is when its first line was
+	// written, in milliseconds since the Unix epoch.
 	file              string
 	from, size, began int64
 	complete          bool
@@ -68,7 +72,7 @@ func (m checkpoint) String() string {
 
 func (m checkpoint) incomplete() bool { return m.file != noFile && !m.complete }
 
-// lineEnd is the end of a line in the text of a batch, and the position behind its record.
+// lineEnd records where a line ends in a batch's text, and the position after that line's record.
 type lineEnd struct {
 	byte     int
 	position int64
@@ -78,7 +82,8 @@ func newPartition(dir, name string, l limits) *partition {
 	return &partition{public: dir, private: filepath.Join(dir, privateDir, name), name: name, limits: l, failpoint: func() {}, checkpoint: checkpoint{file: noFile}}
 }
 
-// position returns the position. It also completes a file that is too old, because the app calls it regularly.
+// position returns the stored position. Since the app calls it regularly, it also completes a file that has reached
+// MaxAge.
 func (p *partition) position(now time.Time) (int64, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -89,7 +94,7 @@ func (p *partition) position(now time.Time) (int64, error) {
 	return p.checkpoint.position, err
 }
 
-// write appends the lines of a batch. It commits once for each file that they go to.
+// write appends a batch's lines, with one commit per file that they span.
 func (p *partition) write(from, to int64, text []byte, ends []lineEnd, now time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -145,7 +150,7 @@ func (p *partition) close() error {
 	return nil
 }
 
-// complete completes the file, whichever process has written it.
+// complete finishes the current file, even if another process wrote it.
 func (p *partition) complete() error {
 	p.mu.Lock()
 	err := p.load()
@@ -200,7 +205,8 @@ func (p *partition) load() error {
 	return p.publish()
 }
 
-// create creates the directory together with its first checkpoint. A rename does not replace a directory that has files.
+// create atomically creates the directory with its first checkpoint. This is safe against races, because a rename
+// can't replace a non-empty directory.
 func (p *partition) create() error {
 	parent := filepath.Dir(p.private)
 	fresh := filepath.Join(parent, rand.Text())
@@ -218,7 +224,7 @@ func (p *partition) create() error {
 	return errors.Join(syncDir(parent), syncDir(p.public), syncDir(filepath.Dir(p.public)))
 }
 
-// store appends text to the file of next, and commits next with the new size.
+// store appends text to next.file, and commits next with the new size.
 func (p *partition) store(next checkpoint, text []byte) error {
 	if next.file != p.own {
 		if err := p.copyFile(next); err != nil {
@@ -244,10 +250,10 @@ func (p *partition) store(next checkpoint, text []byte) error {
 	return p.commit(next)
 }
 
-// copyFile creates a new file of this process, with the bytes that a checkpoint counts.
+// copyFile copies a checkpoint's committed bytes to a new file that this process owns.
 func (p *partition) copyFile(m checkpoint) error {
 	if p.own != "" && p.own != p.checkpoint.file {
-		_ = os.Remove(filepath.Join(p.private, p.own)) // attempts that fail on a full disk must not add up
+		_ = os.Remove(filepath.Join(p.private, p.own)) // don't let failed attempts pile up on a full disk
 	}
 	p.own = rand.Text()
 	to, err := os.Create(filepath.Join(p.private, p.own))
@@ -293,7 +299,7 @@ func (p *partition) commit(next checkpoint) error {
 	return p.publish()
 }
 
-// publish moves a complete file to its public name, unless that has happened.
+// publish moves a complete file to its public name, unless it was already moved.
 func (p *partition) publish() error {
 	m := p.checkpoint
 	file := filepath.Join(p.private, m.file)
@@ -303,7 +309,7 @@ func (p *partition) publish() error {
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err := syncDir(p.private); err != nil { // the process that has renamed the checkpoint may have died before it did so
+	if err := syncDir(p.private); err != nil { // the process that renamed the checkpoint may have died before syncing
 		return err
 	}
 	p.failpoint()
@@ -314,7 +320,7 @@ func (p *partition) publish() error {
 	return errors.Join(syncDir(p.public), syncDir(p.private))
 }
 
-// fencedOr returns sink.ErrFenced if the checkpoint has changed, which explains err.
+// fencedOr returns sink.ErrFenced if another process has changed the checkpoint, and err otherwise.
 func (p *partition) fencedOr(err error) error {
 	if _, missing := os.Stat(filepath.Join(p.private, p.checkpoint.String())); errors.Is(missing, fs.ErrNotExist) {
 		return sink.ErrFenced
@@ -322,7 +328,7 @@ func (p *partition) fencedOr(err error) error {
 	return err
 }
 
-// checkSize returns an error if a file lacks bytes that its checkpoint counts.
+// checkSize returns an error if a file is shorter than its checkpoint says.
 func checkSize(f *os.File, size int64) error {
 	info, err := f.Stat()
 	if err == nil && info.Size() < size {

@@ -14,14 +14,15 @@ import (
 const positionColumns = `topic text, topic_id text, partition integer, next_offset bigint NOT NULL, last_table text,
 	PRIMARY KEY (topic, topic_id, partition)`
 
-// otherPositions lists the tables of positions in other schemas that the role may read.
+// otherPositions lists the position tables in other schemas that the current role can read.
 const otherPositions = `SELECT oid::regclass::text FROM pg_class WHERE relname = 'leat_positions' AND relkind = 'r' AND relpersistence <> 't'
 	AND oid <> to_regclass($1) AND has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(oid, 'SELECT')`
 
-// position returns the position of a partition. It belongs to the sink and not to its table. If the table has moved to another
-// schema, the position is still in the former one, so position copies it from there.
+// position returns a partition's position. The position belongs to the sink, not to its table. If the table has moved
+// to another schema, the position is copied over from the previous schema.
 //
-// Each batch looks there again. During a rolling deploy, that is what fences a process that still writes to the other schema.
+// Every batch checks the other schemas again. During a rolling deploy, this fences a process that is still writing to
+// the other schema.
 func (t table) position(ctx context.Context, tx pgx.Tx, p sink.Partition) (int64, error) {
 	rows, _ := tx.Query(ctx, otherPositions, t.positions) // CollectRows returns the error
 	others, err := pgx.CollectRows(rows, pgx.RowTo[string])
@@ -43,7 +44,8 @@ func (t table) position(ctx context.Context, tx pgx.Tx, p sink.Partition) (int64
 	return greatest, err
 }
 
-// setPosition changes the position in the schema of the table, if it is missing there or still from.
+// setPosition stores a new position in the table's schema, provided that the current position is missing or equals
+// from.
 func (t table) setPosition(ctx context.Context, tx pgx.Tx, p sink.Partition, from, to int64) error {
 	_, err := tx.Exec(ctx, `INSERT INTO `+t.positions+` AS p VALUES ($1, $2, $3, $5, $6)
 		ON CONFLICT (topic, topic_id, partition) DO UPDATE SET next_offset = $5, last_table = $6 WHERE p.next_offset = $4`,
@@ -51,8 +53,8 @@ func (t table) setPosition(ctx context.Context, tx pgx.Tx, p sink.Partition, fro
 	return err
 }
 
-// advance moves the position if it is still from. The transaction must be READ COMMITTED, so that it sees what the last
-// holder of the lock has written.
+// advance moves the position, provided that it still equals from. The transaction must be READ COMMITTED, so that it
+// sees the previous lock holder's writes.
 func (t table) advance(ctx context.Context, tx pgx.Tx, p sink.Partition, from, to int64) error {
 	if err := lock(ctx, tx, lockKey(p.String())); err != nil {
 		return err
@@ -67,11 +69,11 @@ func (t table) advance(ctx context.Context, tx pgx.Tx, p sink.Partition, from, t
 	return t.setPosition(ctx, tx, p, from, to)
 }
 
-// lock takes the advisory lock of a partition until the transaction ends.
+// lock takes a partition's advisory lock until the transaction ends.
 //
-// A process that is suspended or cut off in a transaction keeps its locks, and neither statement_timeout nor
-// idle_in_transaction_session_timeout ends a COPY that waits for data. So lock ends the session of the holder after
-// two seconds. That is safe even if the holder works, because it then reads the position again.
+// A process that is suspended or disconnected in mid-transaction keeps its locks, and neither statement_timeout nor
+// idle_in_transaction_session_timeout ends a COPY that is waiting for data. So lock terminates the holder's session
+// after two seconds. This is safe even if the holder is healthy, because it will then reread the position.
 func lock(ctx context.Context, tx pgx.Tx, key int64) error {
 	for try := 1; ; try++ {
 		var locked bool

@@ -1,22 +1,26 @@
-// Package postgres stores the records of a sink in a table of PostgreSQL, exactly once.
+// Package postgres writes a sink's records to a PostgreSQL table, exactly once.
 //
-// A function turns each record into a struct, whose exported fields are the columns. The field OrderID is the column
-// order_id. The tag `db:"name"` sets another name, `db:"-"` leaves the field out, and `db:"name,key"` or `db:",key"` makes
-// it part of the primary key. The options alias and default of package debezium have no effect here.
+// You supply a function that turns each record into a struct, whose exported fields are the columns. The field
+// OrderID maps to the column order_id. Use the tag `db:"name"` to choose a different column, `db:"-"` to skip a
+// field, and `db:"name,key"` or `db:",key"` to make it part of the primary key. Package debezium's alias and default
+// options have no effect here.
 //
-// A column gets what INSERT would store for the text of the value in quotes, or the row is rejected. So 12.75 becomes 12.8 in a
-// numeric(3,1), and is rejected by a bigint. The texts are:
+// Values are sent as text, and PostgreSQL parses them as it would a quoted literal in an INSERT. For example, 12.75
+// becomes 12.8 in a numeric(3,1) column, and a bigint column rejects the row. Go types are converted as follows:
 //
-//   - A string is passed as it is, so it can hold a value of any type. In a json or jsonb column it must be JSON.
-//   - Numbers fit columns for numbers and text, and a bool fits boolean and text. A *big.Rat is a decimal, so 1/3 is rejected.
-//   - A time.Time fits columns for dates and times. Those without a time zone get the time in the location of the value.
-//   - A time.Duration fits interval, or a column for numbers, which gets nanoseconds.
-//   - Bytes fit bytea and uuid, and slices fit arrays.
-//   - Any value but a string or a []byte is encoded with encoding/json for a json or jsonb column.
-//   - Other types need one of the methods Value (see [database/sql/driver.Valuer]), MarshalText and String.
+//   - A string is passed unchanged, so it works for any column type. For a json or jsonb column, it must contain JSON.
+//   - Numbers work for numeric and text columns, and a bool works for boolean and text. A *big.Rat is written as a
+//     decimal, so 1/3 is rejected.
+//   - A time.Time works for date and time columns. A column without a time zone receives the wall time in the value's
+//     location.
+//   - A time.Duration works for an interval column, or for a numeric column, which receives nanoseconds.
+//   - Bytes work for bytea and uuid, and slices work for arrays.
+//   - For a json or jsonb column, any value other than a string or a []byte is encoded with encoding/json.
+//   - Other types need a Value (see [database/sql/driver.Valuer]), MarshalText or String method.
 //   - A nil pointer, slice or map is NULL.
 //
-// The positions are in the table leat_positions, which the target creates in the schema of your table if it is missing.
+// The target keeps its positions in a table named leat_positions, which it creates in your table's schema if
+// necessary.
 package postgres
 
 import (
@@ -34,31 +38,36 @@ import (
 	"github.com/leatlog/leat/topology/sink"
 )
 
-// Option is an option of [Insert] and [Upsert]: [CreateTable] or [NoDeletes].
+// Option configures [Insert] or [Upsert].
 type Option struct{ create, noDeletes bool }
 
-// NoDeletes makes [Upsert] reject null values instead of deleting rows. The key columns may then depend on the value. If records
-// with different keys have the same row, it is undefined which of them is stored last.
+// NoDeletes makes [Upsert] reject null values instead of deleting rows. This allows the key columns to depend on the
+// record's value. If records with different keys map to the same row, it is undefined which one wins.
 func NoDeletes() Option { return Option{noDeletes: true} }
 
-// CreateTable creates the table from the type of the rows if it does not exist. It never changes a table. Columns have the types
-// boolean, bigint, double precision, numeric, text, bytea, timestamptz and interval, or jsonb for other structs, maps and slices.
+// CreateTable creates the table from the row type if it doesn't exist. It never alters an existing table. It uses the
+// column types boolean, bigint, double precision, numeric, text, bytea, timestamptz and interval, and jsonb for other
+// structs, maps and slices.
 func CreateTable() Option { return Option{create: true} }
 
-// Insert returns a target that adds a row for each record, with COPY. The table needs no unique key. The target rejects
-// records with a null value. It gets provisional results only if a bool field of the row is tagged `db:",provisional"`, which it then sets.
+// Insert returns a target that adds one row per record, using COPY. The table doesn't need a unique key. Records with
+// a null value are rejected. To receive provisional results, give the row a bool field tagged `db:",provisional"`,
+// which the target sets for those results.
 //
-// url is a connection string such as "postgres://user:password@host/database", see [pgxpool.ParseConfig]. table is
-// "name" or "schema.name". The target connects when the app runs. It can call row concurrently, and more than once for a record.
+// url is a connection string such as "postgres://user:password@host/database" (see [pgxpool.ParseConfig]). table is
+// "name" or "schema.name". The target connects when the app runs. It may call row concurrently, and more than once
+// per record.
 func Insert[K, V, R any](url, table string, row func(K, V) R, options ...Option) sink.Target[K, V] {
 	return newTarget(url, table, row, false, options)
 }
 
-// Upsert returns a target that inserts or replaces the row with the same key columns. The arguments are those of [Insert].
+// Upsert returns a target that inserts a row, or replaces the row with the same key columns. It takes the same
+// arguments as [Insert].
 //
-// A null value deletes the row. The function then gets a made-up value, and only the key columns of its result count. So these
-// must depend only on the key of the record, unless you pass [NoDeletes]. Upsert checks this by calling row with made-up
-// arguments, and Topology.Build reports the mistake. If only a real record shows it, the sink waits and reports it then.
+// A null value deletes the row. To find that row, Upsert calls the row function with a placeholder value, and uses
+// the result's key columns. The key columns must therefore depend only on the record's key, unless you pass
+// [NoDeletes]. Upsert tests this with synthetic arguments, so that Topology.Build can report a violation. If the
+// problem only shows up with a real record, the sink pauses and reports it then.
 func Upsert[K, V, R any](url, table string, row func(K, V) R, options ...Option) sink.Target[K, V] {
 	return newTarget(url, table, row, true, options)
 }
@@ -145,12 +154,12 @@ func (t *target[K, V, R]) connect(ctx context.Context) (_ *pgxpool.Pool, err err
 	return t.pool, err
 }
 
-// inTransaction calls f in a transaction. After an outage, the next call starts afresh, because the same attempt would often fail
-// again: the connections can lead to a former primary, and the tables can be gone.
+// inTransaction calls f in a transaction. After an outage, the next call reconnects and rechecks the tables, because
+// the pooled connections may point to a demoted primary, and the tables may be gone.
 func (t *target[K, V, R]) inTransaction(ctx context.Context, f func(pgx.Tx) error) error {
 	pool, err := t.connect(ctx)
 	if err == nil {
-		// No record is at fault if creating a table violates a constraint of the catalog.
+		// Only errors from f can be a record's fault. Creating a table can violate a constraint too, but in the catalog.
 		if err = pgx.BeginTxFunc(ctx, pool, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, f); isInvalidRow(err) {
 			return fmt.Errorf("%w: %w", sink.ErrRejected, err)
 		}
@@ -184,7 +193,8 @@ func (t *target[K, V, R]) Position(ctx context.Context, p sink.Partition) (posit
 	return position, err
 }
 
-// TopicIDs implements [sink.Lister]. It leaves out those that have written to another table, as the same app on another cluster may.
+// TopicIDs implements [sink.Lister]. It omits IDs whose positions belong to a different table, such as those of the
+// same app on another cluster.
 func (t *target[K, V, R]) TopicIDs(ctx context.Context, p sink.Partition) (ids []string, err error) {
 	err = t.inTransaction(ctx, func(tx pgx.Tx) error {
 		rows, _ := tx.Query(ctx, `SELECT topic_id FROM `+t.table.positions+` WHERE (topic, partition, last_table) = ($1, $2, $3)`,

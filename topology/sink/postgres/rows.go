@@ -9,11 +9,12 @@ import (
 	"github.com/leatlog/leat/topology/sink"
 )
 
-// rows calls the user's function for the rows.
+// rows calls the user's row function.
 //
-// A record that deletes a key has no value. To find its row, the function gets a substitute. This works only if the key columns
-// do not depend on the value, so rows checks that: with made-up values before the app starts, and then with each record.
-// That costs a second call of the function, but made-up values miss a column that depends on the value only in some cases.
+// A tombstone has no value, so to find the row to delete, we call the function with a placeholder. That works only if
+// the key columns don't depend on the value. rows verifies this with synthetic values before the app starts, and
+// again for each record. The per-record check costs a second call, but catches columns that depend on the value only
+// in some cases.
 type rows[K, V, R any] struct {
 	f           func(K, V) R
 	keys        columns
@@ -39,8 +40,8 @@ func (r rows[K, V, R]) of(record sink.Record[K, V]) (reflect.Value, error) {
 	return row, err
 }
 
-// ofKey returns a row with the key columns of a key. The function may not support a zero value, for example if it divides by
-// a count. Then any other value will do.
+// ofKey returns a row whose key columns correspond to key. It first tries the zero value. If the function panics on
+// that, for example by dividing by a count, it tries a non-zero value.
 func (r rows[K, V, R]) ofKey(key K) (reflect.Value, error) {
 	if row, err := r.call(key, *new(V)); err == nil {
 		return row, nil
@@ -57,7 +58,8 @@ func (r rows[K, V, R]) call(key K, value V) (row reflect.Value, err error) {
 	return reflect.ValueOf(new(r.f(key, value))).Elem(), nil
 }
 
-// checkKey returns an error if deleting the key would miss its row. That is a fault of the program and not of the record.
+// checkKey returns an error if a tombstone for key would fail to find this row. That is a bug in the program, not a
+// bad record.
 func (r rows[K, V, R]) checkKey(key K, row reflect.Value) error {
 	deleted, err := r.ofKey(key)
 	if err != nil {
@@ -85,7 +87,7 @@ func (r rows[K, V, R]) check() error {
 	return r.checkKey(key, row)
 }
 
-// sample returns a value whose exported parts are derived from n and are not zero.
+// sample returns a value whose exported fields are filled with non-zero data derived from n.
 func sample[T any](n int) (v T) {
 	const depth = 5 // ends recursive types
 	fill(reflect.ValueOf(&v).Elem(), n, depth)

@@ -16,8 +16,8 @@ import (
 	"github.com/leatlog/leat/topology/sink"
 )
 
-// columnTypes has the types of the columns of a table by name. Each batch reads them again, because they can change, and a
-// value that is formatted for the former type can be valid text for the new one, with another meaning.
+// columnTypes maps a table's column names to their types. Each batch rereads them, because they can change, and text
+// that was formatted for the old type might be valid for the new type but mean something else.
 type columnTypes map[string]pgmap.Type
 
 func (t table) describe(ctx context.Context, tx pgx.Tx) (columnTypes, error) {
@@ -36,7 +36,7 @@ func (t table) describe(ctx context.Context, tx pgx.Tx) (columnTypes, error) {
 	return types, nil
 }
 
-// texts returns the values of some columns of a row.
+// texts formats the given columns of a row.
 func (types columnTypes) texts(row reflect.Value, of columns) (texts [][]byte, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -89,8 +89,8 @@ type change struct {
 	delete bool
 }
 
-// apply sends a statement for each change, all in one round trip. It prepares no named statements, which would outlive the
-// transaction on a connection of PgBouncer.
+// apply sends one statement per change, all in one round trip. It avoids named prepared statements, which would
+// outlive the transaction on a PgBouncer connection.
 func (t table) apply(ctx context.Context, conn *pgconn.PgConn, types columnTypes, changes []change) error {
 	var batch pgconn.Batch
 	upsert, remove := t.upsert(), t.delete(types)
@@ -128,11 +128,11 @@ func (t table) copy(ctx context.Context, conn *pgconn.PgConn, rows []change) err
 	return err
 }
 
-// whileParsing matches the context of an error in the text of a value.
+// whileParsing matches the error context that PostgreSQL reports when it can't parse a value.
 var whileParsing = regexp.MustCompile(`(?m)^(COPY .*, line \d+, column |unnamed portal parameter )`)
 
-// isInvalidRow reports whether err is a data exception, a violated constraint, or about a value that does not fit an index or
-// the type of its column.
+// isInvalidRow reports whether err was caused by a row: a data exception, a constraint violation, or a value that
+// doesn't fit its column or an index.
 func isInvalidRow(err error) bool {
 	e, ok := errors.AsType[*pgconn.PgError](err)
 	if !ok || len(e.Code) < 2 {
@@ -144,7 +144,7 @@ func isInvalidRow(err error) bool {
 	case "42": // Some types, such as ltree, report invalid text as a syntax error.
 		const noPrivilege = "42501"
 		return e.Code != noPrivilege && whileParsing.MatchString(e.Where)
-	case "54": // The class also has the limits of the whole database, which are outages.
+	case "54": // This class also covers database-wide limits, which count as outages.
 		return e.ConstraintName != "" || strings.HasPrefix(e.Routine, "index_form_tuple") || whileParsing.MatchString(e.Where)
 	}
 	return false

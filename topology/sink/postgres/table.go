@@ -75,8 +75,8 @@ func (t table) upsert() string {
 		t.name.Sanitize(), t.columns.list(asName), t.columns.list(asParameter), t.keys.list(asName), t.columns.list(asUpdate))
 }
 
-// delete returns the statement that deletes a key. A column such as numeric(10,2) or timestamp(0) has rounded the key, so the
-// statement does that too.
+// delete returns the statement that deletes a key. A column such as numeric(10,2) or timestamp(0) rounds the stored
+// key, so the statement casts its parameters to match.
 func (t table) delete(types columnTypes) string {
 	parameters := make([]string, len(t.keys))
 	for i, key := range t.keys {
@@ -88,8 +88,9 @@ func (t table) delete(types columnTypes) string {
 	return fmt.Sprintf("DELETE FROM %s WHERE (%s) = (%s)", t.name.Sanitize(), t.keys.list(asName), strings.Join(parameters, ", "))
 }
 
-// create creates a missing table. IF NOT EXISTS alone needs the privilege to create tables even if the table exists, and
-// fails if two processes run it at the same time. All tables have one lock, because a table has names with and without its schema.
+// create creates a table if it is missing. IF NOT EXISTS alone isn't enough: it requires the CREATE privilege even if
+// the table exists, and fails if two processes run it at once. All tables share one lock, because the same table can
+// be named with or without its schema.
 func create(ctx context.Context, pool *pgxpool.Pool, name, definition string) error {
 	var exists bool
 	if err := pool.QueryRow(ctx, `SELECT to_regclass($1) IS NOT NULL`, name).Scan(&exists); err != nil || exists {

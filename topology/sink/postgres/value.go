@@ -19,8 +19,8 @@ import (
 	"github.com/leatlog/leat/internal/pgmap"
 )
 
-// Values travel as text, which PostgreSQL parses like a quoted literal in a statement. The binary format would leave the
-// conversion to the client, and nothing would notice if the bytes of a float were read as an amount of money.
+// Values are sent as text, which PostgreSQL parses like a quoted literal. The binary format would leave conversion to
+// the client, and nothing would notice if a float's bytes were read as an amount of money.
 
 // columnType formats values for a column.
 type columnType pgmap.Type
@@ -83,7 +83,7 @@ func (c columnType) scalarText(v reflect.Value, pointer any) ([]byte, error) {
 	case *big.Rat:
 		digits, exact := p.FloatPrec()
 		if !exact {
-			return nil, fmt.Errorf("%.100s has no end as a decimal: round it in the function for the rows", p.String())
+			return nil, fmt.Errorf("%.100s has no finite decimal representation: round it in the function for the rows", p.String())
 		}
 		return c.withLocale(p.FloatString(digits)), nil
 	case *time.Duration:

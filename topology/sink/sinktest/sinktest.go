@@ -1,5 +1,5 @@
-// Package sinktest replaces the target of a sink in tests that run an app. Tests without a broker use
-// streamtest.Driver.SinkOutput.
+// Package sinktest provides an in-memory sink target for tests that run a whole app. In tests without a broker, use
+// streamtest.Driver.SinkOutput instead.
 package sinktest
 
 import (
@@ -12,7 +12,8 @@ import (
 
 // Target is a [sink.Target] that stores each record exactly once in memory. The zero value is ready for use.
 type Target[K, V any] struct {
-	// Fail is called before each write unless it is nil, concurrently for different partitions. Its error fails the write.
+	// Fail, if not nil, is called before each write. If it returns an error, the write fails with that error. It may be
+	// called concurrently for different partitions.
 	Fail func(sink.Batch[K, V]) error
 
 	mu        sync.Mutex
@@ -59,7 +60,7 @@ func (t *Target[K, V]) Write(_ context.Context, b sink.Batch[K, V]) error {
 	return nil
 }
 
-// Records returns the stored records in the order of the writes.
+// Records returns the stored records in the order they were written.
 func (t *Target[K, V]) Records() []sink.Record[K, V] {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -145,8 +145,8 @@ type content struct {
 	tail []byte
 }
 
-// open returns the content from an offset up to the size in the listing. If the file is shorter than the offset, isShort
-// is true for the error.
+// open returns the file's content from offset up to the listed size. If the file is shorter than offset, the error
+// satisfies isShort.
 func (f *diskFile) open(offset int64) (_ *content, err error) {
 	file, err := os.Open(f.path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -11,8 +11,8 @@ var (
 	errOpenPipe      = errors.New("the table is waiting for the end of standard input: add file.Follow if the pipe stays open")
 )
 
-// hold keeps a source from catching up although it has nothing to read, because it knows that rows are still missing.
-// A hold that lasts for quietTime becomes a problem in the log and the console.
+// hold keeps a source from reporting that it has caught up when it has nothing to read, but knows that rows are still
+// missing. A hold that lasts for quietTime is reported as a problem in the log and the console.
 type hold struct {
 	warn func(error)
 	// since is zero while there is no hold.

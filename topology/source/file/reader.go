@@ -30,14 +30,14 @@ var (
 		"make the writer finish its line before it starts a new file")
 )
 
-// reader is one call to Source.Read for files.
+// reader holds the state of one call to Source.Read on files.
 type reader[K, V any] struct {
 	src     *Source[K, V]
 	out     source.Output[K, V]
 	tracker *tracker
 	// stored is the position of the last checkpoint.
 	stored []byte
-	// unfinished says since when each rotated file has been waiting for the end of its last line.
+	// unfinished records when we started waiting for each rotated file to finish its last line.
 	unfinished map[stamp]time.Time
 	// missing is the reason why the last pass hasn't caught up, or nil.
 	missing error

@@ -144,7 +144,7 @@ func (s *splitter) readChunk() (chunk []byte, err error) {
 	return chunk, err
 }
 
-// awaitingQuote describes input that ends inside a quoted field for now.
+// awaitingQuote returns the warning for input that currently ends inside a quoted field.
 func awaitingQuote(origin string) error {
 	return fmt.Errorf("%s: a quoted field isn't closed yet, so the rows after it can't be read: add the closing quote", origin)
 }

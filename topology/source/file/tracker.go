@@ -22,7 +22,7 @@ import (
 // quietTime is how long a rotated file must stay unchanged before we assume that its writer is done with it.
 const quietTime = 10 * time.Second
 
-// maxExcluded limits the share of a position that files outside the pattern can take.
+// maxExcluded limits how many files outside the pattern a position remembers.
 const maxExcluded = 500
 
 // errTableReplaced means that a scan has dropped all cursors. The caller clears the table and scans again.
@@ -54,7 +54,7 @@ type tracker struct {
 	patternChanged bool
 	// copies holds the paths that have been reported as copies.
 	copies map[string]bool
-	// lost counts the files that were given up with a warning.
+	// lost counts the files that were abandoned with a warning.
 	lost int
 }
 
@@ -164,8 +164,8 @@ func (t *tracker) checkTable(files []*diskFile, lost []*cursor) error {
 	return errTableReplaced
 }
 
-// mayBeEdited reports whether a recognized file has changed in another way than by appending. A cursor recognizes its file
-// by the two ends of what it has read, which would miss a new price in the middle of a table.
+// mayBeEdited reports whether a recognized file may have been modified other than by appending. A cursor checks only
+// the start and end of what it has read, so it would miss a changed price in the middle of a table.
 func (f *diskFile) mayBeEdited() (bool, error) {
 	if f.cursor == nil || f.cursor.isUnchangedIn(f) {
 		return false, nil
@@ -185,7 +185,7 @@ func (f *diskFile) mayBeEdited() (bool, error) {
 	return checksum.Sum32() != f.cursor.Checksum, nil
 }
 
-// matchVanished gives the files that have returned their previous cursors.
+// matchVanished reattaches the previous cursors to files that have reappeared.
 func (t *tracker) matchVanished(files []*diskFile) error {
 	if len(t.vanished) == 0 {
 		return nil
@@ -283,8 +283,8 @@ func findRenamed(c *cursor) (f *diskFile, found bool, err error) {
 	return nil, false, nil
 }
 
-// match gives each cursor to one file, and returns the cursors whose content is in no file. Several files can have the
-// same content, so the candidates with the strongest evidence come first.
+// match assigns each cursor to a file, and returns the cursors whose content wasn't found. Several files can have the
+// same content, so it tries the candidates with the strongest evidence first.
 func match(cursors []*cursor, files []*diskFile) (lost []*cursor, err error) {
 	free := slices.Clone(files)
 	slices.SortStableFunc(free, func(a, b *diskFile) int { return cmp.Compare(a.stage, b.stage) })
@@ -445,7 +445,7 @@ func hasEarlierStage(f *diskFile, files []*diskFile) bool {
 	return slices.ContainsFunc(files, func(other *diskFile) bool { return other.family == f.family && other.stage < f.stage })
 }
 
-// handleLost decides what it means that a cursor's content is in no file.
+// handleLost decides what to do about a cursor whose content can't be found in any file.
 func (t *tracker) handleLost(c *cursor, files, fresh []*diskFile) error {
 	if t.isExcluded(c) {
 		t.log.Info("a file no longer matches the pattern", "file", c.Path, "lines_read", c.Lines)

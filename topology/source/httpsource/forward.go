@@ -23,7 +23,7 @@ const (
 	positionVersion = 1
 	// readerHeader holds the ID of the server that a forwarded request is meant for.
 	readerHeader = "Leat-Reader"
-	// proofHeader holds the server's proof, in the response to such a request.
+	// proofHeader carries the server's secret (see position.Proof) in the response to a forwarded request.
 	proofHeader = "Leat-Proof"
 	// lookupInterval is the shortest time between two lookups of the reader.
 	lookupInterval = 250 * time.Millisecond
@@ -79,14 +79,14 @@ type forwarder struct {
 	transport     *http.Transport
 
 	mu sync.Mutex
-	// reader and err are the result of the last lookup. It is used until a request fails, which clears trusted.
+	// reader and err cache the last lookup. They are reused until a request fails, which clears trusted.
 	reader   position
 	err      error
 	lookedUp time.Time
 	trusted  bool
 }
 
-// newForwarder takes the TLS configuration of this process's server, which can be nil.
+// newForwarder returns a forwarder. encryption is the TLS configuration of this process's server, or nil.
 func newForwarder(host source.Host, token string, encryption *tls.Config) *forwarder {
 	f := &forwarder{host: host, scheme: "http", token: token, transport: &http.Transport{
 		DialContext: (&net.Dialer{Timeout: 5 * time.Second}).DialContext, MaxIdleConnsPerHost: 256, IdleConnTimeout: time.Minute,

@@ -13,7 +13,7 @@ import (
 
 const receiptVersion = 1
 
-// keyDigest stands for an idempotency key of any length.
+// keyDigest is a fixed-size hash of an idempotency key.
 type keyDigest [16]byte
 
 func digestOf(key string) keyDigest {
@@ -21,7 +21,7 @@ func digestOf(key string) keyDigest {
 	return keyDigest(sum[:len(keyDigest{})])
 }
 
-// receipt is the note about a stored request. It is committed together with the request's records.
+// receipt records that a request was stored. It is saved as a note, in the same transaction as the request's records.
 type receipt struct {
 	Version uint8
 	// Slot is the key of the note. A new receipt takes the slot of the oldest one, so the number of notes is bounded.

@@ -29,9 +29,9 @@ const (
 	keyHeader = "Idempotency-Key"
 	// requestTimeout limits the upload of a body, and then the wait for its commit.
 	requestTimeout = 30 * time.Second
-	// bufferedBodies is the memory for requests, as a multiple of the largest body.
+	// bufferedBodies is the memory limit for buffered requests, as a multiple of the maximum body size.
 	bufferedBodies = 32
-	// maxBatch is the most requests in one commit.
+	// maxBatch is the maximum number of requests per commit.
 	maxBatch = 1024
 )
 
@@ -60,7 +60,8 @@ func stored(records int, duplicate bool) answer {
 	return answer{http.StatusOK, fmt.Sprintf(`{"records":%d,"duplicate":%t}`, records, duplicate)}
 }
 
-// server is the port of one process. It passes requests to Source.Read, or to the process in which Read is running.
+// server is one process's HTTP listener. It passes requests to Source.Read, or forwards them to the process where
+// Read is running.
 type server struct {
 	options
 	http  *http.Server

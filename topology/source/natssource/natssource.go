@@ -62,7 +62,8 @@ func (s *jetStream[V]) Read(ctx context.Context, from []byte, out source.Output[
 
 var errInTransit = errors.New("messages were dropped on their way from the server, and will be fetched again")
 
-// reader is one call to Read. Its consumer is temporary and acknowledges nothing, because Leat stores the position.
+// reader holds the state of one call to Read. Its consumer is ephemeral and acknowledges nothing, because Leat stores
+// the position.
 type reader[V any] struct {
 	*jetStream[V]
 	out      source.Output[string, V]
@@ -133,7 +134,7 @@ func (r *reader[V]) fetch(ctx context.Context) error {
 	return r.out.CaughtUp(checked)
 }
 
-// emit emits a message that the server has sent after the time requested.
+// emit emits a message. requested is the time at which it was fetched.
 func (r *reader[V]) emit(ctx context.Context, message jetstream.Msg, requested time.Time) error {
 	meta, err := message.Metadata()
 	if err != nil {

@@ -47,7 +47,7 @@ type leaf struct {
 	Supported       bool
 	Readable        bool
 	HasTOAST        bool
-	// SendsKey and SendsRow say what the replica identity includes of a row's previous version.
+	// SendsKey and SendsRow report whether the replica identity includes the old row's primary key, or the whole old row.
 	SendsKey, SendsRow bool
 }
 

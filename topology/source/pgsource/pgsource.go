@@ -1,4 +1,4 @@
-// Package pgsource keeps a Leat table equal to a PostgreSQL table, through logical replication.
+// Package pgsource keeps a Leat table in sync with a PostgreSQL table, using logical replication.
 //
 //	type Order struct {
 //		CustomerID int64
@@ -12,7 +12,8 @@
 //
 // # Types
 //
-// A value arrives unchanged, or its row follows the error policy with an error that names the column.
+// Decoding never silently alters a value. If a field can't represent a value exactly, the row goes to the error
+// policy, with an error that names the column.
 //
 //	any type                       string, with the text that PostgreSQL prints
 //	boolean                        bool
@@ -25,7 +26,8 @@
 //	arrays                         slices, nested once for each dimension
 //	NULL                           a pointer, slice or map, or a type such as sql.NullString
 //
-// Other Go types need a Scan method (see [database/sql.Scanner]) or an UnmarshalText method. NaN and infinity need a string.
+// Other Go types need a Scan method (see [database/sql.Scanner]) or an UnmarshalText method. NaN and infinity need a
+// string.
 package pgsource
 
 import (

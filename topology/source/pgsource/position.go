@@ -20,7 +20,7 @@ type position struct {
 	// System and Timeline identify the history that the LSNs belong to.
 	System   uint64
 	Timeline int32
-	// LSN says that every transaction that committed before it was emitted. It is zero during a snapshot.
+	// LSN is the point before which all committed transactions have been emitted. It is zero during a snapshot.
 	LSN pglogrepl.LSN
 	// Last is the last transaction that changed the table, and Emitted counts its changes that were emitted. The server always
 	// sends whole transactions, so after a restart the source skips that many changes.

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/topology/source"
 )
 
-// mapping is what the program's types say about a table.
+// mapping lists the columns that the program's key and row types expect.
 type mapping struct {
 	table   pgx.Identifier
 	keyType reflect.Type

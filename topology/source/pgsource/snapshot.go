@@ -120,8 +120,8 @@ func (t *table) selectRows() string {
 	return "SELECT " + strings.Join(names, ", ") + " FROM " + t.name
 }
 
-// badRow is the error policy's error for a row that has stopped a snapshot. The source doesn't try again until the row has changed,
-// because every attempt would delete and repeat all the rows before it.
+// badRow is the error for a row that stopped a snapshot. The source doesn't retry until the row changes, because
+// every attempt would delete and re-emit all the preceding rows.
 type badRow struct {
 	error
 	query      string // selects the row by its key

@@ -21,8 +21,8 @@ import (
 	"github.com/leatlog/leat/internal/pgmap"
 )
 
-// parser sets a zero value from a column's text, which is nil for NULL. Snapshots and changes both arrive as text, so they
-// always give the same values. A parser must not keep the text.
+// parser parses a column's text into v, which must be zero. The text is nil for NULL, and must not be retained.
+// Snapshots and changes both arrive as text, so they always produce the same values.
 type parser func(text []byte, v reflect.Value) error
 
 func implements[I any](t reflect.Type) bool {
@@ -72,7 +72,8 @@ func canBeNil(v reflect.Value) bool {
 	return v.Kind() == reflect.Slice || v.Kind() == reflect.Map || v.Kind() == reflect.Interface
 }
 
-// nullable returns a parser for a wrapper whose zero value is NULL. content marks the wrapper as not NULL, and returns its inside.
+// nullable returns a parser for a wrapper type whose zero value means NULL. content marks the wrapper as non-NULL,
+// and returns the wrapped value.
 func nullable(parse parser, content func(reflect.Value) reflect.Value) parser {
 	if parse == nil {
 		return nil
@@ -205,7 +206,7 @@ func parseNumber(text []byte, v reflect.Value) error {
 	return nil
 }
 
-// setNumber reports whether v can hold the number without losing a digit.
+// setNumber stores a number in v, and reports whether it fit without losing a digit.
 func setNumber(number string, v reflect.Value) bool {
 	if whole, fraction, _ := strings.Cut(number, "."); strings.Trim(fraction, "0") == "" {
 		number = whole

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/topology/source"
 )
 
-// Case is a system with some input, for [Conform].
+// Case describes a source and its expected output, for [Conform].
 type Case[K, V any] struct {
 	// New returns a source for the input, as a newly started process would create it.
 	New func() source.Source[K, V]

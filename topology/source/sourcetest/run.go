@@ -63,7 +63,7 @@ func Start[K, V any](t testing.TB, src source.Source[K, V], from []byte, adjust 
 	return start(t, src, State[K, V]{Position: from}, func() bool { return false }, adjust...)
 }
 
-// Read reads a source from the beginning until it ends or catches up. The test fails if the source does.
+// Read reads a source from the beginning until it ends or catches up. If the source returns an error, the test fails.
 func Read[K, V any](t testing.TB, src source.Source[K, V], adjust ...func(*source.Host)) State[K, V] {
 	t.Helper()
 	r := Start(t, src, nil, adjust...)
@@ -74,7 +74,8 @@ func Read[K, V any](t testing.TB, src source.Source[K, V], adjust ...func(*sourc
 	return state
 }
 
-// start continues after an earlier run. It asks crashes at each step whether the process dies there.
+// start runs a source from the state that an earlier run left. It calls crashes at each step to decide whether to
+// simulate a crash there.
 func start[K, V any](t testing.TB, src source.Source[K, V], earlier State[K, V], crashes func() bool, adjust ...func(*source.Host)) *Run[K, V] {
 	t.Helper()
 	ctx, cancel := context.WithCancelCause(context.Background())

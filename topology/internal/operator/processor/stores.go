@@ -164,5 +164,6 @@ func CheckSameKey[K any](c *Context, store string, key K) error {
 	if c.key == nil || IsCurrentKey(c, key) {
 		return nil
 	}
-	return fmt.Errorf("store %q has SameKeys, but the key %s differs from the key of the current record or timer: use the current key, or remove SameKeys", store, run.KeyText(key))
+	return fmt.Errorf("store %q has SameKeys, but the key %s differs from the key of the current record or timer: "+
+		"use the current key, or remove SameKeys", store, run.KeyText(key))
 }

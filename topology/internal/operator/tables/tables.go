@@ -72,7 +72,8 @@ func Versioned[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) a
 
 // warnOfOverwrite reports that a redriven record replaces a newer row of a table.
 func warnOfOverwrite(i *run.Instance, table string, key any, row, record int64) {
-	i.Ctx.Warn(table, fmt.Errorf("a redriven dead letter from %s replaces the newer value of key %s, written at %s: if that is wrong, write the current value to the input again", plan.TimeText(record), run.KeyText(key), plan.TimeText(row)))
+	i.Ctx.Warn(table, fmt.Errorf("a redriven dead letter from %s replaces the newer value of key %s, written at %s: "+
+		"if that is wrong, write the current value to the input again", plan.TimeText(record), run.KeyText(key), plan.TimeText(row)))
 }
 
 // transformedTable computes the rows of a derived table on demand, by looking up the input table and applying f.
