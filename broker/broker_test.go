@@ -62,7 +62,7 @@ func TestLifecycle(t *testing.T) {
 		t.Errorf("second close: %v, ready %v", err, b.Ready())
 	}
 
-	// The same disk gives the same cluster; another node may not have it.
+	// Restarting on the same disk keeps the cluster ID. A different node must not be able to use that disk.
 	again, err := Start(context.Background(), c)
 	if err != nil {
 		t.Fatal(err)
@@ -135,8 +135,7 @@ func TestStartFails(t *testing.T) {
 	}
 }
 
-// TestFailedDisk shows what a failed fsync leads to: the node is not healthy, says
-// why, and still stops.
+// After a failed fsync, the node reports that it is unhealthy and why, and can still be stopped.
 func TestFailedDisk(t *testing.T) {
 	defer goleak.VerifyNone(t)
 	c := testConfig()
@@ -157,7 +156,7 @@ func TestFailedDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	close(broken)
-	// Any change of metadata finds out.
+	// Any metadata change triggers the failure.
 	request := kmsg.NewPtrAllocateProducerIDsRequest()
 	request.BrokerID = b.NodeID()
 	request.BrokerEpoch = b.node.Registration.Epoch()
@@ -177,7 +176,7 @@ func TestFailedDisk(t *testing.T) {
 	if status, body := get(t, "http://"+b.AdminAddr()+"/healthz"); status != http.StatusServiceUnavailable || !strings.Contains(body, "on fire") {
 		t.Errorf("/healthz: %d %s", status, body)
 	}
-	_ = b.Close() // says that it could not close cleanly, or not; it must return
+	_ = b.Close() // may return an error, but must not hang
 }
 
 func TestMemoryListener(t *testing.T) {

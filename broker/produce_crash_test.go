@@ -253,8 +253,8 @@ func TestIdempotentProducerAcrossPowerCut(t *testing.T) {
 	for cut := range 3 {
 		b.PowerCut(uint64(cut))
 		b.Restart()
-		// A snapshot of the producers has the last batch only, as in Kafka; before there
-		// is one, the log tells of all.
+		// As in Kafka, a producer snapshot holds only the last batch. Without a snapshot, all batches are recovered from the
+		// log.
 		known := int32(0)
 		if cut > 0 {
 			known = 2
@@ -271,7 +271,7 @@ func TestIdempotentProducerAcrossPowerCut(t *testing.T) {
 	if got := readAll(t, b, "orders")[0]; len(got) != 3 || got[0] != "0" || got[1] != "1" || got[2] != "2" {
 		t.Errorf("stored: %v", got)
 	}
-	// The ids of before are never given again.
+	// Producer IDs from before the power failure are never reused.
 	again, err := kmsg.NewPtrInitProducerIDRequest().RequestWith(ctx, c)
 	if err != nil || again.ErrorCode != 0 || again.ProducerID == id {
 		t.Errorf("another producer: %v, %+v", err, again)

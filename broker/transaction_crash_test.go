@@ -30,7 +30,7 @@ import (
 // oneTransaction is what a client did in a transaction, and what it was told.
 type oneTransaction struct {
 	values          []string
-	asked, answered bool // to end it; that it is ended
+	asked, answered bool // whether EndTxn was sent, and whether it was confirmed
 	commit          bool
 }
 
@@ -40,9 +40,8 @@ type transactionCrash struct {
 	transactions []oneTransaction
 }
 
-// transactionCrashes takes disks while transactions run: at each first write to the
-// data of a transaction and of its end, when the coordinator's record of it has to be
-// durable, and at operations between.
+// transactionCrashes takes crash images of the disk while transactions run. It takes one at the first write of each
+// transaction's data and of its markers, when the coordinator's record must already be durable, and more in between.
 type transactionCrashes struct {
 	mem *vfs.Mem
 
@@ -230,10 +229,9 @@ func fileBytes(t *testing.T, disk vfs.FS, name string) []byte {
 	return b
 }
 
-// TestTransactionsCrashedAtAnyOperation loses power at operations of the disk while a
-// client commits and aborts. A broker on what is left ends what was to end, the way
-// that was decided, and lets the next producer go on; what the client was told is what
-// readers of committed records see (invariants I1, I4 and I5).
+// TestTransactionsCrashedAtAnyOperation cuts the power at various disk operations while a client commits and aborts.
+// The restarted broker must complete prepared transactions as decided, and accept the next producer. read_committed
+// consumers must see the outcomes that were reported to the client (invariants I1, I4 and I5).
 func TestTransactionsCrashedAtAnyOperation(t *testing.T) {
 	for name, opts := range map[string][]kgo.Opt{"V1": {kgo.MaxVersions(kversion.V3_9_0())}, "V2": nil} {
 		t.Run(name, func(t *testing.T) {

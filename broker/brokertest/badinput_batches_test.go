@@ -242,7 +242,7 @@ func sendSmallBombs(a *attack) {
 	})
 }
 
-// sendWideBombs is sendBombsAtOnce for requests with many small bombs.
+// sendWideBombs sends requests that each contain many small bombs, on many connections at once.
 func sendWideBombs(a *attack) {
 	a.start(nil)
 	a.createTopic("wide", 1, nil)

@@ -122,7 +122,7 @@ func runAttacks(t *testing.T) {
 	}
 }
 
-// origin says from where and for which time a workload runs.
+// origin holds a workload's source addresses and its current round.
 type origin struct {
 	addresses int // 1, or several that take turns
 	round     int // 1 after the broker was killed and has restarted with its data

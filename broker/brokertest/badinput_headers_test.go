@@ -17,8 +17,8 @@ import (
 type lie struct {
 	name  string
 	batch []byte
-	code  int16 // of the answer
-	kafka int16 // of Kafka 4.1's answer, 0 when it is the same
+	code  int16 // the expected error code
+	kafka int16 // Kafka 4.1's error code, or 0 if it is the same
 }
 
 // Kafka's error codes of batches, and two answers that only it gives.
@@ -31,7 +31,7 @@ const (
 	unknownError int16 = -1
 )
 
-// lies are made of a good batch of three records.
+// lies returns invalid variations of a valid three-record batch.
 func lies() []lie {
 	builder := record.NewBuilder(record.CodecNone)
 	for n := range 3 {
@@ -111,8 +111,8 @@ func produceOf(topic string, batch []byte) kmsg.Request {
 	return r
 }
 
-// TestLiesAsKafka has an Apache Kafka at LEAT_TEST_ORACLE=HOST:PORT refuse the
-// lies, with the topic as-kafka-lies.
+// TestLiesAsKafka sends the invalid batches to the Apache Kafka at LEAT_TEST_ORACLE=HOST:PORT, using the topic
+// as-kafka-lies.
 func TestLiesAsKafka(t *testing.T) {
 	address := os.Getenv("LEAT_TEST_ORACLE")
 	if address == "" {

@@ -148,8 +148,8 @@ func names(t *testing.T, dir string) []string {
 	return list
 }
 
-// check has the bystander write and read on connections that were there before,
-// and looks at the memory and at the directory.
+// check verifies that the bystander can still write and read on its existing connections. It also checks memory use
+// and the directory.
 func (i *badInput) check() {
 	i.t.Helper()
 	ctx := testContext(i.t)

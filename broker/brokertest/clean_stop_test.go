@@ -14,8 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
-// leaderOf returns the place of the node that leads partition 0 of the topic, in the
-// eyes of a.
+// leaderOf returns the index of the node that leads the topic's partition 0, according to a.
 func leaderOf(t *testing.T, a *kadm.Client, c *brokertest.Cluster, topic string) int {
 	t.Helper()
 	place := -1
@@ -34,9 +33,8 @@ func leaderOf(t *testing.T, a *kadm.Client, c *brokertest.Cluster, topic string)
 	return place
 }
 
-// A node that is stopped hands over first what it leads: nobody waits until its session
-// is over, which takes an hour here. A producer goes on all the time, and each record is
-// there once.
+// A node hands over its leaderships before it stops, so no one waits for its session to expire (an hour in this
+// test). A producer runs throughout, and each record is stored exactly once.
 func TestStoppedLeaderHandsOver(t *testing.T) {
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3, brokertest.Set("broker.session.timeout.ms", "3600000"))

@@ -37,13 +37,13 @@ func clusterContext(t *testing.T) context.Context {
 
 func makeTopic(t *testing.T, a *kadm.Client, name string) {
 	t.Helper()
-	// A node that dies between a decision and its answer leaves the client to ask again.
+	// If a node dies after creating the topic but before responding, the client's retry finds that the topic exists.
 	if _, err := a.CreateTopic(clusterContext(t), 6, 1, nil, name); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 		t.Fatalf("create %s: %v", name, err)
 	}
 }
 
-// topics waits until a node shows exactly these topics, all with a leader.
+// topicsAt waits until a node lists exactly these topics, all with leaders.
 func topicsAt(t *testing.T, addr string, want ...string) {
 	t.Helper()
 	slices.Sort(want)
@@ -119,8 +119,8 @@ func TestClusterServesClients(t *testing.T) {
 	}
 }
 
-// Whichever node dies, the quorum goes on; and what was decided survives that all of
-// them lose power at once.
+// The quorum survives the loss of any one node, and committed metadata survives a simultaneous power failure on all
+// nodes.
 func TestClusterOutlivesItsNodes(t *testing.T) {
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())

@@ -13,9 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
-// TestMetadataIsATopic: every change of the cluster is a record of
-// __cluster_metadata that a client reads, old ones first and new ones as they
-// come, across a restart of the broker; and nobody else writes to it.
+// Clients can read past and new metadata changes from __cluster_metadata, even across a broker restart, but can't
+// write to it.
 func TestMetadataIsATopic(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t)

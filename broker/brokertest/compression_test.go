@@ -23,8 +23,7 @@ var codecsByName = map[string]struct {
 	"lz4": {kgo.Lz4Compression(), 3}, "zstd": {kgo.ZstdCompression(), 4},
 }
 
-// A topic holds what is produced to it in the codec it asks for, whatever the producer's,
-// and from when it asks.
+// Once compression.type is set, a topic stores new batches in that codec, whichever codec the producer used.
 func TestCompressionType(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t)

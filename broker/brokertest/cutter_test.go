@@ -12,9 +12,8 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 )
 
-// cuts are those of the connections to a broker, or to the nodes of a cluster: the first
-// ones are cut after a number of bytes drawn from a seed, in the middle of requests and of
-// answers.
+// cuts decides when to cut connections to the brokers. Each of the first connections is cut after a seeded random
+// number of bytes, in the middle of a request or response.
 type cuts struct {
 	mu     sync.Mutex
 	random *rand.Rand

@@ -12,9 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
-// Offsets that a group committed go with the topic, and are not those of another
-// topic that comes under its name; a restart brings none back. With
-// LEAT_TEST_ORACLE=HOST:PORT a Kafka is asked the same, without the restart.
+// Deleting a topic deletes its committed offsets. Neither recreating the topic nor restarting the broker brings them
+// back. With LEAT_TEST_ORACLE=HOST:PORT, the test runs against Kafka, without the restart.
 func TestOffsetsGoWithTheTopic(t *testing.T) {
 	t.Parallel()
 	restart := func() {}
@@ -60,8 +59,7 @@ func TestOffsetsGoWithTheTopic(t *testing.T) {
 			if len(offsets[gone]) == want[gone] && len(offsets[kept]) == want[kept] {
 				return
 			}
-			// The answer of a Kafka does not wait for it, nor that of a controller which is not the
-			// group's coordinator.
+			// Kafka responds before the offsets are deleted. So does Leat, if the controller isn't the group's coordinator.
 			if (os.Getenv("LEAT_TEST_ORACLE") == "" && nodes() == 1) || ctx.Err() != nil {
 				t.Fatalf("%s: %v, want %v", when, offsets, want)
 			}

@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
-// rawProducer is a transactional producer that is nothing but its requests.
+// rawProducer is a transactional producer that sends raw requests, without a client library.
 type rawProducer struct {
 	*wireConn
 	id       string
@@ -124,11 +124,10 @@ func finally(t *testing.T, ask func() string) (first, last string) {
 	return first, last
 }
 
-// What follows at once on the end of a transaction waits for it or is told
-// CONCURRENT_TRANSACTIONS, and nothing else than what it is told later: clients take
-// anything else as final. In particular a producer of the second protocol that aborts its
-// next transaction, before the one it committed is over, is not fenced. The answers are
-// those of Apache Kafka 4.1, to which LEAT_TEST_ORACLE=HOST:PORT puts the same requests.
+// A request sent right after EndTxn must either wait or fail with CONCURRENT_TRANSACTIONS. Clients treat any other
+// response as final, so it must match what a later retry would get. In particular, a V2 producer isn't fenced for
+// aborting its next transaction while the previous commit is still completing. The expected responses come from
+// Apache Kafka 4.1. Set LEAT_TEST_ORACLE=HOST:PORT to check them.
 func TestEndFollowsOnEnd(t *testing.T) {
 	t.Parallel()
 	address := os.Getenv("LEAT_TEST_ORACLE")

@@ -21,7 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
-// sickNode is a node whose disk fails to sync when it is told to, and what the node says.
+// sickNode is a disk whose syncs can be made to fail. It also collects the node's log.
 type sickNode struct {
 	vfs.FS
 	memory *vfs.Mem
@@ -62,10 +62,9 @@ func (n *sickNode) before(o vfs.Operation) error {
 	return nil
 }
 
-// TestFailedSyncHandsOver: a node whose disk fails to sync takes no more writes and says
-// so; others lead what it led, producers go on without it, and nothing that was
-// acknowledged is lost, even when what was not synced goes with its power. When the disk
-// is sound again it comes back.
+// After a failed sync, a node reports the failure and rejects writes. Other nodes take over its partitions, and
+// producers continue. No acknowledged record is lost, even if the node then loses power. Once its disk works again,
+// the node can rejoin.
 func TestFailedSyncHandsOver(t *testing.T) {
 	t.Parallel()
 	for name, fails := range map[string]func(string) bool{

@@ -28,8 +28,8 @@ type fillable struct {
 
 func (f *fillable) Space(string) (free, total uint64, err error) { return f.free.Load(), 1 << 40, nil }
 
-// A node whose disk is full has others lead what it leads, and is in sync again when it
-// has room: a producer goes on.
+// A node with a full disk hands over its leaderships, and rejoins the ISR once it has space. A producer keeps working
+// throughout.
 func TestFullDiskHandsOver(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
@@ -64,8 +64,7 @@ func TestFullDiskHandsOver(t *testing.T) {
 	client.check()
 }
 
-// A leader whose log is damaged while it runs has another one lead, is emptied, and copied
-// again.
+// If a running leader's log is damaged, the leader hands over, discards the log, and copies it from the new leader.
 func TestDamagedLeaderHandsOver(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()

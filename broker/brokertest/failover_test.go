@@ -19,9 +19,8 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
-// A leader that dies is replaced though its session would last for an hour: the
-// controller sees that nobody listens any more. That the controller may be the one that
-// dies is part of it.
+// A dead leader is replaced long before its one-hour session expires, because the controller notices that its port is
+// closed. This must work even if the dead node was the controller.
 func TestDeadLeaderIsReplacedBeforeItsSessionEnds(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()

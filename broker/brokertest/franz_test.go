@@ -23,13 +23,12 @@ var testVerdict = regexp.MustCompile(`(?m)^ *--- (PASS|FAIL|SKIP): (\S+)`)
 // testLine is a line that a test writes about itself.
 var testLine = regexp.MustCompile(`(?m)^ *\S+_test\.go:\d+: .*$`)
 
-// remarks are parts of lines that are no complaints: of what the tests took, of their
-// cleaning up and of what they skip.
+// remarks identifies output lines that aren't failures, such as timings, cleanup and skips.
 var remarks = []string{" completed in ", ": deleting ", ": unable to delete ", ": FAILED TESTING ", " does not support ", ", skipping ", ": writes ",
 	"broker still takes produce v2"}
 
-// excuses are what tests complain about, and end, when a kill comes at a bad moment: kgo tells
-// its user of something that it goes on after, and the tests take any error for a failure.
+// excuses lists the failures that a badly timed kill may cause. kgo reports these errors and recovers from them, but
+// its tests treat any error as fatal.
 var excuses = []string{
 	// The connection of a consumer ended while it joined a group.
 	"poll got unexpected errs: [{ 0 unable to join group session: ",

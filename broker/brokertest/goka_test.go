@@ -32,12 +32,11 @@ const topicManager = "TestTopicManager_v11"
 
 var describeConfigs = regexp.MustCompile(`Error getting config for topic [0-9a-f]+: EOF`)
 
-// goka's own system tests, unmodified, run against the broker; each is a process
-// of its own, several at a time. Eight of them create topics with two replicas: a
-// relay before the broker, which has no peers, makes that one.
+// TestGokaSystemTests runs goka's unmodified system tests against the broker, each in its own process. Eight of them
+// create topics with two replicas, so with a single broker, a relay rewrites the replication factor to 1.
 //
-// They wait most of the time, so use -parallel 4. With LEAT_TEST_NODES=3 they run on a cluster of three, and with
-// LEAT_TEST_KAFKA=HOST:PORT on that one, of two brokers or more, without a relay.
+// The tests mostly wait, so use -parallel 4. To run them without the relay, set LEAT_TEST_NODES=3, or point
+// LEAT_TEST_KAFKA=HOST:PORT at a cluster of at least two brokers.
 func TestGokaSystemTests(t *testing.T) {
 	thirdparty.Test(t)
 	address := os.Getenv("LEAT_TEST_KAFKA")

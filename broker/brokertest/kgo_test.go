@@ -117,7 +117,7 @@ func TestAdministration(t *testing.T) {
 	if r, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "retention.ms", Value: &day}}, "a"); err != nil || r[0].Err != nil {
 		t.Errorf("alter configuration: %v, %v", err, r)
 	}
-	// Nodes that the controller is not may be a moment behind it.
+	// Other nodes may briefly lag behind the controller.
 	await.True(t, "the changes at every node", func() bool {
 		configs, err := admin.DescribeTopicConfigs(ctx, "a")
 		if err != nil || len(configs) != 1 {

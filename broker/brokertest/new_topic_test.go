@@ -14,9 +14,8 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
-// newTopic creates a topic in a cluster, and waits until each of the nodes shows all its
-// partitions with a leader and all replicas in sync: a node may lag behind the
-// controller, and what a client is told by one may be news to another.
+// newTopic creates a topic, and waits until every node reports a leader and a full ISR for each partition. Nodes can
+// lag behind the controller, so asking just one isn't enough.
 func newTopic(t *testing.T, name string, partitions int32, replicas int, config map[string]*string, addrs ...string) {
 	t.Helper()
 	// Nodes that have not registered yet cannot hold replicas. One that dies between a
@@ -35,8 +34,8 @@ func newTopic(t *testing.T, name string, partitions int32, replicas int, config 
 	}
 }
 
-// metadataAt returns what tells of topics as the node at that address shows them, of all
-// when none are named: nil when it does not answer. A client asks any node it has heard of.
+// metadataAt returns a function that fetches topic metadata from the node at addr, whereas a normal client would ask
+// any node. The function returns all topics if none are named, and nil if the node doesn't respond.
 func metadataAt(t *testing.T, addr string) func(names ...string) []kmsg.MetadataResponseTopic {
 	t.Helper()
 	client, err := kgo.NewClient(kgo.AlwaysRetryEOF(), kgo.SeedBrokers(addr))

@@ -114,7 +114,7 @@ func TestGroupOutlivesItsCoordinator(t *testing.T) {
 	await.True(t, "all replicas of the groups in sync", func() bool { return replicated(t, a, offsetsTopic, 3) })
 }
 
-// coordinatorOf returns the place of the node that coordinates the group.
+// coordinatorOf returns the index of the node that coordinates the group.
 func coordinatorOf(t *testing.T, a *kadm.Client, c *brokertest.Cluster, group string) int {
 	t.Helper()
 	place := -1
@@ -130,7 +130,7 @@ func coordinatorOf(t *testing.T, a *kadm.Client, c *brokertest.Cluster, group st
 	return place
 }
 
-// replicated says that each partition of the topic has so many replicas, all in sync.
+// replicated reports whether each of the topic's partitions has the given number of replicas, all in sync.
 func replicated(t *testing.T, a *kadm.Client, topic string, replicas int) bool {
 	t.Helper()
 	topics, err := a.ListTopicsWithInternal(clusterContext(t), topic)

@@ -20,9 +20,8 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
-// pipeline is some requests that a client sends in a single write, without waiting for the
-// answers: names in pipelined. The last one has to see what those before it did: its answer,
-// as JSON, contains sees, and not misses.
+// pipeline lists requests, by their names in pipelined, that a client sends in a single write. The last request must
+// observe the effects of the earlier ones: its response, as JSON, must contain sees and must not contain misses.
 type pipeline struct{ requests, sees, misses string }
 
 // pipelined are requests: the API's name, a version and JSON. NAME is a name of the try's own.

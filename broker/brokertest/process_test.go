@@ -21,7 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
-// nodeEnv has the test binary run as a node: its settings, a line each.
+// nodeEnv makes the test binary run as a node. Its value holds the settings, one per line.
 const nodeEnv = "LEAT_TEST_NODE"
 
 func TestMain(m *testing.M) {

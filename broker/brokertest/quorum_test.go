@@ -38,8 +38,7 @@ func clusterClient(t *testing.T, addrs ...string) *kgo.Client {
 	return c
 }
 
-// A vote that was taken from a node stays taken, though nodes are set to become voters by
-// themselves and though it starts again, until it is added.
+// A removed voter stays removed until it is explicitly added, even if auto-join is enabled and the node restarts.
 func TestRemovedVoterStaysRemoved(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
@@ -98,8 +97,8 @@ func TestRemovedVoterStaysRemoved(t *testing.T) {
 	}
 }
 
-// A node that observed the quorum and was stopped and unregistered was listed for ever, and
-// the leader went on sending to it. When it comes back it observes again.
+// The quorum forgets an observer that was stopped and unregistered, so the leader stops sending to it. If the node
+// returns, it becomes an observer again.
 func TestUnregisteredObserverIsForgotten(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()

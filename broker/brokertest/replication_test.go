@@ -12,8 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
-// What was acknowledged by all in-sync replicas is there when the leader dies: another
-// one leads and takes more.
+// Records acknowledged by all in-sync replicas survive the leader's death, and the new leader accepts further writes.
 func TestReplicatedRecordsOutliveTheirLeader(t *testing.T) {
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3)

@@ -28,8 +28,8 @@ func startRoles(t *testing.T) *brokertest.Cluster {
 	}))
 }
 
-// Controllers and brokers on nodes of their own: brokers hold all replicas, controllers
-// decide, whichever of them dies, and all of it survives that every node dies.
+// With dedicated controller and broker nodes, only the brokers hold replicas. The cluster survives the loss of any
+// one controller, and recovers from a crash of all nodes.
 func TestControllersAndBrokersApart(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()

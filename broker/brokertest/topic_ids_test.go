@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
-// Offsets are committed and fetched by the ids of topics (KIP-848): those of a topic that
-// does not exist, or no more, are told apart from those of a partition that does not.
+// Offsets can be committed and fetched by topic ID (KIP-848). An unknown or deleted topic gets a different error than
+// an unknown partition.
 func TestOffsetsByTopicID(t *testing.T) {
 	b := brokertest.Start(t)
 	a := admin(t, b.Addr())
@@ -110,9 +110,8 @@ func TestOffsetsByTopicID(t *testing.T) {
 	}
 }
 
-// A marker that comes late, when the producer's next transaction is open in the epoch that
-// the marker has, must not end it (KIP-1228). One of the first protocol has the epoch of
-// the records it ends.
+// A delayed marker must not end the producer's next transaction, which has the same epoch as the marker (KIP-1228).
+// In protocol V1, by contrast, a marker has the epoch of the records that it ends.
 func TestLateMarkerEndsNothing(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t)

@@ -84,8 +84,8 @@ type recordAt struct {
 // checkedTransaction is a transaction and what its producer was told.
 type checkedTransaction struct {
 	values          []string
-	commit          bool // asked to be committed: whatever was answered, it may be
-	committed, told bool // told how it ended, and that it is committed
+	commit          bool // a commit was requested, so it may have happened whatever the response was
+	committed, told bool // committed is the outcome, and told is set if the producer learned it
 }
 
 // transactionChecker knows what producers were told.
@@ -94,7 +94,7 @@ type transactionChecker struct {
 	ctx       context.Context
 	producers sync.WaitGroup
 	stop      chan struct{}
-	steps     chan struct{} // one of each thing that a producer has done
+	steps     chan struct{} // receives a value for each producer action
 	client    func(opts ...kgo.Opt) *kgo.Client
 
 	mu           sync.Mutex
@@ -116,7 +116,7 @@ func newTransactionChecker(t *testing.T, seed uint64) *transactionChecker {
 			kgo.RetryBackoffFn(func(int) time.Duration { return 5 * time.Millisecond }), kgo.MetadataMinAge(10 * time.Millisecond),
 			kgo.FetchMaxWait(20 * time.Millisecond), kgo.TransactionTimeout(time.Minute)}, opts...)...)
 		if err != nil {
-			panic(err) // options that cannot be
+			panic(err) // invalid options
 		}
 		return client
 	}
@@ -365,8 +365,8 @@ func (c *transactionChecker) stable(ctx context.Context, admin *kadm.Client) boo
 	return true
 }
 
-// check compares what readers saw with what producers were told. Readers from the
-// beginning see what those saw that were there all the time.
+// check compares what the readers saw with the responses that the producers received. New readers must see the same
+// records as readers that ran throughout.
 func (c *transactionChecker) check(t *testing.T, committed, all *reader) {
 	t.Helper()
 	again, allAgain := c.read(kgo.ReadCommitted()), c.read(kgo.ReadUncommitted())

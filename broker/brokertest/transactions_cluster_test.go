@@ -15,8 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
-// attempt is a transaction of which the client was told that it is committed, that it
-// is aborted, or nothing.
+// attempt is a transaction and the outcome reported to the client: committed, aborted or unknown.
 type attempt struct {
 	values             []string
 	committed, aborted bool
@@ -48,8 +47,8 @@ func produceAndEnd(t *testing.T, c *kgo.Client, end kgo.TransactionEndTry, betwe
 	return attempt{values: values, committed: err == nil && end == kgo.TryCommit, aborted: err == nil && end == kgo.TryAbort}
 }
 
-// Whoever dies, the coordinator of a transaction or the leader of its partitions, what
-// the client was told is what readers see, and nothing stays open.
+// Whether the coordinator or a partition leader dies, readers see the outcome that was reported to the client, and no
+// transaction stays open.
 func TestTransactionsOutliveTheirCoordinator(t *testing.T) {
 	t.Parallel()
 	cluster := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
@@ -160,8 +159,8 @@ func checkAttempts(t *testing.T, addrs []string, attempts []attempt) {
 	t.Logf("%d transactions, %d records seen", len(attempts), len(seen))
 }
 
-// Followers tell of producers as leaders do: kafka-transactions.sh asks nodes for all that
-// they have replicas of.
+// Followers must describe producers just as leaders do, because kafka-transactions.sh asks a node about all of its
+// replicas.
 func TestFollowersTellOfProducers(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()

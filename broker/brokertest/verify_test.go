@@ -38,9 +38,8 @@ func flipBit(t *testing.T, segment string) (whole []byte) {
 	return whole
 }
 
-// A flipped bit of one replica, be it the leader or a follower, stayed there for as long as
-// nobody consumed the record: only a restart reads segments again, and of those the last
-// one. By then the other replicas may be gone.
+// A flipped bit must be found and repaired on leaders and followers, even if no one consumes the record. Otherwise it
+// could go unnoticed until the intact replicas are gone, because a restart only rereads the last segment.
 func TestFlippedBitIsFoundAndRepaired(t *testing.T) {
 	t.Parallel()
 	for _, who := range []string{"leader", "follower"} {
@@ -71,8 +70,8 @@ func TestFlippedBitIsFoundAndRepaired(t *testing.T) {
 	}
 }
 
-// A partition without another replica to copy from stays in service: what is damaged is
-// told, and everything else is good.
+// A damaged partition with no other replica stays in service. The damage is reported, and the other records remain
+// readable.
 func TestFlippedBitOfTheOnlyReplicaIsReported(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

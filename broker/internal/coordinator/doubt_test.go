@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// What is due and cannot be written is due again when the shard has been loaded: members that
-// were to be given up once stayed for ever.
+// If a deadline's records can't be written, the deadline must fire again after the shard reloads. Otherwise expired
+// members would stay forever.
 func TestWhatIsDueOutlivesARefusal(t *testing.T) {
 	b := newBench(t)
 	b.lead(1)
@@ -20,8 +20,8 @@ func TestWhatIsDueOutlivesARefusal(t *testing.T) {
 	b.expect("rang", b.read("deadline"), "0 false")
 }
 
-// With too few replicas in sync, or a full disk, each request had the log read again from its
-// start, which cost all of a processor.
+// Reloads must back off. With too few in-sync replicas or a full disk, every request used to reload the whole log,
+// which saturated a core.
 func TestShardIsLoadedLessAndLessOften(t *testing.T) {
 	b := newBench(t)
 	b.lead(1)
@@ -42,8 +42,8 @@ func TestShardIsLoadedLessAndLessOften(t *testing.T) {
 	b.expect("read", b.read("x"), "2 true")
 }
 
-// A node that another one has replaced, and which does not know, went on to give answers that
-// need no record: clients took them for final.
+// A coordinator that may have been replaced must not even answer read-only requests, because clients would trust the
+// stale response.
 func TestReplacedCoordinatorGivesNoAnswers(t *testing.T) {
 	b := newBench(t)
 	b.lead(1)
@@ -74,9 +74,9 @@ func TestReplacedCoordinatorGivesNoAnswers(t *testing.T) {
 	b.expect("replaced", read(), "another node leads")
 }
 
-// Sessions of members, which begin when a record is replayed, ended at once when the clock was
-// set forward, and not for hours when it was set back: their deadlines were made of what the
-// record says, which has no monotonic reading.
+// Replay must receive a time with a monotonic reading, because replaying a record starts members' sessions. With
+// deadlines based on record timestamps, setting the clock forward expired sessions at once, and setting it back
+// extended them by hours.
 func TestReplayIsToldTheTimeOfAClockThatNobodySets(t *testing.T) {
 	b := newBench(t)
 	b.now = time.Now()

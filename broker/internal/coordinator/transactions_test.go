@@ -158,8 +158,8 @@ func TestTransactionsNeedWhoKnowsThem(t *testing.T) {
 	b.expect("it goes on", b.write("a", 2), "ok")
 }
 
-// TestMarkersDoNotWait has a log tell of a marker while the shard's lock is held, as a log
-// may that answers within an append: nothing blocks, and the next event sees it.
+// A log that completes appends synchronously can deliver a marker while the shard is locked. This must not block, and
+// the next event must see the marker.
 func TestMarkersDoNotWait(t *testing.T) {
 	b, _ := newLedger(t)
 	b.expect("in a transaction", b.ledgerDo(inTransaction(1)), "ok")

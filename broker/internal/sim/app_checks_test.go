@@ -54,8 +54,7 @@ func number(n int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(n
 // window is the key of a count of the first window.
 func window(colour string) string { return colour + string(number(0)) }
 
-// TestCheckerNoticesWrongResults shows the check of the app a run that is right, and then such runs
-// with one thing more.
+// TestCheckerNoticesWrongResults gives the app checker a correct history, and then variants with one addition each.
 func TestCheckerNoticesWrongResults(t *testing.T) {
 	also := func(topic, key string, value []byte) func(*history) {
 		return func(h *history) { h.write(topic, 0, key, value) }

@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// TestCheckerNoticesBrokenGroups shows the checks of groups what a coordinator must not do,
-// and next to it what it may.
+// TestCheckerNoticesBrokenGroups gives the group checker both illegal and legal coordinator behavior.
 func TestCheckerNoticesBrokenGroups(t *testing.T) {
 	tp := topicPartition{"t", 0}
 	here := []topicPartition{tp}

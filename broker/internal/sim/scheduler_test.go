@@ -84,7 +84,7 @@ func TestKilledTasksEndWhereTheyWait(t *testing.T) {
 	}
 }
 
-// TestNothingIsLeftOfACluster: a command runs thousands of them.
+// A simulated cluster must not leak goroutines, because one command runs thousands of clusters.
 func TestNothingIsLeftOfACluster(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	for _, v := range Run(Config{Seed: 3, Duration: 20 * time.Second}).Violations {

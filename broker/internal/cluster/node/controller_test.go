@@ -26,7 +26,7 @@ type fakeQuorum struct {
 	offset  int64
 	entries []func(error)
 	sizes   []int // changes of each entry
-	lead    error // what it says to a leader that asks whether it leads
+	lead    error // returned when the controller asks to confirm its leadership
 }
 
 func (q *fakeQuorum) Confirm(_ int32, done func(error)) {
@@ -209,8 +209,8 @@ func TestSuspendedControllerDoesNotSayWhatItKnew(t *testing.T) {
 	})
 }
 
-// An answer that changes nothing may wait for an earlier entry. That this one is committed does
-// not tell whether the controller still leads: it may have been before it was suspended.
+// A response that changes nothing may wait for an earlier entry. That entry's commit doesn't prove that the
+// controller is still the leader, because it may have been committed before the controller was suspended.
 func TestSuspendedControllerDoesNotSayWhatItKnewAfterACommit(t *testing.T) {
 	withController(t, func(t *testing.T, c *Controller, q *fakeQuorum) {
 		made := c.ask(create("first"))

@@ -199,7 +199,7 @@ func (c *cluster) until(what string, holds func() bool) {
 	c.t.Fatalf("never saw: %s", what)
 }
 
-// commit has a value committed, whoever leads, and tried again until it is.
+// commit proposes a value to the current leader, retrying until it is committed.
 func (c *cluster) commit(value string) {
 	c.t.Helper()
 	open, done := false, false
@@ -327,7 +327,7 @@ func TestAllVotersCrashAtOnce(t *testing.T) {
 	}
 }
 
-// A minority commits nothing, and what it took is gone when it meets the majority.
+// A minority can't commit, and discards its uncommitted entries when it rejoins the majority.
 func TestPartition(t *testing.T) {
 	c := newCluster(t, 2, 5)
 	c.commit("before")

@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// A leader that others cannot hear, as one that is suspended, is not told that it leads once it
-// is replaced.
+// Once an isolated or suspended leader has been replaced, its leadership can't be confirmed.
 func TestReplacedLeaderIsNotConfirmed(t *testing.T) {
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

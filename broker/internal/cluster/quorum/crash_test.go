@@ -66,8 +66,7 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	}
 }
 
-// FuzzDecode gives the decoders of what is on disk anything: they never panic,
-// and what they accept they write again alike.
+// FuzzDecode checks that the on-disk decoders never panic, and that any input they accept survives a round trip.
 func FuzzDecode(f *testing.F) {
 	c := &checkpoint{index: 5, term: 2, voters: testVoters(), state: []byte("state")}
 	data, err := c.encode()

@@ -150,8 +150,8 @@ func (f *forming) formed() bool {
 	return !slices.ContainsFunc(f.nodes, func(n *formingNode) bool { return n.outcome == nil })
 }
 
-// However nodes start, see one another, crash and lose messages, they come to be in
-// one cluster, whose voters agree on who they are.
+// Regardless of start order, partial views, crashes and lost messages, the nodes form a single cluster and agree on
+// its voters.
 func TestOneClusterForms(t *testing.T) {
 	for seed := range uint64(400) {
 		expect := []int{1, 3, 3, 5}[seed%4]

@@ -102,8 +102,8 @@ func TestVotersComeAndGo(t *testing.T) {
 	}
 }
 
-// A voter that lost its disk comes back as somebody else: it is no voter until it has
-// caught up, so that nothing is forgotten when another one fails.
+// A voter that loses its disk returns as a new replica. It can't vote until it has caught up, so a second failure
+// can't lose committed entries.
 func TestWipedVoter(t *testing.T) {
 	for seed := range uint64(8) {
 		c := newCluster(t, seed, 3)

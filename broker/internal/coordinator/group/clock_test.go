@@ -7,9 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The sessions of members once ended by the times of records, which are those of the clock on
-// the wall. When that was set back while the log refused records, the broker looked after
-// the group again and again without a pause, for as long as the clock had been set back.
+// Session deadlines used to be based on record timestamps, which follow the wall clock. If the clock was set back
+// while the log was rejecting records, the broker busy-looped until the clock caught up.
 func TestSessionsDoNotFollowTheWallClock(t *testing.T) {
 	s := newScript(t)
 	s.now = time.Now() // with a monotonic reading, which the times of records lack

@@ -36,10 +36,9 @@ func TestPartitionFor(t *testing.T) {
 	}
 }
 
-// TestRandomRequests sends requests of a few clients, sensible and not, in any
-// order, with the log failing, holding back and loaded again. Each is answered
-// once, generations only grow, the clock never hangs, and the log always gives
-// the state (script.checkReplay).
+// TestRandomRequests sends valid and invalid requests in random order, while the log fails, stalls and reloads. Each
+// request must get exactly one response, generations must never decrease, timers must not loop, and replaying the log
+// must reproduce the state (see script.checkReplay).
 func TestRandomRequests(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		s := newScript(rt)

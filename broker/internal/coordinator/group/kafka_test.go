@@ -18,11 +18,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestAsKafka runs scripts whose answers are those of Apache Kafka 4.1: with
-// LEAT_TEST_ORACLE=HOST:PORT it is run against the Kafka there (which needs
-// group.initial.rebalance.delay.ms=0), where it takes a minute, and with
-// -rewrite written anew from its answers. Ids are told by who got them: "a.2" is
-// the second that requests named a were answered with. Lists and lines are sorted.
+// TestAsKafka runs scripts whose expected responses come from Apache Kafka 4.1. With LEAT_TEST_ORACLE=HOST:PORT, it
+// runs against that Kafka, which takes a minute and needs group.initial.rebalance.delay.ms=0. Add -rewrite to record
+// Kafka's responses.
+//
+// IDs are replaced with labels: "a.2" is the second ID returned to requests named a. Lists and lines are sorted.
 func TestAsKafka(t *testing.T) {
 	for _, path := range []string{"testdata/as-kafka", "testdata/as-kafka-transactions", "testdata/as-kafka-consumer", "testdata/as-kafka-migration"} {
 		t.Run(path, func(t *testing.T) { runAsKafka(t, path) })

@@ -55,7 +55,7 @@ func (t *scriptTopics) Name(id metadata.UUID) (string, bool) {
 
 func (t *scriptTopics) Names() []string { return slices.Sorted(maps.Keys(t.partitions)) }
 
-// set makes a topic have so many partitions, none meaning that it does not exist.
+// set sets a topic's partition count. A count of 0 deletes the topic.
 func (t *scriptTopics) set(name string, partitions int32) {
 	t.version++
 	if partitions == 0 {

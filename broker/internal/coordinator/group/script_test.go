@@ -149,7 +149,7 @@ func newScript(t reporter) *script {
 	return s
 }
 
-// lead makes the partition led anew: its groups come from the log.
+// lead starts a new leader epoch, which reloads the groups from the log.
 func (s *script) lead() {
 	s.epoch++
 	s.led = true
@@ -294,8 +294,8 @@ func (s *script) configure(a arguments) {
 	s.cfg.OffsetsRetentionCheck = a.duration("retention-check", s.cfg.OffsetsRetentionCheck.String())
 }
 
-// run runs one command: VERB [name] key=value... The name stands before what
-// answers the request, whenever it comes.
+// run runs one command of the form VERB [name] key=value... The response is prefixed with the name, whenever it
+// arrives.
 func (s *script) run(d *datadriven.TestData) string {
 	a := arguments{d}
 	if d.Cmd == "config" {

@@ -13,9 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// A shard that was loaded with records which the other replicas did not have yet told a
-// producer that a partition was part of its transaction. When another broker took over,
-// those records were gone, and what the producer had written was open for ever.
+// A shard must only load committed records. Otherwise it could confirm that a partition had joined a transaction,
+// based on records that a failover then loses. The transaction would stay open in that partition forever.
 func TestCoordinatorsKnowOnlyWhatIsCommitted(t *testing.T) {
 	directory, err := storage.OpenDirectory(storage.Env{FS: vfs.NewMem(), Now: time.Now, Logger: zerolog.Nop()}, "data")
 	if err != nil {

@@ -13,9 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// A shard whose appends fail is loaded again and again, and tells each time of all that is to
-// be ended. Each of these once began to write markers anew beside those that were at it, until
-// nothing else was done.
+// A shard whose appends fail is reloaded repeatedly, and reports its prepared transactions each time. Each report
+// used to start another marker writer, until the writers starved all other work.
 func TestEndsThatAreToldAgainAreWorkedOffOnce(t *testing.T) {
 	begun := 0
 	c := New(Config{

@@ -19,9 +19,8 @@ func (emptyLog) Read([]byte, int64, int) ([]byte, error) { return nil, nil }
 func (emptyLog) Current() bool                           { return true }
 func (emptyLog) Offsets() (start, end int64)             { return 0, 0 }
 
-// A producer that had given up its request for a producer id and asked again was fenced by the
-// first request: both waited for the end of the transaction before, and the first one got on
-// last.
+// A producer abandons an InitProducerID request and retries. Both requests wait for the previous transaction to end.
+// If the abandoned request runs last, it must not fence the producer.
 func TestRequestThatWasGivenUpFencesNobody(t *testing.T) {
 	var soon []func()
 	run := func() {

@@ -70,7 +70,7 @@ func name(err *kerr.Error) string {
 	return err.Message
 }
 
-// init asks for a producer; without one before when id is -1.
+// init calls InitProducerID. Pass an id of -1 for a new producer.
 func (b *bench) init(id int64, epoch int16) string {
 	b.t.Helper()
 	var got Answer
@@ -134,7 +134,7 @@ func (b *bench) end(id int64, epoch, version int16, commit bool) string {
 	return fmt.Sprintf("%d/%d", got.ProducerID, got.Epoch)
 }
 
-// told shows what was prepared, without when.
+// told formats the prepared transactions, omitting their timestamps.
 func (b *bench) told() string {
 	type shown struct {
 		id             string
@@ -162,7 +162,7 @@ func (b *bench) complete() {
 
 func (b *bench) state() string { return b.shard.Describe("app").State.String() }
 
-// step is something done, and what it gives.
+// step holds an action's actual and expected results.
 type step struct {
 	got, want string
 }
@@ -216,11 +216,8 @@ func TestFirstProtocol(t *testing.T) {
 	)
 }
 
-// With the second protocol an end raises the epoch, so that what is repeated or late
-// is told from what is new.
-// With the first protocol two transactions of a producer have the same epoch. Who has written
-// the markers of the first and hears late that they are all there must not end the second,
-// whose markers are still missing.
+// In protocol V1, a producer's consecutive transactions share an epoch. A delayed completion of the first transaction
+// must not complete the second, whose markers are still missing.
 func TestLateCompletionEndsNoLaterTransaction(t *testing.T) {
 	b := newBench(t)
 	b.init(-1, -1)
@@ -296,7 +293,7 @@ func TestInitFences(t *testing.T) {
 	)
 }
 
-// When the epochs of a producer id run out, another id goes on.
+// When a producer ID runs out of epochs, the producer continues with a new ID.
 func TestEpochsRunOut(t *testing.T) {
 	b := newBench(t)
 	b.init(-1, -1)

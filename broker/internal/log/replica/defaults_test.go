@@ -7,8 +7,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// TestDefaultsSetAtRunTime changes the default of a topic configuration for all
-// brokers: topics that do not say follow at once, and after a restart.
+// A change to a cluster-wide topic default applies immediately to topics that don't override it, and survives a
+// restart.
 func TestDefaultsSetAtRunTime(t *testing.T) {
 	fs := vfs.NewMem()
 	w := newWorld(t, fs, nil, nil)

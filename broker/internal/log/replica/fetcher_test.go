@@ -37,8 +37,8 @@ func (*idleLeader) AlterPartition(context.Context, *kmsg.AlterPartitionRequest) 
 	return kmsg.NewPtrAlterPartitionResponse(), nil
 }
 
-// TestFetcherMentionsAllAfterARegistration has an idle partition told to its leader
-// again when this broker has registered anew: in sync is only what the new one fetched.
+// After the broker re-registers, its fetcher must mention even idle partitions again. Only fetches with the new
+// broker epoch count toward being in sync.
 func TestFetcherMentionsAllAfterARegistration(t *testing.T) {
 	leader := &idleLeader{requests: make(chan *kmsg.FetchRequest)}
 	leader.epoch.Store(4)

@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// A damaged log was emptied as soon as its replica was not in sync, though that could still be
-// elected: the others then cut theirs to nothing.
+// A damaged log must not be emptied while its replica can still be elected. If the empty replica became leader, the
+// others would truncate their logs to nothing.
 func TestDamagedLogIsKeptWhileItMayBeElected(t *testing.T) {
 	w := newWorld(t, vfs.NewMem(), nil, nil)
 	defer w.close()
@@ -73,8 +73,8 @@ func TestDamagedLeaderAsksOnceToBeComparedWithCrashedReplicas(t *testing.T) {
 	}
 }
 
-// A flipped bit in the leader epoch of the last batch passed for a later leader: as a leader the
-// replica took no records, since its log was ahead of it.
+// A bit flip can raise the last batch's leader epoch. Unless this counts as damage, the replica rejects all records
+// as leader, because its log appears to be from a later epoch.
 func TestLogFromTheFutureIsDamaged(t *testing.T) {
 	w := newWorld(t, vfs.NewMem(), nil, nil)
 	defer w.directory.Close() // reports the damage

@@ -24,7 +24,7 @@ func TestThrottle(t *testing.T) {
 	if w := limit.wait(now); w != 0 {
 		t.Fatalf("it still waits %v", w)
 	}
-	// A long silence earns but a second.
+	// A long idle period earns at most one second's worth of bytes.
 	now = now.Add(time.Hour)
 	limit.took(now, 2000)
 	if w := limit.wait(now); w < time.Second || w > time.Second+2*time.Millisecond {
@@ -34,7 +34,7 @@ func TestThrottle(t *testing.T) {
 	if w := limit.wait(now); w != 0 {
 		t.Errorf("another rate takes over a debt: %v", w)
 	}
-	// Over a minute of asking and taking, it is the rate.
+	// Over a minute, the throughput matches the configured rate.
 	took := 0
 	for begin := now; now.Sub(begin) < time.Minute; {
 		if w := limit.wait(now); w > 0 {

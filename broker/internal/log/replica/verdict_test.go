@@ -12,8 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// A leader that does not know whether it still leads says nothing for good: its successor may
-// have what it misses.
+// A leader that may have been replaced gives no final answers, because its successor may have records that it lacks.
 func TestLeaderInDoubtSendsClientsToAskWhoLeads(t *testing.T) {
 	current := true
 	w := newWorld(t, vfs.NewMem(), nil, func(c *Config) { c.Current = func() bool { return current } })

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// A bit that flips in a transaction index had readers of committed records get what was
-// aborted, or miss what was committed.
+// An undetected bit flip in a transaction index would make read_committed consumers see aborted records, or miss
+// committed ones.
 func TestFlippedBitsInTransactionIndexesAreMendedFromTheBatches(t *testing.T) {
 	cfg := smallConfig()
 	cfg.SegmentBytes = 600

@@ -148,8 +148,8 @@ func readCommitted(l *Log, end int64) ([]keyed, error) {
 		if len(chunk) == 0 {
 			break
 		}
-		// As in clients, of one response: each lists all transactions that it needs, and
-		// a marker may go between two.
+		// Like real clients, track aborted transactions per response. Each response lists all that it needs, and compaction
+		// may remove a marker between two responses.
 		aborted := map[int64]bool{}
 		last := record.Batch(nil)
 		for rest := chunk; len(rest) > 0; {
@@ -199,8 +199,8 @@ func readCommitted(l *Log, end int64) ([]keyed, error) {
 	return out, nil
 }
 
-// check holds what a consumer sees against the model: no record that was not
-// written, none with another offset or value, none aborted, and the last of each key.
+// check compares a consumer's view with the model. Each record must have its original offset and value, none may be
+// aborted, and each key's last record must be present.
 func (r *cleanRun) check(l *Log) error {
 	end := r.lastStable(l)
 	got, err := readCommitted(l, end)

@@ -77,7 +77,7 @@ func (r *crashRun) before(o vfs.Operation) error {
 	return nil
 }
 
-// check opens what a crash left and holds it against the model (I1 and I2).
+// check opens a crashed disk and compares its log with the model (invariants I1 and I2).
 func (r *crashRun) check(disk *vfs.Mem) error {
 	env := testEnv(disk)
 	env.Now = func() time.Time { return r.now }
@@ -167,7 +167,7 @@ func (r *crashRun) compare(l *Log, start, end int64) error {
 	return r.compareProducers(l, start, end)
 }
 
-// compareProducers holds the producers against those that the batches make.
+// compareProducers compares the log's producer state with the state derived from the model's batches.
 func (r *crashRun) compareProducers(l *Log, start, end int64) error {
 	var want producers
 	for _, b := range r.batches {
@@ -377,9 +377,8 @@ func TestCrashAtEveryOperation(t *testing.T) {
 
 func newAll() *rand.Rand { return rand.New(all{}) }
 
-// A new log that loses power again and again before its first sync opens each time, and
-// keeps what was synced once it was. One whose topic id was lost, though it had noted how
-// far it was durable, namely not at all, could not be opened any more.
+// A new log must open after any number of power failures before its first sync, and keep everything once synced. It
+// used to fail to open if its topic ID was lost while its empty sync point survived.
 func TestNewLogOutlivesPowerCuts(t *testing.T) {
 	for seed := range slow.Size[uint64](300, 3000) {
 		random := rand.New(rand.NewPCG(seed, 0))

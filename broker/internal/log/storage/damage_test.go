@@ -113,7 +113,7 @@ func checkDamage(t *testing.T, l *Log, disk *vfs.Mem, name string, position, off
 	}
 }
 
-// TestDamageAfterCleanClose: the sync point is gone by then, the recovery point tells.
+// A clean close removes the sync point, so damage must be detected from the recovery point.
 func TestDamageAfterCleanClose(t *testing.T) {
 	cfg := smallConfig()
 	cfg.SegmentBytes = 1 << 20
@@ -293,8 +293,8 @@ func TestWrongDerivedFiles(t *testing.T) {
 	}
 }
 
-// A truncation takes the producers from the batches that stay. It used to stop at a damaged
-// one without a word: who had written after it was told that its sequence is out of order.
+// Truncation rebuilds the producer state from the remaining batches. It used to stop silently at a damaged batch, so
+// producers that had written later batches got out-of-order sequence errors.
 func TestTruncationReportsDamageBeforeIt(t *testing.T) {
 	disk := vfs.NewMem()
 	cfg := smallConfig()
@@ -315,9 +315,9 @@ func TestTruncationReportsDamageBeforeIt(t *testing.T) {
 	}
 }
 
-// A flipped bit in the id of a log's topic made it the log of a deleted topic, which is removed
-// and made anew, and one in its start made it end before that, upon which it was emptied: a
-// leader without records that all others follow.
+// A bit flip in a checkpoint must never empty a log. A corrupt topic ID used to make the log look like a deleted
+// topic's, and a corrupt start offset could lie past the end. Either way, the other replicas could end up following
+// an empty leader.
 func TestFlippedBitsInCheckpointsEmptyNoLog(t *testing.T) {
 	disk := vfs.NewMem()
 	d := mustOpenDirectory(t, disk)

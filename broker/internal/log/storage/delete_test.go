@@ -72,9 +72,8 @@ func TestDeletesShareASync(t *testing.T) {
 	}
 }
 
-// TestCrashWhileLogsAreDeleted takes the power at each step of deleting logs and
-// making them anew. Each log is found whole, as the deleted one or as the new one,
-// or not at all; what the new ones acknowledged is there.
+// TestCrashWhileLogsAreDeleted cuts the power at each step of deleting and recreating logs. Afterward, each log must
+// be the intact old log, the intact new log, or absent. Records acknowledged by a new log must survive.
 func TestCrashWhileLogsAreDeleted(t *testing.T) {
 	const logs = 12
 	type moment struct {
@@ -176,8 +175,8 @@ func TestCrashWhileLogsAreDeleted(t *testing.T) {
 	}
 }
 
-// TestNamesOfDeletedLogs: the longest name of a topic can be deleted, and a log that
-// comes and goes under the same id again, over restarts.
+// Deletion works for the longest topic name, and for a log that is repeatedly recreated with the same ID across
+// restarts.
 func TestNamesOfDeletedLogs(t *testing.T) {
 	long := strings.Repeat("t", 249)
 	name := deletedName(logDirName(long, 123456), [16]byte{1}, 1<<32-1)

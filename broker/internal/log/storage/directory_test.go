@@ -252,8 +252,8 @@ func TestFailuresWhileClosing(t *testing.T) {
 	}
 }
 
-// TestCommitter appends to few and to many logs from several goroutines and holds
-// what is told against what a crash leaves.
+// TestCommitter appends to logs from several goroutines, and checks that everything reported as durable survives a
+// crash.
 func TestCommitter(t *testing.T) {
 	defer goleak.VerifyNone(t)
 	for _, logs := range []int{3, syncAllFrom + 10} {

@@ -263,9 +263,8 @@ func TestFullDiskWhileCutting(t *testing.T) {
 	}
 }
 
-// TestUnreadableIsNotDamaged fails each read of an opening in turn. The log does not open,
-// or is what it was: a disk that cannot be read now says nothing of what is on it, and
-// nothing is made anew in its place.
+// TestUnreadableIsNotDamaged fails each read in turn while a log is opened. The log must either fail to open or be
+// intact. A read error doesn't prove that the data is damaged, so nothing may be recreated.
 func TestUnreadableIsNotDamaged(t *testing.T) {
 	id := LogID{Topic: "t", TopicID: [16]byte{1, 2, 3}}
 	cfg := smallConfig()

@@ -138,9 +138,8 @@ func FuzzIndexes(f *testing.F) {
 	})
 }
 
-// FuzzRecovery puts any bytes in the place of a part of the last segment of a log
-// that was killed: it opens, damaged if synced bytes are wrong; whatever it holds
-// is good, and it goes on after a reset.
+// FuzzRecovery overwrites part of a killed log's last segment with arbitrary bytes. The log must open, report damage
+// if synced bytes changed, hold only valid batches, and work again after a reset.
 func FuzzRecovery(f *testing.F) {
 	base := vfs.NewMem()
 	cfg := smallConfig()
@@ -189,8 +188,8 @@ func FuzzRecovery(f *testing.F) {
 		wrong := len(after) < synced || !bytes.Equal(before[:synced], after[:synced])
 		hasSyncPoint := len(after) >= syncPointSize && bytes.Equal(after[len(after)-syncPointSize:], before[len(before)-syncPointSize:])
 		if hasSyncPoint && wrong && again.Damaged() == nil {
-			// Outside of the checksum lie base offset and leader epoch: the former is held
-			// against its place, the latter may only rise.
+			// The checksum doesn't cover the base offset or the leader epoch. The offset is checked against the batch's position,
+			// but the epoch is only required not to decrease.
 			if again.EndOffset() < end/2 {
 				t.Fatalf("synced bytes are wrong, the log ends at %d and nothing is said", again.EndOffset())
 			}

@@ -180,8 +180,8 @@ func TestReclaimSpaceContinuesAfterAFullDisk(t *testing.T) {
 	}
 }
 
-// stride is slow.Size for the distance between the points that a test tries. With -short, as under the race detector, it
-// is the quick one, because these tests run on one goroutine and take minutes there.
+// stride returns the distance between the points that a test tries: full in slow runs, and quick otherwise. With
+// -short it is always quick, because these single-goroutine tests take minutes under the race detector.
 func stride(quick, full int) int {
 	if testing.Short() {
 		return quick

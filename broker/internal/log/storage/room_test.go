@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
-// roomy is a disk that says how much of it is free: what files have been given is not.
+// roomy is a disk that reports its free space, counting preallocated bytes as used.
 type roomy struct {
 	vfs.FS
 	total int64
@@ -27,8 +27,7 @@ func (r *roomy) Space(string) (free, total uint64, err error) {
 	return uint64(max(0, r.total-used)), uint64(r.total), nil
 }
 
-// Appends leave the bytes alone that are kept for others, preallocation included, and go on
-// when there is room.
+// Neither appends nor preallocation may use the reserved space. Appends resume once there is room.
 func TestAppendsKeepBytesFree(t *testing.T) {
 	for keep := int64(0); keep < 200_000; keep += 9_999 {
 		disk := &roomy{FS: vfs.NewMem(), total: 300_000}
@@ -70,8 +69,7 @@ func TestAppendsKeepBytesFree(t *testing.T) {
 	}
 }
 
-// A slice that cannot be read because its file is shorter than it must be is damage; one
-// that the log was cut below is not.
+// An unreadable slice counts as damage if its file is too short, but not if the log was deliberately truncated.
 func TestSliceThatCannotBeRead(t *testing.T) {
 	for _, cut := range []bool{true, false} {
 		disk := vfs.NewMem()

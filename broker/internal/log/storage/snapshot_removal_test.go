@@ -8,9 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// A snapshot that was removed when the log was cut came back after a power loss. By then the log
-// was longer again, with other batches, and the snapshot was taken for theirs: a transaction
-// that had ended was open for ever.
+// A snapshot removed by truncation must not reappear after a power failure. If the log has grown again since, the
+// stale snapshot would be applied to different batches, and could leave a finished transaction open forever.
 func TestRemovedSnapshotsStayRemoved(t *testing.T) {
 	data := func(id int64, transactional bool) []byte {
 		b := record.NewBuilder(record.CodecNone)
@@ -25,7 +24,7 @@ func TestRemovedSnapshotsStayRemoved(t *testing.T) {
 		disk := vfs.NewMem()
 		l := mustOpen(t, disk, smallConfig())
 		mustAppend(t, l, data(1, true))
-		mustAppend(t, l, data(2, false)) // only the leader that was has it
+		mustAppend(t, l, data(2, false)) // only the previous leader has this batch
 		if err := l.Close(); err != nil {
 			t.Fatal(err)
 		}

@@ -277,8 +277,7 @@ func TestCrashAgainstModel(t *testing.T) {
 	})
 }
 
-// TestDisksAfterACrashAreApart goes on with a file on the disk before and on those after
-// crashes and kills, and finds on each what was written there.
+// The disks returned by Crash and Kill are independent copies: a write to one doesn't affect the others.
 func TestDisksAfterACrashAreApart(t *testing.T) {
 	type disk struct {
 		*Mem

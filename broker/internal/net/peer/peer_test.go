@@ -117,8 +117,8 @@ func TestRequest(t *testing.T) {
 	}
 }
 
-// A node that shakes hands before it serves anything is asked again on a connection of
-// its own: what it told first must not hold for ever.
+// A starting node can complete a handshake before it serves any requests. The client must reconnect later, instead of
+// relying on that handshake forever.
 func TestNodeThatIsStarting(t *testing.T) {
 	n := startNode(t, 2, "cluster")
 	n.starting.Store(true)
@@ -265,8 +265,8 @@ func TestSilentConnectionEnds(t *testing.T) {
 	})
 }
 
-// FuzzReceive gives the decoders of the listener anything: they never panic, and
-// memory follows what arrived, not what is claimed.
+// FuzzReceive checks that the listener's decoders never panic, and allocate according to the bytes received rather
+// than the declared size.
 func FuzzReceive(f *testing.F) {
 	f.Add(appendFrame(nil, wholeMessage, []byte("x")))
 	f.Add(appendFrame(appendFrame(nil, messagePart, []byte("x")), lastPart, []byte("y")))

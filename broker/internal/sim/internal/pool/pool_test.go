@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
-// Seeds of which the workers of these tests make something else than a cluster.
+// These seeds make the test workers fake a result instead of simulating a cluster.
 const (
 	quiet   = 100 // up to 199: nothing happens
 	waiting = 200 // ends when the seed after it did
@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// fake runs a cluster for small seeds. The others tell by which process they were run.
+// fake simulates a cluster for small seeds. For other seeds, the result holds the worker's process ID.
 func fake(j Job, progress func()) sim.Result {
 	r := sim.Result{Seed: j.Seed, Events: os.Getpid()}
 	done := func(seed uint64) string { return filepath.Join(os.Getenv("LEAT_POOL_TEST"), fmt.Sprint(seed)) }
@@ -67,7 +67,7 @@ func fake(j Job, progress func()) sim.Result {
 	return r
 }
 
-// each gives each seed a process to choose.
+// each puts every seed in a series of its own, so that any worker can run it.
 func each(seeds ...uint64) iter.Seq[[]Job] {
 	return func(yield func([]Job) bool) {
 		for _, seed := range seeds {
@@ -132,7 +132,7 @@ func TestDeadWorkerIsReportedWithItsSeed(t *testing.T) {
 	}
 }
 
-// A cluster that hangs ends with what its goroutines do, instead of never.
+// A hanging cluster is stopped and reported with a goroutine dump.
 func TestHangingClusterIsReported(t *testing.T) {
 	impatient := *clusters
 	var err error
@@ -161,7 +161,7 @@ func TestSlowClusterIsNotTakenForHanging(t *testing.T) {
 	}
 }
 
-// TestLeavingTheLoopStopsTheWorkers leaves it while one runs for good.
+// TestLeavingTheLoopStopsTheWorkers breaks out of the loop while a worker is running an endless job.
 func TestLeavingTheLoopStopsTheWorkers(t *testing.T) {
 	process := 0
 	for results := range clusters.Run(2, each(101, endless, endless)) {
