@@ -8,8 +8,8 @@ import (
 	"slices"
 )
 
-// Kafka Connect writes the same values with its converter for JSON as with that for Avro. This file turns the JSON into Avro data, so
-// that both get into Go types in the same way.
+// Kafka Connect's JSON and Avro converters represent the same values. This file translates the JSON into Avro data,
+// so that both formats are decoded into Go types by the same code.
 
 var connectKinds = map[string]Kind{
 	"boolean": Boolean, "int8": Int, "int16": Int, "int32": Int, "int64": Long, "float": Float, "double": Double,
@@ -18,21 +18,21 @@ var connectKinds = map[string]Kind{
 
 var nullType = &Type{Kind: Null}
 
-// ParseConnect returns the type for the member "schema" of a record from Kafka Connect's JsonConverter.
+// ParseConnect parses the "schema" member of a record written by Kafka Connect's JsonConverter.
 func ParseConnect(text []byte) (*Type, error) {
 	tree, err := decodeJSON(string(text))
 	if err != nil {
 		return nil, err
 	}
 	root := objectOf(tree)
-	delete(root, "optional") // a null is a null record
+	delete(root, "optional") // a top-level null is written as a tombstone
 	return parseConnect(root)
 }
 
 func parseConnect(o object) (t *Type, err error) {
 	kind, known := connectKinds[o.text("type")]
 	if !known {
-		return nil, fmt.Errorf("the type %.100q is not one of Kafka Connect", o.text("type"))
+		return nil, fmt.Errorf("%.100q is not a Kafka Connect type", o.text("type"))
 	}
 	t = &Type{Kind: kind}
 	switch kind {
@@ -58,11 +58,11 @@ func parseConnect(o object) (t *Type, err error) {
 	return t, err
 }
 
-// FromConnect returns the Avro data for JSON from Kafka Connect. It ignores members that the type lacks.
+// FromConnect converts Kafka Connect's JSON to Avro data. It ignores JSON members that aren't in the schema.
 func (t *Type) FromConnect(text []byte) ([]byte, error) { return t.fromJSON(text, connect) }
 
-// ConnectTypeFor returns the type for a JSON object from Kafka Connect that has no schema. names are those of its members. The Go type
-// tells what a string stands for. Nothing tells the unit of a number, so these cannot be read as times.
+// ConnectTypeFor infers a type for a schemaless JSON object from Kafka Connect, given the object's member names. The
+// Go type determines how strings are interpreted. Numbers can't be read as times, because their unit is unknown.
 func ConnectTypeFor(goType reflect.Type, names []string, o Options) *Type {
 	t := &Type{Kind: Record}
 	for _, name := range names {
@@ -87,7 +87,7 @@ func ConnectTypeFor(goType reflect.Type, names []string, o Options) *Type {
 	return t
 }
 
-// guess returns a union for what JSON can have in a field.
+// guess returns a union of all the JSON values that might be decoded into a field of type goType.
 func guess(goType reflect.Type, depth int) *Type {
 	goType = withoutPointers(goType)
 	text, number := &Type{Kind: String}, &Type{Kind: Double}
@@ -104,7 +104,7 @@ func guess(goType reflect.Type, depth int) *Type {
 		number.Kind = Float
 		fallthrough
 	case kind == reflect.Float64:
-		// for "NaN"
+		// Try the number branch first, so that the string "NaN" is read as a float.
 		t.Branches[3] = number
 		t.Branches[4] = text
 	case goType == reflect.TypeFor[json.RawMessage](), kind == reflect.Struct, kind == reflect.Map:

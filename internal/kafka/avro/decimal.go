@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/exact"
 )
 
-// decimal reads a decimal, and returns it with all digits of its scale, such as "12.50".
+// decimal reads a decimal and formats it with as many fractional digits as its scale, such as "12.50".
 func (r *reader) decimal(t *Type) string {
 	scale := t.scale
 	var data []byte
@@ -25,7 +25,7 @@ func (r *reader) decimal(t *Type) string {
 			}
 		}
 	}
-	if !r.spend(min(max(scale, -scale), exact.MaxScale) / 4) { // the zeros of its text
+	if !r.spend(min(max(scale, -scale), exact.MaxScale) / 4) { // charge for the zeros that pad the text
 		return ""
 	}
 	text, ok := exact.DecimalText(data, scale)
@@ -40,7 +40,7 @@ var variableDecimal = &Type{
 	Fields: []Field{{Name: "scale", Type: &Type{Kind: Int}}, {Name: "value", Type: &Type{Kind: Bytes}}},
 }
 
-// appendDecimal appends the number in a text. It never rounds.
+// appendDecimal parses text as a decimal number and appends its encoding. It never rounds.
 func (t *Type) appendDecimal(dst []byte, text string) ([]byte, error) {
 	n, scale, ok := exact.ParseDecimal(text)
 	if !ok {

@@ -15,10 +15,12 @@ import (
 	"github.com/leatlog/leat/internal/kafka/exact"
 )
 
-// Decoder fills the zero value behind a pointer from data. The value shares no memory with data. It is safe for concurrent use.
+// Decoder decodes data into to, which must point to a zero value. The result shares no memory with data. A Decoder is
+// safe for concurrent use.
 type Decoder func(data []byte, to any) error
 
-// Decoder returns the Decoder for a Go type. A part of the schema that does not fit it is an error only for data that has this part.
+// Decoder returns a Decoder for goType. If part of the schema doesn't match goType, decoding fails only for data that
+// uses that part.
 func (t *Type) Decoder(goType reflect.Type, o Options) Decoder {
 	read := (&decoders{Options: o, root: t, known: map[binding]*decode{}}).of(binding{t, o.Definition, goType})
 	return func(data []byte, to any) error {
@@ -28,17 +30,18 @@ func (t *Type) Decoder(goType reflect.Type, o Options) Decoder {
 	}
 }
 
-// Lacks returns the name of a field within a Go type that the type has no field for, or "".
+// Lacks returns the name of a field, at any depth of goType, that is missing from the schema. It returns "" if there
+// is none.
 func (t *Type) Lacks(goType reflect.Type) string {
 	d := &decoders{known: map[binding]*decode{}}
 	d.of(binding{t, nil, goType})
 	return d.lacked
 }
 
-// decode reads one value into v, which is zero.
+// decode reads one value into v, which must hold its zero value.
 type decode func(r *reader, v reflect.Value)
 
-// decoders creates the functions for one Decoder.
+// decoders builds and caches the decode functions that make up one Decoder.
 type decoders struct {
 	Options
 	root   *Type
@@ -55,7 +58,7 @@ func (d *decoders) of(b binding) decode {
 		known = new(decode)
 		d.known[b] = known
 		*known = d.create(b)
-	} else if *known == nil { // the type contains itself
+	} else if *known == nil { // recursive type
 		return func(r *reader, v reflect.Value) { (*known)(r, v) }
 	}
 	return *known
@@ -89,7 +92,7 @@ func (d *decoders) create(b binding) decode {
 			v.Set(value)
 		}
 	case d.Columns && t.Kind == String && t.meaning == plain && b.goType == reflect.TypeFor[[]byte]():
-		return refusal(errField("is a text, which can also stand for bytes in base64 or hex: make the field a string, or remove binary.handling.mode from the connector"))
+		return refusal(errField("is a string that may hold bytes in base64 or hex: make the field a string, or remove binary.handling.mode from the connector"))
 	case t.Kind == Record && IsStruct(b.goType):
 		if all := d.variantsOf(b); all != nil {
 			return d.variant(b, all, t)
@@ -116,7 +119,7 @@ func isStringMap(t reflect.Type) bool {
 	return t.Kind() == reflect.Map && t.Key().Kind() == reflect.String
 }
 
-// natural returns the Go type that a field of type any gets.
+// natural returns the Go type that values of t are decoded to when the destination has type any.
 func (t *Type) natural() reflect.Type {
 	var v any
 	switch {
@@ -228,7 +231,8 @@ func (d *decoders) recordAsMap(b binding) decode {
 	}
 }
 
-// structure returns the function for a record and a struct. Its parts get the whole struct.
+// structure returns a function that decodes a record into a struct. Each field's decode function is passed the whole
+// struct.
 func (d *decoders) structure(b binding) decode {
 	byField := map[*Field]decode{}
 	var missing []decode
@@ -242,7 +246,7 @@ func (d *decoders) structure(b binding) decode {
 	}
 	for _, f := range fields {
 		g := d.fieldFor(f, b.t)
-		if g == nil { // the producer may have renamed the field, and have kept the old name as an alias
+		if g == nil { // the producer may have renamed the field and kept the old name as an alias
 			g = b.t.findField(func(g *Field) bool { return !used[g] && slices.Contains(g.aliases, f.name) })
 		}
 		var similar *Field
@@ -303,7 +307,8 @@ func (d *decoders) field(record binding, f goField, g *Field) decode {
 	}
 }
 
-// extra returns the function for a field that the struct lacks. A key may have its default or, without one, null.
+// extra returns a function that skips a record field with no counterpart in the struct. In a key, the field must hold
+// its default value, or null if it has no default.
 func (d *decoders) extra(g *Field) decode {
 	if !d.Key {
 		return func(r *reader, _ reflect.Value) { r.skip(g.Type) }
@@ -320,7 +325,8 @@ func (d *decoders) extra(g *Field) decode {
 	}
 }
 
-// missing returns the function for a field of the struct that the record lacks. defined is that field in the Definition, or nil.
+// missing returns a function that fills in a struct field with no counterpart in the record. defined is the field's
+// entry in Options.Definition, or nil.
 func (d *decoders) missing(f goField, defined *Field) decode {
 	if (defined == nil || !defined.hasDefault) && f.hasDefault {
 		defined = d.defaultField(f)
@@ -335,7 +341,7 @@ func (d *decoders) missing(f goField, defined *Field) decode {
 	default:
 		return refusal(&fieldError{[]string{f.name}, "its schema lacks field ", ": check the name, make the field a pointer, or give it a default"})
 	}
-	data, _ := defined.encodedDefault() // a Definition has been checked, and the type for a tag holds any JSON
+	data, _ := defined.encodedDefault() // a Definition is already validated, and a tag's type accepts any JSON
 	read := d.of(binding{defined.Type, nil, f.goType})
 	return func(r *reader, v reflect.Value) {
 		standard := newReader(data)
@@ -348,7 +354,8 @@ func (d *decoders) missing(f goField, defined *Field) decode {
 	}
 }
 
-// defaultField returns a field with the default in the tag. That is JSON, but a string needs no quotes.
+// defaultField returns a Field whose default comes from f's struct tag. The default is written as JSON, except that
+// strings don't need quotes.
 func (o Options) defaultField(f goField) *Field {
 	goType := withoutPointers(f.goType)
 	g := &Field{Type: guess(goType, 0), hasDefault: true}
@@ -368,7 +375,7 @@ func (o Options) defaultField(f goField) *Field {
 	if isStringMap(goType) {
 		g.Type.Branches = []*Type{nullType, {Kind: Map, items: guess(goType.Elem(), 0)}}
 	}
-	g.standard, _ = decodeJSON(f.standard) // it is replaced if it is no JSON
+	g.standard, _ = decodeJSON(f.standard) // invalid JSON is handled below
 	_, quoted := g.standard.(string)
 	isNull := f.standard == "null" && (goType != f.goType || o.Columns)
 	isBareText := (goType.Kind() == reflect.String || isByteSlice(goType)) && !quoted && !isNull
@@ -378,7 +385,7 @@ func (o Options) defaultField(f goField) *Field {
 	return g
 }
 
-// scalar returns the function for a Go type without parts, or nil if it does not fit.
+// scalar returns the decode function for a scalar Go type, or nil if the type doesn't match the schema.
 func scalar(b binding) decode {
 	t := b.t
 	zero := reflect.Zero(b.goType)
@@ -395,7 +402,7 @@ func scalar(b binding) decode {
 		return durationDecoder(t)
 	case b.goType == bigFloatType:
 		return refusal(errField("is a big.Float, which would round the number: make it a *big.Rat"))
-	case b.goType == bigIntType && t.Kind == String: // its UnmarshalText takes "010" for an octal number
+	case b.goType == bigIntType && t.Kind == String: // big.Int's UnmarshalText would parse "010" as octal
 		return textDecoder(b, func(text string, v reflect.Value) error {
 			if _, ok := v.Addr().Interface().(*big.Int).SetString(text, 10); !ok {
 				return strconv.ErrSyntax
@@ -429,7 +436,7 @@ func scalar(b binding) decode {
 		})
 	case t.meaning == period && isPeriod(b.goType):
 		return func(r *reader, v reflect.Value) {
-			_, _ = binary.Decode(r.bytes(t), binary.LittleEndian, v.Addr().Interface()) // the reader has the only possible error
+			_, _ = binary.Decode(r.bytes(t), binary.LittleEndian, v.Addr().Interface()) // can only fail on a short read, which r records
 		}
 	case t.Kind == Boolean && zero.Kind() == reflect.Bool:
 		return func(r *reader, v reflect.Value) { v.SetBool(r.boolean()) }
@@ -452,7 +459,7 @@ func textDecoder(b binding, set func(text string, v reflect.Value) error) decode
 			text = own.otherSymbol
 		}
 		if !usual {
-			r.fail(errField("is the %v %s, which has no usual text: make the field an int64", b.t, text))
+			r.fail(errField("is the %v %s, which has no standard text form: make the field an int64", b.t, text))
 		} else if r.err != nil {
 			return
 		} else if err := set(text, v); err != nil {
@@ -544,7 +551,8 @@ func numberDecoder(b binding) decode {
 	}
 }
 
-// setInteger, setFloat and setDecimal set a number of any type, and report whether it holds the value.
+// setInteger, setFloat and setDecimal store a number in v, which can have any numeric type. They report whether v
+// represents the number exactly.
 func setInteger(v reflect.Value, n int64) bool {
 	switch {
 	case v.CanInt():
@@ -568,7 +576,8 @@ func setFloat(v reflect.Value, f float64) bool {
 	return whole && setInteger(v, n)
 }
 
-// A float holds a decimal if it is printed as the same number. So it holds 0.1, but not one with 20 digits.
+// setDecimal considers a float exact if it prints as the same number. So 0.1 fits a float64, but a number with 20
+// significant digits doesn't.
 func setDecimal(v reflect.Value, text string) bool {
 	if !v.CanFloat() {
 		return exact.SetInteger(v, text)

@@ -15,21 +15,24 @@ import (
 	"github.com/leatlog/leat/internal/kafka/exact"
 )
 
-// Encoder appends the value behind a pointer. It is safe for concurrent use.
+// Encoder appends the encoding of a value to dst. from must be a pointer to the value. An Encoder is safe for
+// concurrent use.
 type Encoder func(dst []byte, from any) ([]byte, error)
 
-// Encoder returns the Encoder for a Go type, or an error that names a field which does not fit. definition is as in [Options].
+// Encoder returns an Encoder for goType, or an error naming a field that doesn't match the schema. definition is the
+// Go type's own schema, or nil.
 //
-// A time.Time and a time.Duration are cut to the unit of the schema. Every other value that the schema cannot hold is an error.
+// Times and durations are truncated to the schema's unit. Any other value that the schema can't represent exactly is
+// an error.
 func (t *Type) Encoder(goType reflect.Type, definition *Type) (Encoder, error) {
 	write, err := encoders{}.of(binding{t, definition, goType})
 	return func(dst []byte, from any) ([]byte, error) { return write(dst, reflect.ValueOf(from).Elem(), 0) }, err
 }
 
-// encode appends v. depth ends a value that contains itself.
+// encode appends v to dst. depth bounds the recursion in case v is cyclic.
 type encode func(dst []byte, v reflect.Value, depth int) ([]byte, error)
 
-// encoders creates the functions for one Encoder.
+// encoders builds and caches the encode functions that make up one Encoder.
 type encoders map[binding]*encoded
 
 type encoded struct {
@@ -44,7 +47,7 @@ func (e encoders) of(b binding) (encode, error) {
 		known = new(encoded)
 		e[b] = known
 		known.write, known.err = e.create(b)
-	} else if known.write == nil && known.err == nil { // the type contains itself
+	} else if known.write == nil && known.err == nil { // recursive type
 		return func(dst []byte, v reflect.Value, depth int) ([]byte, error) {
 			if known.err != nil || depth > maxDepth {
 				return nil, cmp.Or(known.err, errTooDeep)
@@ -95,7 +98,7 @@ func (e encoders) create(b binding) (encode, error) {
 	return func(dst []byte, v reflect.Value, _ int) ([]byte, error) { return write(dst, v) }, err
 }
 
-// appendNull returns an error if the type has no null.
+// appendNull appends a null, or returns an error if the type isn't nullable.
 func (t *Type) appendNull(dst []byte) ([]byte, error) {
 	if i := t.nullBranch(); i >= 0 {
 		return binary.AppendVarint(dst, int64(i)), nil
@@ -122,7 +125,7 @@ func (e encoders) indirect(b binding) (encode, error) {
 	}, err
 }
 
-// dynamicEncoder returns the function for the values in a field of type any.
+// dynamicEncoder returns the encode function for a field of type any. It dispatches on each value's dynamic type.
 func dynamicEncoder(b binding) encode {
 	var byType sync.Map
 	return func(dst []byte, v reflect.Value, depth int) ([]byte, error) {
@@ -139,7 +142,8 @@ func dynamicEncoder(b binding) encode {
 	}
 }
 
-// union returns the function for a Go type that is not a pointer. It takes the branch from which such a value is read, or else the first that holds it.
+// union returns a function that encodes a non-pointer Go type as a union. It prefers the branch that naturally
+// decodes to that Go type, and falls back to the first branch that can hold the value.
 func (e encoders) union(b binding) (encode, error) {
 	type choice struct {
 		index int
@@ -200,7 +204,7 @@ func (e encoders) union(b binding) (encode, error) {
 
 func errLost(name string) error { return within(name, errField("of the Go type is not in the schema")) }
 
-// filler returns the data for a field that a value lacks.
+// filler returns the bytes to write for a schema field that is missing from the Go value.
 func (f *Field) filler() ([]byte, error) {
 	if data, ok := f.encodedDefault(); ok {
 		return data, nil
@@ -286,7 +290,8 @@ func (e encoders) mapAsRecord(b binding) (encode, error) {
 	}, nil
 }
 
-// pointerTo returns a pointer to v or to a copy of it, which has the methods of both kinds of receivers.
+// pointerTo returns a pointer to v, or to a copy if v isn't addressable, so that methods with pointer receivers can
+// be called.
 func pointerTo(v reflect.Value) reflect.Value {
 	if v.CanAddr() {
 		return v.Addr()
@@ -296,7 +301,7 @@ func pointerTo(v reflect.Value) reflect.Value {
 	return copied
 }
 
-// scalarEncoder is the opposite of scalar.
+// scalarEncoder returns a function that encodes a scalar Go type, or an error if the type doesn't match the schema.
 func scalarEncoder(b binding) (func(dst []byte, v reflect.Value) ([]byte, error), error) {
 	t := b.t
 	zero := reflect.Zero(b.goType)
@@ -323,7 +328,7 @@ func scalarEncoder(b binding) (func(dst []byte, v reflect.Value) ([]byte, error)
 			rat := pointerTo(v).Interface().(*big.Rat)
 			digits, ends := rat.FloatPrec()
 			if !ends {
-				return nil, errField("is %.100s, which has no end as a decimal: round it", rat.String())
+				return nil, errField("is %.100s, which has no finite decimal form: round it", rat.String())
 			}
 			return t.appendText(dst, rat.FloatString(digits))
 		}, nil
@@ -335,7 +340,7 @@ func scalarEncoder(b binding) (func(dst []byte, v reflect.Value) ([]byte, error)
 		return func(dst []byte, v reflect.Value) ([]byte, error) {
 			text, err := pointerTo(v).Interface().(encoding.TextMarshaler).MarshalText()
 			if err != nil {
-				return nil, errField("has no text: %v", err)
+				return nil, errField("cannot be marshaled as text: %v", err)
 			}
 			return t.appendText(dst, string(text))
 		}, nil

@@ -15,17 +15,19 @@ import (
 	"github.com/leatlog/leat/internal/kafka/exact"
 )
 
-// Options say how data gets into a Go type.
+// Options control how data is decoded into a Go type.
 type Options struct {
-	// Key makes it an error if data has a value that the Go type lacks, because different keys would become one.
+	// Key makes decoding fail if the data sets a field that the Go type lacks. Dropping the field would merge distinct
+	// keys.
 	Key bool
-	// Definition is the schema of the Go type, or nil. It adds to the struct tags.
+	// Definition is the Go type's own schema, or nil. It supplements the struct tags.
 	Definition *Type
-	// Columns takes the names of fields from the struct tag db and not avro. A field without a name in that tag matches regardless of case
-	// and underscores. A pointer only stands for NULL, so it also needs a default if its column can be missing.
+	// Columns reads field names from the db struct tag instead of the avro tag. Untagged fields are matched ignoring case
+	// and underscores. A nil pointer means only NULL, so even a pointer field needs a default if its column may be
+	// missing.
 	Columns bool
-	// Check can refuse the data of each field of the outermost record that the Go type has. It returns a text such as "is not known",
-	// or else "". It can be nil.
+	// Check, if set, is called with the encoded value of each top-level field that the Go type uses. It returns "" to
+	// accept the value, or a reason such as "is not known" to reject it.
 	Check func(data []byte) string
 }
 
@@ -57,12 +59,13 @@ func isByteArray(t reflect.Type) bool {
 	return t.Kind() == reflect.Array && t.Elem().Kind() == reflect.Uint8
 }
 
-// isPeriod reports whether a type is a struct of months, days and milliseconds, such as Duration of github.com/twmb/avro.
+// isPeriod reports whether t is a struct of months, days and milliseconds, like the Duration type in
+// github.com/twmb/avro.
 func isPeriod(t reflect.Type) bool {
 	return t.ConvertibleTo(reflect.TypeFor[struct{ Months, Days, Milliseconds uint32 }]()) && t.Kind() == reflect.Struct
 }
 
-// IsStruct reports whether a Go type stands for a record. A time.Time or a big.Rat does not, because data cannot fill its fields.
+// IsStruct reports whether a Go type maps to an Avro record. Opaque structs such as time.Time and big.Rat don't.
 func IsStruct(t reflect.Type) bool {
 	t = withoutPointers(t)
 	if t.Kind() != reflect.Struct {
@@ -76,10 +79,10 @@ func hasTags(t reflect.Type) bool {
 	return slices.ContainsFunc(reflect.VisibleFields(t), func(f reflect.StructField) bool { return f.Tag.Get("avro") != "" })
 }
 
-// goField is a field of a struct with its tag.
+// goField is a struct field together with its parsed tag.
 type goField struct {
 	name   string
-	tagged bool // with a name
+	tagged bool // the tag specifies a name
 	index  []int
 	goType reflect.Type
 
@@ -88,16 +91,17 @@ type goField struct {
 	hasDefault bool
 	// omitZero makes the zero value stand for null.
 	omitZero bool
-	// declared has the logical type and the aliases of the type that the tag gives, or is nil.
+	// declared holds the logical type and type aliases from the tag. It is nil if the tag specifies neither.
 	declared *Type
-	// unknown is an option that has no meaning, or "".
+	// unknown is an unrecognized tag option, or "".
 	unknown string
 }
 
-// tagOptions matches the options of a tag. A default is the last one, and can contain commas.
+// tagOptions matches the options in a tag. The default option must come last, because its value may contain commas.
 var tagOptions = regexp.MustCompile(`default=.*|(?:\([^)]*\)|\[[^\]]*\]|[^,])+`)
 
-// fieldsOf returns the fields of a struct and of those that it embeds. Of several with the same name, one with a tag wins, and then the outermost.
+// fieldsOf returns a struct's fields, including the fields of embedded structs. If several share a name, tagged
+// fields take precedence, then the least deeply nested.
 func (o Options) fieldsOf(t reflect.Type) []goField {
 	all := o.collect(withoutPointers(t), nil, nil)
 	return slices.DeleteFunc(slices.Clone(all), func(f goField) bool {
@@ -128,7 +132,7 @@ func (o Options) collect(t reflect.Type, index []int, outer []reflect.Type) (fie
 			}
 		case sf.IsExported():
 			for _, option := range tagOptions.FindAllString(options, -1) {
-				if !o.Columns || option != "key" { // that is for a sink, which can get the same struct
+				if !o.Columns || option != "key" { // "key" is meant for sinks, which may use the same struct
 					f.apply(option)
 				}
 			}
@@ -167,7 +171,7 @@ func (f *goField) apply(option string) {
 	}
 }
 
-// fieldFor returns the field of a record that holds the values of f, or nil.
+// fieldFor returns the record field that corresponds to the struct field f, or nil.
 func (o Options) fieldFor(f goField, record *Type) *Field {
 	if g := record.Field(append([]string{f.name}, f.aliases...)...); g != nil || !o.Columns || f.tagged {
 		return g
@@ -175,7 +179,7 @@ func (o Options) fieldFor(f goField, record *Type) *Field {
 	return record.findField(func(g *Field) bool { return exact.SimilarNames(g.Name, f.name) })
 }
 
-// findField returns the first field of a record that fits, or nil.
+// findField returns the first record field for which fits returns true, or nil.
 func (t *Type) findField(fits func(*Field) bool) *Field {
 	for i := range t.Fields {
 		if fits(&t.Fields[i]) {
@@ -185,7 +189,8 @@ func (t *Type) findField(fits func(*Field) bool) *Field {
 	return nil
 }
 
-// binding is a type of a schema and a Go type. own is what the program declares about the Go type in a tag or a Definition, or nil.
+// binding pairs a schema type t with a Go type. own is the type that the program declares in a struct tag or a
+// Definition, or nil.
 type binding struct {
 	t, own *Type
 	goType reflect.Type
@@ -199,7 +204,7 @@ func (b binding) ofField(f goField, t *Type) binding {
 	return binding{t, f.declared, f.goType}
 }
 
-// ofItems returns the binding for the items of an array or a map. A tag applies to them.
+// ofItems returns the binding for the items of an array or map. The items inherit the field's tag.
 func (b binding) ofItems() binding {
 	if b.own != nil && b.own.items != nil {
 		b.own = b.own.items
@@ -207,7 +212,7 @@ func (b binding) ofItems() binding {
 	return binding{b.t.items, b.own, b.goType.Elem()}
 }
 
-// narrowed replaces a union in own by the branch that stands for t.
+// narrowed returns a copy of b in which own, if it is a union, is replaced by the branch that corresponds to t.
 func (b binding) narrowed() binding {
 	if b.own == nil || b.own.Kind != Union || b.t.Kind == Union {
 		return b
@@ -224,7 +229,8 @@ func (b binding) narrowed() binding {
 	return b
 }
 
-// checkUnit is for a Go type that holds the number of a time or the bytes of a decimal as they are.
+// checkUnit returns an error if the program and the schema disagree on a unit or scale. This matters for Go types
+// that hold the raw value, such as a timestamp in an int64.
 func (b binding) checkUnit() error {
 	if b.own == nil || b.own.sameUnit(b.t.logical) {
 		return nil
@@ -244,8 +250,9 @@ func (b binding) mismatch() error {
 	return errField("has the type %v in Go and %v in the schema", b.goType, b.t)
 }
 
-// recordFor returns the branch of a union that a struct stands for, or nil. That is the record with its name, or else the only one
-// whose fields fit. Data would fill the struct from almost any record, and nothing would show that it was another one.
+// recordFor returns the union branch that a struct represents, or nil. It picks the record with the struct's name, or
+// else the only record whose fields match. Without this choice, almost any record could be decoded into the struct,
+// and the program wouldn't notice the mix-up.
 func (o Options) recordFor(b binding, writes bool) (*Type, error) {
 	goType := withoutPointers(b.goType)
 	records := slices.DeleteFunc(slices.Clone(b.t.Branches), func(t *Type) bool { return t.Kind != Record })
@@ -276,7 +283,7 @@ func (o Options) recordFor(b binding, writes bool) (*Type, error) {
 	return cmp.Or(records...), nil
 }
 
-// fieldOf returns a field of a struct, and creates the embedded structs on the way to it.
+// fieldOf returns the nested struct field at index, allocating nil embedded pointers along the way.
 func fieldOf(v reflect.Value, index []int) reflect.Value {
 	for _, i := range index {
 		v = pointee(v).Field(i)
@@ -284,7 +291,7 @@ func fieldOf(v reflect.Value, index []int) reflect.Value {
 	return v
 }
 
-// pointee follows pointers to their value, and creates the ones that are nil.
+// pointee dereferences v until it is no longer a pointer, allocating values for nil pointers.
 func pointee(v reflect.Value) reflect.Value {
 	for v.Kind() == reflect.Pointer {
 		if v.IsNil() {
@@ -295,7 +302,8 @@ func pointee(v reflect.Value) reflect.Value {
 	return v
 }
 
-// CheckTags returns an error for an option in a struct tag that has no meaning. With a misspelled alias, a pointer would stay nil.
+// CheckTags returns an error if a struct tag has an unknown option. Otherwise, misspelling "alias" would silently
+// leave a pointer field nil.
 func (o Options) CheckTags(goType reflect.Type) error {
 	return o.checkFields(goType, map[reflect.Type]bool{}, func(_ reflect.Type, f goField) error {
 		if f.unknown != "" {
@@ -305,7 +313,7 @@ func (o Options) CheckTags(goType reflect.Type) error {
 	})
 }
 
-// CheckJSONTags returns an error for a field of a Go type that gets data, but that encoding/json leaves out.
+// CheckJSONTags returns an error if a field is decoded from Avro but omitted by encoding/json.
 func (o Options) CheckJSONTags(goType reflect.Type) error {
 	return o.checkFields(goType, map[reflect.Type]bool{}, func(t reflect.Type, f goField) error {
 		for i := range f.index {
@@ -317,7 +325,7 @@ func (o Options) CheckJSONTags(goType reflect.Type) error {
 	})
 }
 
-// checkFields calls check for each field of each struct within a Go type, until it returns an error.
+// checkFields calls check for every struct field reachable from t, and stops at the first error.
 func (o Options) checkFields(t reflect.Type, seen map[reflect.Type]bool, check func(reflect.Type, goField) error) error {
 	if seen[t] {
 		return nil

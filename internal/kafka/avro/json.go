@@ -15,12 +15,12 @@ import (
 	"time"
 )
 
-// maxJSON limits the JSON of one value, in bytes. Names of fields make it much larger than the data.
+// maxJSON limits the size of one value's JSON, in bytes. Field names can make the JSON much larger than the Avro data.
 const maxJSON = 64 << 20
 
-// ToJSON returns data as people write it: decimals are numbers, and times are texts such as "2026-01-31T09:30:00Z". As in Avro's own
-// JSON, bytes are a string with one character for each. A value of a union is wrapped, as in {"shop.Refund":{"id":1}}, only if it could be
-// taken for another branch.
+// ToJSON converts Avro data to human-readable JSON: decimals become numbers, and times become strings such as
+// "2026-01-31T09:30:00Z". As in Avro's own JSON encoding, bytes become a string with one character per byte. A union
+// value is wrapped, as in {"shop.Refund":{"id":1}}, only if its branch would otherwise be ambiguous.
 func (t *Type) ToJSON(data []byte) ([]byte, error) {
 	r := newReader(data)
 	out := jsonOutput{reader: r}
@@ -34,7 +34,7 @@ type jsonOutput struct {
 }
 
 func (o *jsonOutput) quote(s string) {
-	o.text, _ = jsontext.AppendQuote(o.text, s) // it replaces what is not UTF-8
+	o.text, _ = jsontext.AppendQuote(o.text, s) // invalid UTF-8 is replaced
 }
 
 // next begins an element of an array or an object.
@@ -104,10 +104,10 @@ func (o *jsonOutput) value(t *Type) {
 	}
 }
 
-// needsWrapper reports whether the JSON of a branch could be taken for another branch of a union, or for a wrapper.
+// needsWrapper reports whether a branch's JSON could be mistaken for another branch of the union, or for a wrapper.
 func (t *Type) needsWrapper(branch *Type, text []byte) bool {
-	token := byte(jsontext.Value(text).Kind()) // it is not the usual one for a NaN, or a time that has no text
-	var first []byte                           // the name of the first member, unless there must be more
+	token := byte(jsontext.Value(text).Kind()) // differs from branch.token for NaN and out-of-range times
+	var first []byte                           // the first member's name, if it may be the only member
 	if token == '{' && len(branch.Fields) < 2 {
 		first, _, _ = bytes.Cut(bytes.TrimPrefix(text, []byte(`{"`)), []byte(`":`))
 	}
@@ -116,7 +116,7 @@ func (t *Type) needsWrapper(branch *Type, text []byte) bool {
 	})
 }
 
-// nonFinite has the floats for which JSON has no number, with their texts in Java.
+// nonFinite lists the floats that JSON numbers can't express, keyed by their Java spelling.
 var nonFinite = map[string]float64{"NaN": math.NaN(), "Infinity": math.Inf(1), "-Infinity": math.Inf(-1)}
 
 func (o *jsonOutput) number(f float64, bits int) {
@@ -132,7 +132,8 @@ func (o *jsonOutput) number(f float64, bits int) {
 	}
 }
 
-// token returns how the usual JSON of a type begins, with '0' for all numbers and 't' for both booleans.
+// token returns the first character of the type's usual JSON form, using '0' for any number and 't' for either
+// boolean.
 func (t *Type) token() byte {
 	switch {
 	case t.meaning == decimal:
@@ -151,7 +152,7 @@ func (t *Type) token() byte {
 	return '0'
 }
 
-// mayHold is a quick test whether JSON that begins with a token can be a value of the type.
+// mayHold reports whether JSON that starts with token could be a value of the type. It is only a cheap first check.
 func (t *Type) mayHold(token byte) bool {
 	return token == t.token() || (token == '"' && t.isFloat()) || t.meaning != plain
 }
@@ -172,8 +173,8 @@ func tokenOf(v any) byte {
 	return '0'
 }
 
-// FromJSON is the opposite of [Type.ToJSON]. It also accepts decimals in quotes, times as their numbers, and a wrapper around any value
-// of a union. A missing field gets its default, and an unknown one is an error.
+// FromJSON converts JSON in the format of [Type.ToJSON] to Avro data. It also accepts quoted decimals, numeric times,
+// and a wrapper around any union value. Missing fields take their defaults, and unknown fields are an error.
 func (t *Type) FromJSON(text []byte) ([]byte, error) {
 	if err := new(jsontext.Value(slices.Clone(text))).Compact(jsontext.AllowDuplicateNames(false), jsontext.AllowInvalidUTF8(false)); err != nil {
 		return nil, err
@@ -189,25 +190,26 @@ func (t *Type) fromJSON(text []byte, d dialect) ([]byte, error) {
 	return (&jsonInput{dialect: d, work: -budgetPerByte * len(text)}).append(nil, t, tree)
 }
 
-// dialect is a way to write the values of a schema as JSON.
+// dialect is a convention for representing Avro values as JSON.
 type dialect uint8
 
 const (
-	// people write what ToJSON returns.
+	// people is the human-readable format that ToJSON produces.
 	people dialect = iota
-	// The defaults in a schema have decimals as their bytes.
+	// defaults is the format of default values in a schema, where decimals are raw bytes.
 	defaults
-	// Kafka Connect has bytes and decimals in base64.
+	// connect is Kafka Connect's format, where bytes and decimals are base64.
 	connect
 )
 
 type jsonInput struct {
 	dialect dialect
-	// work limits the values. Defaults can contain each other, and each branch of a union is an attempt.
+	// work counts the values visited. It must be bounded, because defaults can be nested and every branch of a union may
+	// be tried.
 	work, depth int
 }
 
-var errTooMuchWork = errors.New("the defaults and unions of the schema take too much work")
+var errTooMuchWork = errors.New("the schema's defaults and unions take too much work to resolve")
 
 func (in *jsonInput) append(dst []byte, t *Type, v any) ([]byte, error) {
 	in.depth++
@@ -254,14 +256,14 @@ func (in *jsonInput) append(dst []byte, t *Type, v any) ([]byte, error) {
 	return nil, errNoFit(t, v)
 }
 
-// looksLikeDate reports whether a number is one such as 20260131.
+// looksLikeDate reports whether a number has the form YYYYMMDD.
 func looksLikeDate(number string) bool {
 	_, err := time.Parse("20060102", number)
 	return err == nil
 }
 
 func errNoFit(t *Type, v any) error {
-	text, _ := json.Marshal(v) // it was JSON before
+	text, _ := json.Marshal(v) // v was decoded from JSON
 	return t.errCannotHold(string(text))
 }
 
@@ -289,7 +291,7 @@ func (in *jsonInput) text(dst []byte, t *Type, text string) ([]byte, error) {
 		if data, err := base64.StdEncoding.DecodeString(text); err == nil {
 			return t.appendRaw(dst, data)
 		}
-	case t.Kind == String && in.dialect == defaults: // it is what other readers get too, even if it is not a uuid
+	case t.Kind == String && in.dialect == defaults: // like other readers, accept a default that isn't a valid UUID
 		return appendBytes(dst, text), nil
 	case t.isBytes() && (in.dialect == defaults || t.meaning == plain):
 		var data []byte
@@ -342,7 +344,7 @@ func (in *jsonInput) record(dst []byte, t *Type, members map[string]any) (_ []by
 	return dst, nil
 }
 
-// union appends the branch that holds v. Branches that are usually written like v come first.
+// union appends v using a branch that can hold it. Branches whose usual JSON form matches v are tried first.
 func (in *jsonInput) union(dst []byte, t *Type, v any) ([]byte, error) {
 	try := func(i int, v any) ([]byte, error) {
 		return in.append(binary.AppendVarint(dst, int64(i)), t.Branches[i], v)
@@ -362,7 +364,7 @@ func (in *jsonInput) union(dst []byte, t *Type, v any) ([]byte, error) {
 			return 0
 		case branch.token() != tokenOf(v):
 			return 3
-		case branch.Kind == Float || (branch.isBytes() && branch.meaning == plain): // these can change a value
+		case branch.Kind == Float || (branch.isBytes() && branch.meaning == plain): // these conversions can be lossy
 			return 2
 		case branch.Kind == Double:
 			return 1
@@ -394,7 +396,7 @@ func (in *jsonInput) union(dst []byte, t *Type, v any) ([]byte, error) {
 		}
 	}
 	if chosen >= 0 {
-		return try(chosen, v) // later attempts have overwritten it
+		return try(chosen, v) // encode again, because later attempts overwrote the buffer
 	} else if reason == nil {
 		reason = errNoFit(t, v)
 	}

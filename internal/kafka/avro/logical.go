@@ -8,26 +8,29 @@ import (
 	"github.com/leatlog/leat/internal/kafka/exact"
 )
 
-// meaning is what a value stands for.
+// meaning classifies logical types by what their values represent.
 type meaning uint8
 
 const (
 	plain meaning = iota
-	// decimal is an integer in bytes with the scale of its type. Debezium's record and Avro's big-decimal have a scale in each value.
+	// decimal is an unscaled integer stored as bytes. The scale is normally part of the type, but Debezium's
+	// VariableScaleDecimal and Avro's big-decimal store it in each value.
 	decimal
-	// instant, localTime and date count units since 1970, or are a string. A localTime has no time zone.
+	// instant, localTime and date are stored as a number of units since 1970, or as a string. A localTime has no time
+	// zone.
 	instant
 	localTime
 	date
-	// timeOfDay and span count units. A timeOfDay can also be a string.
+	// timeOfDay and span are stored as a number of units. A timeOfDay can also be a string.
 	timeOfDay
 	span
 	// period is Avro's duration: months, days and milliseconds.
 	period
 	uuid
-	// embeddedJSON is a string with JSON.
+	// embeddedJSON is a string that contains JSON.
 	embeddedJSON
-	// unsureDecimal is a string that can be a decimal, or its bytes in base64 without a scale. See [ConnectTypeFor].
+	// unsureDecimal is an ambiguous string: either a decimal's text, or its unscaled bytes in base64. See
+	// [ConnectTypeFor].
 	unsureDecimal
 )
 
@@ -36,7 +39,8 @@ type logical struct {
 	meaning meaning
 	name    string
 	unit    time.Duration
-	// infinities are the numbers with which Debezium writes PostgreSQL's -infinity and infinity, or zeros.
+	// infinities are the numbers that Debezium writes for PostgreSQL's -infinity and infinity. Both are zero for other
+	// types.
 	infinities [2]int64
 	// precision is 0 if the number of digits has no limit.
 	scale, precision int
@@ -44,14 +48,14 @@ type logical struct {
 
 const day = 24 * time.Hour
 
-// The numbers that Debezium has for infinite times. Some versions write those for milliseconds in every unit.
+// Debezium's sentinel values for infinite times. Some versions write the millisecond values regardless of the unit.
 var (
 	infiniteMillis = [2]int64{-9223372036832400000, 9223372036825200000}
 	infiniteLongs  = [2]int64{-1 << 63, 1<<63 - 1}
 	infiniteDays   = [2]int64{-2147472691, 2146033979}
 )
 
-// logicals has the logical types by their logicalType in Avro, and by their name in Kafka Connect.
+// logicals lists the supported logical types, keyed by Avro logicalType or by Kafka Connect name.
 var logicals = map[string]logical{
 	"decimal":                {meaning: decimal},
 	bigDecimalName:           {meaning: decimal},
@@ -92,7 +96,8 @@ var logicals = map[string]logical{
 
 const variableDecimalName, bigDecimalName = "io.debezium.data.VariableScaleDecimal", "big-decimal"
 
-// explain gives a type the logical type in its attributes. As the specification demands, it ignores one that is unknown or does not fit.
+// explain sets t's logical type from the schema attributes in o. Unknown or invalid logical types are ignored, as the
+// specification requires.
 func (t *Type) explain(o object) {
 	parameters := objectOf(o["connect.parameters"])
 	names := []string{o.text("connect.name"), o.text("logicalType")}
@@ -144,10 +149,12 @@ func (l logical) isTime() bool {
 
 func (l logical) isDuration() bool { return l.meaning == timeOfDay || l.meaning == span }
 
-// isStandard reports whether the specification of Avro defines the type. Other readers then refuse values that it does not allow.
+// isStandard reports whether the Avro specification defines the logical type. If so, other readers will reject values
+// that violate the specification.
 func (l logical) isStandard() bool { return l.meaning != plain && !strings.Contains(l.name, ".") }
 
-// sameUnit reports whether a number or the bytes of a decimal stand for the same in both types, as far as they say so.
+// sameUnit reports whether a raw value means the same thing in both types. A type that doesn't specify a unit or
+// scale matches any other.
 func (l logical) sameUnit(other logical) bool {
 	unspecified := l.meaning == plain || other.meaning == plain
 	return unspecified || (l.unit == other.unit && l.scale == other.scale && l.isTime() == other.isTime())

@@ -11,10 +11,12 @@ import (
 	"strings"
 )
 
-// Parse returns the type of the last schema. The others define the names that it refers to.
+// Parse parses schemas and returns the type of the last one. The earlier schemas define the named types that it
+// refers to.
 //
-// Registries have accepted schemas that break the specification, and a reader cannot change them. So Parse refuses a schema only if
-// it leaves the bytes unclear. It accepts comments, any names, defaults of the wrong type and names that are defined twice.
+// Registries have accepted schemas that violate the specification, and a reader can't fix them. So Parse rejects a
+// schema only if it leaves the encoding ambiguous. It tolerates comments, invalid names, defaults of the wrong type
+// and duplicate definitions.
 func Parse(texts ...string) (t *Type, err error) {
 	p := parser{named: map[string]*Type{}}
 	for _, text := range texts {
@@ -36,10 +38,11 @@ func Parse(texts ...string) (t *Type, err error) {
 	return t, nil
 }
 
-// comments matches the comments that Apache Avro's Java library allows, and captures strings, which can contain the same characters.
+// comments matches the comments that Apache Avro's Java library allows. It also captures string literals, so that
+// comment markers inside them are preserved.
 var comments = regexp.MustCompile(`(?s)("(?:[^"\\]|\\.)*")|//[^\n]*|/\*.*?\*/`)
 
-// decodeJSON returns the first value in a text, with numbers as a json.Number.
+// decodeJSON decodes the first JSON value in text, using json.Number for numbers.
 func decodeJSON(text string) (tree any, err error) {
 	d := json.NewDecoder(strings.NewReader(text))
 	d.UseNumber()
@@ -72,7 +75,7 @@ func (o object) texts(name string) (texts []string) {
 	return texts
 }
 
-// number also accepts digits in quotes.
+// number returns an integer attribute, which may be quoted.
 func (o object) number(name string) (int, bool) {
 	n, err := strconv.Atoi(fmt.Sprint(o[name]))
 	return n, err == nil
@@ -80,7 +83,7 @@ func (o object) number(name string) (int, bool) {
 
 type parser struct {
 	named map[string]*Type
-	// early has the uses of names before their definitions.
+	// early lists forward references, which are resolved after parsing.
 	early []reference
 }
 
@@ -150,7 +153,7 @@ func (p *parser) parseObject(o object, namespace string) (t *Type, err error) {
 		}
 	default:
 		if t, err = p.parse(o["type"], namespace); err != nil || t.Name != "" {
-			return t, err // another use of the name must not get the attributes of this one
+			return t, err // a named type is shared, so don't apply this reference's attributes to it
 		}
 	}
 	t.explain(o)
@@ -185,7 +188,8 @@ func (p *parser) parseFields(t *Type, o object) error {
 		if err != nil {
 			return err
 		}
-		// People often write the logical type next to the name of the field, where the specification ignores it.
+		// A common mistake is to put logicalType on the field instead of on its type. The specification ignores it there, but
+		// we honor it.
 		for _, part := range append([]*Type{f.Type}, f.Type.Branches...) {
 			if part.Name == "" {
 				part.explain(o)

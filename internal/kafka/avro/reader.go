@@ -10,8 +10,9 @@ import (
 	"sync"
 )
 
-// Nulls and records take no bytes. So a schema of 60 records, each with two fields of the one before, describes 2^60 values that are
-// all encoded as nothing. A reader therefore has a budget, which grows with its data. A field costs 1.
+// Nulls and records take up no bytes. A schema of 60 nested records, each with two fields of the previous record
+// type, describes 2^60 values with an empty encoding. A reader therefore has a work budget proportional to the size
+// of its input. Each field costs 1.
 const (
 	baseBudget, budgetPerByte = 1 << 16, 64
 	itemCost                  = 32
@@ -31,7 +32,7 @@ var (
 	errTooDeep = fmt.Errorf("values are nested more than %d deep", maxDepth)
 )
 
-// reader reads data. After an error its methods return zero values.
+// reader reads Avro's binary encoding. After an error, its methods return zero values.
 type reader struct {
 	data          []byte
 	budget, depth int
@@ -47,7 +48,7 @@ func newReader(data []byte) *reader {
 	return r
 }
 
-// close returns the first error, or one for data that has not been read.
+// close releases the reader and returns its first error. Unread trailing data is also an error.
 func (r *reader) close() error {
 	if len(r.data) > 0 {
 		r.fail(fmt.Errorf("%d bytes follow the value", len(r.data)))
@@ -58,14 +59,14 @@ func (r *reader) close() error {
 	return err
 }
 
-// fail notes an error, which can be nil.
+// fail records err unless the reader has already failed. err may be nil.
 func (r *reader) fail(err error) {
 	if r.err == nil {
 		r.err = err
 	}
 }
 
-// spend reports whether reading can continue.
+// spend charges the work budget and reports whether reading can continue.
 func (r *reader) spend(cost int) bool {
 	r.budget -= cost
 	if r.budget < 0 {
@@ -159,7 +160,7 @@ func (r *reader) bytes(t *Type) []byte {
 	return r.take(r.long())
 }
 
-// index reads the choice of one of n symbols or branches. It returns -1 after an error.
+// index reads an enum or union index, which must be less than n. It returns -1 after an error.
 func (r *reader) index(n int) int {
 	i := r.long()
 	if i < 0 || i >= int64(n) {
@@ -203,7 +204,7 @@ func (r *reader) fields(t *Type, read func(i int)) {
 
 var stringType = &Type{Kind: String}
 
-// skip passes over a value.
+// skip discards the next value.
 func (r *reader) skip(t *Type) {
 	switch t.Kind {
 	case Boolean:
@@ -230,14 +231,15 @@ func (r *reader) skip(t *Type) {
 	}
 }
 
-// raw passes over a value, and returns its data.
+// raw consumes the next value and returns its encoded bytes.
 func (r *reader) raw(t *Type) []byte {
 	before := r.data
 	r.skip(t)
 	return before[:len(before)-len(r.data)]
 }
 
-// Part returns the data of a field of a record, and its type. Of a union it returns the branch. The field must exist.
+// Part returns the type and encoded value of the named record field, which must exist. If the field is a union, Part
+// returns the selected branch.
 func (t *Type) Part(data []byte, name string) (part *Type, value []byte, err error) {
 	r := newReader(data)
 	r.fields(t, func(i int) {
@@ -256,10 +258,11 @@ func (t *Type) Part(data []byte, name string) (part *Type, value []byte, err err
 	return part, value, r.close()
 }
 
-// hasText reports whether people write the values of a type as something else than a plain number, bytes or a structure.
+// hasText reports whether the type's values have a text form, as strings, enums and logical types do.
 func (t *Type) hasText() bool { return t.Kind == String || t.Kind == Enum || t.meaning != plain }
 
-// text reads a number or a type that hasText. A time without a usual text is its number, and then usual is false.
+// text reads a number, string, enum or logical type and formats it as text. If a time can't be formatted, text
+// returns the raw number with usual set to false.
 func (r *reader) text(t *Type) (text string, usual bool) {
 	switch {
 	case t.Kind == String:

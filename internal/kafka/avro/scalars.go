@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/exact"
 )
 
-// This file appends values without parts. Each function returns an error if the type cannot hold the value exactly.
+// This file encodes scalar values. Each function returns an error if the type can't hold the value exactly.
 
 func appendBytes[T string | []byte](dst []byte, data T) []byte {
 	return append(binary.AppendVarint(dst, int64(len(data))), data...)
@@ -46,7 +46,7 @@ func (t *Type) errCannotHold(v any) error {
 	return errField("is a %v in the schema, which cannot hold %.100s", t, fmt.Sprint(v))
 }
 
-// appendInteger appends a number or a decimal.
+// appendInteger encodes n as t, which is a numeric or decimal type.
 func (t *Type) appendInteger(dst []byte, n int64) ([]byte, error) {
 	switch {
 	case t.meaning == decimal:
@@ -61,7 +61,8 @@ func (t *Type) appendInteger(dst []byte, n int64) ([]byte, error) {
 	return nil, t.errCannotHold(n)
 }
 
-// appendFloat appends a number or a decimal. A decimal gets the shortest number that stands for f, such as 0.1.
+// appendFloat encodes f as t, which is a numeric or decimal type. Decimals use the shortest representation of f, such
+// as 0.1.
 func (t *Type) appendFloat(dst []byte, f float64) ([]byte, error) {
 	switch n, whole := wholeNumber(f); {
 	case t.meaning == decimal:
@@ -82,7 +83,8 @@ func wholeNumber(f float64) (int64, bool) {
 
 func fitsFloat32(f float64) bool { return float64(float32(f)) == f || math.IsNaN(f) }
 
-// appendNumber appends the number in a text. A float or a double gets the nearest value of a fraction, because it has none for 0.1.
+// appendNumber parses text as a number and appends it. Floats and doubles round fractions to the nearest value, since
+// even 0.1 has no exact representation.
 func (t *Type) appendNumber(dst []byte, text string) ([]byte, error) {
 	if t.meaning == decimal {
 		return t.appendDecimal(dst, text)
@@ -101,7 +103,7 @@ func (t *Type) appendNumber(dst []byte, text string) ([]byte, error) {
 
 var uuidSyntax = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
 
-// appendText is the opposite of reader.text.
+// appendText parses a value's text form, as produced by reader.text, and appends its encoding.
 func (t *Type) appendText(dst []byte, text string) ([]byte, error) {
 	switch {
 	case t.Kind == String && !utf8.ValidString(text):
@@ -127,12 +129,12 @@ func (t *Type) appendText(dst []byte, text string) ([]byte, error) {
 		}
 	case t.meaning == period:
 		var months, days, seconds, millis uint32
-		_, _ = fmt.Sscanf(text, periodFormat, &months, &days, &seconds, &millis) // the comparison finds all errors
+		_, _ = fmt.Sscanf(text, periodFormat, &months, &days, &seconds, &millis) // the comparison below catches any error
 		millis += 1000 * seconds
 		if fmt.Sprintf(periodFormat, months, days, millis/1000, millis%1000) == text {
 			return binary.Append(dst, binary.LittleEndian, []uint32{months, days, millis})
 		}
-		return nil, errField("is a duration, and %.100q is not one such as \"P1M2DT3.000S\"", text)
+		return nil, errField("is a duration, and %.100q is not in the form \"P1M2DT3.000S\"", text)
 	default:
 		return t.appendNumber(dst, text)
 	}

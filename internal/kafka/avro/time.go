@@ -9,13 +9,13 @@ import (
 	"github.com/leatlog/leat/internal/kafka/exact"
 )
 
-// This file converts between the numbers of times, Go's types, and texts.
+// This file converts times between their encoded numbers, Go types and text.
 
 var layouts = map[meaning]string{instant: time.RFC3339Nano, localTime: "2006-01-02T15:04:05.999999999", date: time.DateOnly}
 
 var infinityTexts = [2]string{"-infinity", "infinity"}
 
-// infinity returns the text for a number that stands for an infinite time, or else "".
+// infinity returns "-infinity" or "infinity" if n represents an infinite time, and "" otherwise.
 func (l logical) infinity(n int64) string {
 	if l.infinities[0] == 0 {
 		return ""
@@ -37,8 +37,8 @@ func (l logical) timeOf(n int64) time.Time {
 	return time.Unix(n/perSecond, n%perSecond*int64(l.unit)).UTC()
 }
 
-// unitsOf is the opposite of timeOf, and cuts off what is less than a unit. Types without a time zone get what the clock shows in
-// the location of the time.
+// unitsOf converts a time to whole units since 1970, rounding down. Types without a time zone use the wall-clock
+// reading in the time's own location.
 func (l logical) unitsOf(at time.Time) (int64, error) {
 	seconds := at.Unix()
 	_, offset := at.Zone()
@@ -56,13 +56,14 @@ func (l logical) unitsOf(at time.Time) (int64, error) {
 	return n, nil
 }
 
-// durationOf returns false if a time.Duration cannot hold a number of units.
+// durationOf converts n units to a time.Duration. It returns false on overflow.
 func (l logical) durationOf(n int64) (time.Duration, bool) {
 	d := time.Duration(n) * l.unit
 	return d, int64(d/l.unit) == n
 }
 
-// timeText returns a number of units as people write it. It returns false if there is no usual text, as for the year 300,000.
+// timeText formats n units as a time or duration. It returns false if the value has no standard text form, like the
+// year 300,000.
 func (l logical) timeText(n int64) (string, bool) {
 	if text := l.infinity(n); text != "" {
 		return text, true
@@ -78,7 +79,7 @@ func (l logical) timeText(n int64) (string, bool) {
 	return exact.ClockText(d), ok && d >= 0
 }
 
-// parseTime returns the time in a text. Types without a time zone accept that of UTC, which Debezium adds.
+// parseTime parses text as a time. Types without a time zone accept a trailing "Z", because Debezium adds one.
 func (l logical) parseTime(text string) (time.Time, error) {
 	short := text
 	if l.meaning != instant {
@@ -94,7 +95,7 @@ func (l logical) parseTime(text string) (time.Time, error) {
 	return at, nil
 }
 
-// parseAnyTime is parseTime for a string, whose type need not say whether it has a date or an instant.
+// parseAnyTime parses text as either a date or an instant. A string field's schema may not specify which one it holds.
 func (l logical) parseAnyTime(text string) (time.Time, error) {
 	meaning := instant
 	if len(strings.TrimSuffix(text, "Z")) == len(time.DateOnly) {
@@ -107,7 +108,7 @@ func errInfinite(text string) error {
 	return errField("is %s, which a time.Time cannot hold: make the field a string", text)
 }
 
-// parseUnits is the opposite of timeText. It does not cut off anything.
+// parseUnits parses a time or duration into a number of units. It returns an error rather than truncating.
 func (l logical) parseUnits(text string) (int64, error) {
 	for i, infinity := range infinityTexts {
 		if text == infinity && l.infinities[i] != 0 {
@@ -136,7 +137,7 @@ func (l logical) parseUnits(text string) (int64, error) {
 	return l.unitsOfDuration(d)
 }
 
-// unitsOfDuration is the opposite of durationOf, and cuts off what is less than a unit.
+// unitsOfDuration converts d to whole units, dropping the remainder.
 func (l logical) unitsOfDuration(d time.Duration) (int64, error) {
 	withinDay := d >= 0 && d < day
 	if l.meaning == timeOfDay && l.isStandard() && !withinDay {

@@ -1,13 +1,16 @@
-// Package avro converts between Avro data, Go values and JSON. A value arrives unchanged, or there is an error that names its field.
+// Package avro converts between Avro data, Go values and JSON. Conversions either preserve a value or fail with an
+// error that names the field.
 //
-// Avro's encoding is simple. The work is in deciding which conversions are right, and general libraries decide that differently than
-// a stream processor must. They refuse a schema because of a default that no reader needs, although the records with that schema are
-// in the topic for good. They round a double to a float32, read a null as 0, and know nothing of the decimals and times of Kafka Connect.
+// Avro's encoding is simple. The hard part is deciding which conversions to allow, and general-purpose libraries make
+// choices that don't suit a stream processor. They reject a schema over a default that no reader needs, even though
+// records with that schema are in the topic for good. They round doubles to float32, read null as 0, and don't
+// understand Kafka Connect's decimals and times.
 //
-// So this package has its own model of a schema, [Type], which keeps only what decides the bytes and their meaning. [Parse] creates
-// it from an Avro schema, and [ParseConnect] from the schema in a JSON record of Kafka Connect.
+// This package therefore has its own schema model, [Type], which keeps only what affects the encoding and its
+// meaning. [Parse] builds a Type from an Avro schema, and [ParseConnect] builds one from the schema embedded in a
+// Kafka Connect JSON record.
 //
-// Whoever can register a schema or write a record controls the input. Time and memory stay proportional to its size, see reader.
+// Schemas and records are untrusted input, so decoding is limited to time and memory proportional to the input's size.
 package avro
 
 import (
@@ -41,7 +44,8 @@ var kindNames = []string{"null", "boolean", "int", "long", "float", "double", "b
 
 func (k Kind) String() string { return kindNames[k] }
 
-// Type is a type of a schema. Types can form cycles. They do not change after parsing, so they are safe for concurrent use.
+// Type is a node in a parsed schema. Types can form cycles. They are immutable after parsing, and safe for concurrent
+// use.
 type Type struct {
 	Kind Kind
 	// Name is the full name of a record, an enum or a fixed type.
@@ -50,7 +54,7 @@ type Type struct {
 	Branches []*Type
 
 	aliases []string
-	items   *Type // of an array or a map
+	items   *Type // element type of an array or map
 	symbols []string
 	// otherSymbol is the default of an enum, or "".
 	otherSymbol string
@@ -64,7 +68,7 @@ type Field struct {
 	Type *Type
 
 	aliases []string
-	// standard is the default as decoded JSON. It is checked only when it is needed, see encodedDefault.
+	// standard is the default value, as decoded JSON. It isn't validated until encodedDefault needs it.
 	standard   any
 	hasDefault bool
 }
@@ -92,7 +96,7 @@ func (t *Type) String() string {
 	return t.Kind.String()
 }
 
-// Field returns the field of a record that has one of the names, or nil. Earlier names are preferred.
+// Field tries each name in order and returns the first matching record field, or nil.
 func (t *Type) Field(names ...string) *Field {
 	if t == nil {
 		return nil
@@ -114,7 +118,8 @@ func (t *Type) nullBranch() int {
 	return slices.IndexFunc(t.Branches, func(branch *Type) bool { return branch.Kind == Null })
 }
 
-// encodedDefault returns the data for the default of a field. It returns false if there is none, or if it does not fit the type.
+// encodedDefault returns the Avro encoding of the field's default. It returns false if the default is missing or
+// doesn't match the field's type.
 func (f *Field) encodedDefault() ([]byte, bool) {
 	if !f.hasDefault {
 		return nil, false
@@ -123,10 +128,10 @@ func (f *Field) encodedDefault() ([]byte, bool) {
 	return data, err == nil
 }
 
-// fieldError is an error about a field. It gets its path while it returns through the records around the field.
+// fieldError is an error in one field. Each enclosing record extends the path as the error propagates.
 type fieldError struct {
 	path []string
-	// The message has the path between these texts.
+	// before and after surround the path in the message.
 	before, after string
 }
 
@@ -142,7 +147,7 @@ func (e *fieldError) Error() string {
 	return fmt.Sprintf("%s%.200q%s", e.before, strings.Join(e.path, "."), e.after)
 }
 
-// within adds the name of a field to the path of an error. The name of the elements of an array or a map is "*".
+// within prepends a field name to an error's path. Array and map elements are named "*".
 func within(name string, err error) error {
 	e, ok := err.(*fieldError)
 	if !ok || len(e.path) > 50 {

@@ -34,8 +34,8 @@ type variant struct {
 
 func shortName(name string) string { return name[strings.LastIndexByte(name, '.')+1:] }
 
-// variantsOf returns nil unless the Go type is a struct of variants. A struct that has the name of one of the records,
-// or whose fields all exist in one of them, stands for that record instead.
+// variantsOf returns nil unless the Go type is a struct of variants. If the struct is named after one of the union's
+// records, or all its fields exist in one record, it represents that record instead.
 func (o Options) variantsOf(b binding) *variants {
 	if o.Columns || !IsStruct(b.goType) {
 		return nil
@@ -178,8 +178,8 @@ var (
 	anyMapType = reflect.TypeFor[map[string]any]()
 )
 
-// needsLabels reports whether a named branch of a union has the same natural Go type as another branch. A field of type
-// any then gets each branch that takesLabel as a map with one entry, such as {"bank.Deposited": {"cents": 50}}.
+// needsLabels reports whether a union's named branch decodes to the same Go type as another branch. To keep them
+// apart, a field of type any then receives a single-entry map, such as {"bank.Deposited": {"cents": 50}}.
 func (t *Type) needsLabels() bool {
 	count := map[reflect.Type]int{}
 	for _, branch := range t.Branches {
@@ -190,7 +190,8 @@ func (t *Type) needsLabels() bool {
 
 func (t *Type) isNamed() bool { return t.Name != "" && t.meaning == plain }
 
-// takesLabel includes maps, because a map without a label could be mistaken for another branch with one.
+// takesLabel reports whether a branch is labeled in an ambiguous union. Maps are labeled too, because a bare map
+// could be mistaken for a labeled value.
 func (t *Type) takesLabel() bool { return t.isNamed() || t.Kind == Map }
 
 // labeled returns the function that reads a branch into an interface or a map, under the branch's label.
@@ -207,7 +208,8 @@ func (d *decoders) labeled(b binding, branch *Type) decode {
 	}
 }
 
-// labeled returns the function for a map[string]any that may have a branch's label as its only key.
+// labeled returns a function that encodes a map[string]any as a union. If the map's only key is a branch's label,
+// that branch is used.
 func (e encoders) labeled(b binding) (encode, error) {
 	unlabeled, unlabeledErr := e.union(b)
 	indexes := map[string]int{}

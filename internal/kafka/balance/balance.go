@@ -19,7 +19,8 @@ import (
 	"slices"
 )
 
-// Broker is a broker that can store replicas. A broker that a partition names, but that isn't listed, counts as down.
+// Broker is a broker that can store replicas. If a partition refers to a broker that isn't in the list of brokers,
+// that broker is considered down.
 type Broker struct {
 	ID       int32
 	Rack     string
@@ -63,7 +64,7 @@ func (m *Move) Copies() int {
 	return n
 }
 
-// ShortageError reports a partition for which too few brokers satisfy rule 1.
+// ShortageError reports that too few brokers are eligible to store a partition's replicas.
 type ShortageError struct {
 	Topic         string
 	Partition     int32
@@ -114,7 +115,7 @@ func Rebalance(brokers []Broker, partitions []Partition) []Move {
 		l.levelCounts()
 	}
 	if l.untangleLeaders() {
-		return withoutTrades // in this rare case, even bytes conflict with even leaders, which matter more
+		return withoutTrades // rarely, balancing bytes unbalances the leaders, which matter more
 	}
 	return l.moves()
 }
@@ -146,7 +147,7 @@ func Drain(brokers []Broker, partitions []Partition, id int32) ([]Move, error) {
 	return l.moves(), shortage
 }
 
-// SetFactor returns the moves that give each partition of some topics factor replicas, or a [*ShortageError].
+// SetFactor returns the moves that change the replication factor of the given topics, or a [*ShortageError].
 func SetFactor(brokers []Broker, partitions []Partition, topics []string, factor int) ([]Move, error) {
 	l := newLayout(brokers, partitions)
 	for _, p := range l.partitions {

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// layout is the placement of all replicas while a plan is being made. Only assign changes it, and keeps the tallies
-// and the brokers' room up to date.
+// layout is the placement of all replicas while a plan is being made. All changes go through assign, which keeps the
+// tallies and the brokers' free space up to date.
 type layout struct {
 	brokers    []*broker // racks take turns, so that neighbors are in different racks if possible
 	up         []*broker // in the same order
@@ -28,7 +28,7 @@ type partition struct {
 	topic    tally
 }
 
-// tally has each broker's share of one topic, or of all topics.
+// tally holds each broker's share of one topic, or of all topics.
 type tally []share
 
 type share struct {
@@ -107,7 +107,7 @@ func (l *layout) assign(p *partition, replicas []*broker) {
 	p.replicas = replicas
 }
 
-// update counts the next replicas of a partition instead of its current ones.
+// update adjusts the tally for p moving from its current replicas to next.
 func (t tally) update(p *partition, next []*broker) {
 	for n, b := range p.replicas {
 		s := t.of(b)
@@ -132,7 +132,7 @@ func (t tally) update(p *partition, next []*broker) {
 	}
 }
 
-// move takes a step. If the receiving broker already has a replica, the two brokers swap their places in the order.
+// move applies a step. If the receiving broker already has a replica, the two brokers swap places in the replica list.
 func (l *layout) move(s step) {
 	replicas := slices.Clone(s.partition.replicas)
 	for n, b := range replicas {
@@ -168,7 +168,7 @@ func (p *partition) number() int32       { return p.Partition.Partition }
 func (p *partition) changed() bool       { return !slices.Equal(p.original, p.replicas) }
 func (p *partition) isOn(b *broker) bool { return slices.Contains(p.replicas, b) }
 
-// copiesTo returns how many copies a replica on the broker takes: none if the broker had one before the plan, or one.
+// copiesTo returns the number of copies needed to put a replica on b: 0 if b had one before the plan, and 1 otherwise.
 func (p *partition) copiesTo(b *broker) int {
 	if slices.Contains(p.original, b) {
 		return 0

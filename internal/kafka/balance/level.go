@@ -19,7 +19,7 @@ type step struct {
 	from, to  *broker
 }
 
-// role is what gets spread: replicas or preferred leaders.
+// role is the kind of load being balanced: replicas or preferred leaders.
 type role interface {
 	count(*share) int
 	allows(step) bool
@@ -144,10 +144,10 @@ func (v leveler) pass() bool {
 	return changed
 }
 
-// chainFrom returns a shortest chain from a donor to a broker that has at least two fewer, or nil.
+// chainFrom returns a shortest chain of steps from donor to a broker whose count is lower by at least two, or nil.
 //
 // The steps are checked one by one, yet they can't conflict. If two steps took the same partition into the same rack,
-// or out of it, a single step could replace both, and the chain wouldn't be a shortest one.
+// or out of it, a single step could replace both, and the chain wouldn't be the shortest.
 func (v leveler) chainFrom(donor *broker) []step {
 	needy := func(b *broker) bool { return v.count(b) <= v.count(donor)-2 }
 	if !slices.ContainsFunc(v.layout.up, needy) {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// absentError is the error of a connection to a broker that missed the last roll call.
+// absentError is returned when dialing a broker that missed the last roll call. See [Client.CallRoll].
 type absentError struct{ address string }
 
 func (e absentError) Error() string { return "the broker at " + e.address + " does not answer" }
@@ -21,11 +21,11 @@ func (absentError) Timeout() bool { return false }
 
 func isAbsence(err error) bool { return errors.As(err, new(absentError)) }
 
-// absentTries is how often a request is tried before an absent broker counts as the only one that could answer it.
+// absentTries is how many times a request is tried before concluding that only an absent broker could answer it.
 const absentTries = 20
 
-// PastAbsent repeats a request to a coordinator while it fails because of an absent broker. To find the coordinator, kgo asks
-// one arbitrary broker, and gives up if that one is absent.
+// PastAbsent retries a coordinator request that fails because a broker is absent. This is needed because kgo asks one
+// arbitrary broker for the coordinator, and gives up if that broker is absent.
 func PastAbsent[T any](request func() (T, error)) (result T, err error) {
 	for range absentTries {
 		result, err = request()
@@ -36,8 +36,8 @@ func PastAbsent[T any](request func() (T, error)) (result T, err error) {
 	return result, err
 }
 
-// inspectionPause is the time before kgo repeats a request of a client with Config.Inspect. Asking an absent broker fails at
-// once and costs nothing, so there is little reason to wait while brokers are absent.
+// inspectionPause is kgo's retry backoff when Config.Inspect is set. Requests to absent brokers fail immediately and
+// cost nothing, so there is little reason to back off while any broker is absent.
 func (c *Client) inspectionPause(tries int) time.Duration {
 	if len(c.Absent()) > 0 {
 		return time.Millisecond
@@ -59,7 +59,7 @@ func (s *switchboard) lastRoll() *roll {
 	return s.last
 }
 
-// line stands for all connections to an address. Its context ends when the broker misses a roll call.
+// line represents all connections to one address. Cutting the line cancels its context, which closes the connections.
 type line struct {
 	ctx context.Context
 	cut context.CancelFunc
@@ -87,7 +87,7 @@ func (s *switchboard) restore(address string) {
 	}
 }
 
-// apply closes and refuses connections to absent addresses, and allows them to all others.
+// apply cuts off the addresses that missed the roll call, and restores all others.
 func (s *switchboard) apply(r *roll) {
 	s.mu.Lock()
 	s.last = r

@@ -13,21 +13,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ErrAccess means that a broker is reachable, but refuses this program, or the program refuses the broker. The settings of TLS
-// or SASL are wrong, so a retry does not help.
+// ErrAccess means that a broker is reachable, but the TLS handshake or SASL login failed. The settings are wrong, so
+// retrying won't help.
 var ErrAccess = errors.New("client: no access")
 
 // refused returns an [ErrAccess] that says what to do.
 func refused(err error, advice string) error { return fmt.Errorf("%w: %s: %w", ErrAccess, advice, err) }
 
-// explain returns an [ErrAccess] if TLS or SASL has failed for a reason that remains, and otherwise err.
+// explain wraps permanent TLS and SASL failures in an [ErrAccess] with advice. It returns other errors unchanged.
 func explain(err error) error {
 	if errors.Is(err, ErrAccess) {
 		return err
 	}
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return refused(err, "the certificate of the broker is not valid here: trust the authority that signed it "+
-			"(Config.TLS, or ssl.truststore.location), and use a host name that it contains")
+		return refused(err, "cannot verify the broker's certificate: trust the authority that signed it "+"(Config.TLS, or ssl.truststore.location), and use a host name that it contains")
 	}
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 		return refused(err, withoutTLS)
@@ -49,8 +48,8 @@ func explain(err error) error {
 // withoutTLS is the advice if a server does not understand TLS.
 const withoutTLS = "the broker does not expect TLS at this port: use the port for TLS, or turn TLS off"
 
-// diagnose finds out why a broker closed a connection before its first response. A broker that stops does that. A broker that
-// expects TLS or a login does it, too, and then diagnose returns an [ErrAccess] and not err.
+// diagnose finds out why a broker closed a connection before its first response. If the cause is a TLS mismatch or a
+// missing login, it returns an [ErrAccess]. Otherwise the broker may just be shutting down, and diagnose returns err.
 func (c *Client) diagnose(ctx context.Context, err error) error {
 	if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !strings.Contains(err.Error(), "tls alert") {
 		return err

@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// timeoutFactor is how many times longer than earlier attempts the next attempt may take.
+	// timeoutFactor is the ratio between the next attempt's timeout and the duration of earlier attempts.
 	timeoutFactor = 2
 	// LongestAdaptiveTimeout bounds the wait for a dead connection, however slow the cluster was before.
 	LongestAdaptiveTimeout = 2 * time.Minute
@@ -37,7 +37,7 @@ func (t *AdaptiveTimeout) Allowance() time.Duration {
 	return min(timeoutFactor*max(t.previous, secondSlowest), LongestAdaptiveTimeout)
 }
 
-// Try makes one attempt. Its context ends after the allowance, but not before atLeast.
+// Try makes one attempt, with a timeout of Allowance or atLeast, whichever is longer.
 func (t *AdaptiveTimeout) Try(ctx context.Context, atLeast time.Duration, attempt func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, max(atLeast, t.Allowance()))
 	defer cancel()

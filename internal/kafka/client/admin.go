@@ -16,16 +16,15 @@ import (
 // NewTopic describes a topic to create.
 type NewTopic struct {
 	Name string
-	// Partitions and Replication are the numbers of partitions and of replicas. -1 stands for the default of the
-	// cluster.
+	// Partitions is the partition count and Replication is the replication factor. -1 selects the cluster's default.
 	Partitions  int32
 	Replication int16
-	// Config contains settings by Kafka's names.
+	// Config holds topic settings, keyed by their Kafka names.
 	Config map[string]string
 }
 
-// CreateTopics creates topics and waits until the brokers know them and every partition has a leader. The error joins
-// the errors of all topics. A topic that exists returns [ErrTopicExists].
+// CreateTopics creates topics, then waits until the brokers know about them and every partition has a leader. It
+// joins the per-topic errors, including [ErrTopicExists] for a topic that already exists.
 func (c *Client) CreateTopics(ctx context.Context, topics ...NewTopic) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 15_000
@@ -59,7 +58,7 @@ func (c *Client) CreateTopics(ctx context.Context, topics ...NewTopic) error {
 	}
 }
 
-// createOnce returns the created topics and the errors of the others.
+// createOnce sends one request. It returns the names of the topics that were created, and the errors for the rest.
 func (c *Client) createOnce(ctx context.Context, req *kmsg.CreateTopicsRequest) (created []string, err error) {
 	resp, err := req.RequestWith(ctx, c.kgo)
 	if err != nil {
@@ -76,11 +75,12 @@ func (c *Client) createOnce(ctx context.Context, req *kmsg.CreateTopicsRequest) 
 	return created, errors.Join(failed...)
 }
 
-// askTimeout limits the wait for one of several brokers.
+// askTimeout limits the wait for each broker when polling all of them.
 const askTimeout = time.Second
 
-// awaitTopics waits until all reachable brokers know the topics with this many partitions and a leader for each. The
-// controller answers earlier, and the next request can go to any broker.
+// awaitTopics waits until every reachable broker reports the topics with at least the given number of partitions,
+// each with a leader. The controller responds before the brokers have caught up, and the caller's next request may go
+// to any broker.
 func (c *Client) awaitTopics(ctx context.Context, names []string, partitions int) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.RetryTimeout)
 	defer cancel()
@@ -103,7 +103,7 @@ func (c *Client) awaitTopics(ctx context.Context, names []string, partitions int
 	}
 }
 
-// unfinished returns the name of a topic that is unknown, has fewer partitions, or has partitions without a leader. It
+// unfinished returns the name of a topic that is unknown, has too few partitions, or has a leaderless partition. It
 // returns "" if there is none.
 func unfinished(topics map[string]*Topic, names []string, partitions int) string {
 	for _, name := range names {
@@ -115,8 +115,8 @@ func unfinished(topics map[string]*Topic, names []string, partitions int) string
 	return ""
 }
 
-// unfinishedOnSome returns the name of a topic that is unfinished for one of the brokers. It ignores brokers that do not
-// answer, because they learn about the topic before they serve clients again.
+// unfinishedOnSome returns the name of a topic that isn't ready on at least one broker, or "". It ignores
+// unresponsive brokers, because they will learn about the topic before they serve clients again.
 func (c *Client) unfinishedOnSome(ctx context.Context, brokers map[int32]string, names []string, partitions int) string {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -138,13 +138,13 @@ func (c *Client) unfinishedOnSome(ctx context.Context, brokers map[int32]string,
 	return waiting
 }
 
-// DeleteTopics deletes topics. The error joins the errors of all topics.
+// DeleteTopics deletes topics. It joins the per-topic errors.
 func (c *Client) DeleteTopics(ctx context.Context, names ...string) error {
 	responses, err := c.adm.DeleteTopics(ctx, names...)
 	return joined(c, "delete topic", err, responses.Sorted(), func(r kadm.DeleteTopicResponse) (string, error) { return r.Topic, r.Err })
 }
 
-// joined joins the errors of a request that changes several things.
+// joined combines the per-item errors of a batch request.
 func joined[R any](c *Client, action string, err error, responses []R, errorOf func(R) (name string, err error)) error {
 	if err != nil && len(responses) == 0 {
 		return fmt.Errorf("client: %s: %w", action, c.closedOr(known(err)))
@@ -158,8 +158,8 @@ func joined[R any](c *Client, action string, err error, responses []R, errorOf f
 	return errors.Join(failed...)
 }
 
-// AddPartitions increases the number of partitions to total and waits until the brokers know them. Some keys move
-// to other partitions.
+// AddPartitions grows each topic to total partitions and waits until the brokers know about them. Some keys will then
+// hash to different partitions.
 func (c *Client) AddPartitions(ctx context.Context, total int, topics ...string) error {
 	responses, err := c.adm.UpdatePartitions(ctx, total, topics...)
 	var grown []string
@@ -175,7 +175,7 @@ func (c *Client) AddPartitions(ctx context.Context, total int, topics ...string)
 	return err
 }
 
-// DeleteRecords deletes the records of partitions before the given offsets.
+// DeleteRecords deletes all records before the given offset in each partition.
 func (c *Client) DeleteRecords(ctx context.Context, before map[Partition]int64) error {
 	if len(before) == 0 {
 		return nil

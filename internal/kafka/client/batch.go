@@ -8,18 +8,21 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// maxDecompressBytes is the size up to which the client decompresses a batch.
+// maxDecompressBytes limits the decompressed size of a batch.
 const maxDecompressBytes = record.MaxRecordsBytes
 
-// UnreadableError is declared where users can read it.
+// UnreadableError reports a damaged batch. It is defined in package report so that users can refer to it.
 type UnreadableError = report.UnreadableError
 
 // errMisplaced describes a batch whose base offset is damaged. The checksum does not cover that field.
-var errMisplaced = errors.New("the offsets of the batch do not fit those of its neighbors")
+var errMisplaced = errors.New("the batch's offsets are inconsistent with its neighbors")
 
-// wholeBatches returns the whole batches at the beginning of raw that have a valid checksum and ascending offsets, and the
-// offset after them, or from if there are none. highWatermark is that of the response. Brokers may cut the last batch of an
-// answer, which is no error. If the next batch is damaged, the error is an [UnreadableError].
+// wholeBatches returns the longest prefix of raw that consists of complete batches with valid checksums and ascending
+// offsets. next is the offset after that prefix, or from if the prefix is empty. highWatermark comes from the fetch
+// response.
+//
+// Brokers may truncate the last batch of a response, so an incomplete batch isn't an error. A damaged batch results
+// in an [UnreadableError].
 func wholeBatches(raw []byte, from, highWatermark int64) (whole []byte, next int64, err error) {
 	rest := raw
 	next = from
@@ -43,11 +46,12 @@ func wholeBatches(raw []byte, from, highWatermark int64) (whole []byte, next int
 	}
 }
 
-// checkPlace returns an [UnreadableError] if a batch cannot have the offsets that it states. next is the offset that the
-// reader expects, and after has the following batches.
+// checkPlace returns an [UnreadableError] if b's offsets are impossible. next is the offset that the reader expects,
+// and after holds the batches that follow b.
 //
-// A gap before a batch is usually the work of compaction. But then the batch ends before the following one, and before the
-// high watermark. A batch without a gap can be beyond that, because Kafka looks it up before it reads.
+// A gap before a batch is usually caused by compaction. In that case, the batch must still end before the following
+// batch and before the high watermark. A batch with no gap before it may exceed the high watermark, because Kafka
+// looks up the high watermark before reading the log.
 func checkPlace(b record.Batch, after []byte, next, highWatermark int64) error {
 	following := record.Batch(after)
 	overlaps := len(after) >= record.HeaderSize && after[magicAt] == record.Magic && following.BaseOffset() < b.NextOffset()
@@ -60,8 +64,8 @@ func checkPlace(b record.Batch, after []byte, next, highWatermark int64) error {
 	return nil
 }
 
-// lastOfDamaged returns the last offset of a damaged batch, whose first offset is at least next. The
-// header of the batch after it is more reliable than the damaged one.
+// lastOfDamaged returns the last offset of a damaged batch that starts at or after next. It prefers the following
+// batch's header, which is more reliable than the damaged one.
 func lastOfDamaged(b record.Batch, after []byte, next int64) int64 {
 	if len(after) > magicAt && after[magicAt] == record.Magic {
 		return max(next, int64(binary.BigEndian.Uint64(after))-1)

@@ -24,7 +24,7 @@ type BrokerInfo struct {
 	Absent bool
 }
 
-// Brokers lists the brokers of the cluster, ordered by id.
+// Brokers lists the cluster's brokers, ordered by ID.
 func (c *Client) Brokers(ctx context.Context) ([]BrokerInfo, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true

@@ -25,16 +25,16 @@ type Dialer func(ctx context.Context, network, address string) (net.Conn, error)
 
 // Config configures a [Client].
 type Config struct {
-	// Bootstrap contains addresses of brokers as HOST:PORT. At least one is required.
+	// Bootstrap lists broker addresses as HOST:PORT. At least one is required.
 	Bootstrap []string
-	// ClientID identifies the program in logs and metrics of the brokers. The default is "leat".
+	// ClientID identifies the program in the brokers' logs and metrics. The default is "leat".
 	ClientID string
 	// Dialer opens connections. The default uses TCP. A program with an embedded broker can use its in-memory
 	// dialer.
 	Dialer Dialer
-	// TLS encrypts connections. Nil means no encryption. An empty ServerName stands for the host that the client connects to.
+	// TLS, if set, encrypts connections. An empty ServerName defaults to the host being dialed.
 	TLS *tls.Config
-	// SASL logs in. Nil means no login.
+	// SASL, if set, authenticates connections.
 	SASL sasl.Mechanism
 	// RetryTimeout limits the retries of metadata, group and admin requests until [Client.Outlast] is called.
 	// The default is 30 s.
@@ -63,7 +63,7 @@ func (p Partition) Compare(other Partition) int {
 	return cmp.Or(strings.Compare(p.Topic, other.Topic), cmp.Compare(p.Partition, other.Partition))
 }
 
-// byTopic groups partitions for requests, in order.
+// byTopic groups partitions by topic, in sorted order.
 func byTopic(partitions iter.Seq[Partition]) kadm.TopicsList {
 	set := make(kadm.TopicsSet)
 	for p := range partitions {
@@ -89,12 +89,12 @@ type Client struct {
 	switchboard switchboard
 	outage      *outage
 	local       localAddress
-	// continuity is nil without Config.Continuity. endChecks ends its goroutine and the hang watch.
+	// continuity is nil unless Config.Continuity is set. endChecks stops the continuity goroutine and the hang watch.
 	continuity *continuity
 	endChecks  context.CancelFunc
 
 	firstMu sync.Mutex
-	first   *kgo.Client // for the first transaction protocol, nil until it is needed
+	first   *kgo.Client // for transaction protocol version 1; created on first use
 
 	closeOnce sync.Once
 	closed    chan struct{}
@@ -165,7 +165,8 @@ func (c *Client) protocolOptions() []kgo.Opt {
 		kgo.SoftwareNameAndVersion("leat", "1"),
 	}
 	if c.cfg.SASL != nil {
-		// The struct hides a Close method. Each kgo client would call it, although the others still log in with the mechanism.
+		// Wrapping the mechanism hides its Close method. Otherwise the first kgo client to close would close the mechanism
+		// while others still use it.
 		options = append(options, kgo.SASL(struct{ sasl.Mechanism }{c.cfg.SASL}))
 	}
 	return options
@@ -198,7 +199,7 @@ func (c *Client) noAnswer(ctx context.Context, err error) error {
 	return fmt.Errorf("client: no broker answers at %v: %w", c.cfg.Bootstrap, err)
 }
 
-// Admin returns the client for administrative requests that need no method of their own. Close closes it.
+// Admin returns a kadm client for admin requests that Client has no method for. [Client.Close] closes it.
 func (c *Client) Admin() *kadm.Client { return c.adm }
 
 // Request implements kmsg.Requestor. It sends a request to a broker that can answer it.
@@ -222,7 +223,8 @@ func (c *Client) requestWith(ctx context.Context, k *kgo.Client, broker int32, r
 	return resp, nil
 }
 
-// closedOr replaces the error of kgo for a closed client by [ErrClosed], and explains errors of TLS and SASL.
+// closedOr returns [ErrClosed] if err occurred after the client was closed. Otherwise it returns err, with advice
+// added to TLS and SASL errors.
 func (c *Client) closedOr(err error) error {
 	if err == nil {
 		return nil
@@ -238,7 +240,7 @@ func (c *Client) closedOr(err error) error {
 	return explain(err)
 }
 
-// sleep returns false if ctx or the client ended.
+// sleep waits for d. It returns false early if ctx is done or the client is closed.
 func (c *Client) sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -252,7 +254,7 @@ func (c *Client) sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// backoff returns the wait before retry n, which starts at 1: 50 ms, doubled up to 1 s.
+// backoff returns the delay before the nth retry. It starts at 50 ms for n = 1 and doubles up to 1 s.
 func backoff(n int) time.Duration {
 	return min(50*time.Millisecond<<min(max(n-1, 0), 10), time.Second)
 }

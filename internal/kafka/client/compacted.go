@@ -7,11 +7,11 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// FirstGap returns the first offset from which compaction has removed records, or -1 if it has not. It begins at p.From, and ends at p.To or at the
-// first batch with a timestamp after until.
+// FirstGap returns the offset at which compaction first removed records, or -1 if none were removed. It scans from
+// p.From to p.To, and stops early at a batch with a timestamp after until.
 //
-// A consumer cannot tell that from the offsets of its records, because the markers of transactions and aborted records also leave gaps. So this reads
-// the headers of all batches.
+// Gaps between record offsets prove nothing, because transaction markers and aborted records also leave gaps. So
+// FirstGap reads every batch header.
 func (c *Client) FirstGap(ctx context.Context, p Peek, until time.Time) (int64, error) {
 	for p.Uncommitted = true; p.From < p.To; {
 		rp, err := c.fetchOnce(ctx, p)

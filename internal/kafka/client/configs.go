@@ -37,7 +37,7 @@ func BrokerResource(id int32) Resource {
 	return Resource{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id))}
 }
 
-// BrokersResource returns the resource of the defaults of all brokers.
+// BrokersResource returns the resource for the cluster-wide broker defaults.
 func BrokersResource() Resource { return Resource{kmsg.ConfigResourceTypeBroker, ""} }
 
 // String returns a description for errors and logs.
@@ -55,13 +55,13 @@ func (r Resource) String() string {
 
 // ConfigEntry is one setting of a resource.
 type ConfigEntry struct {
-	// Name is Kafka's name of the setting. Value is empty if the setting is sensitive.
+	// Name is the setting's Kafka name. Value is empty if the setting is sensitive.
 	Name, Value string
-	// Default reports whether the resource does not set the value itself.
+	// Default is true if the value is inherited rather than set on this resource.
 	Default bool
 	// Source is the origin of the value: "topic", "group", "broker", "all brokers", "broker's start" or "default".
 	Source string
-	// ReadOnly settings require a restart of the broker.
+	// ReadOnly settings can only be changed by restarting the broker.
 	ReadOnly, Sensitive bool
 }
 
@@ -74,7 +74,7 @@ var configSources = map[kmsg.ConfigSource]string{
 	kmsg.ConfigSourceDefaultConfig:              "default",
 }
 
-// ownSource returns the source of settings that the resource sets itself.
+// ownSource returns the ConfigSource that Kafka reports for values set directly on r.
 func (r Resource) ownSource() kmsg.ConfigSource {
 	switch {
 	case r.kind == kmsg.ConfigResourceTypeTopic:
@@ -135,7 +135,8 @@ func configEntries(resource Resource, configs []kmsg.DescribeConfigsResponseReso
 	return entries
 }
 
-// TopicConfigs returns the settings of topics by topic and name. For topics that are new, call [Client.ExpectTopics] first.
+// TopicConfigs returns topic settings, keyed by topic and then by setting name. If the topics were just created, call
+// [Client.ExpectTopics] first.
 func (c *Client) TopicConfigs(ctx context.Context, topics ...string) (map[string]map[string]ConfigEntry, error) {
 	if len(topics) == 0 {
 		return nil, nil
@@ -166,7 +167,7 @@ func (c *Client) TopicConfig(ctx context.Context, topic string) ([]ConfigEntry, 
 	return c.Configs(ctx, TopicResource(topic))
 }
 
-// AlterConfigs sets some settings of a resource and resets others to their defaults. It changes all of them or none.
+// AlterConfigs applies the settings in set, and resets the settings in remove to their defaults. The change is atomic.
 func (c *Client) AlterConfigs(ctx context.Context, resource Resource, set map[string]string, remove ...string) error {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	asked := kmsg.NewIncrementalAlterConfigsRequestResource()

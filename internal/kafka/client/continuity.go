@@ -12,52 +12,56 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// To a client, a broker that is restored from a backup looks like one that has restarted. The client would continue with what it remembers of
-// records that no longer exist. A stream app, for example, would close windows by their event time, or commit the second half of a
-// transaction whose first half is lost.
+// To a client, a broker restored from a backup looks like a broker that merely restarted. The client would carry on
+// with state derived from records that no longer exist. For example, a stream app would close windows based on the
+// lost records' event times, or commit the second half of a transaction whose first half is gone.
 //
-// A restore closes all connections. So the client remembers how far it has read or written each partition, and uses a new connection only
-// after it has seen that the partitions still reach that far. Nothing is sent to a restored broker before that.
+// A restore always closes all connections. So the client remembers how far it has read or written each partition.
+// Before using a new connection, it checks that the partitions still reach those offsets.
 //
-// Most new connections only replace one that was idle. For those it is enough that an older connection still answers, so the client keeps
-// one for this purpose, the sentinel.
+// Most new connections just replace idle ones. If an older connection still works, there can't have been a restore,
+// and the full check can be skipped. The client keeps one connection open for this purpose, called the sentinel.
 
 const (
-	// sentinelTimeout is the least time after which the sentinel counts as closed. A mistake only costs a comparison.
+	// sentinelTimeout is the minimum wait before an unresponsive sentinel is considered closed. A false alarm only costs
+	// one full check.
 	sentinelTimeout = time.Second
-	// leaderPatience is how long a comparison waits for the last partitions after the first one has answered. A partition that stays
-	// offline must not keep the client from the others.
+	// leaderPatience is how long a check waits for the remaining partitions once the first has answered. An offline
+	// partition must not block access to the others.
 	leaderPatience = 5 * time.Second
 )
 
 // Continuity makes a client notice that its cluster has gone back to an earlier state.
 type Continuity struct {
-	// Group is a group that the client may describe. Its coordinator tells real leaders from replaced ones, see [Client.Standing].
+	// Group is a consumer group that the client is allowed to describe. Its coordinator is used to distinguish current
+	// leaders from stale ones. See [Client.Standing].
 	Group string
-	// Broken is called once, if a partition ends before an offset up to which the client has read or written it. Then the client closes.
+	// Broken is called once if a partition now ends before an offset that the client has already read or written. The
+	// client is then closed.
 	Broken func(p Partition, seen, end int64)
 }
 
-// continuity implements [Continuity]. The nil value does nothing.
+// continuity checks each new connection for signs that the cluster was restored from a backup. A nil *continuity
+// tracks nothing.
 type continuity struct {
 	client *Client
-	// opened has the connections that wait for a check.
+	// opened receives new connections that are waiting to be checked.
 	opened   chan opening
-	sentinel net.Conn // only for the goroutine; nil before the first check
-	// Only the goroutine uses the timeouts. If they were fixed, the client could open no connection to a slow cluster.
+	sentinel net.Conn // owned by run; nil before the first check
+	// The timeouts are owned by run. They adapt, because fixed timeouts could lock the client out of a slow cluster.
 	pingTimeout, compareTimeout AdaptiveTimeout
 
 	mu   sync.Mutex
 	seen map[Partition]reach
 }
 
-// reach is an offset up to which a partition had committed records in the topic with this id.
+// reach is the highest offset that a partition is known to have reached, together with its topic's ID.
 type reach struct {
 	topic [16]byte
 	end   int64
 }
 
-// opening is a new connection. checked gets the result of its check.
+// opening is a request to check a new connection. The result is sent on checked.
 type opening struct {
 	address string
 	checked chan error
@@ -75,7 +79,7 @@ func (n *continuity) note(p Partition, topic [16]byte, end int64) {
 	}
 }
 
-// dial opens a connection, and returns it after a check that has begun later.
+// dial opens a connection, but returns it only once a check that started after the dial has passed.
 func (n *continuity) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -102,7 +106,7 @@ func (n *continuity) dial(ctx context.Context, network, address string) (net.Con
 	}
 }
 
-// run checks new connections until ctx ends. Those that are waiting share a check.
+// run checks new connections until ctx is done. Connections that are waiting at the same time share one check.
 func (n *continuity) run(ctx context.Context) {
 	defer n.replaceSentinel(nil)
 	for {
@@ -135,7 +139,8 @@ func (n *continuity) replaceSentinel(conn net.Conn) {
 	n.sentinel = conn
 }
 
-// check returns nil if the cluster is still the one that the client knows. A broker at address has just accepted a connection.
+// check returns nil if the cluster hasn't been rolled back. address belongs to a broker that just accepted a
+// connection.
 func (n *continuity) check(ctx context.Context, address string) error {
 	if n.sentinel != nil && n.pingTimeout.Try(ctx, sentinelTimeout, n.pingSentinel) == nil {
 		return nil
@@ -170,7 +175,8 @@ func (n *continuity) pingSentinel(ctx context.Context) error {
 	return exchange(conn, req, kmsg.NewPtrMetadataResponse())
 }
 
-// compare asks with another client whether the partitions still reach as far as this one has seen.
+// compare verifies that every partition still reaches the offset recorded in n.seen. It sends its requests through
+// unchecked, a client without continuity checks.
 func (n *continuity) compare(ctx context.Context, unchecked *Client) error {
 	n.mu.Lock()
 	left := maps.Clone(n.seen)
@@ -204,8 +210,8 @@ func (n *continuity) compare(ctx context.Context, unchecked *Client) error {
 	return nil
 }
 
-// compareOnce removes the partitions from left that are long enough, and returns those that seem too short. answered is set if the cluster
-// has said anything about a partition, if only that it does not exist.
+// compareOnce deletes the partitions that are long enough from left, and returns the ones that seem too short.
+// answered is true if the cluster reported on any partition, even just to say that it doesn't exist.
 func (n *continuity) compareOnce(ctx context.Context, c *Client, left map[Partition]reach) (answered bool, shorter []Partition, err error) {
 	topics, err := c.topics(ctx, false, byTopic(maps.Keys(left)).Topics())
 	if err != nil {
@@ -216,7 +222,7 @@ func (n *continuity) compareOnce(ctx context.Context, c *Client, left map[Partit
 		switch t := topics[p.Topic]; {
 		case t == nil: // it was deleted, or the broker has just started
 			answered = true
-		case t.ID != seen.topic || int(p.Partition) >= len(t.Partitions): // the user of the topic notices that by itself
+		case t.ID != seen.topic || int(p.Partition) >= len(t.Partitions): // re-created; readers and writers detect this themselves
 			delete(left, p)
 		case t.Partitions[p.Partition].Leader >= 0:
 			led = append(led, p)
@@ -236,8 +242,8 @@ func (n *continuity) compareOnce(ctx context.Context, c *Client, left map[Partit
 	return answered || len(ends) > 0, shorter, err
 }
 
-// confirm asks again about partitions that seem too short, because a broker that has just lost the lead can report an old end. If one is
-// too short, it closes the client.
+// confirm double-checks a partition that seems too short, because a broker that just lost leadership can report a
+// stale end offset. If the partition really is too short, confirm closes the client.
 func (n *continuity) confirm(ctx context.Context, c *Client, left map[Partition]reach, shorter []Partition) error {
 	cfg, p := n.client.cfg.Continuity, slices.MinFunc(shorter, Partition.Compare)
 	s, err := c.standingOnce(ctx, cfg.Group, []string{p.Topic}, func(_ string, state PartitionState) bool { return state.Leader >= 0 })

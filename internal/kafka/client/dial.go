@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// dialTimeout limits the time for a connection, the TLS handshake and the login.
+// dialTimeout bounds connecting, the TLS handshake and the login.
 const dialTimeout = 10 * time.Second
 
 // dial opens a connection and encrypts it if the configuration says so.
@@ -91,7 +91,7 @@ func (cfg Config) logIn(ctx context.Context, conn net.Conn, address string) erro
 	return err
 }
 
-// exchange sends a request and reads the response. Both have versions without tags in their headers.
+// exchange sends a request and reads the response. It only supports versions whose headers have no tagged fields.
 func exchange(conn net.Conn, req kmsg.Request, resp kmsg.Response) error {
 	if err := conn.SetDeadline(time.Now().Add(dialTimeout)); err != nil {
 		return err

@@ -12,19 +12,19 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// EndWatch keeps the ends in a [Standing] up to date, at a cost that follows the number of changed partitions. It is not safe
-// for concurrent use.
+// EndWatch keeps the end offsets of a [Standing] up to date, at a cost proportional to the number of partitions that
+// changed. It is not safe for concurrent use.
 //
-// It has a fetch session with each broker, positioned at the known ends. A fetch that doesn't wait then lists exactly the
-// partitions whose high watermark has moved. [Client.Standing] also reads the metadata each time, to notice two events that
-// the sessions have to detect in other ways:
+// The watch keeps a fetch session with each broker, positioned at the known end offsets. A non-blocking fetch then
+// returns exactly the partitions whose high watermark has moved. Unlike [Client.Standing], the watch doesn't reread
+// the metadata, so it must detect two events in other ways:
 //
-//   - A replaced leader may still answer, with an old end. So the sessions include all replicas, each with the known leader
-//     epoch. The new leader is one of those replicas, and refuses the old epoch.
-//   - Partitions may have been added. So the sessions also ask for the partition after each topic's last one, and expect to
-//     hear that it doesn't exist.
+//   - A deposed leader may still answer with a stale end offset. So the sessions cover all replicas, each with the
+//     known leader epoch. The new leader is one of those replicas, and will reject the old epoch.
+//   - Partitions may have been added. So the sessions also ask for the partition after each topic's last one, and
+//     expect to hear that it doesn't exist.
 //
-// The watch doesn't adapt to such events. It returns an error, and the caller starts over with a new Standing.
+// In either case the watch returns an error, and the caller starts over with a new Standing.
 type EndWatch struct {
 	client  *Client
 	topics  map[string]*Topic
@@ -82,7 +82,7 @@ func (w *EndWatch) broker(id int32) *watchedBroker {
 	return w.brokers[id]
 }
 
-// moveTo records a partition's end, and positions the sessions with its replicas there.
+// moveTo records a partition's end offset, and moves each replica's fetch session to that offset.
 func (w *EndWatch) moveTo(p Partition, end int64) {
 	w.ends[p] = end
 	topic := w.topics[p.Topic]
@@ -95,10 +95,10 @@ func (w *EndWatch) moveTo(p Partition, end int64) {
 // Ends returns the high watermarks. The next Poll changes the map.
 func (w *EndWatch) Ends() map[Partition]int64 { return w.ends }
 
-// Poll asks each broker once, and updates the ends. After an error, call Reset before the next Poll.
+// Poll queries each broker once and updates the end offsets. After an error, call Reset before polling again.
 //
-// It returns roughly how many bytes the changes have cost. A broker can't be kept from sending the first new batch, however
-// large, so listing all ends may be cheaper for a busy topic.
+// It returns the approximate number of bytes transferred. A broker always sends the first new batch, however large,
+// so listing all end offsets may be cheaper for a busy topic.
 func (w *EndWatch) Poll(ctx context.Context) (bytes int, err error) {
 	var (
 		mu     sync.Mutex
@@ -134,7 +134,7 @@ func (w *EndWatch) Poll(ctx context.Context) (bytes int, err error) {
 	return bytes, nil
 }
 
-// fetch returns a response in which a missing partition is an unchanged one.
+// fetch sends the session's next request. If it succeeds, any partition missing from the response is unchanged.
 func (b *watchedBroker) fetch(ctx context.Context) (*kmsg.FetchResponse, error) {
 	req := b.session.request(func(Partition) bool { return false })
 	req.MaxBytes = 1

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// Returned errors wrap one of these together with the error of the broker.
+// Errors from this package wrap one of these sentinels along with the broker's error.
 var (
 	// ErrClosed means that the client, producer or group is closed.
 	ErrClosed = errors.New("client: closed")
@@ -17,21 +17,21 @@ var (
 	// ErrTopicRecreated means that a topic was deleted and created again. Offsets of the old topic are invalid.
 	ErrTopicRecreated = errors.New("client: topic was deleted and created again")
 	// ErrTopicExists means that the topic already exists.
-	ErrTopicExists = errors.New("client: topic exists already")
+	ErrTopicExists = errors.New("client: topic already exists")
 	// ErrOffsetOutOfRange means that the log does not contain the requested offset.
 	ErrOffsetOutOfRange = errors.New("client: offset is out of range")
 	// ErrFenced means that the group has removed this member or replaced it. The member no longer owns its
 	// partitions and cannot commit.
 	ErrFenced = errors.New("client: the group has fenced this member")
-	// ErrProducerFailed means that a producer cannot continue without breaking the order. Records that were not
-	// flushed may be in the log. Create a new producer.
+	// ErrProducerFailed means that a producer can't continue without reordering records. Unflushed records may or may not
+	// be in the log. Create a new producer.
 	ErrProducerFailed = errors.New("client: producer failed")
-	// ErrTimedOut accompanies [ErrProducerFailed] if an outage can be the reason: a batch was not acknowledged in
-	// time, the transaction timed out, or another producer took over the transactional id.
+	// ErrTimedOut accompanies [ErrProducerFailed] if the cause may be an outage: a batch wasn't acknowledged in time, the
+	// transaction timed out, or another producer took over the transactional ID.
 	ErrTimedOut = errors.New("client: timed out, or replaced by another producer")
 	// ErrUnknownGroup means that the group does not exist.
 	ErrUnknownGroup = errors.New("client: group does not exist")
-	// ErrGroupNotEmpty means that only members can do this while the group has members.
+	// ErrGroupNotEmpty means that the operation requires a group with no active members.
 	ErrGroupNotEmpty = errors.New("client: group has members")
 	// ErrInvalidConfig means that the cluster rejects the name or the value of a setting.
 	ErrInvalidConfig = errors.New("client: invalid setting")
@@ -39,10 +39,10 @@ var (
 	ErrNotAuthorized = errors.New("client: not authorized")
 )
 
-// OffsetError is an [ErrOffsetOutOfRange] with the offsets that the log contains.
+// OffsetError wraps [ErrOffsetOutOfRange] and reports the log's valid offset range.
 type OffsetError struct {
 	Partition Partition
-	// Offset was requested. The log contains the offsets from Start up to, but not including, End.
+	// Offset is the requested offset. The log contains the range [Start, End).
 	Offset, Start, End int64
 }
 
@@ -54,7 +54,7 @@ func (e *OffsetError) Error() string {
 // Unwrap returns [ErrOffsetOutOfRange].
 func (e *OffsetError) Unwrap() error { return ErrOffsetOutOfRange }
 
-// codeError returns the error of an error code, or nil for 0.
+// codeError converts a Kafka error code to an error, or to nil if the code is 0.
 func codeError(code int16) error {
 	err := kerr.ErrorForCode(code)
 	switch {
@@ -82,12 +82,12 @@ func codeError(code int16) error {
 	return err
 }
 
-// messageError is codeError with the message of the broker.
+// messageError converts a Kafka error code to an error that includes the broker's message.
 func messageError(code int16, message *string) error {
 	return withMessage(codeError(code), textOf(message))
 }
 
-// withMessage adds the message of the broker to err, unless err contains it.
+// withMessage appends the broker's message to err, unless err already contains it.
 func withMessage(err error, message string) error {
 	if err == nil || strings.Contains(err.Error(), message) {
 		return err
@@ -95,7 +95,7 @@ func withMessage(err error, message string) error {
 	return fmt.Errorf("%w: %s", err, message)
 }
 
-// staleMetadata reports whether the client must look up the leader of the partition again after an error.
+// staleMetadata reports whether an error code means that the partition's leader must be looked up again.
 func staleMetadata(code int16) bool {
 	switch kerr.ErrorForCode(code) {
 	case kerr.NotLeaderForPartition, kerr.LeaderNotAvailable, kerr.FencedLeaderEpoch, kerr.UnknownLeaderEpoch,
@@ -106,7 +106,7 @@ func staleMetadata(code int16) bool {
 	return false
 }
 
-// known adds the errors of this package to an error of kadm or kgo, as codeError does.
+// known wraps a Kafka error from kadm or kgo in the matching sentinel error from this package.
 func known(err error) error {
 	var k *kerr.Error
 	if errors.As(err, &k) {

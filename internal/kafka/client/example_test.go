@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// A producer appends to batches and waits for all of them.
+// This example creates a topic and finds the partitions for two keys.
 func Example() {
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "client-")
@@ -36,7 +36,7 @@ func Example() {
 		panic(err)
 	}
 	fmt.Println("orders has", len(topics["orders"].Partitions), "partitions")
-	// Equal keys go where Kafka's clients send them.
+	// Keys map to the same partitions as in Kafka's Java client.
 	fmt.Println(client.PartitionOf([]byte("alice"), 2), client.PartitionOf([]byte("bob"), 2))
 	// Output:
 	// orders has 2 partitions

@@ -13,9 +13,12 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// A partition cannot join a request that waits at the broker. So a request waits only for a part of the time since the last sign that
-// one may come: tasks start one after the other, each with its changelogs and then its sources, and a reader with a full buffer usually
-// frees it soon. A reader that stays away, such as a sink whose database is down, soon costs no more requests than a quiet one.
+// A partition can't be added to a fetch that is already waiting at the broker. So fetches wait only briefly while
+// more partitions are likely to be added, as when tasks are starting one after another, or a reader is about to free
+// up its full buffer.
+//
+// The wait is 1/waitFraction of the time since the last such activity. A reader that stays blocked, such as a sink
+// whose database is down, therefore soon costs no more requests than an idle one.
 const (
 	waitFraction = 16
 	shortestWait = 5 * time.Millisecond
@@ -24,31 +27,32 @@ const (
 // closeTimeout limits the request that closes a session. If that fails, the broker evicts the session when it needs the room.
 const closeTimeout = 500 * time.Millisecond
 
-// smallestFetch is the number of bytes that a request asks for even if the share of a partition is smaller. It is the
-// default size of the batches of Kafka's producer.
+// smallestFetch is the minimum number of bytes to request, even if a partition's share of memory is smaller. It
+// matches the default batch size of Kafka's producer.
 const smallestFetch = 16 << 10
 
-// brokerFetcher fetches from one broker. Its work for a request depends on the partitions that have changed, and not on all.
+// brokerFetcher fetches from one broker. The cost of a request depends on how many partitions have changed, not on
+// the total number.
 type brokerFetcher struct {
 	fetcher *Fetcher
 	id      int32
 	wake    chan struct{}
 
-	// Only for its goroutine.
+	// Owned by the run goroutine.
 	connection fetchConnection
 	session    *fetchSession
 	tries      int                     // consecutive failures
-	asked      map[Partition][]*Cursor // the cursors for which the session wants each partition
-	unanswered map[Partition]struct{}  // partitions of asked that have got a cursor since their last answer
+	asked      map[Partition][]*Cursor // the cursors that each partition is being fetched for
+	unanswered map[Partition]struct{}  // partitions that gained a cursor since their last response
 	paused     map[Partition]struct{}  // partitions that have a cursor with a full buffer
 	pausedAt   time.Time               // when a partition last entered or left paused
-	share      int                     // the greatest from which a limit in the session can stem
-	room       int32                   // the greatest of all cursors so far
-	refused    bool                    // the broker has refused a session, and that was logged
+	share      int                     // the largest share that any limit in the session is based on
+	room       int32                   // the largest Cursor.room so far
+	refused    bool                    // a refused session has already been logged
 
-	// Under Fetcher.mu.
+	// Guarded by Fetcher.mu.
 	touched map[Partition]struct{} // partitions whose cursors have changed since the last request
-	// answeredAt is when the last request was sent that had a response.
+	// answeredAt is the send time of the last request that was answered.
 	answeredAt time.Time
 }
 
@@ -61,7 +65,7 @@ func newBrokerFetcher(f *Fetcher, id int32) *brokerFetcher {
 	}
 }
 
-// touchLocked makes the next request look at the cursors of a partition.
+// touchLocked marks a partition's cursors as changed, so that the next request reconsiders them.
 func (b *brokerFetcher) touchLocked(p Partition) {
 	b.touched[p] = struct{}{}
 	select {
@@ -101,7 +105,8 @@ func (b *brokerFetcher) run() {
 	}
 }
 
-// close frees the session, unless the broker is in trouble. That needs a new connection, because a fetch may wait on the old one.
+// close releases the fetch session, unless the last request failed. It uses a new connection, because a fetch may
+// still be waiting on the old one.
 func (b *brokerFetcher) close() {
 	b.connection.close()
 	if req := b.session.closing(); req != nil && b.tries == 0 {
@@ -123,7 +128,7 @@ func (b *brokerFetcher) noteRefusal(req *kmsg.FetchRequest, resp *kmsg.FetchResp
 	}
 }
 
-// next returns a request for the cursors that have room, or nil if there are none.
+// next returns a request for the cursors that have buffer space, or nil if there are none.
 func (b *brokerFetcher) next() *kmsg.FetchRequest {
 	f := b.fetcher
 	f.mu.Lock()
@@ -133,7 +138,7 @@ func (b *brokerFetcher) next() *kmsg.FetchRequest {
 	touched := b.touched
 	b.touched = make(map[Partition]struct{})
 	b.share = max(b.share, share)
-	if share < b.share/4*3 { // further cursors share the memory, so the quiet ones must ask for less
+	if share < b.share/4*3 { // more cursors now share the memory, so idle ones must also ask for less
 		b.share = share
 		for name := range b.asked {
 			touched[name] = struct{}{}
@@ -145,7 +150,7 @@ func (b *brokerFetcher) next() *kmsg.FetchRequest {
 	if len(b.asked) == 0 {
 		return nil
 	}
-	// Only the first partition with records gets a batch that is larger than it has asked for.
+	// Brokers return an oversized batch only for the first partition that has records, so put a starved partition first.
 	req := b.session.request(func(p Partition) bool { return b.asked[p][0].passedOver })
 	req.MinBytes = 1
 	req.MaxBytes = max(int32(min(int(f.cfg.MaxBytes), max(smallestFetch, f.cfg.TotalBytes/4))), b.room)
@@ -167,10 +172,11 @@ func (b *brokerFetcher) waitLocked(now time.Time) time.Duration {
 	return min(b.fetcher.cfg.MaxWait, max(shortestWait, calm/waitFraction))
 }
 
-// chooseLocked decides for which cursors of a partition the next requests ask.
+// chooseLocked selects which of a partition's cursors the next requests will serve.
 //
-// A request can name a partition only once. So the cursors of a partition alternate, and those at the same offset share
-// a response. Readers that have caught up are all at the same offset, and cost no more than one.
+// A request can list a partition only once. Cursors at different offsets therefore take turns, while cursors at the
+// same offset share a response. Readers that have caught up are all at the same offset, so together they cost no more
+// than a single reader.
 func (b *brokerFetcher) chooseLocked(name Partition, share int, now time.Time) {
 	f := b.fetcher
 	var first *Cursor
@@ -223,8 +229,7 @@ func (b *brokerFetcher) chooseLocked(name Partition, share int, now time.Time) {
 	})
 }
 
-// failed handles a request without a response. The broker may be down, so its partitions look up their leaders
-// again.
+// failed handles a failed request. The broker may be down, so the leaders of its partitions are looked up again.
 func (b *brokerFetcher) failed(err error) {
 	f := b.fetcher
 	if f.ctx.Err() != nil {
@@ -251,7 +256,7 @@ func (b *brokerFetcher) answered(resp *kmsg.FetchResponse, sent time.Time) {
 	f := b.fetcher
 	b.tries = 0
 	if resp.ThrottleMillis > 0 && len(resp.Topics) == 0 {
-		return // Kafka leaves out all partitions when a quota is exceeded, whatever has happened to them
+		return // when a quota is exceeded, Kafka omits even the partitions that changed
 	}
 	unpin(resp)
 	retry := false
@@ -301,8 +306,8 @@ func (b *brokerFetcher) answered(resp *kmsg.FetchResponse, sent time.Time) {
 	}
 }
 
-// repeatAnswersLocked tells new cursors where their partitions end. The broker does not know of cursors, so it leaves out a
-// quiet partition about which it has told an earlier one.
+// repeatAnswersLocked gives new cursors the last known end offset of their partition. The broker reports an idle
+// partition only once per session, so a cursor that was opened later would otherwise never hear about it.
 func (b *brokerFetcher) repeatAnswersLocked() {
 	unanswered := b.unanswered
 	b.unanswered = make(map[Partition]struct{})
@@ -318,7 +323,7 @@ func (b *brokerFetcher) repeatAnswersLocked() {
 	}
 }
 
-// acceptLocked passes an answer without an error to a cursor.
+// acceptLocked passes a successful response to a cursor.
 func (b *brokerFetcher) acceptLocked(p *Cursor, rp *kmsg.FetchResponseTopicPartition, sent time.Time) {
 	p.tries = 0
 	p.refusedSince = time.Time{}
@@ -328,8 +333,9 @@ func (b *brokerFetcher) acceptLocked(p *Cursor, rp *kmsg.FetchResponseTopicParti
 	p.acceptLocked(rp, b.fetcher.cfg.ReadCommitted, sent)
 }
 
-// unpin copies the records of each partition that has only a small part of a response. All partitions refer to one block
-// of memory. Otherwise a slow reader would keep the whole block alive, while only its own part counts against its share.
+// unpin copies the records of partitions that make up only a small part of a response. All partitions in a response
+// share one block of memory. Without the copy, a slow reader would keep the whole block alive while being charged
+// only for its own part.
 func unpin(resp *kmsg.FetchResponse) {
 	total := 0
 	for _, t := range resp.Topics {
@@ -346,8 +352,8 @@ func unpin(resp *kmsg.FetchResponse) {
 	}
 }
 
-// passesLocked reports whether the next fetch can succeed. Another leader may have an undamaged copy, so damage
-// is retried, but not forever.
+// passesLocked reports whether a fetch error is worth retrying. Corruption is retried a few times, because a new
+// leader may have an intact copy.
 func (p *Cursor) passesLocked(code int16) bool {
 	if code == kerr.CorruptMessage.Code || code == kerr.UnknownServerError.Code {
 		p.tries++
@@ -356,10 +362,11 @@ func (p *Cursor) passesLocked(code int16) bool {
 	return passes(kerr.ErrorForCode(code))
 }
 
-// refusalPatience is how long brokers may refuse a partition before that is reported. A change of the leader takes less.
+// refusalPatience is how long a partition's fetches may keep failing before the error is reported. It is longer than
+// a normal leader change.
 const refusalPatience = 3 * time.Second
 
-// refusedLocked notes an error that may pass, and reports once if it does not.
+// refusedLocked records a retriable error, and reports it once if it persists.
 func (p *Cursor) refusedLocked(code int16, now time.Time) {
 	if p.refusedSince.IsZero() {
 		p.refusedSince = now
@@ -399,7 +406,7 @@ func (p *Cursor) acceptLocked(rp *kmsg.FetchResponseTopicPartition, committed bo
 		p.batch = int(record.SizeOf(raw))
 		d := &Fetched{HighWatermark: end, raw: raw, from: p.offset, next: next, size: len(raw)}
 		if committed && len(rp.AbortedTransactions) > 0 {
-			d.aborted = slices.Clone(rp.AbortedTransactions) // other cursors can get the same response
+			d.aborted = slices.Clone(rp.AbortedTransactions) // other cursors may share the response
 			slices.SortFunc(d.aborted, func(x, y kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
 				return int(max(-1, min(1, x.FirstOffset-y.FirstOffset)))
 			})
@@ -417,8 +424,8 @@ func (p *Cursor) acceptLocked(rp *kmsg.FetchResponseTopicPartition, committed bo
 	}
 }
 
-// wantMore makes the next fetch request a whole batch. Only brokers before Kafka 0.10.1 cut the first batch of a
-// response.
+// wantMore raises the fetch size so that a truncated batch will fit next time. Only brokers older than Kafka 0.10.1
+// truncate the first batch of a response.
 func (p *Cursor) wantMore(cut []byte) error {
 	if len(cut) > magicAt {
 		p.room = max(p.room, int32(min(record.SizeOf(cut), maxDecompressBytes)))
@@ -426,11 +433,11 @@ func (p *Cursor) wantMore(cut []byte) error {
 	return fmt.Errorf("%w: the broker sends only a part of it", record.ErrTruncated)
 }
 
-// maxDamaged is how often a damaged batch is fetched before the reader gets an error.
+// maxDamaged is how many times a damaged batch is fetched before the error is passed to the reader.
 const maxDamaged = 3
 
-// damagedLocked handles a response that starts with a damaged batch. The network can be the reason, so the batch
-// is fetched again.
+// damagedLocked handles a response that starts with a damaged batch. The damage may have happened in transit, so the
+// batch is fetched again.
 func (p *Cursor) damagedLocked(err error, raw []byte, end int64) {
 	p.damaged++
 	if p.damaged < maxDamaged {
@@ -440,7 +447,7 @@ func (p *Cursor) damagedLocked(err error, raw []byte, end int64) {
 	p.damaged = 0
 	var unreadable *UnreadableError
 	if !errors.As(err, &unreadable) {
-		// Not even the length of the batch is right. Without a batch behind it, only its first offset is known.
+		// Even the batch's length is corrupt. Unless we can find the next batch, we only know where the damage starts.
 		unreadable = &UnreadableError{First: p.offset, Last: p.offset, Err: err}
 		if found := record.Find(slices.Clone(raw)); found.Mended {
 			unreadable.Last = found.Batch.LastOffset()
@@ -451,7 +458,7 @@ func (p *Cursor) damagedLocked(err error, raw []byte, end int64) {
 	p.unreadableLocked(unreadable, end)
 }
 
-// unreadableLocked reports damage to the reader, and continues behind it.
+// unreadableLocked reports a damaged range to the reader and moves the cursor past it.
 func (p *Cursor) unreadableLocked(unreadable *UnreadableError, end int64) {
 	if unreadable.First >= end { // the base offset is damaged, too
 		unreadable.First = p.offset
@@ -501,12 +508,12 @@ func (b *brokerFetcher) resetOffsets(partitions []*Cursor) {
 	}
 }
 
-// resetTo returns the offset to continue at in a log with the offsets from start up to, but not including, end.
+// resetTo returns the offset to resume from, given that the log contains the range [start, end).
 func (p *Cursor) resetTo(start, end int64) int64 {
 	switch {
 	case p.reset == ResetLatest:
 		return end
-	case p.reset == ResetNearest && p.offset > end && p.id != [16]byte{}: // without an id it can be another topic
+	case p.reset == ResetNearest && p.offset > end && p.id != [16]byte{}: // without an ID, the topic may have been re-created
 		return end
 	}
 	return start

@@ -8,14 +8,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// fetchConnection is the connection of one fetcher to one broker. It is not safe for concurrent use.
+// fetchConnection is one fetcher's connection to one broker. It is not safe for concurrent use.
 //
-// A broker answers the requests of a connection in order, and kgo sends all fetches for a broker over the same one. There, each fetch
-// of the tasks would wait behind that of a quiet global table, for the whole MaxWait. So each fetcher has a kgo client for each broker.
+// A broker answers a connection's requests in order, and a kgo client sends all fetches for a broker over one
+// connection. If fetchers shared a kgo client, an idle global table's long poll would delay every task's fetch by
+// MaxWait. So each fetcher has its own kgo client for each broker.
 type fetchConnection struct {
 	client *Client
 	broker int32
-	// shared selects the connection of the client after all. A new one would cost more than a short read.
+	// shared makes fetches use the Client's connection instead. Short reads don't justify opening a new one.
 	shared bool
 
 	address string
@@ -44,7 +45,7 @@ func (n *fetchConnection) requestor() (_ kmsg.Requestor, err error) {
 	}
 	address := c.metadata.address(n.broker)
 	if address == "" {
-		return nil, fmt.Errorf("client: the metadata has no address of broker %d", n.broker)
+		return nil, fmt.Errorf("client: the metadata has no address for broker %d", n.broker)
 	}
 	if n.kgo == nil || n.address != address {
 		n.close()

@@ -9,13 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Epochs of a fetch with a meaning of their own. Both close the session that the request names.
+// Special session epochs. Both close the existing session, if the request names one.
 const (
 	openEpoch int32 = 0  // lists all partitions, and asks for a new session
 	noEpoch   int32 = -1 // lists all partitions, and wants no session
 )
 
-// fetchPosition is what a fetch asks of one partition.
+// fetchPosition holds the parameters for one partition in a fetch request.
 type fetchPosition struct {
 	topic       [16]byte
 	offset      int64
@@ -25,24 +25,25 @@ type fetchPosition struct {
 
 // fetchSession is the client's copy of a fetch session (KIP-227). It is not safe for concurrent use.
 //
-// Without a session, each request and each response lists all partitions, so one record costs 20 kB if 255 other partitions
-// are quiet. In a session the broker remembers the partitions. A request then lists only what has changed, and a response only the
-// partitions with records, an error, or another start or high watermark.
+// Without a session, every request and response lists all partitions, so fetching one record costs 20 kB if 255 other
+// partitions are idle. With a session, the broker remembers the partitions. Requests then list only what has changed.
+// Responses list only partitions with records, an error, or a new start offset or high watermark.
 //
-// The broker can refuse a session or evict it, and a lost response leaves both sides with different copies. The cure is always the
-// same: the next request lists all partitions, and asks for a new session.
+// The broker may refuse or evict a session, and a lost response leaves the two sides out of sync. The remedy is
+// always the same: the next request lists all partitions and asks for a new session.
 type fetchSession struct {
 	id, epoch int32
 	wanted    map[Partition]fetchPosition
-	known     map[Partition]*sessionPartition // what the broker has
+	known     map[Partition]*sessionPartition // the broker's view of the session
 	changed   map[Partition]struct{}          // wanted and known can differ only in these
 	rotation  int                             // see order
 }
 
-// sessionPartition is a partition of which the broker knows.
+// sessionPartition is a partition that has been added to the broker's session.
 type sessionPartition struct {
 	fetchPosition
-	// The broker's last answer, and when its request was sent. The time is zero without an answer, or if that was an error.
+	// The offsets from the last response, and when its request was sent. answered is zero before the first response and
+	// after an error.
 	highWatermark, lastStable int64
 	answered                  time.Time
 }
@@ -55,7 +56,8 @@ func newFetchSession() *fetchSession {
 func (s *fetchSession) want(p Partition, at fetchPosition) {
 	s.wanted[p] = at
 	s.changed[p] = struct{}{}
-	// Requests name a topic by its id or by its name, depending on their version. Only a new session is right for both.
+	// The topic was re-created. Depending on their version, requests identify topics by ID or by name, and only a new
+	// session handles both cases.
 	if known := s.known[p]; known != nil && known.topic != at.topic {
 		s.restart()
 	}
@@ -72,8 +74,8 @@ func (s *fetchSession) forget(p Partition) {
 // restart makes the next request list all partitions.
 func (s *fetchSession) restart() { s.epoch = openEpoch }
 
-// request returns the next request, without its limits. Call received or restart before the next one. A request that lists all
-// partitions begins with one that is urgent, if there is any.
+// request builds the next request, leaving the size and wait limits to the caller. Call received or restart before
+// calling it again. A full request puts an urgent partition first, if there is one.
 func (s *fetchSession) request(urgent func(Partition) bool) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.SessionID = s.id
@@ -82,13 +84,13 @@ func (s *fetchSession) request(urgent func(Partition) bool) *kmsg.FetchRequest {
 	if s.epoch == openEpoch {
 		names = s.order(urgent)
 		s.known = make(map[Partition]*sessionPartition, len(s.wanted))
-		if len(names) == 1 { // a broker has few sessions, and this one would save nothing
+		if len(names) == 1 { // session slots are scarce, and a single partition gains nothing from one
 			req.SessionEpoch = noEpoch
 		}
 	} else {
 		names = slices.SortedFunc(maps.Keys(s.changed), Partition.Compare)
 	}
-	s.changed = make(map[Partition]struct{}) // a map that was cleared would keep its size, and take as long to iterate
+	s.changed = make(map[Partition]struct{}) // a cleared map would keep its capacity and stay slow to iterate
 	for _, p := range names {
 		at, wanted := s.wanted[p]
 		switch known := s.known[p]; {
@@ -106,8 +108,8 @@ func (s *fetchSession) request(urgent func(Partition) bool) *kmsg.FetchRequest {
 	return req
 }
 
-// order returns all partitions. The broker fills a response in this order, so the first partition rotates. In a session,
-// the broker moves those that had records to the end by itself.
+// order returns the partitions for a full request. The broker fills its response in this order, so the starting point
+// rotates for fairness. Within a session, the broker does its own rotation.
 func (s *fetchSession) order(urgent func(Partition) bool) []Partition {
 	names := slices.SortedFunc(maps.Keys(s.wanted), Partition.Compare)
 	s.rotation++
@@ -140,13 +142,13 @@ func forgetInFetch(req *kmsg.FetchRequest, p Partition, topic [16]byte) {
 	req.ForgottenTopics[i].Partitions = append(req.ForgottenTopics[i].Partitions, p.Partition)
 }
 
-// received takes the header of a response. It reports whether the broker has rejected the request because of its session. Then
-// nothing is wrong with the partitions, and the next request can follow at once.
+// received updates the session from a response's header, and reports whether the broker rejected the session. A
+// rejection says nothing about the partitions, so the caller can retry immediately.
 func (s *fetchSession) received(resp *kmsg.FetchResponse) (rejected bool) {
 	incremental := s.epoch != openEpoch
 	switch code := resp.ErrorCode; {
 	case code == 0 && resp.SessionID != 0:
-		// after the greatest epoch comes 1
+		// The epoch wraps around to 1.
 		s.id = resp.SessionID
 		s.epoch = max(1, s.epoch+1)
 		return false
@@ -159,7 +161,7 @@ func (s *fetchSession) received(resp *kmsg.FetchResponse) (rejected bool) {
 
 var sessionErrors = []int16{kerr.FetchSessionIDNotFound.Code, kerr.InvalidFetchSessionEpoch.Code, kerr.FetchSessionTopicIDError.Code}
 
-// answered takes a partition of the response to a request that was sent at a time.
+// answered records one partition's response. sent is when the request was sent.
 func (s *fetchSession) answered(p Partition, rp *kmsg.FetchResponseTopicPartition, sent time.Time) {
 	if known := s.known[p]; known != nil {
 		known.highWatermark = rp.HighWatermark
@@ -171,8 +173,8 @@ func (s *fetchSession) answered(p Partition, rp *kmsg.FetchResponseTopicPartitio
 	}
 }
 
-// lastAnswer returns what a response means by leaving a partition out, and when the broker was asked for it. It returns nil if the
-// broker has not answered yet.
+// lastAnswer returns the last offsets reported for a partition, and when they were requested. They remain valid while
+// responses omit the partition. It returns nil if the broker hasn't answered yet.
 func (s *fetchSession) lastAnswer(p Partition) (*kmsg.FetchResponseTopicPartition, time.Time) {
 	known := s.known[p]
 	if known == nil || known.answered.IsZero() {
@@ -181,7 +183,7 @@ func (s *fetchSession) lastAnswer(p Partition) (*kmsg.FetchResponseTopicPartitio
 	return &kmsg.FetchResponseTopicPartition{HighWatermark: known.highWatermark, LastStableOffset: known.lastStable}, known.answered
 }
 
-// closing returns the request that frees the session at the broker, or nil without a session.
+// closing returns a request that releases the session on the broker, or nil if there is no session.
 func (s *fetchSession) closing() *kmsg.FetchRequest {
 	if s.id == 0 {
 		return nil

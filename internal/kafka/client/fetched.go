@@ -16,22 +16,22 @@ type Fetched struct {
 	// Partition is the partition that was read, and Cursor the reader for which it was read.
 	Partition Partition
 	Cursor    *Cursor
-	// HighWatermark was the end of the readable records, which is the last stable offset for readers of
-	// committed records. It is -1 with an error.
+	// HighWatermark is the end of the readable records at the time of the fetch. With ReadCommitted, this is the last
+	// stable offset. It is -1 after a fatal error.
 	HighWatermark int64
-	// Err is the error that ended the fetching of the partition. Fetching continues only after an
-	// [*UnreadableError].
+	// Err is set if the fetch failed. Any error other than an [*UnreadableError] stops the cursor.
 	Err error
 
 	raw     []byte
-	from    int64 // leaves out records below
+	from    int64 // records before this offset are skipped
 	next    int64 // offset after the last batch
 	aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction
 	skip    map[int64]struct{} // producers whose current transaction was aborted
 	size    int
-	// partial has the rest of the first batch in raw, if only a part of that is decoded.
+	// partial holds the remaining records of the first batch in raw, if that batch is partly decoded.
 	partial *record.Iterator
-	// pieces have the next records of that batch if it was split. incomplete is set if it has further ones after them.
+	// pieces holds the next records of the first batch in raw, if that batch was split. incomplete means that more of its
+	// records follow the last piece.
 	pieces     []record.Batch
 	pieceBytes int
 	incomplete bool
@@ -43,21 +43,22 @@ func (f *Fetched) End() int64 { return f.next }
 // Done reports whether all batches have been decoded.
 func (f *Fetched) Done() bool { return len(f.raw) == 0 }
 
-// Decode appends records to r until r.Bytes reaches limit or all batches are decoded. It decompresses one batch after the
-// other, so r can exceed the limit by one batch. It leaves out control batches, records below the requested offset and, for
-// readers of committed records, aborted transactions. The records alias the fetched bytes. Reset r before the next call if
-// it has reached the limit.
+// Decode appends records to r until r.Bytes reaches limit or all batches are decoded. It decompresses a batch at a
+// time, so r can exceed the limit by one batch. It skips control batches, records before the requested offset and,
+// with ReadCommitted, aborted transactions. The records alias the fetched bytes. If r has reached the limit, reset it
+// before the next call.
 //
-// Decode returns an [*UnreadableError] for a damaged batch. Then r contains the records before it and none of its own, and
-// the next call continues after it.
+// If a batch is damaged, Decode returns an [*UnreadableError]. r then holds only the records before that batch, and
+// the next call resumes after it.
 func (f *Fetched) Decode(r *Records, limit int) error { return f.DecodeWithin(r, limit, math.MaxInt) }
 
-// DecodeWithin is [Fetched.Decode] for a reader that keeps its records for a while, and can afford only about room bytes for them.
+// DecodeWithin decodes records like [Fetched.Decode], but uses only about room bytes for them. It is meant for
+// readers that hold on to their records.
 //
-// A batch of a few kilobytes can have many megabytes of records, and can only be decompressed from its beginning. If each of 100
-// tasks kept one until its next time slice, the process would run out of memory. If they dropped it, they would decompress it again
-// for each time slice, and a time slice can be one record. So a batch that is too large is decompressed once, and compressed again in
-// pieces that fit. Only a single record or a message of an old format can exceed the room.
+// A batch of a few kilobytes can expand to many megabytes, and can only be decompressed from the start. If 100 tasks
+// each kept such a batch between time slices, the process would run out of memory. If they dropped it, they might
+// have to decompress it again for every record. So an oversized batch is decompressed once and recompressed in pieces
+// that fit. Only a single large record or a legacy message can exceed room.
 func (f *Fetched) DecodeWithin(r *Records, limit, room int) error {
 	room = max(room, limit, minRoom)
 	if f.Done() && r.Next < f.next {
@@ -123,14 +124,15 @@ func (f *Fetched) decodeBatch(r *Records, b record.Batch, room int) error {
 const (
 	// minRoom keeps pieces large enough to compress well.
 	minRoom = 32 << 10
-	// maxPiece limits the pieces, because the room can become smaller.
+	// maxPiece caps the size of a piece, because the reader's memory allowance may shrink later.
 	maxPiece = 128 << 10
-	// maxPasses limits how often a batch is decompressed. Pieces are usually about as small as their batch, but not if it repeats a
-	// large value that does not compress by itself. Then only some pieces are kept, and the next pass makes the next ones.
+	// maxPasses limits how many times a batch is decompressed. Its pieces usually compress about as well as the whole
+	// batch, but not if it repeats a large, incompressible value. In that case, each pass produces only some of the
+	// pieces.
 	maxPasses = 8
 )
 
-// open decompresses a batch, and splits it if that saves memory which the reader does not have.
+// open decompresses a batch, and splits it into pieces if it is too large for the reader to hold.
 func (f *Fetched) open(b record.Batch, room int) (err error) {
 	it := record.NewIterator(b, maxDecompressBytes)
 	affordable := max(room, 2*len(b))
@@ -156,7 +158,7 @@ func (f *Fetched) openPiece(room int) {
 	f.pieces = f.pieces[1:]
 }
 
-// fitted shrinks an iterator whose records fit into the room, but whose buffer does not.
+// fitted shrinks the iterator's buffer if the records fit in room bytes but the buffer doesn't.
 func fitted(it *record.Iterator, room int) *record.Iterator {
 	if it.Size() <= room && it.Memory() > room {
 		it.Shrink()
@@ -164,7 +166,7 @@ func fitted(it *record.Iterator, room int) *record.Iterator {
 	return it
 }
 
-// Memory returns the memory of the batch that is partly decoded, without the fetched bytes.
+// Memory returns the bytes held by the partly decoded batch, excluding the fetched data.
 func (f *Fetched) Memory() (bytes int) {
 	if f.partial != nil {
 		bytes = f.partial.Memory()
@@ -172,8 +174,8 @@ func (f *Fetched) Memory() (bytes int) {
 	return bytes + f.pieceBytes
 }
 
-// wanted reports whether the reader gets the records of a batch. It must see all batches in order, because it
-// tracks which producers are in an aborted transaction.
+// wanted reports whether a batch's records should be delivered. It must be called for every batch in order, because
+// it tracks which producers are in an aborted transaction.
 func (f *Fetched) wanted(b record.Batch) bool {
 	for len(f.aborted) > 0 && f.aborted[0].FirstOffset <= b.LastOffset() {
 		if f.skip == nil {

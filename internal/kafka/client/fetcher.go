@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// Reset is the policy of a fetcher if the log does not contain the requested offset.
+// Reset determines what a fetcher does when the requested offset is out of range.
 type Reset int8
 
-// The policies.
+// The reset policies.
 const (
 	// ResetFail returns an [OffsetError] to the reader.
 	ResetFail Reset = iota
@@ -22,39 +22,37 @@ const (
 	ResetEarliest
 	// ResetLatest continues at the end.
 	ResetLatest
-	// ResetNearest continues at the oldest record if the log starts later, and at the end if it ends earlier. So
-	// the reader does not get records twice.
+	// ResetNearest continues at the start or the end of the log, whichever is closer, so that no record is read twice.
 	ResetNearest
-	// ResetForward continues at the oldest record if the log starts later, and returns an [OffsetError] if it ends earlier.
+	// ResetForward skips ahead to the oldest record if the offset has been deleted, and returns an [OffsetError] if the
+	// offset is past the end.
 	ResetForward
 )
 
 // FetcherConfig configures a [Fetcher].
 type FetcherConfig struct {
-	// MaxWait is how long a broker may wait for records. A new partition can wait as long for its first fetch.
+	// MaxWait is how long a broker may wait for records. It can also delay the first fetch of a newly opened partition.
 	// The default is 250 ms.
 	MaxWait time.Duration
-	// MaxBytes limits a response, and PartitionBytes the part of a partition. A larger batch comes alone. The
-	// defaults are 16 MiB and 1 MiB.
+	// MaxBytes limits the size of a response, and PartitionBytes limits each partition within it. A larger batch is
+	// returned on its own. The defaults are 16 MiB and 1 MiB.
 	MaxBytes, PartitionBytes int32
-	// BufferBytes limits the fetched bytes of a partition that the reader has not released. The default is 2
-	// MiB.
+	// BufferBytes limits the bytes per partition that have been fetched but not yet released. The default is 2 MiB.
 	BufferBytes int
-	// TotalBytes limits those of all partitions together. Each gets an equal share, so that a reader that waits for one
-	// partition never finds the memory taken by others. A partition can exceed its share by one batch. The default is
-	// 64 MiB.
+	// TotalBytes limits the unreleased bytes across all partitions. Each partition has an equal share, so that busy
+	// partitions can't starve the one that a reader is waiting for. A partition can exceed its share by one batch. The
+	// default is 64 MiB.
 	TotalBytes int
 	// ReadCommitted leaves out records of open and aborted transactions.
 	ReadCommitted bool
-	// AwaitTopics waits for topics that do not exist without a limit. Otherwise readers get [ErrUnknownTopic]
+	// AwaitTopics makes the fetcher wait indefinitely for missing topics. Otherwise readers receive [ErrUnknownTopic]
 	// after 30 s.
 	AwaitTopics bool
-	// Moved is called if a reader continues at another offset because of its [Reset] policy. If to is larger
-	// than from, records were deleted before they were read. If it is smaller, the log has lost records. Moved
-	// must not block.
+	// Moved is called when the [Reset] policy moves a cursor. A move forward means that records were deleted before they
+	// were read. A move backward means that the log has lost records. Moved must not block.
 	Moved func(p Partition, from, to int64)
-	// Refused is called when brokers have answered the fetches of a partition with errors for some seconds. The fetcher
-	// keeps trying. Refused must not block.
+	// Refused is called when brokers have rejected a partition's fetches for several seconds. The fetcher keeps retrying.
+	// Refused must not block.
 	Refused func(error)
 
 	short bool // see [fetchConnection.shared]
@@ -63,9 +61,9 @@ type FetcherConfig struct {
 // unknownTopicPatience is how long the client retries a partition that the cluster does not know.
 const unknownTopicPatience = 30 * time.Second
 
-// Fetcher reads partitions. It sends one fetch request at a time to each broker, for all partitions that the
-// broker leads and whose readers have room. Quiet partitions add neither bytes nor work to a request (see [fetchSession]).
-// Each reader has a [Cursor] of its own, so any number of them can read the same partition. It is safe for concurrent use.
+// Fetcher reads partitions. It keeps one request in flight per broker, covering the broker's partitions whose readers
+// have buffer space. Idle partitions add nothing to the cost of a request (see [fetchSession]). Each reader has its
+// own [Cursor], so many readers can read the same partition. A Fetcher is safe for concurrent use.
 type Fetcher struct {
 	client *Client
 	cfg    FetcherConfig
@@ -84,62 +82,64 @@ type Fetcher struct {
 	closed     bool
 }
 
-// lookup is the last metadata that a fetcher has got for a topic.
+// lookup is a topic's cached metadata and the time it was retrieved.
 type lookup struct {
 	*Topic
 	at time.Time
 }
 
-// lookupLife is how long new cursors use a lookup. Metadata lists all partitions of a topic, so a request for each new cursor would
-// cost the square of their number.
+// lookupLife is how long new cursors may reuse cached metadata. A metadata response lists all of a topic's
+// partitions, so one request per cursor would be quadratic in the partition count.
 const lookupLife = time.Second
 
 // Values of Cursor.leader that are not brokers.
 const (
 	noLeader     int32 = -1 // must be looked up
-	movingOffset int32 = -2 // waits for the offset to continue at, or for the end of a pause
+	movingOffset int32 = -2 // waiting for an offset reset, or paused
 )
 
-// Cursor is the place of one reader in a partition. It is safe for concurrent use.
+// Cursor is one reader's position in a partition. It is safe for concurrent use.
 type Cursor struct {
 	fetcher *Fetcher
 	name    Partition
-	topic   [16]byte // required id, or zero
+	topic   [16]byte // required topic ID, or zero for any
 	inbox   *Inbox
 	reset   Reset
 	closed  atomic.Bool // by the reader
 
-	// Under Fetcher.mu.
+	// Guarded by Fetcher.mu.
 	id       [16]byte
 	offset   int64 // next to fetch
 	leader   int32 // noLeader, movingOffset or a broker
 	epoch    int32
 	buffered int   // bytes fetched and not released
-	full     bool  // the last request left the partition out because of buffered
-	reported int64 // high watermark at which the reader learned that it has caught up, or -1
+	full     bool  // omitted from the last request because the buffer was full
+	reported int64 // high watermark at which the reader was last told it had caught up, or -1
 	seen     sighting
-	// watcher has the cursor in its requests, and would have learned of a change since seen. It is nil otherwise.
+	// watcher is the brokerFetcher whose session covers this cursor, or nil. While it is set, any change to the partition
+	// will update seen.
 	watcher *brokerFetcher
 	removed bool      // closed or failed
 	asked   time.Time // when a request last included it
 	since   time.Time
 	tries   int
-	// batch is the size of the first batch in the last response that had one. passedOver is set if the last response had
-	// none, although the log has more.
+	// batch is the size of the first batch in the last non-empty response. passedOver means that the last response was
+	// empty even though the log has more records.
 	batch      int
 	passedOver bool
 	damaged    int   // consecutive responses that started with a damaged batch
-	room       int32 // minimum of bytes to request
-	// refusedSince is when the present series of errors began, or zero. refusalTold is set if it was reported.
+	room       int32 // minimum number of bytes to request
+	// refusedSince is when the current run of errors began, or zero. refusalTold is set once the errors have been
+	// reported.
 	refusedSince time.Time
 	refusalTold  bool
 }
 
-// sighting is the end of a partition in a response.
+// sighting is a partition's end offset as reported by a fetch response.
 type sighting struct {
 	// readable is the end of the records that the cursor may read. end is the high watermark, which is later if a transaction is open.
 	readable, end int64
-	// at is when the last request was sent that had a response.
+	// at is the send time of the last request that was answered.
 	at time.Time
 }
 
@@ -167,14 +167,14 @@ func (c *Client) NewFetcher(cfg FetcherConfig) *Fetcher {
 	}
 }
 
-// Open starts to read a partition at offset into inbox. It has no effect on other cursors, even if they read the same
-// partition into the same inbox.
+// Open starts reading a partition at offset and delivers the results to inbox. It doesn't affect other cursors, even
+// if they read the same partition into the same inbox.
 func (f *Fetcher) Open(p Partition, offset int64, reset Reset, inbox *Inbox) *Cursor {
 	return f.OpenOf([16]byte{}, p, offset, reset, inbox)
 }
 
-// OpenOf is [Fetcher.Open] for the topic with this id. If the topic was deleted and created again, the reader gets
-// [ErrTopicRecreated]. A zero id accepts any topic with the name.
+// OpenOf is like [Fetcher.Open], but also checks the topic ID. If the topic has been deleted and re-created, the
+// reader receives [ErrTopicRecreated]. A zero ID disables the check.
 func (f *Fetcher) OpenOf(topic [16]byte, p Partition, offset int64, reset Reset, inbox *Inbox) *Cursor {
 	c := &Cursor{fetcher: f, name: p, topic: topic, inbox: inbox, reset: reset, offset: offset, leader: noLeader, epoch: -1, reported: -1}
 	f.mu.Lock()
@@ -184,7 +184,7 @@ func (f *Fetcher) OpenOf(topic [16]byte, p Partition, offset int64, reset Reset,
 	return c
 }
 
-// Reopen closes the cursor, and returns a new one that reads the partition from an offset on, after a pause.
+// Reopen closes the cursor and returns a new one that starts reading at offset after the given pause.
 func (p *Cursor) Reopen(offset int64, pause time.Duration) *Cursor {
 	p.closed.Store(true)
 	f := p.fetcher
@@ -219,12 +219,12 @@ func (p *Cursor) startLocked() {
 	}
 }
 
-// accepts reports whether a topic can be the one that the reader wants.
+// accepts reports whether t has the topic ID that the cursor requires. A zero ID on either side always matches.
 func (p *Cursor) accepts(t *Topic) bool {
 	return p.topic == [16]byte{} || t.ID == [16]byte{} || p.topic == t.ID
 }
 
-// followLocked passes the cursor to the leader of its partition, if there is one.
+// followLocked attaches the cursor to its partition's leader, if there is one.
 func (p *Cursor) followLocked(t *Topic) {
 	if state := t.Partitions[p.name.Partition]; state.Leader >= 0 {
 		p.id = t.ID
@@ -235,7 +235,7 @@ func (p *Cursor) followLocked(t *Topic) {
 	}
 }
 
-// leaveLocked takes the cursor from its leader. state is noLeader or movingOffset.
+// leaveLocked detaches the cursor from its leader. state is noLeader or movingOffset.
 func (p *Cursor) leaveLocked(state int32) {
 	if b := p.fetcher.brokers[p.leader]; b != nil {
 		b.touchLocked(p.name)
@@ -244,7 +244,7 @@ func (p *Cursor) leaveLocked(state int32) {
 	p.leader = state
 }
 
-// unwatchLocked notes that further responses say nothing about the cursor.
+// unwatchLocked records that future responses no longer cover this cursor.
 func (p *Cursor) unwatchLocked() {
 	p.seen = p.seenLocked()
 	p.watcher = nil
@@ -268,7 +268,7 @@ func (f *Fetcher) addLocked(c *Cursor) {
 	}
 }
 
-// Close stops the reading. [Inbox.Take] returns nothing more for the cursor, not even what has arrived already.
+// Close stops the cursor. [Inbox.Take] will discard its results, including any that have already arrived.
 func (p *Cursor) Close() {
 	p.closed.Store(true)
 	p.fetcher.mu.Lock()
@@ -304,9 +304,9 @@ func (f *Fetcher) allLocked() iter.Seq[*Cursor] {
 	}
 }
 
-// Seen returns the high watermark according to the last response, and the time when the request was sent. All records that were
-// acknowledged at that time are before it, also those that wait behind an open transaction. Seen returns false before the first
-// response and for partitions that are not read.
+// Seen returns a partition's last reported high watermark, and when it was requested. Every record acknowledged by
+// that time is below the high watermark, even if an open transaction still hides it. Seen returns false before the
+// first response, or if the partition isn't being read.
 func (f *Fetcher) Seen(p Partition) (end int64, at time.Time, known bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -330,29 +330,30 @@ func (f *Fetcher) Close() {
 	f.wait.Wait()
 }
 
-// Share returns the number of bytes that are now fetched ahead for each cursor.
+// Share returns the current prefetch limit per cursor, in bytes.
 func (f *Fetcher) Share() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.shareLocked()
 }
 
-// Hold counts the memory of records that readers have decoded. A negative number gives it back.
+// Hold accounts for memory used by decoded records. Pass a negative number to release it.
 func (f *Fetcher) Hold(bytes int) { f.held.Add(int64(bytes)) }
 
-// Room returns the memory that a reader may use for decoded records: what the others leave of [FetcherConfig.TotalBytes], but at
-// least its [Fetcher.Share].
+// Room returns how much memory a reader may use for decoded records. This is the unused part of
+// [FetcherConfig.TotalBytes], but no less than [Fetcher.Share].
 func (f *Fetcher) Room() int { return max(f.Share(), f.cfg.TotalBytes-int(f.held.Load())) }
 
 // Crowded reports whether the decoded records of all readers need more than [FetcherConfig.TotalBytes].
 func (f *Fetcher) Crowded() bool { return f.held.Load() > int64(f.cfg.TotalBytes) }
 
-// shareLocked leaves a third of TotalBytes for the responses that arrive when the buffers are almost full.
+// shareLocked returns the prefetch limit per cursor. It reserves a third of TotalBytes for responses that arrive when
+// the buffers are almost full.
 func (f *Fetcher) shareLocked() int {
 	return max(1, min(f.cfg.BufferBytes, f.cfg.TotalBytes/3*2/max(1, f.cursors)))
 }
 
-// release frees the room of n bytes.
+// release frees n bytes of the cursor's buffer.
 func (p *Cursor) release(n int) {
 	f := p.fetcher
 	f.mu.Lock()
@@ -386,7 +387,7 @@ func (p *Cursor) failLocked(err error) {
 	p.removeLocked()
 }
 
-// refreshLocked starts to look up the leaders of partitions without one.
+// refreshLocked starts a background lookup for partitions with no known leader.
 func (f *Fetcher) refreshLocked() {
 	if f.refreshing || f.closed {
 		return

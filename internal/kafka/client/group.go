@@ -13,33 +13,34 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// GroupConfig configures a member of a consumer group of the classic protocol. The caller decides about the
-// assignment: each member sends user data when it joins, and the Assign function of the leader turns them into
-// an assignment.
+// GroupConfig configures a consumer group member that uses the classic protocol. The caller controls the assignment:
+// each member sends user data when it joins, and the leader's Assign function computes the assignment from that data.
 type GroupConfig struct {
 	// Group is the name of the group. It is required.
 	Group string
 	// InstanceID makes the member static (KIP-345).
 	InstanceID string
-	// Protocol is the name of the assignor. All members of a group must use the same.
+	// Protocol is the assignor's name. It must be the same for all members of a group.
 	Protocol string
-	// Topics is the subscription that tools show.
+	// Topics is the subscription, as displayed by admin tools.
 	Topics []string
 	// SessionTimeout is the time without a heartbeat after which the group removes the member. RebalanceTimeout
 	// is how long the group waits for members to join again. The defaults are 10 s and 60 s.
 	SessionTimeout, RebalanceTimeout time.Duration
 
-	// Joining is optional. It is called when the group has admitted this member with a new id (KIP-394), while the join
-	// may still wait for other members. So Joining can remove all of them without emptying the group, whose next
-	// rebalance would wait for group.initial.rebalance.delay.ms. It is also called, with an empty id, before OtherProtocol.
+	// Joining, if set, is called once the group has admitted this member under a new ID (KIP-394), possibly while the
+	// join is still waiting for other members. At that point, Joining can remove all the other members without emptying
+	// the group. An empty group would delay its next rebalance by group.initial.rebalance.delay.ms.
+	//
+	// Joining is also called with an empty ID before each call to OtherProtocol.
 	Joining func(ctx context.Context, member string)
 	// UserData is called before every join.
 	UserData func() []byte
 	// Assign is called on the leader with all members, ordered by id. Heartbeats continue, so it can take up to
 	// RebalanceTimeout.
 	Assign func(ctx context.Context, members []Member) ([]Assignment, error)
-	// Assigned is called with each new assignment of this member, while heartbeats continue. The member joins
-	// again at once if it returns true, for example after it has given up a task.
+	// Assigned is called with each new assignment for this member, while heartbeats continue. It returns true to rejoin
+	// immediately, for example after giving up a task.
 	Assigned func(userData []byte) (rejoin bool, err error)
 	// OtherProtocol is called each time the group rejects this member because the others use another Protocol.
 	// The member tries again until they have left. Run fails if OtherProtocol is nil.
@@ -78,7 +79,7 @@ type Group struct {
 	ended      error // Run has returned or Leave was called
 }
 
-// NewGroup returns a member that has not joined yet. A client can have one member at a time, because a join
+// NewGroup returns a member that hasn't joined yet. A client supports only one member at a time, because a join
 // request blocks its connection until all members have joined.
 func (c *Client) NewGroup(cfg GroupConfig) *Group {
 	if cfg.SessionTimeout <= 0 {
@@ -107,11 +108,11 @@ func (g *Group) Rejoin() {
 	}
 }
 
-// errRejoin ends a generation because the group rebalances.
-var errRejoin = errors.New("the group rebalances")
+// errRejoin ends a generation because the group is rebalancing.
+var errRejoin = errors.New("the group is rebalancing")
 
-// Run joins the group and remains a member until ctx ends. It returns the error of ctx or the reason why the
-// membership is impossible. It does not leave the group: see [Group.Leave].
+// Run joins the group and maintains the membership until ctx is done or a fatal error occurs, and returns the reason.
+// It doesn't leave the group; call [Group.Leave] for that.
 func (g *Group) Run(ctx context.Context) error {
 	err := g.run(ctx)
 	g.mu.Lock()
@@ -172,11 +173,11 @@ func (g *Group) lose(err error) {
 	g.cfg.Lost(err)
 }
 
-// generationOnce joins, gets an assignment and waits for the end of the generation. It returns the reason for
-// the end.
+// generationOnce joins the group, receives an assignment and waits for the generation to end. It returns the reason
+// it ended.
 func (g *Group) generationOnce(ctx context.Context) error {
 	g.setStable(false)
-	select { // this join serves pending calls of Rejoin
+	select { // this join satisfies any pending Rejoin
 	case <-g.rejoin:
 	default:
 	}
@@ -226,11 +227,13 @@ func (g *Group) generationOnce(ctx context.Context) error {
 	return err
 }
 
-// enter begins the generation of a join. It reports false, after a call of Lost, if the member has missed a generation.
+// enter adopts the generation from a join response. If the member has missed a generation, enter calls Lost and
+// returns false.
 //
-// A static member stays in the group if it does not join within the rebalance timeout. The leader then sees the user data
-// of its last join, which lacks what it was assigned after that, and can give these partitions to another member. If the
-// first member kept them, both could commit in the new generation. So it gives up everything, and joins again to say so.
+// A static member stays in the group even if it fails to rejoin within the rebalance timeout. The leader then sees
+// stale user data, which omits the member's latest partitions, and may assign those partitions to someone else. If
+// the static member kept them, both could commit in the new generation. So it gives up everything and rejoins with
+// fresh user data.
 func (g *Group) enter(join *kmsg.JoinGroupResponse) bool {
 	g.mu.Lock()
 	last := g.generation
@@ -322,7 +325,7 @@ func (g *Group) announce(ctx context.Context, member string, answered <-chan str
 	}
 }
 
-// sync returns the assignment of this member. The leader also sends those of all members.
+// sync returns this member's assignment. On the leader, it first computes and sends every member's assignment.
 func (g *Group) sync(ctx context.Context, join *kmsg.JoinGroupResponse) ([]byte, error) {
 	req := kmsg.NewPtrSyncGroupRequest()
 	req.Group = g.cfg.Group
@@ -354,7 +357,7 @@ func (g *Group) sync(ctx context.Context, join *kmsg.JoinGroupResponse) ([]byte,
 	return assignment.UserData, nil
 }
 
-// lead returns the assignments of a generation.
+// lead computes every member's assignment. It runs only on the group leader.
 func (g *Group) lead(ctx context.Context, joined []kmsg.JoinGroupResponseMember) ([]kmsg.SyncGroupRequestGroupAssignment, error) {
 	members := make([]Member, 0, len(joined))
 	for i := range joined {
@@ -409,8 +412,8 @@ func (g *Group) assign(ctx context.Context, members []Member) ([]Assignment, err
 	return g.cfg.Assign(ctx, members)
 }
 
-// heartbeatInterval is much shorter than sessions require, because members learn about a rebalance from heartbeats. A
-// task that moves has no owner until all of them have.
+// heartbeatInterval is much shorter than the session timeout requires, because heartbeats are how members learn of a
+// rebalance. A task that is moving has no owner until every member has rejoined.
 const heartbeatInterval = 200 * time.Millisecond
 
 // heartbeat sends heartbeats until the generation ends, and returns the reason.
@@ -455,7 +458,7 @@ func (g *Group) heartbeat(ctx context.Context) error {
 	}
 }
 
-// Leave tells the group that this member leaves, so that the group does not wait for the session timeout. Static
+// Leave removes this member from the group, so that the others don't have to wait for its session to time out. Static
 // members stay in the group.
 func (g *Group) Leave(ctx context.Context) error {
 	g.mu.Lock()
@@ -468,6 +471,6 @@ func (g *Group) Leave(ctx context.Context) error {
 	if id == "" || g.cfg.InstanceID != "" {
 		return nil
 	}
-	_, err := g.client.RemoveMember(ctx, g.cfg.Group, id, "the member stops")
+	_, err := g.client.RemoveMember(ctx, g.cfg.Group, id, "the member is stopping")
 	return err
 }

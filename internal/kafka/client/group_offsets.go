@@ -19,12 +19,12 @@ type Offset struct {
 	Offset int64
 	// LeaderEpoch is the epoch of the last processed record, or -1.
 	LeaderEpoch int32
-	// Metadata is any text that the committer wants to get back.
+	// Metadata is arbitrary text stored with the offset.
 	Metadata string
 }
 
-// Commit commits offsets as this member. It continues in the old generation while members join the next one, and
-// waits if the group requires it. It returns [ErrFenced] if this is no longer a member.
+// Commit commits offsets on behalf of this member. During a rebalance, it uses the old generation for as long as the
+// group allows, and then waits for the new one. It returns [ErrFenced] if the member has been removed.
 func (g *Group) Commit(ctx context.Context, offsets map[Partition]Offset) error {
 	if len(offsets) == 0 {
 		return nil
@@ -44,13 +44,13 @@ func (g *Group) Commit(ctx context.Context, offsets map[Partition]Offset) error 
 	}
 }
 
-// refused waits and returns nil if a commit of a generation can be tried again after err. It returns [ErrFenced]
-// if this is no longer a member.
+// refused handles a rejected commit. If the commit can be retried, it waits and returns nil. It returns [ErrFenced]
+// if the member has been removed.
 func (g *Group) refused(ctx context.Context, p *patience, generation int32, err error) error {
 	switch {
 	case errors.Is(err, kerr.RebalanceInProgress):
 		g.awaitChange(ctx, generation) // the next generation accepts the commit
-	case errors.Is(err, kerr.IllegalGeneration), errors.Is(err, kerr.GroupIDNotFound): // older versions use the first for both
+	case errors.Is(err, kerr.IllegalGeneration), errors.Is(err, kerr.GroupIDNotFound): // older versions return IllegalGeneration for both
 		if !g.awaitChange(ctx, generation) && p.tries > 3 {
 			return fmt.Errorf("%w: %w", ErrFenced, err)
 		}
@@ -134,20 +134,22 @@ func (g *Group) commitOnce(ctx context.Context, member string, generation int32,
 	return nil
 }
 
-// CommittedOffsets returns the committed offsets of a group for some partitions, or for all if none are given.
-// Partitions without a committed offset are missing.
+// CommittedOffsets returns a group's committed offsets for the given partitions, or for all partitions if none are
+// given. Partitions without a committed offset are omitted.
 func (c *Client) CommittedOffsets(ctx context.Context, group string, partitions []Partition) (map[Partition]Offset, error) {
 	return c.fetchOffsets(ctx, group, partitions, true)
 }
 
-// CommittedSoFar is [Client.CommittedOffsets] that does not wait for transactions with newer offsets. It is for observers,
-// which would rarely find a moment without one. The owner of a partition must not start from its result.
+// CommittedSoFar returns a group's committed offsets without waiting for open transactions that will update them. It
+// is meant for observers, since a busy app almost always has a transaction open. A partition's owner must resume from
+// [Client.CommittedOffsets] instead.
 func (c *Client) CommittedSoFar(ctx context.Context, group string, partitions []Partition) (map[Partition]Offset, error) {
 	return c.fetchOffsets(ctx, group, partitions, false)
 }
 
-// CommittedIn is [Client.CommittedSoFar] for a caller that has the topics' metadata, which is far larger than a few offsets.
-// It skips partitions of other topics, sends no request if none remain, and doesn't retry.
+// CommittedIn is like [Client.CommittedSoFar], but takes the topics' metadata from the caller, because looking it up
+// costs far more than fetching a few offsets. It skips partitions of other topics, sends no request if none remain,
+// and doesn't retry.
 func (c *Client) CommittedIn(ctx context.Context, group string, topics map[string]*Topic, of []Partition) (map[Partition]Offset, error) {
 	rg := kmsg.NewOffsetFetchRequestGroup()
 	rg.Group = group
@@ -194,8 +196,8 @@ func (c *Client) fetchOffsets(ctx context.Context, group string, partitions []Pa
 }
 
 func (c *Client) committedOnce(ctx context.Context, req *kmsg.OffsetFetchRequest) (map[Partition]Offset, error) {
-	// kgo looks up the ids, too. But if it cannot reach a broker, it sends the request without them, and the response is
-	// that the topics do not exist.
+	// Look up the topic IDs ourselves. If kgo's own lookup can't reach a broker, kgo sends the request without IDs, and
+	// the coordinator replies that the topics don't exist.
 	topics := req.Groups[0].Topics
 	names := make([]string, len(topics))
 	for i := range topics {

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Groups lists the groups of the cluster, ordered by name. With an error, the result is partial.
+// Groups lists the cluster's groups, ordered by name. On error, it returns a partial result.
 func (c *Client) Groups(ctx context.Context) ([]kadm.ListedGroup, error) {
 	listed, err := c.adm.ListGroups(ctx)
 	if err != nil {
@@ -35,8 +35,8 @@ type GroupDescription struct {
 type GroupMember struct {
 	ID, InstanceID, ClientID, Host string
 	Partitions                     []Partition
-	// Joined and Assigned are the user data that the member sent and received. They are nil in groups
-	// of the consumer protocol.
+	// Joined and Assigned are the user data that the member sent and received. They are nil if the group uses the
+	// consumer protocol (KIP-848).
 	Joined, Assigned []byte
 }
 
@@ -46,8 +46,8 @@ func newGroupMember(id string, instance *string, clientID, host string, assigned
 	return m
 }
 
-// DescribeGroup describes a group of the classic protocol or of the consumer protocol (KIP-848). It returns
-// [ErrUnknownGroup] if the group does not exist.
+// DescribeGroup describes a group that uses either the classic or the consumer protocol (KIP-848). It returns
+// [ErrUnknownGroup] if the group doesn't exist.
 func (c *Client) DescribeGroup(ctx context.Context, group string) (*GroupDescription, error) {
 	described, err := PastAbsent(func() (kadm.DescribedGroups, error) { return c.adm.DescribeGroups(ctx, group) })
 	if err != nil {
@@ -104,8 +104,8 @@ func (c *Client) describeConsumerGroup(ctx context.Context, group string) (*Grou
 	return d, nil
 }
 
-// DeleteGroups deletes groups and their offsets. The error joins the errors of all groups. A group with members
-// returns [ErrGroupNotEmpty].
+// DeleteGroups deletes groups and their offsets. It joins the per-group errors, including [ErrGroupNotEmpty] for a
+// group that still has members.
 func (c *Client) DeleteGroups(ctx context.Context, groups ...string) error {
 	responses, err := c.adm.DeleteGroups(ctx, groups...)
 	return joined(c, "delete group", err, responses.Sorted(), func(r kadm.DeleteGroupResponse) (string, error) { return r.Group, r.Err })
@@ -136,7 +136,7 @@ func (c *Client) CommitOffsets(ctx context.Context, group string, offsets map[Pa
 	return nil
 }
 
-// DeleteOffsets deletes some committed offsets of a group without members.
+// DeleteOffsets deletes an empty group's committed offsets for the given partitions.
 func (c *Client) DeleteOffsets(ctx context.Context, group string, partitions []Partition) error {
 	if len(partitions) == 0 {
 		return nil

@@ -23,7 +23,7 @@ const (
 	suspectGrace = 500 * time.Millisecond
 	// longestSuspectPause limits the pause between roll calls, which grows while the cluster keeps listing a silent broker.
 	longestSuspectPause = 10 * time.Second
-	// longestCut limits how long the client keeps calling an address, which may have been retired for good.
+	// longestCut limits how long the client keeps probing a hung address, which may have been retired for good.
 	longestCut = time.Hour
 )
 
@@ -42,7 +42,8 @@ var errHangs = errors.New("the broker does not answer, and the cluster does not 
 type hangWatch struct {
 	client *Client
 	ctx    context.Context // ends when the client closes
-	// calling allows one roll call at a time. Its answers end the other addresses' silences too, which saves their calls.
+	// calling is a semaphore that allows one roll call at a time. A roll call reaches every broker, so it often makes the
+	// waiting ones unnecessary.
 	calling chan struct{}
 
 	mu       sync.Mutex
@@ -99,7 +100,7 @@ func (w *hangWatch) OnBrokerRead(broker kgo.BrokerMetadata, _ int16, _ int, _, _
 
 func hostPort(host string, port int32) string { return net.JoinHostPort(host, strconv.Itoa(int(port))) }
 
-// expect notes that the client waits for an answer from an address.
+// expect records that the client is waiting for an answer from address.
 func (w *hangWatch) expect(address string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -110,7 +111,7 @@ func (w *hangWatch) expect(address string) {
 	}
 }
 
-// observe takes the outcome of a request. A refusal ends the silence like any other answer, because it keeps nobody waiting.
+// observe records the outcome of a request. A refused connection counts as an answer, because it keeps nobody waiting.
 func (w *hangWatch) observe(address string, err error) {
 	if err == nil || !isUnanswered(err) {
 		w.endSilence(address)
@@ -153,7 +154,8 @@ func (w *hangWatch) investigate(address string, s *silence) {
 	}
 }
 
-// isDropped calls the roll, and reports whether the cluster carries on without a silent address.
+// isDropped probes all brokers, and reports whether the silent address is still unresponsive and no longer listed by
+// the others.
 func (w *hangWatch) isDropped(address string, s *silence) bool {
 	w.calling <- struct{}{}
 	defer func() { <-w.calling }()

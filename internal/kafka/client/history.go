@@ -7,17 +7,19 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// A broker that is restored from a backup keeps the ids of its topics, and gives the offsets of the lost records to new ones. So a
-// reader that continues at a stored offset has to look at the records to know that they are those which it has read.
+// A broker restored from a backup keeps its topic IDs, and reuses the offsets of lost records for new ones. So a
+// reader that resumes from a stored offset must inspect the records to be sure that they are the ones it read before.
 
-// FingerprintAt returns the [record.Fingerprint] of the record at an offset, committed or not. It returns 0 if no record can be read
-// there, for example because compaction has removed it. The reader that follows reports a damaged batch or a missing permission.
+// FingerprintAt returns the [record.Fingerprint] of the record at offset, committed or not. It returns 0 if no record
+// can be read there, for example because compaction removed it. Damaged batches and missing permissions also yield 0,
+// since the caller's next read will report them.
 func (c *Client) FingerprintAt(ctx context.Context, p Partition, offset int64) (uint64, error) {
 	return c.fingerprintAt(ctx, p, offset, true)
 }
 
-// CommittedFingerprintAt is [Client.FingerprintAt], but returns 0 for an aborted record. A backup can have a record whose transaction was
-// open, and committed only later. After the restore it is aborted. So if a transaction may be open there, the method waits for its end.
+// CommittedFingerprintAt is like [Client.FingerprintAt], but returns 0 for an aborted record. If a transaction was
+// open when a backup was taken, it is aborted after the restore, even if it originally committed. So if a transaction
+// may still be open at offset, this method waits for its outcome.
 func (c *Client) CommittedFingerprintAt(ctx context.Context, p Partition, offset int64) (uint64, error) {
 	for decided, wait := false, c.endlessPatience(); ; {
 		fingerprint, err := c.fingerprintAt(ctx, p, offset, false)

@@ -15,18 +15,18 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// limits are the limits of a topic. The producer checks them for each record, because the cluster rejects a
-// whole batch if one of its records is invalid, and does not always say which.
+// limits describes which records a topic accepts. The producer checks each record itself, because one invalid record
+// makes the cluster reject the whole batch, often without saying which record was at fault.
 type limits struct {
-	// batchBytes is the largest size of a batch, compressed and with its header.
+	// batchBytes is the maximum size of a compressed batch, including its header.
 	batchBytes int
-	// before and after are the largest distances of a timestamp from the clock in milliseconds, or
-	// math.MaxInt64.
+	// before and after limit how far a timestamp may be in the past or the future, in milliseconds. math.MaxInt64 means
+	// no limit.
 	before, after int64
-	// retention is how many milliseconds after its timestamp the cluster deletes a record, or 0 if it does not.
+	// retention is the topic's retention time in milliseconds, or 0 if records never expire.
 	retention int64
-	// seen is an earlier time of the clock in milliseconds. A timestamp that is valid for it is also valid now,
-	// which saves reading the clock.
+	// seen is a cached clock reading, in milliseconds. A timestamp that wasn't too far in the future then can't be now,
+	// so most checks don't need to read the clock.
 	seen int64
 }
 
@@ -76,13 +76,14 @@ func refusedTime(topic string, timestamp int64, where string, limit int64, setti
 		plan.ErrRejected, time.UnixMilli(timestamp).UTC().Format(time.RFC3339), time.Duration(limit)*time.Millisecond, where, setting, topic)
 }
 
-// hasExpired reports whether the retention of a record with this timestamp has passed.
+// hasExpired reports whether a record with this timestamp is already older than the retention time.
 func (l *limits) hasExpired(timestamp int64) bool {
 	return l.retention > 0 && timestamp > 0 && time.Now().UnixMilli()-timestamp > l.retention
 }
 
-// countExpired notes the records of a batch if their retention has passed. A cluster deletes a log from its beginning, and a segment only
-// when its newest record is old enough. So old records among or behind new ones are safe.
+// countExpired counts a batch's records as expired if even the newest record written to the partition is past
+// retention. A cluster deletes segments from the start of the log, and only once a segment's newest record has
+// expired. So old records that are mixed with or follow recent ones are safe.
 func (pp *producerPartition) countExpired(records int32) {
 	t := pp.topic
 	p := pp.topic.producer
@@ -96,7 +97,8 @@ func (pp *producerPartition) countExpired(records int32) {
 	t.newestExpired = max(t.newestExpired, pp.newest)
 }
 
-// reportExpired calls ProducerConfig.Expired. Somebody may have raised the retention in answer to that, so it reads it again now and then.
+// reportExpired calls ProducerConfig.Expired. It periodically rereads the retention setting, in case someone has
+// raised it in response.
 func (p *Producer) reportExpired(ctx context.Context) {
 	const checkInterval, checkTimeout = 10 * time.Second, time.Second
 	for _, t := range p.expiring {
@@ -124,8 +126,8 @@ func (p *Producer) learnLimits(ctx context.Context, names []string) {
 	}
 }
 
-// limitsOf requests the limits of topics. Without a response there are no limits, and the cluster rejects invalid
-// records.
+// limitsOf fetches the topics' limits. If the request fails, it assumes no limits and leaves validation to the
+// cluster.
 func (c *Client) limitsOf(ctx context.Context, names ...string) map[string]limits {
 	all := make(map[string]limits, len(names))
 	resources := make([]Resource, len(names))
@@ -135,7 +137,7 @@ func (c *Client) limitsOf(ctx context.Context, names ...string) map[string]limit
 	}
 	configs, err := c.configs(ctx, resources)
 	if err != nil {
-		c.log.Debug().Err(err).Strs("topics", names).Msg("cannot read the limits of topics, so records that exceed them fail later")
+		c.log.Debug().Err(err).Strs("topics", names).Msg("cannot read topic limits, so records that exceed them will fail later")
 		return all
 	}
 	for i, name := range names {
@@ -160,8 +162,8 @@ func recordBound(key, value []byte, headers []record.Header) int {
 	return size
 }
 
-// appendLarge adds a record that may exceed the limit of the topic. It gets its own batch if it is small enough
-// after compression.
+// appendLarge appends a record that may exceed the topic's size limit. If the record fits after compression, it is
+// sent in a batch of its own.
 func (t *ProducerTopic) appendLarge(pp *producerPartition, timestamp int64, key, value []byte, headers []record.Header) error {
 	p := t.producer
 	if err := p.seal(pp); err != nil {
@@ -176,8 +178,8 @@ func (t *ProducerTopic) appendLarge(pp *producerPartition, timestamp int64, key,
 	return p.seal(pp)
 }
 
-// RowSize returns the approximate size of a record with this value, compressed if it is large, and the limit of
-// the topic, or 0 if it is unknown.
+// RowSize estimates the size of a record with this value, allowing for compression if the value is large. It also
+// returns the topic's size limit, or 0 if the limit is unknown.
 func (t *ProducerTopic) RowSize(value []byte) (size, limit int) {
 	if t.limits.batchBytes == math.MaxInt {
 		return len(value), 0
@@ -205,18 +207,18 @@ func (e *RefusedError) Error() string {
 	return fmt.Sprintf("the cluster rejected a batch for %s-%d: %v", e.Topic, e.Partition, e.Err)
 }
 
-// Unwrap returns [ErrProducerFailed] and the error of the cluster.
+// Unwrap returns [ErrProducerFailed] and the cluster's error.
 func (e *RefusedError) Unwrap() []error { return []error{ErrProducerFailed, e.Err} }
 
-// refuses reports whether the error of a batch is about its records, so that retries are useless.
+// refuses reports whether a batch was rejected because of its contents, in which case retrying is pointless.
 func refuses(err error) bool {
 	return errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.RecordListTooLarge) ||
 		errors.Is(err, kerr.InvalidTimestamp) || errors.Is(err, kerr.InvalidRecord) || errors.Is(err, kerr.PolicyViolation)
 }
 
-// AppendAlone sends a record in its own batch and waits for the acknowledgement. If the cluster rejects the
-// record, the error wraps [plan.ErrRejected] and the producer can continue. It finds the invalid record after a
-// [RefusedError], but needs a round trip for each record.
+// AppendAlone sends a record in its own batch and waits for the acknowledgement. If the cluster rejects the record,
+// the error wraps [plan.ErrRejected] and the producer remains usable. Use it to find the invalid record after a
+// [RefusedError], at the cost of one round trip per record.
 func (t *ProducerTopic) AppendAlone(ctx context.Context, partition int32, timestamp int64, key, value []byte, headers []record.Header) error {
 	p := t.producer
 	if err := p.Flush(ctx); err != nil {
@@ -243,7 +245,7 @@ func (t *ProducerTopic) AppendAlone(ctx context.Context, partition int32, timest
 	return nil
 }
 
-// refusedLocked removes a rejected batch. The next batch gets its sequence number.
+// refusedLocked drops a rejected batch. The next batch will reuse its sequence number.
 func (p *Producer) refusedLocked(pp *producerPartition, err error) {
 	pp.refused = err
 	pp.sequence = pp.queue[0].sequence

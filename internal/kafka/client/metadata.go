@@ -24,7 +24,7 @@ type Topic struct {
 	Partitions []PartitionState
 }
 
-// All returns the names of the partitions in order.
+// All returns the topic's partitions in order.
 func (t *Topic) All() []Partition {
 	all := make([]Partition, len(t.Partitions))
 	for i := range all {
@@ -35,11 +35,11 @@ func (t *Topic) All() []Partition {
 
 // PartitionState is the metadata of a partition.
 type PartitionState struct {
-	// Leader is a broker, or -1 without a leader.
+	// Leader is the leader's broker ID, or -1 if there is no leader.
 	Leader int32
 	// LeaderEpoch is -1 if it is unknown.
 	LeaderEpoch int32
-	// Replicas are the brokers that store the partition, and ISR those in sync.
+	// Replicas lists the brokers that store the partition, and ISR lists the ones that are in sync.
 	Replicas, ISR []int32
 }
 
@@ -47,15 +47,15 @@ type PartitionState struct {
 type metadataCache struct {
 	mu     sync.RWMutex
 	topics map[string]*Topic
-	// ids contains the last id of each name, and names the name of every id that the client has seen. Both include
-	// deleted topics, because a request that is in flight or repeated can still use their ids.
+	// ids maps each topic name to its latest ID, and names maps every ID ever seen to its name. Deleted topics are kept,
+	// because in-flight or retried requests may still use their IDs.
 	ids   map[string][16]byte
 	names map[[16]byte]string
-	// addresses has the last known HOST:PORT of each broker.
+	// addresses holds each broker's last known HOST:PORT.
 	addresses map[int32]string
 }
 
-// Topics returns the metadata of topics, or of all topics if no names are given. Unknown topics are missing.
+// Topics returns metadata for the named topics, or for all topics if no names are given. Unknown topics are omitted.
 func (c *Client) Topics(ctx context.Context, names ...string) (topics map[string]*Topic, err error) {
 	err = c.patience().retry(ctx, func() error {
 		topics, err = c.sharedTopics(ctx, names)
@@ -64,7 +64,8 @@ func (c *Client) Topics(ctx context.Context, names ...string) (topics map[string
 	return topics, err
 }
 
-// TopicNames returns the names of all topics that the client may describe, in order. Unlike [Client.Topics], it remembers nothing about them.
+// TopicNames returns the sorted names of all topics that the client may describe. Unlike [Client.Topics], it doesn't
+// cache their metadata.
 func (c *Client) TopicNames(ctx context.Context) (names []string, err error) {
 	err = c.patience().retry(ctx, func() error {
 		topics, _, err := metadataOf(ctx, c.kgo, false, nil)
@@ -74,7 +75,7 @@ func (c *Client) TopicNames(ctx context.Context) (names []string, err error) {
 	return names, err
 }
 
-// Partitions returns all partitions of some topics in order, or [ErrUnknownTopic].
+// Partitions returns all partitions of the named topics in order, or [ErrUnknownTopic].
 func (c *Client) Partitions(ctx context.Context, names ...string) (all []Partition, err error) {
 	topics, err := c.Topics(ctx, names...)
 	if err != nil {
@@ -100,17 +101,17 @@ func (c *Client) ClusterID(ctx context.Context) (id string, err error) {
 		}
 		return c.closedOr(err)
 	}); err != nil {
-		return "", fmt.Errorf("client: id of the cluster: %w", err)
+		return "", fmt.Errorf("client: look up the cluster ID: %w", err)
 	}
 	return id, nil
 }
 
-// autoCreatePoll is the interval of the requests of AutoCreateTopic.
+// autoCreatePoll is AutoCreateTopic's polling interval.
 const autoCreatePoll = 50 * time.Millisecond
 
-// AutoCreateTopic returns a topic and lets the cluster create it if it does not exist. If
-// auto.create.topics.enable is not set, brokers do not report an error. Then AutoCreateTopic waits until ctx
-// ends and returns [ErrUnknownTopic].
+// AutoCreateTopic returns a topic's metadata, asking the cluster to create the topic if necessary. If
+// auto.create.topics.enable is off, brokers silently ignore that request, so AutoCreateTopic waits until ctx is done
+// and returns [ErrUnknownTopic].
 func (c *Client) AutoCreateTopic(ctx context.Context, name string) (*Topic, error) {
 	ticker := time.NewTicker(autoCreatePoll)
 	defer ticker.Stop()
@@ -130,8 +131,8 @@ func (c *Client) AutoCreateTopic(ctx context.Context, name string) (*Topic, erro
 	}
 }
 
-// sharedTopics is topics for the lookups that many tasks make at the same time. Producers and fetchers do not use it, so that
-// their search for a new leader never waits for another request, which may have gone to a broker that hangs.
+// sharedTopics looks up topic metadata, sharing one request among concurrent callers. Producers and fetchers bypass
+// it, so that their search for a new leader never waits on someone else's request to a hung broker.
 func (c *Client) sharedTopics(ctx context.Context, names []string) (map[string]*Topic, error) {
 	return c.lookups.fresh(ctx, strings.Join(names, ","), func() (map[string]*Topic, error) { return c.topics(ctx, false, names) })
 }
@@ -261,7 +262,7 @@ func (m *metadataCache) topic(name string) (*Topic, bool) {
 	return t, ok
 }
 
-// name returns the topic of a response. Recent versions of responses contain only its id.
+// name returns the name of a topic in a response. Newer response versions carry only the topic ID.
 func (m *metadataCache) name(topic string, id [16]byte) string {
 	if topic != "" {
 		return topic

@@ -6,11 +6,11 @@ import (
 	"sync"
 )
 
-// sharedLookups lets goroutines share their requests for the metadata of the same topics.
+// sharedLookups coalesces concurrent metadata requests for the same topics. The zero value is ready for use.
 //
-// Each task that opens looks up its topics, and each response lists all their partitions. With 1,000 tasks those would be a
-// million entries. So only one such request is under way at a time. Its result can be older than a caller who arrives
-// meanwhile. These callers therefore wait, and share the next one. The zero value is ready for use.
+// Every task looks up its topics when it opens, and every response lists all their partitions. With 1,000 tasks, that
+// would add up to a million entries. So only one such request is in flight at a time. Callers that arrive in the
+// meantime can't use its result, which may be stale for them. They wait and share the next request.
 type sharedLookups struct {
 	mu     sync.Mutex
 	byName map[string]*sharedLookup
@@ -20,13 +20,14 @@ type sharedLookup struct {
 	callers int // guarded by sharedLookups.mu, like begun
 	begun   int // number of requests so far
 
-	lock   chan struct{} // has a value while a caller uses the fields below
-	number int           // of the request whose result this is
+	lock   chan struct{} // a semaphore that guards the fields below
+	number int           // which request produced this result
 	topics map[string]*Topic
 	err    error
 }
 
-// fresh returns the result of a call of request that has begun after this call. name identifies what it asks for.
+// fresh returns the result of a request that started after fresh was called. Callers that pass the same name share
+// requests.
 func (s *sharedLookups) fresh(ctx context.Context, name string, request func() (map[string]*Topic, error)) (map[string]*Topic, error) {
 	s.mu.Lock()
 	l := s.byName[name]
@@ -61,7 +62,7 @@ func (s *sharedLookups) fresh(ctx context.Context, name string, request func() (
 		s.mu.Unlock()
 		topics, err := request()
 		if ctx.Err() != nil {
-			return topics, err // the others have not given up
+			return topics, err // don't share our cancellation with the other callers
 		}
 		l.number = number
 		l.topics = topics

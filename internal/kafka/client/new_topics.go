@@ -10,15 +10,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The controller of Kafka creates a topic, and the brokers learn about it a moment later. Meanwhile the controller answers "the topic
-// exists already", and a broker "there is no such topic". Processes that start together meet this, and so does a program that a
-// script starts right after it has created the topics.
+// Kafka's controller creates a topic, and the brokers learn about it a moment later. In between, the controller says
+// that the topic already exists while a broker says that it doesn't. This affects processes that start together, and
+// programs that are started right after their topics are created.
 
-// newTopicDelay is how long [Client.NeededTopics] waits for a topic about which it may not ask the controller.
+// newTopicDelay is how long [Client.NeededTopics] waits for a missing topic if the controller won't say whether it
+// exists.
 const newTopicDelay = 3 * time.Second
 
-// NeededTopics is like [Client.Topics], for a caller that gives up if a topic is missing. It waits for topics that have just been
-// created, until the brokers know them.
+// NeededTopics is like [Client.Topics], but waits for newly created topics to reach the brokers. Use it when a
+// missing topic is fatal.
 func (c *Client) NeededTopics(ctx context.Context, names ...string) (map[string]*Topic, error) {
 	topics, err := c.Topics(ctx, names...)
 	missing := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return topics[name] != nil })
@@ -29,7 +30,7 @@ func (c *Client) NeededTopics(ctx context.Context, names ...string) (map[string]
 	if err != nil {
 		return nil, err
 	}
-	// If a wait fails, the topic is missing in the result, or the last request has the same error.
+	// Errors can be ignored here: the final lookup will either omit the topic or fail in the same way.
 	if len(taken) > 0 {
 		_ = c.awaitTopics(ctx, taken, 1)
 	}
@@ -41,14 +42,15 @@ func (c *Client) NeededTopics(ctx context.Context, names ...string) (map[string]
 	return c.Topics(ctx, names...)
 }
 
-// TakenNames returns those of some names that a topic has. It asks the controller, which knows a new topic before the brokers do, by
-// pretending to create them. So it finds none that the client may not create.
+// TakenNames returns the names that are already in use by topics. It sends a validate-only create request to the
+// controller, which knows about new topics before the brokers do. As a result, it can't detect topics that the client
+// isn't allowed to create.
 func (c *Client) TakenNames(ctx context.Context, names ...string) ([]string, error) {
 	taken, _, err := c.askController(ctx, names)
 	return taken, err
 }
 
-// askController returns the names that topics have, and those for which the controller has refused to answer.
+// askController returns the names of topics that exist, and the names that the controller refused to check.
 func (c *Client) askController(ctx context.Context, names []string) (taken, unclear []string, err error) {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 15_000

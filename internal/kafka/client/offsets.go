@@ -17,10 +17,10 @@ const (
 	EarliestOffset int64 = -2
 )
 
-// ListOffsets returns for each partition the offset of the first record whose timestamp is at least at, in
-// milliseconds, or -1 if there is none. [LatestOffset] and [EarliestOffset] are also valid timestamps. With
-// committed, the latest offset is the last stable offset. ListOffsets retries while leaders are unreachable.
-// With an error, the result is partial.
+// ListOffsets returns, for each partition, the offset of the first record whose timestamp is >= at, or -1 if there is
+// none. at is a time in Unix milliseconds, [LatestOffset] or [EarliestOffset]. If committed is true, the latest
+// offset is the last stable offset. ListOffsets retries while leaders are unreachable. On error, it returns a partial
+// result.
 func (c *Client) ListOffsets(ctx context.Context, partitions []Partition, at int64, committed bool) (map[Partition]int64, error) {
 	offsets := make(map[Partition]int64, len(partitions))
 	todo := partitions
@@ -37,7 +37,8 @@ func (c *Client) ListOffsets(ctx context.Context, partitions []Partition, at int
 	return offsets, nil
 }
 
-// listOffsetsOnce adds to offsets. It returns the partitions that failed and the first error.
+// listOffsetsOnce sends one request and stores the results in offsets. It returns the partitions that failed and the
+// first error.
 func (c *Client) listOffsetsOnce(ctx context.Context, partitions []Partition, at int64, committed bool, offsets map[Partition]int64) ([]Partition, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	if committed {
@@ -84,7 +85,7 @@ func (c *Client) listOffsetsOnce(ctx context.Context, partitions []Partition, at
 	return failed, first
 }
 
-// ListOffset is [Client.ListOffsets] for one partition.
+// ListOffset looks up one partition's offset by timestamp. See [Client.ListOffsets].
 func (c *Client) ListOffset(ctx context.Context, p Partition, at int64) (int64, error) {
 	offsets, err := c.ListOffsets(ctx, []Partition{p}, at, false)
 	if err != nil {

@@ -21,11 +21,11 @@ import (
 // A compressed message contains other messages and has the offset of the last one.
 const (
 	crcAt          = 12
-	magicAt        = 16 // also in batches
+	magicAt        = 16 // the same position as in a batch
 	oldMessageSize = 26 // with the lengths of an empty key and value
 )
 
-// isOld reports whether b begins with a message of an old format.
+// isOld reports whether b starts with a legacy message (format 0 or 1).
 func isOld(b []byte) bool { return len(b) > magicAt && b[magicAt] < record.Magic }
 
 // split splits the first batch or old message off b. It returns [record.ErrTruncated] if b does not
@@ -72,8 +72,9 @@ func (d decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]
 	return record.Decompress(nil, record.Codec(codec), src, maxDecompressBytes)
 }
 
-// withLZ4HeaderChecksum returns a copy of a frame with the right checksum of its header. In format 0, Kafka's clients
-// compute that byte wrongly (KIP-57). The CRC of the message covers the header, too.
+// withLZ4HeaderChecksum returns a copy of an LZ4 frame with its header checksum corrected. In format 0, Kafka's
+// clients compute that byte incorrectly (KIP-57). Overwriting it is safe, because the message's CRC also covers the
+// header.
 func withLZ4HeaderChecksum(frame []byte) []byte {
 	const checksumAt = 6
 	if len(frame) <= checksumAt {
@@ -89,7 +90,7 @@ func withLZ4HeaderChecksum(frame []byte) []byte {
 	return frame
 }
 
-// addOld decodes an old message. Old messages are rare, so the speed of kgo is sufficient.
+// addOld decodes a legacy message. These are rare, so kgo's decoder is fast enough.
 func (r *Records) addOld(b record.Batch, from int64) error {
 	part := kmsg.NewFetchResponseTopicPartition()
 	part.RecordBatches = b

@@ -15,7 +15,7 @@ const (
 	outageInterval = 30 * time.Second
 )
 
-// outage logs when no broker answers and when brokers answer again. kgo calls it for its connections.
+// outage is a kgo hook that logs when all brokers become unreachable, and when they recover.
 type outage struct {
 	log       zerolog.Logger
 	bootstrap []string

@@ -7,8 +7,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// PartitionOf returns the partition, of n, that Kafka's clients choose for a key: the murmur2 hash without its
-// sign bit, modulo n. Joins need equal keys in equal partitions.
+// PartitionOf returns which of n partitions Kafka's Java client chooses for a key: the murmur2 hash without its sign
+// bit, modulo n. Joins rely on every producer making the same choice.
 func PartitionOf(key []byte, n int32) int32 {
 	return int32(murmur2(key)&0x7fffffff) % n
 }
@@ -16,8 +16,8 @@ func PartitionOf(key []byte, n int32) int32 {
 // KeyHash returns the murmur2 hash by which Kafka's clients choose the partition of a key.
 func KeyHash(key []byte) uint32 { return murmur2(key) }
 
-// PartitionBy returns the partition, of n, that a partitioner chooses for a key. For [plan.OtherHash], which
-// stands for unknown partitioners, it returns a partition that does not depend on the hash of Kafka.
+// PartitionBy returns which of n partitions the given partitioner chooses for a key. [plan.OtherHash] represents an
+// unknown partitioner, so it is simulated with a hash unrelated to Kafka's.
 func PartitionBy(by plan.Partitioner, key []byte, n int32) int32 {
 	switch by {
 	case plan.KafkaHash:
@@ -30,8 +30,8 @@ func PartitionBy(by plan.Partitioner, key []byte, n int32) int32 {
 	return max(p, -p)
 }
 
-// ReferencePartitionOf returns the partition, of n, that sarama.NewReferenceHashPartitioner and kafka-go's
-// ReferenceHash choose for a key. It differs from [plan.SaramaHash] by the dropped sign bit.
+// ReferencePartitionOf returns which of n partitions sarama.NewReferenceHashPartitioner and kafka-go's ReferenceHash
+// choose for a key. Unlike [plan.SaramaHash], they drop the hash's sign bit.
 func ReferencePartitionOf(key []byte, n int32) int32 { return int32(fnv1a(key)&0x7fffffff) % n }
 
 // fnv1a is the 32-bit FNV-1a hash. Unlike hash/fnv, it does not allocate.

@@ -23,12 +23,12 @@ func passes(err error) bool {
 	return true
 }
 
-// patience decides about the retries of one request, and waits between them.
+// patience is the retry and backoff state of one request.
 type patience struct {
 	client  *Client
 	endless bool
 	began   time.Time
-	unknown time.Time // since when the topic is unknown, or zero
+	unknown time.Time // when the topic was first reported unknown, or zero
 	tries   int
 }
 
@@ -66,14 +66,14 @@ func (p *patience) again(ctx context.Context, err error) error {
 	case !passes(err):
 		return err
 	case unknown && (!waitsForTopics || now.Sub(p.unknown) > unknownTopicPatience):
-		return err // brokers that have just started learn about topics with a delay
+		return err // the grace period is for newly started brokers, which learn about topics late
 	case !p.endless && now.Sub(p.began) > p.client.cfg.RetryTimeout:
 		return err
 	}
 	return p.pause(ctx, err)
 }
 
-// retry calls request until it succeeds or again returns an error.
+// retry calls request until it succeeds, fails permanently or runs out of time.
 func (p patience) retry(ctx context.Context, request func() error) error {
 	for {
 		err := request()
@@ -91,7 +91,8 @@ func (p *patience) pause(ctx context.Context, err error) error {
 	p.tries++
 	p.client.log.Debug().Err(err).Int("try", p.tries).Msg("request failed, trying again")
 	if failed := (*net.OpError)(nil); errors.As(err, &failed) && failed.Op == "dial" {
-		// For some requests, such as OffsetFetch, kgo keeps asking a dead coordinator for as long as that is in its list of brokers.
+		// For some requests, such as OffsetFetch, kgo keeps trying a dead coordinator until it disappears from kgo's broker
+		// list.
 		p.client.kgo.ForceMetadataRefresh()
 	}
 	wait := backoff(p.tries)
@@ -107,7 +108,7 @@ func (p *patience) pause(ctx context.Context, err error) error {
 	return ErrClosed
 }
 
-// ended returns the error of a request whose context ended after the error last.
+// ended combines a context's error, why, with the error from the request's last attempt.
 func ended(why, last error) error {
 	if errors.Is(last, why) {
 		return last
@@ -115,15 +116,15 @@ func ended(why, last error) error {
 	return fmt.Errorf("%w: %w", why, last)
 }
 
-// Outlast removes the limit on retries. A program calls it after it has reached its cluster. Then it knows that
-// the address is right, and it can wait for brokers that are down.
+// Outlast removes the time limit on retries. Call it once the cluster has been reached: the address is then known to
+// be correct, so outages are worth waiting out.
 func (c *Client) Outlast() { c.outlasts.Store(true) }
 
-// ExpectTopics makes requests retry for a while if a broker does not know their topic. A program calls it after it has seen
-// that its topics exist, because brokers learn about new topics at different times. [Client.Outlast] includes it.
+// ExpectTopics makes requests retry for a while if a broker doesn't know their topic. Call it once the topics are
+// known to exist, because brokers learn about new topics at different times. [Client.Outlast] implies ExpectTopics.
 func (c *Client) ExpectTopics() { c.expects.Store(true) }
 
-// Reach waits until a broker answers, at most for Config.RetryTimeout.
+// Reach waits up to Config.RetryTimeout for a broker to answer.
 func (c *Client) Reach(ctx context.Context) error {
 	return c.patience().retry(ctx, func() error { return c.Ping(ctx) })
 }

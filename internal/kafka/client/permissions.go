@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TopicAccess reports whether the client may describe all of these topics, and whether it may read all of them (KIP-430). read is
-// false if the cluster does not tell, as for a topic that does not exist.
+// TopicAccess reports whether the client may describe all the named topics, and whether it may read them all
+// (KIP-430). read is false if the cluster doesn't report permissions, for example because a topic doesn't exist.
 func (c *Client) TopicAccess(ctx context.Context, names []string) (describe, read bool, err error) {
 	topics, err := c.topicPermissions(ctx, names)
 	if err != nil {
@@ -24,8 +24,8 @@ func (c *Client) TopicAccess(ctx context.Context, names []string) (describe, rea
 	return describe, read, nil
 }
 
-// Undeletable returns those of some topics of which the cluster says that the client may not delete them (KIP-430), in order. It leaves
-// out topics of which the cluster does not tell.
+// Undeletable returns the named topics that the client isn't allowed to delete (KIP-430), in sorted order. It omits
+// topics whose permissions the cluster doesn't report.
 func (c *Client) Undeletable(ctx context.Context, names []string) (denied []string, err error) {
 	var topics []kmsg.MetadataResponseTopic
 	err = c.patience().retry(ctx, func() error {
@@ -42,7 +42,7 @@ func (c *Client) Undeletable(ctx context.Context, names []string) (denied []stri
 	return denied, err
 }
 
-// topicPermissions returns the metadata of some topics with the operations that the client may do.
+// topicPermissions returns the topics' metadata, including the client's authorized operations.
 func (c *Client) topicPermissions(ctx context.Context, names []string) ([]kmsg.MetadataResponseTopic, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.IncludeTopicAuthorizedOperations = true
@@ -57,8 +57,8 @@ func (c *Client) topicPermissions(ctx context.Context, names []string) ([]kmsg.M
 	return resp.Topics, nil
 }
 
-// ClusterHidden reports whether the cluster says that the client may not describe it (KIP-430). Unlike a denied request, this
-// question leaves no line in the audit log. The result is false if the cluster does not answer.
+// ClusterHidden reports whether the client lacks permission to describe the cluster (KIP-430). Unlike a denied
+// request, this check leaves no entry in the audit log. It returns false if the cluster doesn't answer.
 func (c *Client) ClusterHidden(ctx context.Context) bool {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeClusterAuthorizedOperations = true

@@ -17,47 +17,48 @@ import (
 type ProducerConfig struct {
 	// Codec compresses the batches. The default is no compression.
 	Codec record.Codec
-	// BatchBytes is the size before compression at which a batch is sent. It must be smaller than
-	// max.message.bytes of the topics. The default is 512 KiB.
+	// BatchBytes is the uncompressed size at which a batch is sent. It must be smaller than the topics'
+	// max.message.bytes. The default is 512 KiB.
 	BatchBytes int
-	// BufferBytes limits the batches that are not acknowledged. Append blocks at the limit. Open batches are sent
-	// when they reach half of it together. With requests and reused memory, a producer needs up to three times
-	// BufferBytes, however many partitions it writes. The default is 32 MiB.
+	// BufferBytes limits the total size of unacknowledged batches. Append blocks at the limit. Open batches are sent once
+	// they add up to half of it. Including requests and pooled buffers, a producer uses up to three times BufferBytes,
+	// regardless of the partition count. The default is 32 MiB.
 	BufferBytes int
-	// DeliveryTimeout limits the retries of a batch. Then the producer fails. The default is 2 minutes.
+	// DeliveryTimeout is how long a batch is retried before the producer fails. The default is 2 minutes.
 	DeliveryTimeout time.Duration
-	// TransactionalID makes all records part of a transaction that EndTransaction ends. A new producer fences
-	// the previous one with the same id and aborts its open transaction.
+	// TransactionalID, if set, makes the producer write all records in transactions. A new producer fences the previous
+	// one with the same ID and aborts its open transaction.
 	TransactionalID string
 	// TransactionTimeout is the time after which the cluster aborts a transaction. The default is 10 s.
 	TransactionTimeout time.Duration
-	// Expired can be nil. Flush calls it for records that are already older than the retention of their topic, so that the cluster will
-	// delete them at its next check. newest is the greatest of their timestamps.
+	// Expired, if set, is called by Flush for records that are already past their topic's retention time. The cluster
+	// will delete them at its next retention check. newest is their latest timestamp.
 	Expired func(topic string, records, newest int64, retention time.Duration)
 }
 
-// Producer sends record batches in order and idempotently, with acks=all. If a response is lost, it sends the
-// batch again, and the log still contains it once. It has one request in flight for each broker, with one batch
-// of each partition, so that retries keep the order.
+// Producer sends record batches in order and idempotently, with acks=all. If a response is lost, the batch is resent
+// without creating duplicates. To preserve order across retries, there is at most one request in flight per broker,
+// with one batch per partition.
 //
-// Topics, Grow, Topic, Known, Append, Send, Flush, InTransaction, SendOffsets and EndTransaction must be called
-// by one goroutine.
+// Topics, Grow, Topic, Known, Append, Send, Flush, InTransaction, SendOffsets and EndTransaction must be called from
+// a single goroutine.
 type Producer struct {
 	client *Client
 	cfg    ProducerConfig
 	ctx    context.Context
 	cancel context.CancelFunc
 	wait   sync.WaitGroup
-	// kgo has the connections. version is their transaction protocol, or 0 without transactions.
+	// kgo owns the connections. version is the transaction protocol version, or 0 if the producer isn't transactional.
 	kgo     *kgo.Client
 	version int16
 
 	topics map[string]*ProducerTopic // used only by the goroutine that appends
 	open   []*producerPartition      // partitions with an open batch, used only by the goroutine that appends
-	// building is the size of the open batches, and kept the memory that the builders keep for their next ones. Only
-	// the goroutine that appends uses them.
+	// building is the total size of the open batches. kept is the memory that the builders retain for reuse. Both are
+	// owned by the appending goroutine.
 	building, kept int
-	// expiring has the topics with expired records since the last Flush. Only the goroutine that appends uses it.
+	// expiring lists the topics that received expired records since the last Flush. It is owned by the appending
+	// goroutine.
 	expiring []*ProducerTopic
 
 	mu         sync.Mutex
@@ -92,23 +93,23 @@ type producerPartition struct {
 	topic          *ProducerTopic
 	partition      int32
 	builder        *record.Builder
-	building, kept int   // its parts of the fields of Producer
+	building, kept int   // this partition's share of the Producer's totals
 	sequence       int32 // of the next batch built
 	newest         int64 // the greatest timestamp so far
 	open           bool  // in Producer.open
-	alone          bool  // AppendAlone waits for the batch. refused is the error of the cluster.
+	alone          bool  // AppendAlone is waiting for the batch; a rejection is stored in refused
 	refused        error
 
-	// Under Producer.mu.
+	// Guarded by Producer.mu.
 	id     [16]byte
 	leader int32
 	queue  []producerBatch
-	sent   bool  // the first of queue is in flight
+	sent   bool  // queue[0] is in flight
 	paused bool  // waits until the previous transaction has ended
-	added  bool  // the partition is part of the transaction (first protocol only)
+	added  bool  // added to the transaction (protocol version 1 only)
 	next   int64 // offset after the last acknowledged batch, or -1
 
-	numbering numbering // also under Producer.mu
+	numbering numbering // also guarded by Producer.mu
 }
 
 type producerBatch struct {
@@ -154,8 +155,8 @@ func (c *Client) NewProducer(ctx context.Context, cfg ProducerConfig) (*Producer
 	return p, nil
 }
 
-// initialise gets a producer id. If the transactional id has an open transaction, it waits until that is
-// aborted.
+// initialise obtains a producer ID. If the transactional ID has an open transaction, it waits for the abort to
+// complete.
 func (p *Producer) initialise(ctx context.Context) error {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.ProducerID = -1
@@ -185,7 +186,7 @@ func (p *Producer) Close() {
 	p.wait.Wait()
 }
 
-// Topics prepares the producer for topics.
+// Topics loads the metadata and limits needed to write to the named topics.
 func (p *Producer) Topics(ctx context.Context, names ...string) error {
 	var missing []string
 	for _, name := range names {
@@ -209,7 +210,7 @@ func (p *Producer) Topics(ctx context.Context, names ...string) error {
 	return nil
 }
 
-// take adds topics. All of them must exist.
+// take registers the named topics with the producer. It returns an error if one doesn't exist.
 func (p *Producer) take(names []string, topics map[string]*Topic) error {
 	for _, name := range names {
 		info, ok := topics[name]
@@ -223,7 +224,7 @@ func (p *Producer) take(names []string, topics map[string]*Topic) error {
 	return nil
 }
 
-// Grow adds the new partitions of topics. The argument is the current metadata.
+// Grow picks up newly added partitions from the given metadata.
 func (p *Producer) Grow(topics map[string]*Topic) {
 	for name, t := range p.topics {
 		if info, ok := topics[name]; ok {
@@ -263,9 +264,9 @@ func (t *ProducerTopic) NextOffset(partition int32) int64 {
 	return t.partitions[partition].next
 }
 
-// Append copies a record into the open batch of a partition. The timestamp is in milliseconds. Append sends full
-// batches, and blocks while too many bytes are not acknowledged. It returns [plan.ErrRejected] if the topic does
-// not accept the size or the timestamp of the record. After any other error the producer has failed.
+// Append copies a record into a partition's open batch. The timestamp is in milliseconds. Append sends full batches,
+// and blocks while too many bytes are unacknowledged. It returns [plan.ErrRejected] if the topic won't accept the
+// record's size or timestamp. Any other error means that the producer has failed.
 func (t *ProducerTopic) Append(partition int32, timestamp int64, key, value []byte, headers []record.Header) error {
 	if partition < 0 || int(partition) >= len(t.partitions) {
 		return fmt.Errorf("client: produce to %s-%d: %w: the topic has %d partitions", t.name, partition, ErrUnknownTopic, len(t.partitions))
@@ -275,7 +276,7 @@ func (t *ProducerTopic) Append(partition int32, timestamp int64, key, value []by
 	}
 	pp := t.partitions[partition]
 	if !pp.open {
-		// Nobody may flush a closed producer any more, and then the record would be lost without an error.
+		// Fail early. A closed producer might never be flushed again, so the record would be lost silently.
 		if err := t.producer.failure(); err != nil {
 			return err
 		}
@@ -316,12 +317,12 @@ func (p *Producer) failure() error {
 	return p.err
 }
 
-// AppendByKey is [ProducerTopic.Append] for the partition of the key.
+// AppendByKey appends a record to the partition that its key hashes to. See [ProducerTopic.Append].
 func (t *ProducerTopic) AppendByKey(timestamp int64, key, value []byte, headers []record.Header) error {
 	return t.Append(PartitionOf(key, t.Partitions()), timestamp, key, value, headers)
 }
 
-// seal sends the open batch of a partition, and waits for room.
+// seal sends a partition's open batch, then waits for buffer space.
 func (p *Producer) seal(pp *producerPartition) error {
 	p.enqueue(pp)
 	p.mu.Lock()
@@ -353,7 +354,7 @@ func (p *Producer) enqueue(pp *producerPartition) {
 	p.bytes += cap(batch)
 }
 
-// awaitRoomLocked waits while too many bytes are not acknowledged.
+// awaitRoomLocked waits until the unacknowledged batches fit within BufferBytes.
 func (p *Producer) awaitRoomLocked() error {
 	for p.bytes > p.cfg.BufferBytes && p.err == nil {
 		p.changed.Wait()
@@ -361,7 +362,8 @@ func (p *Producer) awaitRoomLocked() error {
 	return p.err
 }
 
-// resetBuilder empties the builder of a partition. It keeps its memory unless the builders have too much together.
+// resetBuilder empties a partition's builder. The builder keeps its memory for reuse, unless the builders already
+// retain too much in total.
 func (p *Producer) resetBuilder(pp *producerPartition) {
 	p.building -= pp.building
 	pp.building = 0
@@ -375,8 +377,8 @@ func (p *Producer) resetBuilder(pp *producerPartition) {
 	pp.builder.Reset()
 }
 
-// buffer returns memory for a batch of this size. It reuses a buffer unless that is much larger, which would use up
-// BufferBytes.
+// buffer returns a buffer for a batch of the given size. It won't reuse a much larger buffer, because the full
+// capacity counts against BufferBytes.
 func (p *Producer) buffer(size int) []byte {
 	size += 64 // a codec needs room for its header
 	p.mu.Lock()
@@ -391,7 +393,7 @@ func (p *Producer) buffer(size int) []byte {
 	return b[:0]
 }
 
-// recycleLocked keeps the buffer of an acknowledged batch, in the place of the oldest ones if there are too many.
+// recycleLocked adds an acknowledged batch's buffer to the free list, evicting the oldest buffers if the list is full.
 func (p *Producer) recycleLocked(b []byte) {
 	p.free = append(p.free, b)
 	p.freeBytes += cap(b)
@@ -405,8 +407,8 @@ func (p *Producer) recycleLocked(b []byte) {
 // to grow, so that frequent calls do not create many small batches.
 func (p *Producer) Send() error { return p.sealOpen(false) }
 
-// SendLate sets whether the producer waits for Flush before it sends anything, unless the buffer is full. Then a
-// transaction lasts only as long as the flush, even if records are appended slowly.
+// SendLate controls whether batches are held back until Flush is called or the buffer fills up. Holding them back
+// keeps transactions short, even if records are appended slowly.
 func (p *Producer) SendLate(late bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -444,8 +446,8 @@ func (p *Producer) isQueued(pp *producerPartition) bool {
 	return len(pp.queue) > 0
 }
 
-// Flush sends all open batches and waits until everything is acknowledged. After an error other than that of
-// ctx, the producer has failed.
+// Flush sends all open batches and waits until they are acknowledged. Any error other than a context error means that
+// the producer has failed.
 func (p *Producer) Flush(ctx context.Context) error {
 	if err := p.sealOpen(true); err != nil {
 		return err

@@ -13,8 +13,8 @@ import (
 // maxFreeBuffers limits the buffers that a producer keeps for reuse.
 const maxFreeBuffers = 64
 
-// dispatchLocked sends a request to every broker without one in flight. It contains the first batch of each
-// partition that the broker leads.
+// dispatchLocked sends a request to each broker that has none in flight. The request carries the first queued batch
+// of each partition that the broker leads.
 func (p *Producer) dispatchLocked() {
 	holdsBack := p.late && !p.flushing && p.bytes <= p.cfg.BufferBytes
 	if p.err != nil || holdsBack {
@@ -41,10 +41,10 @@ func (p *Producer) dispatchLocked() {
 	}
 }
 
-// maxRequestBytes is far below the limit of brokers, which is 100 MB.
+// maxRequestBytes keeps produce requests well below the brokers' 100 MB limit.
 const maxRequestBytes = 16 << 20
 
-// requestLocked returns a request with the first batches of partitions.
+// requestLocked builds a request from each partition's first queued batch.
 func (p *Producer) requestLocked(partitions []*producerPartition) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks = -1
@@ -182,7 +182,7 @@ func (p *Producer) answerLocked(pp *producerPartition, rp *kmsg.ProduceResponseT
 	case passes(err):
 		p.client.log.Debug().Err(err).Str("topic", pp.topic.name).Int32("partition", pp.partition).Msg("produce: trying again")
 		p.retryLocked(pp, messageError(rp.ErrorCode, rp.ErrorMessage))
-	case refuses(err) && pp.alone && !batch.retried: // otherwise its sequence number may be used up
+	case refuses(err) && pp.alone && !batch.retried: // after a retry, the sequence number may already be used
 		p.refusedLocked(pp, messageError(rp.ErrorCode, rp.ErrorMessage))
 	case refuses(err):
 		p.failLocked(&RefusedError{pp.topic.name, pp.partition, messageError(rp.ErrorCode, rp.ErrorMessage)})
@@ -210,7 +210,7 @@ func (p *Producer) pauseLocked(pp *producerPartition) {
 	})
 }
 
-// refreshLocked starts to look up the leaders of partitions without one.
+// refreshLocked starts a background lookup for partitions with no known leader.
 func (p *Producer) refreshLocked() {
 	if p.refreshing {
 		return
@@ -256,7 +256,8 @@ func (p *Producer) leaderlessLocked() []string {
 	return slices.Compact(names)
 }
 
-// setLeadersLocked stores the leaders. The producer fails if a batch has waited too long for one.
+// setLeadersLocked updates the leaders of queued partitions. It fails the producer if a batch has waited too long for
+// a leader.
 func (p *Producer) setLeadersLocked(topics map[string]*Topic) {
 	for pp := range p.queued {
 		if pp.leader >= 0 || pp.sent {

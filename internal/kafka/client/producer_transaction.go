@@ -18,7 +18,7 @@ const concurrentWait = 5 * time.Millisecond
 // transaction is the state of a producer's open transaction. Producer.mu protects it.
 type transaction struct {
 	begun  bool // records or offsets were sent
-	groups bool // the offsets of the group are part of it (first protocol only)
+	groups bool // the group was added to the transaction (protocol version 1 only)
 	ending bool // EndTransaction waits for a response
 }
 
@@ -32,9 +32,9 @@ func (p *Producer) InTransaction() bool {
 	return p.txn.begun || len(p.open) > 0 || len(p.queued) > 0
 }
 
-// SendOffsets adds offsets of a group to the transaction. They are committed with it. It returns [ErrFenced] if
-// g is no longer a member (KIP-447), and [ErrProducerFailed] if the transaction cannot continue. It may run at
-// the same time as Flush.
+// SendOffsets adds a group's offsets to the transaction, so that they commit with it. It returns [ErrFenced] if g is
+// no longer a member (KIP-447), and [ErrProducerFailed] if the transaction can't continue. It may run concurrently
+// with Flush.
 func (p *Producer) SendOffsets(ctx context.Context, g *Group, offsets map[Partition]Offset) error {
 	if len(offsets) == 0 {
 		return nil
@@ -130,9 +130,9 @@ func (p *Producer) sendOffsetsOnce(ctx context.Context, g *Group, member string,
 	return nil
 }
 
-// EndTransaction commits or aborts the records and offsets since the last end. It does nothing if there are
-// none. Call Flush before a commit. After an error the producer has failed, and the transaction may be committed
-// or not: the committed offsets of the group show it.
+// EndTransaction commits or aborts the open transaction, if there is one. Call Flush before committing. After an
+// error, the producer has failed and the outcome is unknown. Check the group's committed offsets to find out whether
+// the transaction committed.
 func (p *Producer) EndTransaction(ctx context.Context, commit bool) error {
 	p.mu.Lock()
 	if p.err != nil && commit {
@@ -165,8 +165,8 @@ func (p *Producer) EndTransaction(ctx context.Context, commit bool) error {
 	return nil
 }
 
-// ended prepares the next transaction. The second protocol increases the epoch at every end, so that late
-// batches of the previous transaction are rejected, and sequence numbers start at 0 again.
+// ended resets the producer for the next transaction. Protocol version 2 bumps the epoch after every transaction, so
+// that stray batches from the previous one are rejected. Sequence numbers then restart at 0.
 func (p *Producer) ended(resp *kmsg.EndTxnResponse) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -193,8 +193,7 @@ func (p *Producer) broken(err error) error {
 	return err
 }
 
-// addPartitions adds partitions to the transaction. The first protocol requires it before a partition is
-// written.
+// addPartitions adds partitions to the transaction, which protocol version 1 requires before writing to them.
 func (p *Producer) addPartitions(partitions []*producerPartition) error {
 	p.mu.Lock()
 	var missing []*producerPartition

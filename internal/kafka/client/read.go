@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// ReadToEnd is [Client.ReadRange] from offset from up to the end that the partition has at the time of the call.
-// It returns that end. It includes records of open and aborted transactions.
+// ReadToEnd reads a partition from the given offset to its current end offset, which it returns. It includes records
+// from open and aborted transactions. See [Client.ReadRange].
 func (c *Client) ReadToEnd(ctx context.Context, p Partition, from int64, each func(*record.Record) error) (end int64, err error) {
 	start, err := c.ListOffset(ctx, p, EarliestOffset)
 	if err != nil {
@@ -23,10 +23,9 @@ func (c *Client) ReadToEnd(ctx context.Context, p Partition, from int64, each fu
 	return end, c.ReadRange(ctx, p, max(from, start), end, false, each)
 }
 
-// ReadRange calls each with the records of a partition whose offsets are at least from and below to, in order.
-// The offset to must not exceed the end of the partition. ReadRange skips deleted records, and with committed
-// also those of open and aborted transactions. A record is valid only during the call. ReadRange stops at the
-// first error of each.
+// ReadRange passes a partition's records in the offset range [from, to) to the callback, in order, and stops at the
+// callback's first error. The range must not extend past the end of the partition. Deleted records are skipped. If
+// committed is true, so are records from open and aborted transactions. A record is valid only during the callback.
 func (c *Client) ReadRange(ctx context.Context, p Partition, from, to int64, committed bool, each func(*record.Record) error) error {
 	if from >= to {
 		return nil
@@ -52,14 +51,16 @@ func (c *Client) ReadRange(ctx context.Context, p Partition, from, to int64, com
 	return err
 }
 
-// Read calls each with the records of partitions from these offsets on, some at a time, until ctx ends or each
-// returns an error. Read returns that error, or nil for [io.EOF]. The records are valid only during the call. There can
-// be none, but their Next always tells how far the partition was read.
+// Read reads partitions starting at the given offsets, and passes their records to the callback in chunks. It runs
+// until ctx is done or the callback returns an error. Read returns that error, or nil for [io.EOF].
+//
+// The records are valid only during the callback. A chunk may be empty, but its Next field always shows how far the
+// partition has been read.
 func (c *Client) Read(ctx context.Context, cfg FetcherConfig, reset Reset, from map[Partition]int64, each func(Partition, *Records) error) error {
 	return c.ReadOf(ctx, [16]byte{}, cfg, reset, from, each)
 }
 
-// ReadOf is [Client.Read] for the topic with this id, see [Fetcher.OpenOf].
+// ReadOf is like [Client.Read], but fails with [ErrTopicRecreated] if the topic doesn't have the given ID.
 func (c *Client) ReadOf(ctx context.Context, topic [16]byte, cfg FetcherConfig, reset Reset, from map[Partition]int64, each func(Partition, *Records) error) error {
 	f := c.NewFetcher(cfg)
 	defer f.Close()

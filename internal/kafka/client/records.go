@@ -2,20 +2,20 @@ package client
 
 import "github.com/leatlog/leat/internal/kafka/record"
 
-// Records contains decoded records in memory that is reused. Keys and values alias the fetched bytes or
-// that memory, so they are valid until the next Reset. It is not safe for concurrent use.
+// Records is a reusable buffer of decoded records. Keys and values alias either the fetched bytes or the buffer, so
+// they are valid only until the next Reset. It is not safe for concurrent use.
 type Records struct {
-	// Records are in the order of the partition.
+	// Records are in offset order.
 	Records []record.Record
-	// Next is the offset after the last decoded batch. It also counts records that were left out.
+	// Next is the offset after the last decoded batch, including any skipped records.
 	Next int64
 	// LeaderEpoch is the epoch of the last batch, or -1.
 	LeaderEpoch int32
 
-	// Bytes is the memory of the records and their decompressed batches, without the fetched bytes.
+	// Bytes is the memory used by the records and their decompressed batches, excluding the fetched data.
 	Bytes int
 
-	open []*record.Iterator // own the memory of the records
+	open []*record.Iterator // the iterators that own the records' memory
 }
 
 // Reset removes the records and keeps the memory.
@@ -24,7 +24,7 @@ func (r *Records) Reset() {
 		it.Close()
 	}
 	clear(r.open)
-	clear(r.Records) // they would keep their response alive
+	clear(r.Records) // stale records would keep the fetch response alive
 	r.Records = r.Records[:0]
 	r.open = r.open[:0]
 	r.Next = 0
@@ -32,11 +32,11 @@ func (r *Records) Reset() {
 	r.Bytes = 0
 }
 
-// partBytes limits the memory of the records that are decoded from one batch at a time. A record of a few bytes needs
-// [record.RecordMemory], so a batch of them needs many times its decompressed size.
+// partBytes limits how much of a batch is decoded at once. Even a tiny record takes [record.RecordMemory] bytes, so a
+// batch of tiny records needs many times its decompressed size.
 const partBytes = 8 << 20
 
-// add decodes the next records of an iterator from offset from on, up to a limit of memory. On an error it adds none.
+// add decodes about limit bytes of records from the iterator, skipping offsets below from. On error, it adds nothing.
 func (r *Records) add(it *record.Iterator, from int64, limit int) error {
 	records, memory, err := it.AppendTo(r.Records, from, limit)
 	r.Records = records

@@ -20,9 +20,9 @@ import (
 // roll is the immutable result of a roll call.
 type roll struct {
 	ended time.Time
-	// brokers has the address of each broker in the metadata.
+	// brokers maps the broker IDs in the metadata to their addresses.
 	brokers map[int32]string
-	// present says for each address that was called whether it answered.
+	// present records whether each probed address answered.
 	present map[string]bool
 }
 
@@ -32,7 +32,7 @@ func (r *roll) missed(address string) bool {
 	return called && !present
 }
 
-// rollValidity is for how long absent brokers aren't called again, because calling a broker that hangs takes seconds.
+// rollValidity is how long to wait before probing absent brokers again, since probing a hung broker takes seconds.
 const rollValidity = 10 * time.Second
 
 // CallRoll finds out which brokers answer. Until the next roll call, requests avoid the other brokers, or fail without waiting
@@ -63,10 +63,11 @@ func (c *Client) CallRoll(ctx context.Context) error {
 	if err := c.kgo.UpdateSeedBrokers(seeds...); err != nil {
 		return err
 	}
-	return c.Ping(ctx) // this tells kgo the brokers
+	return c.Ping(ctx) // refreshes kgo's broker list
 }
 
-// stillHolds reports whether the last roll call can stand. It checks a healthy cluster without new connections and logins.
+// stillHolds reports whether the last roll call is still valid. For a healthy cluster, it checks over the existing
+// connections to avoid new logins.
 func (c *Client) stillHolds(ctx context.Context, last *roll) bool {
 	if len(c.Absent()) > 0 {
 		return time.Since(last.ended) < rollValidity
@@ -87,8 +88,8 @@ func (c *Client) stillHolds(ctx context.Context, last *roll) bool {
 	return !failed.Load()
 }
 
-// callAll calls some addresses, and all brokers that those name. After the first answer, it waits at most grace for the
-// others. It fails only if none answers.
+// callAll probes the given addresses and every broker listed in their responses. After the first answer, it waits at
+// most grace for the rest. It fails only if no broker answers.
 func (c *Client) callAll(ctx context.Context, addresses []string, grace time.Duration) (*roll, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -137,7 +138,8 @@ func (c *Client) callAll(ctx context.Context, addresses []string, grace time.Dur
 	return result, nil
 }
 
-// callAddress uses a kgo client of its own, because only closing the client interrupts a handshake that hangs.
+// callAddress asks one address for its broker list. It uses a separate kgo client, because closing the client is the
+// only way to interrupt a hung handshake.
 func (c *Client) callAddress(ctx context.Context, address string) ([]kmsg.MetadataResponseBroker, error) {
 	unguarded := c.cfg
 	unguarded.hangs = nil // the call must also reach an address that is cut off

@@ -12,21 +12,22 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Standing is how far a group is in some topics.
+// Standing is a snapshot of a group's committed offsets and its topics' end offsets.
 type Standing struct {
-	// Committed has all offsets of the group, as for [Client.CommittedSoFar].
+	// Committed holds all of the group's committed offsets, read without waiting for open transactions.
 	Committed map[Partition]Offset
-	// Topics are those that exist, and Ends the high watermarks of their wanted partitions.
+	// Topics holds the requested topics that exist. Ends holds the high watermarks of the selected partitions.
 	Topics map[string]*Topic
 	Ends   map[Partition]int64
 }
 
-// Standing reads the committed offsets of a group, and then the ends of partitions. Whatever was written together with these offsets is
-// before these ends.
+// Standing reads a group's committed offsets, and then the end offsets of the wanted partitions. Every record written
+// together with the committed offsets is guaranteed to be below those end offsets.
 //
-// Asking in that order is not enough. A broker that was suspended or cut off can still take itself for a leader, and report an end from
-// before the commit. The caller would conclude that it has read all records. So the leaders and their epochs come from the broker that has
-// just returned the offsets, which is therefore part of the working cluster. A replaced leader refuses a request with a later epoch.
+// Ordering the two requests isn't enough. A broker that was suspended or cut off may still believe it is the leader,
+// and report an end offset from before the commit. The caller would wrongly conclude that it has read everything. So
+// the leaders and their epochs are taken from the broker that just returned the offsets, which must be part of the
+// working cluster. A deposed leader rejects requests with a newer epoch.
 func (c *Client) Standing(ctx context.Context, group string, topics []string, wanted func(topic string, p PartitionState) bool) (s Standing, err error) {
 	if err := c.patience().retry(ctx, func() error {
 		s, err = c.standingOnce(ctx, group, topics, wanted)
@@ -42,7 +43,7 @@ func (c *Client) standingOnce(ctx context.Context, group string, names []string,
 	asked := kmsg.NewOffsetFetchRequestGroup()
 	asked.Group = group
 	req.Groups = append(req.Groups, asked)
-	answer := c.kgo.RequestSharded(ctx, req)[0] // there is one for each coordinator
+	answer := c.kgo.RequestSharded(ctx, req)[0] // one group, so exactly one shard
 	if answer.Err != nil {
 		return s, answer.Err
 	}

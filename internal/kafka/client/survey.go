@@ -17,7 +17,7 @@ import (
 
 // The methods in this file serve monitors, which prefer a quick and partial result to retries.
 
-// EndOffsets returns the high watermarks of partitions. With an error, the result is partial.
+// EndOffsets returns the partitions' high watermarks. On error, it returns a partial result.
 func (c *Client) EndOffsets(ctx context.Context, partitions []Partition) (map[Partition]int64, error) {
 	offsets := make(map[Partition]int64, len(partitions))
 	if len(partitions) == 0 {
@@ -27,8 +27,9 @@ func (c *Client) EndOffsets(ctx context.Context, partitions []Partition) (map[Pa
 	return offsets, err
 }
 
-// OffsetsOfGroups returns the committed offsets of groups, with one request for each coordinator (KIP-709). It does not
-// wait for open transactions, and leaves out groups that the client may not describe. With an error, the result is partial.
+// OffsetsOfGroups returns the committed offsets of several groups, using one request per coordinator (KIP-709). It
+// doesn't wait for open transactions, and omits groups that the client may not describe. On error, it returns a
+// partial result.
 func (c *Client) OffsetsOfGroups(ctx context.Context, groups []string) (map[string]map[Partition]Offset, error) {
 	if len(groups) == 0 {
 		return nil, nil
@@ -65,10 +66,10 @@ type Peek struct {
 	Uncommitted bool
 }
 
-// Peek calls each with the first records of a range, as many as one fetch returns, until each returns false. A record is
-// valid only during the call. Peek returns the offset at which to continue, also with an [*UnreadableError].
+// Peek fetches once from the start of a range, and passes the records to the callback until it returns false. A
+// record is valid only during the callback. Peek returns the offset to continue from, even with an [*UnreadableError].
 //
-// Unlike [Client.ReadRange] it does not fetch ahead, so it suits many small reads.
+// Unlike [Client.ReadRange], Peek doesn't prefetch, so it suits many small reads.
 func (c *Client) Peek(ctx context.Context, p Peek, each func(*record.Record) bool) (next int64, err error) {
 	rp, err := c.fetchOnce(ctx, p)
 	if errors.Is(err, ErrOffsetOutOfRange) {
@@ -123,7 +124,7 @@ func (c *Client) Peek(ctx context.Context, p Peek, each func(*record.Record) boo
 	return min(max(next, p.From+1), p.To), ctx.Err()
 }
 
-// iterate is [record.Batch.Iterate] for all formats.
+// iterate calls visit for each record in a batch or legacy message.
 func iterate(b record.Batch, visit func(*record.Record) error) error {
 	if !isOld(b) {
 		return b.Iterate(visit)
@@ -152,7 +153,7 @@ func (c *Client) fetchOnce(ctx context.Context, p Peek) (*kmsg.FetchResponseTopi
 		req.IsolationLevel = 1
 	}
 	for {
-		// All readers share a connection, which ends if one of them gives up its request. So the others repeat theirs.
+		// All readers share one connection, which is closed if any of them cancels a request. The others must then retry.
 		answer, err := c.kgo.Broker(int(leader)).RetriableRequest(ctx, req)
 		if err != nil {
 			return nil, c.closedOr(err)

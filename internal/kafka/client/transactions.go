@@ -11,10 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 )
 
-// transactionFeature is the feature of the cluster that selects the transaction protocol (KIP-890, KIP-1022).
+// transactionFeature is the cluster feature that selects the transaction protocol version (KIP-890, KIP-1022).
 const transactionFeature = "transaction.version"
 
-// Requests that differ between the transaction protocols, and their last versions in the first protocol (KIP-890).
+// The API keys that differ between the two transaction protocols, and the highest request versions that still use
+// protocol version 1 (KIP-890).
 const (
 	produceKey         = 0
 	addPartitionsKey   = 24
@@ -26,9 +27,9 @@ const (
 	offsetsBeforeV2 = 4
 )
 
-// TransactionVersion returns the transaction protocol of the cluster. With version 2, brokers add partitions to
-// transactions and increase the producer's epoch at every end (KIP-890). Otherwise it is 1. It returns
-// [ErrNoTransactions] if the cluster does not support transactions.
+// TransactionVersion returns the cluster's transaction protocol version, 1 or 2. With version 2, brokers add
+// partitions to transactions implicitly and bump the producer epoch after every transaction (KIP-890). It returns
+// [ErrNoTransactions] if the cluster doesn't support transactions.
 func (c *Client) TransactionVersion(ctx context.Context) (int16, error) {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName = "leat"
@@ -64,9 +65,9 @@ func (c *Client) TransactionVersion(ctx context.Context) (int16, error) {
 	return 1, nil
 }
 
-// transactional returns the connections for transactions and the version of the protocol. Version 1 needs its
-// own connections, because brokers use version 2 if the version of a request is high enough, and kgo always
-// selects the highest.
+// transactional returns the kgo client to use for transactions, and the protocol version. Version 1 needs a separate
+// client with capped request versions: brokers infer the protocol from the request version, and kgo always picks the
+// highest.
 func (c *Client) transactional(ctx context.Context) (*kgo.Client, int16, error) {
 	version, err := c.TransactionVersion(ctx)
 	if err != nil {
@@ -92,8 +93,8 @@ func (c *Client) transactional(ctx context.Context) (*kgo.Client, int16, error) 
 	return k, version, nil
 }
 
-// Fence aborts the open transaction of a transactional id and fences its producer. The cluster must allow timeout as a
-// transaction timeout.
+// Fence aborts a transactional ID's open transaction and fences its producer. timeout must not exceed the cluster's
+// maximum transaction timeout.
 func (c *Client) Fence(ctx context.Context, transactionalID string, timeout time.Duration) error {
 	p, err := c.NewProducer(ctx, ProducerConfig{TransactionalID: transactionalID, TransactionTimeout: timeout})
 	if err == nil {

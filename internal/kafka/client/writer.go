@@ -19,28 +19,30 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// ErrUnacknowledged means that the cluster has not acknowledged a write. The records may be in the log, or get there
-// later.
-var ErrUnacknowledged = errors.New("the cluster has not acknowledged the write, so its records may have been written or not")
+// ErrUnacknowledged means that the cluster hasn't acknowledged a write. The records may already be in the log, or may
+// still arrive there.
+var ErrUnacknowledged = errors.New("the cluster has not acknowledged the write, so its records may or may not have been written")
 
-// Writer writes to one topic for any number of goroutines. Their records share batches, and each call gets its own
-// result. A [Producer] needs half the processor time for a record, but it belongs to one goroutine and fails as a whole.
+// Writer writes to one topic from any number of goroutines. Concurrent calls share batches, but each call has its own
+// result. A [Producer] uses half as much CPU per record, but it belongs to one goroutine and any error fails it as a
+// whole.
 type Writer struct {
 	client *Client
 	topic  string
 	kgo    *kgo.Client
-	// room limits the bytes that are not acknowledged, also those of calls that have returned.
+	// room limits the unacknowledged bytes, including bytes from calls that have already returned.
 	room *semaphore.Weighted
-	// limits is nil until the topic was found.
+	// limits is nil until the topic has been looked up.
 	limits     atomic.Pointer[limits]
 	forgetting sync.Mutex
 }
 
 const (
 	writerRoom = 64 << 20
-	// writerRefresh is how often a writer looks for added partitions. Until then, it sends keys to their former partitions.
+	// writerRefresh is how often a writer checks for new partitions. Until it notices them, keys go to their previous
+	// partitions.
 	writerRefresh = 2 * time.Second
-	// standardBatchBytes is the default of max.message.bytes in old versions of Kafka, and a little less than in others.
+	// standardBatchBytes is the default max.message.bytes of old Kafka versions. Newer versions allow slightly more.
 	standardBatchBytes = 1_000_012
 )
 
@@ -52,7 +54,7 @@ func (c *Client) NewWriter(topic string, codec record.Codec) (*Writer, error) {
 		kgo.ProducerBatchCompression(codecs[codec]),
 		kgo.ProducerLinger(0), // while requests are in flight, records gather for the next one
 		kgo.ProducerBatchMaxBytesFn(func(string) int32 { return int32(w.batchBytes()) }),
-		kgo.MaxBufferedRecords(math.MaxInt32), // room limits them
+		kgo.MaxBufferedRecords(math.MaxInt32), // w.room enforces the limit instead
 		kgo.RecordPartitioner(writerPartitioner{}),
 		kgo.MetadataMaxAge(writerRefresh), kgo.MetadataMinAge(writerRefresh/8),
 	)...)
@@ -63,17 +65,19 @@ func (c *Client) NewWriter(topic string, codec record.Codec) (*Writer, error) {
 	return w, nil
 }
 
-// Close closes the writer. Calls of Write that wait return an [ErrUnacknowledged].
+// Close closes the writer. Pending Write calls return [ErrUnacknowledged].
 func (w *Writer) Close() { w.kgo.Close() }
 
-// Write writes records to the partitions of their keys, and those without a key to any partition. It waits until all
-// in-sync replicas have them. After any error but [ErrUnacknowledged], none of the records was written. It is a
-// [plan.ErrRejected] if the topic does not accept the size or the timestamp of a record.
+// Write writes records and waits until all in-sync replicas have them. Records are partitioned by key, or randomly if
+// they have no key.
+//
+// Any error other than [ErrUnacknowledged] means that none of the records were written. The error wraps
+// [plan.ErrRejected] if the topic won't accept a record's size or timestamp.
 func (w *Writer) Write(ctx context.Context, records ...plan.Record) error {
 	return w.write(ctx, records, func(int) int32 { return -1 })
 }
 
-// WriteToAll is [Writer.Write] for a copy of the record in each partition.
+// WriteToAll writes a copy of the record to every partition. See [Writer.Write].
 func (w *Writer) WriteToAll(ctx context.Context, r plan.Record) error {
 	count, err := w.Partitions(ctx)
 	if err != nil {
@@ -102,7 +106,7 @@ func (w *Writer) awaitPartitions(ctx context.Context, count int32) error {
 		leader, _, err := w.kgo.PartitionLeader(w.topic, partition)
 		return leader >= 0 || err != nil
 	}
-	// kgo keeps the partitions of a topic that was deleted and created again. Then only a write shows the change.
+	// The wait needs a deadline, because kgo doesn't notice that a topic was re-created until a write fails.
 	for deadline := time.Now().Add(writerRefresh); knows(0) && !knows(count-1) && time.Now().Before(deadline); {
 		w.kgo.ForceMetadataRefresh()
 		select {
@@ -114,7 +118,7 @@ func (w *Writer) awaitPartitions(ctx context.Context, count int32) error {
 	return nil
 }
 
-// write writes record i to partition(i), or to that of its key if it is negative.
+// write writes records[i] to partition(i). A negative partition means that the record is partitioned by key.
 func (w *Writer) write(ctx context.Context, records []plan.Record, partition func(i int) int32) error {
 	limits, err := w.find(ctx)
 	if err != nil {
@@ -165,14 +169,14 @@ func (w *Writer) write(ctx context.Context, records []plan.Record, partition fun
 		if _, err := w.find(ctx); err != nil {
 			return err
 		}
-		return w.write(ctx, records, partition) // to the new topic with this name
+		return w.write(ctx, records, partition) // the topic was re-created, so try again
 	case refuses(failed):
 		return fmt.Errorf("%w: %w", plan.ErrRejected, failed)
 	}
 	return failed
 }
 
-// record copies the headers, because the record can outlast the call.
+// record converts r for kgo. It copies the headers, because kgo may hold the record after Write returns.
 func (w *Writer) record(r *plan.Record, partition int32) *kgo.Record {
 	out := &kgo.Record{Topic: w.topic, Partition: partition, Key: r.Key, Value: r.Value, Timestamp: time.UnixMilli(r.Timestamp)}
 	for _, h := range r.Headers {
@@ -181,7 +185,7 @@ func (w *Writer) record(r *plan.Record, partition int32) *kgo.Record {
 	return out
 }
 
-// forget makes the next write look up the topic again. kgo never finds a topic that was deleted and created again.
+// forget makes the next write look up the topic again. On its own, kgo never picks up a re-created topic.
 func (w *Writer) forget(found *limits) {
 	w.forgetting.Lock()
 	defer w.forgetting.Unlock()
@@ -191,7 +195,7 @@ func (w *Writer) forget(found *limits) {
 	}
 }
 
-// find returns the limits of the topic. It looks them up for the first write.
+// find returns the topic's limits, looking them up on first use.
 func (w *Writer) find(ctx context.Context) (*limits, error) {
 	if l := w.limits.Load(); l != nil {
 		return l, nil
@@ -203,14 +207,14 @@ func (w *Writer) find(ctx context.Context) (*limits, error) {
 	if topics[w.topic] == nil {
 		return nil, ErrUnknownTopic
 	}
-	w.client.Outlast() // the addresses are right
+	w.client.Outlast() // the cluster is reachable, so wait out any later outage
 	l := w.client.limitsOf(ctx, w.topic)[w.topic]
 	w.limits.Store(&l)
 	return &l, nil
 }
 
-// check returns the sizes of records, or an error if the cluster would reject one of them. The cluster would reject the
-// whole batch, with records of other calls.
+// check returns the records' sizes, or an error if the cluster would reject any of them. Sending such a record would
+// fail the whole batch, including other callers' records.
 func (l limits) check(topic string, batchBytes int, records []plan.Record) ([]int64, error) {
 	sizes := make([]int64, len(records))
 	for i := range records {

@@ -12,9 +12,15 @@ import (
 	"time"
 )
 
-// UnmarshalJSON is json.Unmarshal, except that it returns an error where that would change a value: for a null in a type that has none, an
-// integer that a float would round, an array of another length, and a text that is not UTF-8.
-// Two members for one field are an error too, unless only one has exactly its name. An integer can be written as 1.0 or 1e3.
+// UnmarshalJSON is a lossless version of json.Unmarshal. It returns an error for:
+//
+//   - a null in a non-nullable type
+//   - an integer that a float would round
+//   - an array of the wrong length
+//   - invalid UTF-8
+//   - two members that map to the same field, unless only one matches its name exactly
+//
+// Integers may be written as 1.0 or 1e3.
 func UnmarshalJSON(text []byte, to any) error {
 	err := jsonv2.Unmarshal(text, to, exactly)
 	if errors.Is(err, jsontext.ErrDuplicateName) {
@@ -28,12 +34,12 @@ func UnmarshalJSON(text []byte, to any) error {
 var exactly = jsonv2.JoinOptions(json.DefaultOptionsV1(), json.UnmarshalArrayFromAnyLength(false), jsontext.AllowInvalidUTF8(false),
 	jsontext.AllowDuplicateNames(false), json.ReportErrorsWithLegacySemantics(false), jsonv2.WithUnmarshalers(jsonv2.UnmarshalFromFunc(unmarshalExactly)))
 
-// MarshalTime makes JSON keep the instant of every time, see [ForRFC3339].
+// MarshalTime is a JSON marshaler that preserves the exact instant of every time. See [ForRFC3339].
 var MarshalTime = jsonv2.MarshalToFunc(func(e *jsontext.Encoder, at *time.Time) error {
 	if other := ForRFC3339(*at); other.Location() != at.Location() {
 		return jsonv2.MarshalEncode(e, other)
 	}
-	return errors.ErrUnsupported // which means to encode it as usual
+	return errors.ErrUnsupported // fall back to the default encoding
 })
 
 func unmarshalExactly(d *jsontext.Decoder, to any) error {
@@ -42,7 +48,7 @@ func unmarshalExactly(d *jsontext.Decoder, to any) error {
 	}
 	token := d.PeekKind()
 	if token != 'n' && token != '0' {
-		return errors.ErrUnsupported // which means to decode it as usual
+		return errors.ErrUnsupported // fall back to the default decoding
 	}
 	v := reflect.ValueOf(to).Elem()
 	_, fromText := to.(encoding.TextUnmarshaler)

@@ -17,18 +17,18 @@ func SimilarNames(a, b string) bool {
 
 var separators = strings.NewReplacer("_", "", "-", "")
 
-// WithoutOtherCases returns JSON without the members that would take the place of another one. encoding/json ignores the case of
-// names, so in {"p":1,"P":2} both go into a field with the name "p". Here "P" is removed, and passed to removed if that is not nil.
-// If caseMatters has both names, "P" is removed even where there is no "p".
+// WithoutOtherCases removes JSON members that would overwrite another member because encoding/json ignores case. For
+// example, both members of {"p":1,"P":2} match a field named "p", so "P" is removed. If caseMatters contains both
+// names, "P" is removed even when "p" is absent. The removed callback, if not nil, is called for each removed member.
 func WithoutOtherCases(text []byte, goType reflect.Type, caseMatters map[string]bool, removed func(name string, value []byte)) []byte {
 	f := caseFilter{jsontext.NewDecoder(bytes.NewReader(text)), text, slices.Clone(text), caseMatters, removed, map[reflect.Type]Fields{}}
 	if f.value(goType) != nil {
-		return text // decoding finds the error again
+		return text // the decoder will report the error
 	}
 	return f.out
 }
 
-// caseFilter reads text, and overwrites members in its copy out with spaces.
+// caseFilter scans text and blanks out unwanted members in out, which is a copy of text.
 type caseFilter struct {
 	*jsontext.Decoder
 	text, out   []byte
@@ -37,7 +37,7 @@ type caseFilter struct {
 	structs     map[reflect.Type]Fields
 }
 
-// value reads a value for a Go type, which is nil if there is none.
+// value scans one JSON value. t is its destination type, or nil if it has no destination.
 func (f *caseFilter) value(t reflect.Type) error {
 	for t != nil && t.Kind() == reflect.Pointer {
 		t = t.Elem()
@@ -47,12 +47,12 @@ func (f *caseFilter) value(t reflect.Type) error {
 	case token == '{' && t.Kind() == reflect.Struct:
 		return f.object(t)
 	case token == '{' && t.Kind() == reflect.Map, token == '[' && (t.Kind() == reflect.Slice || t.Kind() == reflect.Array):
-		return f.parts(func() error { return f.value(t.Elem()) }) // it skips the keys of a map, which are strings
+		return f.parts(func() error { return f.value(t.Elem()) }) // map keys are strings, so they are simply skipped
 	}
 	return f.SkipValue()
 }
 
-// parts calls read until the array or object that follows has ended.
+// parts consumes the next array or object, calling read for each element.
 func (f *caseFilter) parts(read func() error) error {
 	_, err := f.ReadToken()
 	for err == nil && f.PeekKind() != '}' && f.PeekKind() != ']' {
@@ -70,7 +70,7 @@ func (f *caseFilter) object(t reflect.Type) error {
 	}
 	type member struct {
 		name, field       string
-		start, value, end int64 // start is in front of its comma
+		start, value, end int64 // start includes the preceding comma
 	}
 	var members []member
 	fields := f.structs[t]
@@ -111,10 +111,10 @@ func (f *caseFilter) object(t reflect.Type) error {
 	return err
 }
 
-// Fields has the types of the fields of a struct by their names in JSON.
+// Fields maps a struct's JSON field names to their Go types.
 type Fields map[string]reflect.Type
 
-// FieldsOf returns the fields of a struct. One with an unmarshal method has none.
+// FieldsOf returns a struct's JSON fields. The result is empty if the struct has its own unmarshal method.
 func FieldsOf(t reflect.Type) Fields {
 	fields := Fields{}
 	if decodesItself(reflect.New(t).Interface()) {
@@ -126,7 +126,7 @@ func FieldsOf(t reflect.Type) Fields {
 	return fields
 }
 
-// Match returns the name of the field that gets a member, or "".
+// Match returns the name of the field that a JSON member decodes into, or "".
 func (fields Fields) Match(member string) string {
 	if fields[member] != nil {
 		return member

@@ -1,5 +1,5 @@
-// Package exact converts decimals, floats, times of day and JSON, and refuses where a value would change. The formats of a Schema
-// Registry share it.
+// Package exact converts decimals, floats, times of day and JSON, and fails if a conversion would change the value.
+// It is shared by the Avro, protobuf and JSON Schema serdes.
 package exact
 
 import (
@@ -16,7 +16,8 @@ const MaxScale, maxDecimalBytes = 1 << 17, 1 << 16
 
 var decimalSyntax = regexp.MustCompile(`^([+-]?\d+)(?:\.(\d+))?(?:[eE]([+-]?\d{1,4}))?$`)
 
-// ParseDecimal returns the number in a text such as "12.50" or "1e3" as an integer and a scale: 1250 and 2, or 1 and -3.
+// ParseDecimal parses a number into an unscaled integer and a scale. "12.50" yields 1250 and 2, and "1e3" yields 1
+// and -3.
 func ParseDecimal(text string) (unscaled *big.Int, scale int, ok bool) {
 	if len(text) > MaxScale {
 		return nil, 0, false
@@ -30,7 +31,7 @@ func ParseDecimal(text string) (unscaled *big.Int, scale int, ok bool) {
 	return unscaled, len(parts[2]) - exponent, ok
 }
 
-// Unscaled returns the integer that stands for the number in a text at a scale. It returns false if that would drop digits.
+// Unscaled parses a number and multiplies it by 10^scale. It returns false if the result isn't an integer.
 func Unscaled(text string, scale int) (*big.Int, bool) {
 	n, own, ok := ParseDecimal(text)
 	if !ok {
@@ -56,8 +57,8 @@ func DecimalBytes(n *big.Int, size int) []byte {
 	return data
 }
 
-// DecimalText returns the number for the result of [DecimalBytes] with all digits of its scale, such as "12.50". It returns false if
-// data is empty, or if the number is too large.
+// DecimalText formats a decimal, given its bytes from [DecimalBytes] and its scale. Trailing zeros are kept, as in
+// "12.50". It returns false if data is empty or the number is too large.
 func DecimalText(data []byte, scale int) (string, bool) {
 	if len(data) == 0 || len(data) > maxDecimalBytes || scale < -MaxScale || scale > MaxScale {
 		return "", false
@@ -78,7 +79,7 @@ func DecimalText(data []byte, scale int) (string, bool) {
 	return sign + digits[:len(digits)-scale] + "." + digits[len(digits)-scale:], true
 }
 
-// SetInteger sets an integer of any type to the number in a text, and reports whether it holds that number.
+// SetInteger parses text into v, which can have any integer type. It reports whether the number fits exactly.
 func SetInteger(v reflect.Value, text string) bool {
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil && v.CanInt() {
 		v.SetInt(n)
@@ -95,8 +96,9 @@ func SetInteger(v reflect.Value, text string) bool {
 	return false
 }
 
-// ParseFloat returns the float with 32 or 64 bits that is nearest to a number, because there is none for a fraction such as 0.1. It
-// returns false for a number that is too large, that would become 0, or that would become another integer.
+// ParseFloat parses text as the nearest 32-bit or 64-bit float. Fractions may be rounded, since even 0.1 has no exact
+// representation. It returns false if the number overflows, underflows to 0, or would be rounded to a different
+// integer.
 func ParseFloat(text string, bits int) (float64, bool) {
 	f, err := strconv.ParseFloat(text, bits)
 	switch {
@@ -105,11 +107,11 @@ func ParseFloat(text string, bits int) (float64, bool) {
 	case f == 0:
 		digits, _, _ := strings.Cut(strings.ToLower(text), "e")
 		return f, !strings.ContainsAny(digits, "123456789")
-	case math.Abs(f) < 1<<24, bits == 64 && math.Abs(f) < 1<<53: // there is a float for each integer
+	case math.Abs(f) < 1<<24, bits == 64 && math.Abs(f) < 1<<53: // every integer in this range is exact
 		return f, true
 	}
-	// A writer that has a float prints its exact value, the shortest digits that stand for it and then zeros, or its first digits
-	// and an exponent.
+	// Accept a large number only if it looks like a printed float: the float's exact value, its shortest digits padded
+	// with zeros, or its leading digits with an exponent.
 	n, whole := Unscaled(text, 0)
 	if !whole {
 		return f, false

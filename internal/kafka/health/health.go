@@ -8,17 +8,18 @@ import "time"
 type Report struct {
 	// DiskFull means that the node refuses records, because only disk.min.free.bytes are left.
 	DiskFull bool `json:"disk_full"`
-	// DiskUsed is the used share of the disk, from 0 to 1. It reaches 1 when only disk.min.free.bytes are left.
+	// DiskUsed is the fraction of the disk in use, from 0 to 1. It reaches 1 when only disk.min.free.bytes are left.
 	DiskUsed float64 `json:"disk_used"`
-	// Failed are the replicas that the node doesn't serve because of damage or a disk error.
+	// Failed counts the replicas that the node can't serve because of corruption or a disk error.
 	Failed Partitions `json:"failed"`
-	// UnderMinISR are the partitions that the node leads and that refuse writes with acks=all.
+	// UnderMinISR counts the partitions led by this node that have too few in-sync replicas to accept writes with
+	// acks=all.
 	UnderMinISR Partitions `json:"under_min_isr"`
-	// Stuck are the partitions that the node leads and whose last stable offset has been held back for longer than any
-	// transaction may stay open.
+	// Stuck counts the partitions led by this node whose last stable offset has been held back for longer than the
+	// maximum transaction timeout.
 	Stuck Partitions `json:"stuck"`
-	// Progress has an entry for each live broker with out-of-sync replicas of partitions that the node leads. Each of those
-	// replicas last reduced its lag at some time, and the entry is the earliest of these times. It is empty if Cluster is nil.
+	// Progress has an entry for each live broker that is out of sync on partitions led by this node. The value is when
+	// that broker's longest-stalled replica last reduced its lag. Progress is empty if Cluster is nil.
 	Progress map[int32]time.Time `json:"progress,omitempty"`
 	// Cluster is nil if the node's metadata may be out of date, for example because there is no controller.
 	Cluster *Cluster `json:"cluster,omitempty"`
@@ -48,13 +49,13 @@ func (p Partitions) Total() (total int) {
 type Cluster struct {
 	// Offline is the number of partitions without a leader.
 	Offline int `json:"offline"`
-	// Running has the ids of the nodes that are alive.
+	// Running lists the IDs of the live nodes.
 	Running []int32 `json:"running"`
 	// FewReplicas are the partitions that have fewer replicas than DefaultReplicas.
 	FewReplicas     Partitions `json:"few_replicas"`
 	DefaultReplicas int        `json:"default_replicas"`
-	// Stranded has an entry for each broker. It is the number of the broker's replicas if the broker is down and none of
-	// them is being copied to a live broker, and 0 otherwise.
+	// Stranded counts the stranded replicas on each broker. A broker's replicas are stranded if it is down and none of
+	// them is being copied to a live broker.
 	Stranded map[int32]int `json:"stranded"`
 }
 

@@ -5,11 +5,11 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 // lastKnownTag is the number of a tagged field of OffsetFetch (KIP-482). Other brokers ignore it.
 const lastKnownTag = 10_000
 
-// AskForLastKnown lets a coordinator answer at once, with the offsets in its memory. They are fit for display, but a consumer
-// must not start from them.
+// AskForLastKnown asks a coordinator to answer immediately from memory. The resulting offsets are good enough to
+// display, but a consumer must not resume from them.
 //
-// A coordinator normally makes sure that it hasn't been replaced and that the offsets are replicated. If it has lost both the
-// controller and its followers, that takes until the outage ends.
+// A coordinator normally confirms that it hasn't been replaced and that the offsets are replicated. If it has lost
+// both the controller and its followers, that check blocks until the outage ends.
 func AskForLastKnown(request *kmsg.OffsetFetchRequestGroup) {
 	request.UnknownTags.Set(lastKnownTag, []byte{1})
 }

@@ -1,8 +1,8 @@
-// Package logcheck lets a client ask a Leat broker to verify and repair its replicas, about its health, and about
-// records that it had to truncate.
+// Package logcheck lets a client ask a Leat broker to verify and repair its replicas. The broker also reports its
+// health and any records that it had to truncate.
 //
-// Kafka has no API for that, so the request and the answer are tagged fields of DescribeLogDirs
-// (KIP-482). Other brokers ignore them, and other clients never get them.
+// Kafka has no API for this, so the request and response travel as tagged fields of DescribeLogDirs (KIP-482). Other
+// brokers ignore the field, and other clients never receive it.
 package logcheck
 
 import (
@@ -17,7 +17,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/health"
 )
 
-// tag is the number of both fields. Kafka's numbers start at 0.
+// tag identifies the tagged field in both the request and the response. It is far above Kafka's own tags, which start
+// at 0.
 const tag = 10_000
 
 // Action is what a broker does with the replicas in a request. All but Show need the permission to alter the cluster.
@@ -26,13 +27,13 @@ type Action byte
 const (
 	// Show changes nothing.
 	Show Action = iota + 1
-	// Verify begins to check all batches of the replicas, unless that is in progress. The replicas stay in service.
+	// Verify starts checking every batch in the replicas, unless a check is already running. The replicas stay in service.
 	Verify
 	// Repair empties the replicas that Verify has found damaged, and copies them from another in-sync replica.
 	Repair
 )
 
-// State is the state of a replica with respect to its last verification.
+// State is the status of a replica's latest verification.
 type State string
 
 const (
@@ -45,11 +46,11 @@ const (
 	Unreadable State = "unreadable" // its disk returns errors
 )
 
-// Report is the answer of a broker.
+// Report is a broker's response.
 type Report struct {
-	// Replicas has those of the request that the broker stores.
+	// Replicas lists the requested replicas that this broker stores.
 	Replicas []Replica `json:"replicas"`
-	// Truncated is independent of the request.
+	// Truncated covers all of the broker's partitions, not just the requested ones.
 	Truncated []Truncated `json:"truncated"`
 	// Health is set if the request names no partitions.
 	Health *health.Report `json:"health,omitempty"`
@@ -62,7 +63,7 @@ type Replica struct {
 	State     State  `json:"state"`
 	// Bytes is how much was verified.
 	Bytes int64 `json:"bytes"`
-	// Problem describes the first damage, or the error of the disk.
+	// Problem describes the first corruption found, or the disk error.
 	Problem string `json:"problem,omitempty"`
 }
 
@@ -76,7 +77,7 @@ type Truncated struct {
 // ErrUnsupported says that a broker is not a Leat broker.
 var ErrUnsupported = errors.New("only Leat brokers can verify their replicas")
 
-// Ask sends an action for the replicas of some partitions to one broker.
+// Ask asks one broker to perform an action on its replicas of the given partitions.
 func Ask(ctx context.Context, broker kmsg.Requestor, action Action, topics ...kmsg.DescribeLogDirsRequestTopic) (Report, error) {
 	request := kmsg.NewPtrDescribeLogDirsRequest()
 	request.Topics = append([]kmsg.DescribeLogDirsRequestTopic{}, topics...) // nil would mean all
@@ -94,7 +95,7 @@ func Ask(ctx context.Context, broker kmsg.Requestor, action Action, topics ...km
 		return report, ErrUnsupported
 	}
 	if err := json.Unmarshal(data, &report); err != nil {
-		return report, fmt.Errorf("invalid report of the broker: %w", err)
+		return report, fmt.Errorf("invalid report from the broker: %w", err)
 	}
 	return report, nil
 }

@@ -14,9 +14,9 @@ import (
 
 // Names with a special meaning in an [ACL].
 const (
-	Wildcard        = "*" // every host, or as a literal name every resource
+	Wildcard        = "*" // matches any host or, as a literal name, any resource
 	EveryUser       = "User:*"
-	ClusterResource = "kafka-cluster" // the only resource of the type cluster
+	ClusterResource = "kafka-cluster" // the only valid name for the cluster resource
 )
 
 const (
@@ -57,7 +57,7 @@ func (a *ACL) Validate() error {
 	case a.Permission != kmsg.ACLPermissionTypeAllow && a.Permission != kmsg.ACLPermissionTypeDeny:
 		return fmt.Errorf("invalid permission type %d: use allow or deny", a.Permission)
 	case a.Resource == kmsg.ACLResourceTypeCluster && a.Name != ClusterResource:
-		return fmt.Errorf("invalid name of the cluster %.100q: use %s", a.Name, ClusterResource)
+		return fmt.Errorf("invalid cluster name %.100q: use %s", a.Name, ClusterResource)
 	case !strings.Contains(a.Principal, ":"):
 		return fmt.Errorf("invalid principal %.100q: use TYPE:NAME, such as User:alice", a.Principal)
 	}
@@ -72,8 +72,8 @@ func (a *ACL) Validate() error {
 // maxText bounds the names in ACLs and quotas, in bytes.
 const maxText = 1024
 
-// validateText checks a name in an ACL or a quota. JSON would change invalid UTF-8, so that the
-// controller would decide on other names than it stores.
+// validateText checks a name in an ACL or a quota. Invalid UTF-8 is rejected because JSON encoding would alter it, so
+// the controller would store a different name than it had checked.
 func validateText(what, text string) error {
 	if text == "" || len(text) > maxText || !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl) {
 		return fmt.Errorf("invalid %s %.100q: use 1 to %d bytes of UTF-8 without control characters", what, text, maxText)
@@ -84,8 +84,8 @@ func validateText(what, text string) error {
 // TextBytes returns the length of all names in the ACL.
 func (a *ACL) TextBytes() int { return len(a.Name) + len(a.Principal) + len(a.Host) }
 
-// applies reports whether the ACL concerns an operation from a host. Only ACLs that allow imply
-// other operations.
+// applies reports whether the ACL covers an operation from the given host. An allow ACL also covers implied
+// operations (Read implies Describe, for example), but a deny ACL doesn't.
 func (a *ACL) applies(operation kmsg.ACLOperation, host netip.Addr) bool {
 	implied := kmsg.ACLOperationUnknown
 	switch a.Operation {

@@ -15,7 +15,7 @@ import (
 type ACLs struct {
 	all         []*ACL // sorted by compareACLs
 	byPrincipal []*ACL
-	// types has the parts of all for each type of resource.
+	// types indexes the ACLs by resource type. Its slices point into the all slice.
 	types     [kmsg.ACLResourceTypeUser + 1]struct{ literal, wildcard, prefixed []*ACL }
 	textBytes int
 }
@@ -57,7 +57,7 @@ type Access struct {
 	Host      netip.Addr // without a zone, and not mapped to IPv6
 	Operation kmsg.ACLOperation
 	Resource  kmsg.ACLResourceType
-	// Default is the decision about a resource that no ACL of any principal matches.
+	// Default is whether to allow access to a resource that has no ACLs at all.
 	Default bool
 }
 
@@ -71,13 +71,13 @@ const (
 	denied
 )
 
-// Allow reports whether the ACLs allow an access to the resource with a name. It decides like
-// Kafka's StandardAuthorizer.
+// Allow reports whether the ACLs permit access to the named resource. It follows the same rules as Kafka's
+// StandardAuthorizer.
 func (s *ACLs) Allow(a *Access, name string) bool {
 	t := &s.types[a.Resource]
 	v := max(a.judge(withName(t.literal, name)), a.judge(t.wildcard))
-	// The last pattern that does not sort after the name is its longest prefix. Or it shows how much
-	// of the name a prefix can have at most.
+	// Find the last pattern that sorts at or before the name. Either it is the longest matching prefix, or the part it
+	// shares with the name bounds the length of any matching prefix.
 	for list := t.prefixed; v != denied; {
 		list = list[:sort.Search(len(list), func(i int) bool { return list[i].Name > name })]
 		if len(list) == 0 {
@@ -117,7 +117,7 @@ func (s *ACLs) AllowSome(a *Access) bool {
 	return false
 }
 
-// judge returns the verdict of the ACLs of one pattern.
+// judge evaluates a list of ACLs that share one resource pattern.
 func (a *Access) judge(list []*ACL) verdict {
 	if len(list) == 0 {
 		return noACL
@@ -137,7 +137,7 @@ func (a *Access) judge(list []*ACL) verdict {
 	return v
 }
 
-// with returns the set with the ACLs that are true in wanted, and without those that are false.
+// with returns a copy of the set, adding the ACLs that wanted maps to true and removing the ones it maps to false.
 func (s *ACLs) with(wanted map[ACL]bool) *ACLs {
 	next := &ACLs{textBytes: s.textBytes}
 	var changed []*ACL
@@ -169,8 +169,7 @@ func (s *ACLs) with(wanted map[ACL]bool) *ACLs {
 	return next
 }
 
-// toggle returns a copy of a sorted list. It removes the changed ACLs that the list has, and inserts
-// the others.
+// toggle returns a copy of a sorted list in which each changed ACL is removed if present, or inserted if absent.
 func toggle(list, changed []*ACL, compare func(a, b *ACL) int) []*ACL {
 	slices.SortFunc(changed, compare)
 	next := make([]*ACL, 0, len(list)+len(changed))

@@ -9,10 +9,9 @@ import (
 	"github.com/leatlog/leat/internal/kafka/scram"
 )
 
-// Apply returns the image after an entry, and what the entry changed. offset and epoch are those of
-// the entry. offset must not decrease. On an error, which wraps [ErrInconsistent] or [ErrVersion],
-// the image is unchanged. A node that cannot apply a committed entry must stop, because the other
-// nodes may have applied it.
+// Apply applies the log entry with the given offset and epoch, and returns the new image and the delta. offset must
+// not decrease. Errors wrap [ErrInconsistent] or [ErrVersion]. A node that can't apply a committed entry must stop,
+// because the other nodes may have applied it.
 func (i *Image) Apply(offset int64, epoch int32, changes []Change) (*Image, *Delta, error) {
 	if offset < i.offset {
 		return nil, nil, fmt.Errorf("%w: entry at offset %d applied after offset %d", ErrInconsistent, offset, i.offset)
@@ -26,19 +25,18 @@ func (i *Image) Apply(offset int64, epoch int32, changes []Change) (*Image, *Del
 	return a.finish()
 }
 
-// applier builds the next image. It copies a topic or a map before it changes it for the first
-// time.
+// applier builds the next image, copying each topic or map on first write.
 type applier struct {
 	old, next *Image
 	names     *edit[string, *Topic]
 	ids       *edit[UUID, *Topic]
-	ownTopic  map[UUID]bool // topics that were copied or created for next, so that they can be changed
+	ownTopic  map[UUID]bool // topics that belong to next alone, and are safe to modify
 	ownConfig map[UUID]bool
 	touched   []UUID // ids of the topics in the order of their first change
 	seen      map[UUID]bool
 	delta     *Delta
 
-	acls        map[ACL]bool // whether next has them
+	acls        map[ACL]bool // true to add, false to remove
 	quotas      *edit[QuotaEntity, Rates]
 	credentials *edit[credentialKey, scram.Credential]
 	groups      *edit[string, map[string]string]
@@ -173,7 +171,7 @@ func (a *applier) touch(id UUID) {
 	}
 }
 
-// own returns a topic that can be changed.
+// own returns a mutable version of a topic, copying it if necessary.
 func (a *applier) own(id UUID) (*Topic, error) {
 	t, ok := a.lookup(id)
 	if !ok {

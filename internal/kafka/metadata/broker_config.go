@@ -6,13 +6,12 @@ import (
 	"strings"
 )
 
-// DynamicKey describes a broker configuration that can be changed at run time, for one broker or
-// for all brokers.
+// DynamicKey describes a broker setting that can be changed at run time, either per broker or cluster-wide.
 type DynamicKey struct {
 	ConfigKey
-	// ClusterOnly means that it can be set only for all brokers, because the controller uses it.
+	// ClusterOnly settings can't be set per broker, because the controller uses them.
 	ClusterOnly bool
-	// topicDefault means that it sets the default of a topic configuration.
+	// topicDefault is true if this setting provides the default for a topic setting.
 	topicDefault bool
 }
 
@@ -26,15 +25,15 @@ func makeDynamicKeys() []DynamicKey {
 		{ConfigKey: ConfigKey{Name: FollowerThrottle, Type: LongConfig, Default: maxInt64,
 			Doc: "Bytes per second that the broker fetches for throttled replicas that are not in sync."}},
 		{ConfigKey: ConfigKey{Name: CordonedLogDirs, Type: ListConfig, check: checkCordon,
-			Doc: "Set to '*' on a broker that must not get more replicas. Its replicas stay."}},
+			Doc: "Set to '*' to stop placing new replicas on a broker. Existing replicas stay."}},
 	}
-	// Operators of Kafka tune these while the broker runs, and tools that manage a cluster set them.
+	// Kafka operators and cluster management tools set these at run time, so accept them even though they have no effect.
 	for name, standard := range map[string]string{
 		"background.threads": "10", "log.cleaner.io.buffer.size": "524288", "log.cleaner.threads": "1", "num.io.threads": "8",
 		"num.network.threads": "3", "num.recovery.threads.per.data.dir": "2", "num.replica.fetchers": "1",
 	} {
 		keys = append(keys, DynamicKey{ConfigKey: ConfigKey{Name: name, Type: IntConfig, Default: standard,
-			Doc: "Size of a thread pool or buffer of Kafka.", Unused: "Leat has no such pool or buffer"}})
+			Doc: "Size of a Kafka thread pool or buffer.", Unused: "Leat has no such pool or buffer"}})
 	}
 	for _, k := range limitKeys {
 		keys = append(keys, DynamicKey{ConfigKey: k})
@@ -69,7 +68,7 @@ func (k *DynamicKey) Normalize(value string) (string, error) {
 	if _, _, _, _, err := TopicDefault(k.Name, value); err != nil {
 		return "", err
 	}
-	// The bounds of the topic configuration may be in another unit, and TopicDefault has checked them.
+	// TopicDefault has already checked the bounds, which may be in a different unit.
 	unbounded := k.ConfigKey
 	unbounded.min = math.MinInt64
 	return unbounded.Normalize(value)

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// limitKeys are the limits of a broker that can change at run time. The table of settings in package broker has their
-// defaults and descriptions.
+// limitKeys lists the broker limits that can be changed at run time. Their defaults and descriptions are in package
+// broker's settings table.
 var limitKeys = []ConfigKey{
 	{Name: "connections.max.idle.ms", Type: LongConfig, min: 1000},
 	{Name: "login.max.connections", Type: IntConfig, min: 1},

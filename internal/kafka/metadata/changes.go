@@ -2,21 +2,20 @@ package metadata
 
 import "reflect"
 
-// Change is one fact of a metadata entry: one of the types in changeTypes. A change shares no memory
-// with an [Image].
+// Change is a single modification within a metadata entry. changeTypes lists the implementations. A change shares no
+// memory with an [Image].
 type Change interface {
 	kind() string
 	clearType() string
 	apply(*applier) error
 }
 
-// changeTypes has one change of each type.
+// changeTypes holds a zero value of every Change type.
 var changeTypes = []Change{&ClusterChange{}, &ControllerChange{}, &BrokerChange{}, &BrokerRemovedChange{}, &BrokerFenceChange{}, &TopicChange{},
 	&TopicRemovedChange{}, &PartitionChange{}, &ConfigChange{}, &ProducerIDsChange{}, &FeatureChange{},
 	&ACLChange{}, &QuotaChange{}, &CredentialChange{}, &CredentialRemovedChange{}}
 
-// typed is the member "type" in the JSON form of a change. It is set only while a change is
-// decoded.
+// typed holds the "type" member of a change's JSON. It is set only during decoding.
 type typed struct {
 	Type string `json:"type,omitempty"`
 }
@@ -28,8 +27,8 @@ func (t *typed) clearType() string {
 	return kind
 }
 
-// ClusterChange sets the id of the cluster. It is written once. Snapshots also store the counter of
-// broker epochs and the generation in it.
+// ClusterChange sets the cluster ID, and is written once. Snapshots also use it to store the broker epoch counter and
+// the generation.
 type ClusterChange struct {
 	typed
 	ID              string     `json:"id"`
@@ -37,9 +36,9 @@ type ClusterChange struct {
 	Generation      Generation `json:"generation,omitzero"`
 }
 
-// ControllerChange records which node became the active controller, and in which leader epoch of
-// the metadata log. Every new controller commits one before it decides anything. So it has applied
-// all earlier entries by then.
+// ControllerChange records which node became the active controller, and in which leader epoch of the metadata log. A
+// new controller commits this change before making any decisions, which guarantees that it has applied all earlier
+// entries.
 type ControllerChange struct {
 	typed
 	ID    int32 `json:"id"`
@@ -52,7 +51,7 @@ type BrokerChange struct {
 	Broker
 }
 
-// FeatureRange is the levels of a feature that a program supports.
+// FeatureRange is the range of feature levels that a node supports.
 type FeatureRange struct {
 	Name string `json:"name"`
 	Min  int16  `json:"min"`
@@ -90,7 +89,7 @@ type TopicRemovedChange struct {
 	ID UUID `json:"id"`
 }
 
-// PartitionChange sets all fields of a partition, which is new or exists already.
+// PartitionChange creates a partition, or replaces its entire state.
 type PartitionChange struct {
 	typed
 	Topic UUID `json:"topic"`
@@ -115,7 +114,7 @@ const (
 	GroupResource  Resource = "group"
 )
 
-// ProducerIDsChange gives the producer ids from [Image.NextProducerID] to Next-1 to a broker.
+// ProducerIDsChange allocates the producer IDs from [Image.NextProducerID] to Next-1 to a broker.
 type ProducerIDsChange struct {
 	typed
 	Broker      int32 `json:"broker"`
@@ -142,7 +141,7 @@ func (*ConfigChange) kind() string        { return "config" }
 func (*ProducerIDsChange) kind() string   { return "producer-ids" }
 func (*FeatureChange) kind() string       { return "feature" }
 
-// newChange returns an empty change of a kind, nil if there is no such kind.
+// newChange returns an empty change of the given kind, or nil if the kind is unknown.
 func newChange(kind string) Change {
 	for _, c := range changeTypes {
 		if c.kind() == kind {

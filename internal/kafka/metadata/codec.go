@@ -11,18 +11,18 @@ import (
 // Version is the format version of entries and snapshots.
 const Version = 1
 
-// Errors of Decode, DecodeImage and Apply.
+// Errors returned by Decode, DecodeImage and Apply.
 var (
 	// ErrVersion means that a newer version of Leat wrote the value, or that it has an unknown type
 	// of change or an unknown field.
 	ErrVersion = errors.New("metadata written by a newer version")
 	// ErrMalformed means that no version of Leat writes such a value.
 	ErrMalformed = errors.New("malformed metadata")
-	// ErrInconsistent means that a change does not fit the image.
+	// ErrInconsistent means that a change contradicts the image it is applied to.
 	ErrInconsistent = errors.New("inconsistent metadata change")
 )
 
-// Encode returns the value of the metadata entry for changes. Equal changes give equal bytes.
+// Encode encodes changes as the value of a metadata entry. The encoding is deterministic.
 func Encode(changes []Change) []byte {
 	b := make([]byte, 0, 64+160*len(changes))
 	b = append(b, `{"v":`...)
@@ -108,7 +108,7 @@ func decodeChange(raw json.RawMessage) (Change, error) {
 	if c == nil {
 		return nil, fmt.Errorf("%w: unknown change type %.40q", ErrVersion, t.Type)
 	}
-	// Ignoring an unknown field would lose a fact.
+	// Ignoring an unknown field would silently lose state.
 	d := json.NewDecoder(bytes.NewReader(raw))
 	d.DisallowUnknownFields()
 	if err := d.Decode(c); err != nil {
@@ -121,8 +121,8 @@ func decodeChange(raw json.RawMessage) (Change, error) {
 	return c, nil
 }
 
-// Encode returns a snapshot: the offset and epoch of the last entry, and the changes that create
-// the image. Equal images give equal bytes.
+// Encode returns a snapshot of the image: the last entry's offset and epoch, followed by the changes that rebuild the
+// image. The encoding is deterministic.
 func (i *Image) Encode() []byte {
 	changes := i.changes()
 	b := make([]byte, 0, 96+160*len(changes))

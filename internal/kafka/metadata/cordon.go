@@ -1,10 +1,10 @@
 package metadata
 
-// CordonedLogDirs is the configuration of brokers that must not get more replicas (KIP-1066). A
-// broker has one data directory, so the value is "*" or empty.
+// CordonedLogDirs is the setting that keeps new replicas off a broker (KIP-1066). A broker has one data directory, so
+// the value is "*" or empty.
 const CordonedLogDirs = "cordoned.log.dirs"
 
-// Cordoned reports whether a broker must not get more replicas. Its replicas stay.
+// Cordoned reports whether a broker is closed to new replicas. Existing replicas are unaffected.
 func (i *Image) Cordoned(broker int32) bool {
 	text, ok := i.brokerConfigs[broker][CordonedLogDirs]
 	if !ok {
@@ -17,5 +17,5 @@ func checkCordon(list string) string {
 	if list == "" || list == "*" {
 		return ""
 	}
-	return "must be '*', for the one directory of the broker, or empty"
+	return "must be '*' or empty, because a broker has only one data directory"
 }

@@ -15,7 +15,7 @@ type CredentialChange struct {
 	scram.Credential
 }
 
-// CredentialRemovedChange deletes a credential. A user exists while it has one.
+// CredentialRemovedChange deletes a credential. Deleting a user's last credential deletes the user.
 type CredentialRemovedChange struct {
 	typed
 	User      string          `json:"user"`
@@ -83,12 +83,12 @@ func (i *Image) appendCredentials(cs []Change) []Change {
 	return cs
 }
 
-// secretMembers begin the secret members of changes. A string cannot contain them, because its quotes
-// are escaped.
+// secretMembers are the JSON fragments that precede secret values. They can't occur inside a JSON string, where
+// quotes are escaped.
 var secretMembers = []string{`,"salt":"`, `,"stored_key":"`, `,"server_key":"`}
 
-// Redact overwrites the secrets in data, which contains encoded entries or a snapshot, and reports
-// whether there were any. A secret becomes an empty string and spaces, so that no length changes.
+// Redact overwrites the secrets in encoded entries or a snapshot, and reports whether it found any. Each secret
+// becomes an empty string padded with spaces, so that no lengths change.
 func Redact(data []byte) (changed bool) {
 	for _, member := range secretMembers {
 		for _, rest, found := bytes.Cut(data, []byte(member)); found; _, rest, found = bytes.Cut(rest, []byte(member)) {

@@ -5,9 +5,9 @@ import (
 	"encoding/json"
 )
 
-// decodeOwn reads a value that has exactly the form that Encode gives it, in one pass. It decodes
-// everything before the changes into head. If the value has another form or is invalid, it returns
-// false, and the caller decodes it in the slower way, which finds the error.
+// decodeOwn is a single-pass fast path for values in exactly the form that Encode produces. It decodes the members
+// before "changes" into head. For any other input it returns false, and the caller falls back to the slow path, which
+// also reports errors.
 func decodeOwn(value []byte, head any) ([]Change, bool) {
 	start, list, ok := bytes.Cut(value, []byte(`,"changes":`))
 	if !ok || json.Unmarshal(append(start[:len(start):len(start)], '}'), head) != nil {

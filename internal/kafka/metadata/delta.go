@@ -12,13 +12,13 @@ type Delta struct {
 	TopicsCreated     []*Topic         // in their new state
 	TopicsRemoved     []*Topic         // in their last state
 	PartitionsChanged []PartitionDelta // new and changed partitions, including those of created topics
-	TopicConfigs      []*Topic         // existing topics with another Config, in their new state
+	TopicConfigs      []*Topic         // existing topics whose Config changed, in their new state
 	// BrokersChanged are the ids of brokers that were registered, fenced, unfenced or removed.
 	BrokersChanged []int32
 	// BrokerConfigsChanged are the ids of brokers whose dynamic configuration changed; -1 stands
 	// for the default of all brokers.
 	BrokerConfigsChanged []int32
-	ClusterChanged       bool // the cluster got its id
+	ClusterChanged       bool // the cluster ID was assigned
 	ControllerChanged    bool
 	FeaturesChanged      bool
 }
@@ -30,8 +30,8 @@ type PartitionDelta struct {
 	New   *Partition
 }
 
-// topic adds the differences between two states of a topic. before is nil if the topic is new,
-// after if it was deleted.
+// topic adds the differences between two states of a topic. before is nil for a new topic, and after is nil for a
+// deleted one.
 func (d *Delta) topic(before, after *Topic) {
 	switch {
 	case (before == nil && after == nil) || before == after:

@@ -5,11 +5,12 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 type (
 	// DescribedConfig is a configuration as DescribeConfigs shows it (KIP-226, KIP-569).
 	DescribedConfig = kmsg.DescribeConfigsResponseResourceConfig
-	// ConfigValue is a value of a configuration and where it was set.
+	// ConfigValue is a setting's value together with its source.
 	ConfigValue = kmsg.DescribeConfigsResponseResourceConfigConfigSynonym
 )
 
-// Describe returns a configuration with its values. The first value is in force.
+// Describe builds a setting's DescribeConfigs entry. values must be in order of precedence, with the effective value
+// first.
 func (k *ConfigKey) Describe(values []ConfigValue) DescribedConfig {
 	doc := k.Doc
 	if k.Unused != "" {
@@ -18,7 +19,7 @@ func (k *ConfigKey) Describe(values []ConfigValue) DescribedConfig {
 	return DescribedConfig{Name: k.Name, Value: values[0].Value, Source: values[0].Source, ConfigSynonyms: values, ConfigType: k.Type, Documentation: &doc}
 }
 
-// AddConfigValue appends the value that set has for a name, if any.
+// AddConfigValue appends set[name] to values, if present.
 func AddConfigValue(values []ConfigValue, source kmsg.ConfigSource, set map[string]string, name string) []ConfigValue {
 	if value, ok := set[name]; ok {
 		values = append(values, ConfigValue{Name: name, Value: &value, Source: source})
@@ -26,8 +27,8 @@ func AddConfigValue(values []ConfigValue, source kmsg.ConfigSource, set map[stri
 	return values
 }
 
-// DescribeTopicConfigs returns all configurations of a topic, sorted by name. set are those that
-// were set on the topic. broker and static are as for [Image.TopicConfigDefaults].
+// DescribeTopicConfigs returns all of a topic's settings, sorted by name. set holds the values that were set on the
+// topic itself. For broker and static, see [Image.TopicConfigDefaults].
 func (i *Image) DescribeTopicConfigs(set map[string]string, replicationFactor int, broker int32, static map[string]string) []DescribedConfig {
 	static = i.ApplicableDefaults(static)
 	configs := make([]DescribedConfig, 0, len(topicKeys))

@@ -7,18 +7,18 @@ import (
 
 // Features with a finalized level in the metadata log (KIP-584, KIP-1022).
 const (
-	// VersionFeature is the format of the metadata log. It has the same numbers as in Kafka, so
-	// that tools show a release for them.
+	// VersionFeature is the metadata log's format version. It uses Kafka's numbering, so that Kafka's tools can display a
+	// release name.
 	VersionFeature = "metadata.version"
 	// ELRFeature enables eligible leader replicas at level 1 (KIP-966).
 	ELRFeature = "eligible.leader.replicas.version"
-	// GroupFeature enables the consumer protocol of groups at level 1 (KIP-848).
+	// GroupFeature enables the new consumer group protocol at level 1 (KIP-848).
 	GroupFeature = "group.version"
 	// TransactionFeature enables the second transaction protocol at level 2 (KIP-890).
 	TransactionFeature = "transaction.version"
 )
 
-// metadataVersion is the only level of metadata.version so far. It is that of Kafka 4.1.
+// metadataVersion is the only supported level of metadata.version. It corresponds to Kafka 4.1.
 const metadataVersion = 27
 
 type Feature struct {
@@ -59,10 +59,9 @@ func LookupFeature(name string) (Feature, bool) {
 // FeatureLevel returns the finalized level of a feature, 0 if there is none.
 func (i *Image) FeatureLevel(name string) int16 { return i.features[name] }
 
-// TopicConfigDefaults returns the defaults for topics that do not set a configuration, by the name
-// of the topic configuration. The dynamic configuration of the broker takes precedence over that of
-// all brokers, and that over static, which was set at the start of the program. broker -1 stands
-// for no broker. The result may be static itself.
+// TopicConfigDefaults returns the default topic settings, keyed by their topic-level names. In order of precedence,
+// they come from the broker's dynamic settings, the cluster-wide dynamic settings, and static, which holds the
+// startup settings. Pass -1 as the broker to skip per-broker settings. The result may alias static.
 func (i *Image) TopicConfigDefaults(broker int32, static map[string]string) map[string]string {
 	merged := i.ApplicableDefaults(static)
 	for _, layer := range []map[string]string{i.brokerConfigs[-1], i.brokerConfigs[broker]} {
@@ -82,7 +81,7 @@ func (i *Image) TopicConfigDefaults(broker int32, static map[string]string) map[
 	return merged
 }
 
-// defaultIn returns the default that the configuration of a broker sets.
+// defaultIn looks up this topic setting's default in a broker's configuration.
 func (k *ConfigKey) defaultIn(broker map[string]string) (string, bool) {
 	for _, s := range k.Synonyms {
 		if v, ok := broker[s.Name]; ok {

@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// In the consumer protocol (KIP-848), the coordinator chooses the session timeout and the heartbeat interval,
-// not the client. A group that needs other times than the broker's gets a configuration. It belongs to the
-// group id, so it can be set before the first member joins, and it stays when the group is deleted.
+// In the consumer protocol (KIP-848), the coordinator rather than the client chooses the session timeout and the
+// heartbeat interval. A group configuration overrides the broker's defaults. It is keyed by group ID, so it can be
+// set before the first member joins, and it survives the group's deletion.
 const (
 	groupSession   = "consumer.session.timeout.ms"
 	groupHeartbeat = "consumer.heartbeat.interval.ms"
@@ -20,7 +20,7 @@ const (
 
 const noStreamsGroups = "Leat has no streams groups"
 
-// groupKeys has the group configurations that Kafka 4.4 shows, sorted by name.
+// groupKeys lists the group settings that Kafka 4.4 reports, sorted by name.
 var groupKeys = []ConfigKey{
 	unusedNumber("consumer.assignment.interval.ms", "1000", 0, "assignments are computed immediately, or within a second for groups of 100 or more"),
 	{Name: groupHeartbeat, Type: IntConfig, Default: "5000", min: 1,
@@ -47,7 +47,7 @@ var groupKeys = []ConfigKey{
 	unusedNumber("streams.session.timeout.ms", "45000", 1, noStreamsGroups),
 }
 
-const ofKafka = "A configuration of Kafka."
+const ofKafka = "A Kafka setting."
 
 func unusedNumber(name, standard string, least int64, reason string) ConfigKey {
 	return ConfigKey{Name: name, Type: IntConfig, Default: standard, min: least, Unused: reason, Doc: ofKafka}
@@ -66,13 +66,13 @@ func unusedText(name string, kind ConfigType, standard, reason string) ConfigKey
 // GroupKeys returns all group configurations, sorted by name. The slice is shared.
 func GroupKeys() []ConfigKey { return groupKeys }
 
-// GroupTimes are the times of the members of a group in the consumer protocol.
+// GroupTimes holds the session timeout and heartbeat interval of a group that uses the consumer protocol.
 type GroupTimes struct{ Session, Heartbeat time.Duration }
 
-// GroupRules are the settings of a broker that say which times a group has and can have.
+// GroupRules holds a broker's default, minimum and maximum values for session timeouts and heartbeat intervals.
 type GroupRules struct{ Default, Min, Max GroupTimes }
 
-// with returns the times after those that a normalized configuration sets.
+// with returns t with the overrides from a normalized group configuration applied.
 func (t GroupTimes) with(config map[string]string) GroupTimes {
 	value := func(name string, otherwise time.Duration) time.Duration {
 		text, ok := config[name]
@@ -85,7 +85,7 @@ func (t GroupTimes) with(config map[string]string) GroupTimes {
 	return GroupTimes{value(groupSession, t.Session), value(groupHeartbeat, t.Heartbeat)}
 }
 
-// byName returns the times by the names of their configurations.
+// byName returns the durations keyed by setting name.
 func (t GroupTimes) byName() map[string]time.Duration {
 	return map[string]time.Duration{groupSession: t.Session, groupHeartbeat: t.Heartbeat}
 }
@@ -100,7 +100,7 @@ func (r GroupRules) Normalize(config map[string]string) (map[string]string, erro
 	timed := false
 	for _, name := range []string{groupHeartbeat, groupSession} {
 		if _, ok := config[name]; !ok {
-			continue // the default of the broker need not be in the range
+			continue // the broker's default may be outside the range
 		}
 		timed = true
 		t := times.byName()[name]
@@ -116,13 +116,13 @@ func (r GroupRules) Normalize(config map[string]string) (map[string]string, erro
 	return config, nil
 }
 
-// GroupConfig returns what was set on a group.
+// GroupConfig returns the settings that were set explicitly on a group.
 func (i *Image) GroupConfig(id string) map[string]string {
 	config, _ := i.groupConfigs.get(hashName(id), id)
 	return config
 }
 
-// GroupTimes returns the times of a group: those of its configuration, or else the defaults.
+// GroupTimes returns a group's effective session timeout and heartbeat interval.
 func (i *Image) GroupTimes(id string, defaults GroupTimes) GroupTimes {
 	return defaults.with(i.GroupConfig(id))
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/scram"
 )
 
-// Image is the state of the cluster after the metadata entry at an offset. It is immutable. Callers
-// must not change what its methods return.
+// Image is the cluster's state as of one offset in the metadata log. It is immutable, so callers must not modify
+// anything that its methods return.
 type Image struct {
 	offset          int64
 	epoch           int32
@@ -25,7 +25,7 @@ type Image struct {
 	byID            *shards[UUID, *Topic]
 	partitions      int
 	credentials     *shards[credentialKey, scram.Credential]
-	brokerConfigs   map[int32]map[string]string // -1 is the default of all brokers
+	brokerConfigs   map[int32]map[string]string // -1 holds the cluster-wide defaults
 	groupConfigs    *shards[string, map[string]string]
 	features        map[string]int16
 	nextProducerID  int64
@@ -44,7 +44,7 @@ type Topic struct {
 	Config     map[string]string // what was set on the topic, without defaults
 }
 
-// Partition is a partition in an [Image] and in a [PartitionChange].
+// Partition is a partition's replica assignment and leadership state.
 type Partition struct {
 	ID             int32   `json:"partition"`
 	Replicas       []int32 `json:"replicas"`                 // in order of preference
@@ -54,14 +54,14 @@ type Partition struct {
 	Leader         int32   `json:"leader"`                   // -1 for none
 	LeaderEpoch    int32   `json:"leader_epoch"`             // increases with every change of the leader
 	PartitionEpoch int32   `json:"partition_epoch"`          // increases with every change
-	// Doubtful are the replicas in LastKnownELR that have found damage, or that acknowledged records
-	// without a sync.
+	// Doubtful lists the replicas in LastKnownELR that detected corruption, or that acknowledged records without syncing
+	// them to disk.
 	Doubtful []int32 `json:"doubtful,omitempty"`
 	// UncleanEpoch is the last leader epoch whose leader may have lacked committed records when it was
 	// elected, or 0.
 	UncleanEpoch int32 `json:"unclean_epoch,omitempty"`
-	// Adding are the replicas that a reassignment adds, Removing those that leave when all new
-	// replicas are in sync. Both are part of Replicas.
+	// Adding lists the replicas that a reassignment is adding. Removing lists the replicas that will be dropped once the
+	// new ones are in sync. Both are subsets of Replicas.
 	Adding   []int32 `json:"adding,omitempty"`
 	Removing []int32 `json:"removing,omitempty"`
 	// MoveRate limits how many bytes per second the Adding replicas copy, or is 0 for no limit. It's part of
@@ -72,7 +72,7 @@ type Partition struct {
 // Moving reports whether a reassignment is in progress.
 func (p *Partition) Moving() bool { return len(p.Adding) > 0 || len(p.Removing) > 0 }
 
-// Broker is a registered broker in an [Image] and in a [BrokerChange].
+// Broker is a broker's registration.
 type Broker struct {
 	ID          int32      `json:"id"`
 	Incarnation UUID       `json:"incarnation"` // new at each start of the process
@@ -85,10 +85,10 @@ type Broker struct {
 	// ControlledShutdown means that the broker is stopping. It leads no partitions and cannot join the
 	// in-sync replicas, but still answers requests.
 	ControlledShutdown bool           `json:"controlled_shutdown,omitempty"`
-	Features           []FeatureRange `json:"features,omitempty"` // supported by its program
-	// LogsEpoch is the epoch of the last registration under which the broker was not fenced. Its logs
-	// may have changed since then. A broker that did not get the answer to a later registration still
-	// has the logs of this one. It follows from the order of the changes.
+	Features           []FeatureRange `json:"features,omitempty"` // what the broker's binary supports
+	// LogsEpoch is the last registration epoch in which the broker was unfenced, and so could have changed its logs. If
+	// the broker missed the response to a later registration, its logs still belong to this epoch. The field is derived
+	// from the sequence of changes rather than stored.
 	LogsEpoch int64 `json:"-"`
 }
 
@@ -99,7 +99,7 @@ type Listener struct {
 	Port int32  `json:"port"`
 }
 
-// Listener returns the listener with a name.
+// Listener returns the listener with the given name.
 func (b *Broker) Listener(name string) (Listener, bool) {
 	for _, l := range b.Listeners {
 		if l.Name == name {
@@ -134,10 +134,10 @@ func (i *Image) ClusterID() string { return i.clusterID }
 // there was none.
 func (i *Image) Controller() (id, epoch int32) { return i.controllerID, i.controllerEpoch }
 
-// NextProducerID returns the lowest producer id that no broker has got yet.
+// NextProducerID returns the lowest producer ID that hasn't been allocated to a broker.
 func (i *Image) NextProducerID() int64 { return i.nextProducerID }
 
-// NextBrokerEpoch returns an epoch that is larger than that of every registration.
+// NextBrokerEpoch returns an epoch greater than every broker epoch issued so far.
 func (i *Image) NextBrokerEpoch() int64 { return i.nextBrokerEpoch }
 
 func (i *Image) TopicCount() int { return i.byName.count }
@@ -207,8 +207,7 @@ func (i *Image) TopicConfig(name string) map[string]string {
 	return nil
 }
 
-// BrokerConfig returns the dynamic configuration of a broker. Id -1 stands for the default of all
-// brokers.
+// BrokerConfig returns a broker's dynamic settings, or the cluster-wide defaults if id is -1.
 func (i *Image) BrokerConfig(id int32) map[string]string { return i.brokerConfigs[id] }
 
 // Features returns the finalized levels of features.
@@ -233,7 +232,7 @@ func (i *Image) changes() []Change {
 		cs = append(cs, &FeatureChange{Name: name, Level: i.features[name]})
 	}
 	for _, b := range i.brokers {
-		if b.LogsEpoch != b.Epoch { // the fenced registration below inherits it from this one
+		if b.LogsEpoch != b.Epoch { // LogsEpoch isn't stored, so emit an earlier registration to restore it
 			earlier := b.Change()
 			earlier.Epoch = b.LogsEpoch
 			cs = append(cs, earlier)
@@ -263,11 +262,11 @@ func (i *Image) changes() []Change {
 	return i.quotas.appendChanges(cs)
 }
 
-// Change returns the change that registers the broker as it is. It shares the slices of b.
+// Change returns a change that registers the broker in its current state. It shares b's slices.
 func (b *Broker) Change() *BrokerChange { return &BrokerChange{Broker: *b} }
 
-// Change returns the change that sets the partition to its current state. Callers edit it. They
-// must replace its slices, not write to them, because it shares them with p.
+// Change returns a change holding the partition's current state, for the caller to edit. It shares p's slices, so
+// replace them rather than modifying them.
 func (p *Partition) Change(topic UUID) *PartitionChange {
 	return &PartitionChange{Topic: topic, Partition: *p}
 }

@@ -28,15 +28,14 @@ var quotaKeys = [QuotaKinds]string{"producer_byte_rate", "consumer_byte_rate", "
 // String returns the name of the quota in Kafka.
 func (k QuotaKind) String() string { return quotaKeys[k] }
 
-// Types of the parts of a [QuotaEntity].
+// The component types of a [QuotaEntity].
 const (
 	UserEntity     = "user"
 	ClientIDEntity = "client-id"
 	IPEntity       = "ip"
 )
 
-// QuotaEntity is the clients that a quota applies to (KIP-546). It has a user, a client id or both,
-// or else an IP address.
+// QuotaEntity identifies the clients that a quota applies to (KIP-546): a user, a client ID, both, or an IP address.
 type QuotaEntity struct {
 	User     QuotaName `json:"user,omitzero"`
 	ClientID QuotaName `json:"client_id,omitzero"`
@@ -52,7 +51,7 @@ type QuotaName struct {
 // IsZero reports whether the entity lacks this part.
 func (n QuotaName) IsZero() bool { return n == QuotaName{} }
 
-// Part returns the part of a type, nil if there is no such type.
+// Part returns the entity's component of the given type, or nil if the type is unknown.
 func (e *QuotaEntity) Part(kind string) *QuotaName {
 	switch kind {
 	case UserEntity:
@@ -65,7 +64,7 @@ func (e *QuotaEntity) Part(kind string) *QuotaName {
 	return nil
 }
 
-// Add adds a part as the protocol describes it: a nil name is the default.
+// Add sets one component of the entity. As in the Kafka protocol, a nil name means the default.
 func (e *QuotaEntity) Add(kind string, name *string) error {
 	part := e.Part(kind)
 	switch {
@@ -124,7 +123,7 @@ func (e *QuotaEntity) hash() uint8 {
 	return hashName(e.User.Name) + 2*hashName(e.ClientID.Name) + hashName(e.IP.Name)
 }
 
-// Rates are the quotas of an entity by their kind. 0 means that there is none.
+// Rates holds an entity's quotas, indexed by [QuotaKind]. Zero means no quota.
 type Rates [QuotaKinds]float64
 
 // Quotas is an immutable set of quotas.
@@ -140,7 +139,7 @@ func (i *Image) Quotas() *Quotas { return &i.quotas }
 // Size returns the number of entities and the sum of their [QuotaEntity.TextBytes].
 func (q *Quotas) Size() (count, textBytes int) { return q.entities.count, q.textBytes }
 
-// Has reports whether there is any quota of a kind.
+// Has reports whether any quota of the given kind exists.
 func (q *Quotas) Has(kind QuotaKind) bool { return q.counts[kind] > 0 }
 
 // Of returns the quotas that were set for exactly this entity.
@@ -162,8 +161,8 @@ func (q *Quotas) All() iter.Seq2[QuotaEntity, Rates] {
 	}
 }
 
-// ForClient returns the most specific quota of a client and its entity, in Kafka's order (KIP-55).
-// The rate is 0 if there is none.
+// ForClient returns the most specific quota that applies to a client, and the entity it is set on. It uses Kafka's
+// order of precedence (KIP-55). The rate is 0 if no quota applies.
 func (q *Quotas) ForClient(kind QuotaKind, user, clientID string) (float64, QuotaEntity) {
 	for i, u := range [...]QuotaName{{Name: user}, {Default: true}, {}} {
 		for j, c := range [...]QuotaName{{Name: clientID}, {Default: true}, {}} {

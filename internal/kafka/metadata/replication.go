@@ -69,10 +69,10 @@ func DefaultMinInSync(replicationFactor int) string {
 	return strconv.Itoa(unset.Required(replicationFactor))
 }
 
-// ApplicableDefaults returns those of a node's static topic defaults that take effect.
+// ApplicableDefaults returns the subset of a node's static topic defaults that is in effect.
 //
-// Eligible leader replicas require that all leaders and the controller agree on min.insync.replicas. The active
-// controller therefore copies its static value to the metadata log, and until then no node uses its own value.
+// Eligible leader replicas require all leaders and the controller to agree on min.insync.replicas. The active
+// controller therefore copies its static value to the metadata log. Until it has, every node ignores its own value.
 func (i *Image) ApplicableDefaults(static map[string]string) map[string]string {
 	_, set := static[MinInSyncKey]
 	_, stored := i.BrokerConfig(-1)[MinInSyncKey]

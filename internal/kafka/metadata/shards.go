@@ -2,8 +2,8 @@ package metadata
 
 import "maps"
 
-// shards is a persistent hash map. Setting a key copies one of 256 small maps and shares the
-// others, so that a change of one topic among ten thousand copies only forty.
+// shards is a copy-on-write hash map. Setting a key copies one of 256 small maps and shares the rest, so changing one
+// of 10,000 topics copies only about 40 entries.
 type shards[K comparable, V any] struct {
 	part  [256]map[K]V
 	count int
@@ -14,7 +14,7 @@ func (s *shards[K, V]) get(hash uint8, key K) (V, bool) {
 	return v, ok
 }
 
-// edit builds the next version of a shards. owned marks the parts that it has copied.
+// edit builds the next version of a sharded map. owned marks the shards that have already been copied.
 type edit[K comparable, V any] struct {
 	next  *shards[K, V]
 	owned [256]bool
@@ -62,5 +62,5 @@ func hashName(name string) uint8 {
 	return uint8(h>>24) ^ uint8(h>>16) ^ uint8(h>>8) ^ uint8(h)
 }
 
-// hashID uses two bytes of the id, which is random.
+// hashID picks a shard for an ID. IDs are random, so two bytes are enough.
 func hashID(id UUID) uint8 { return id[0] ^ id[15] }

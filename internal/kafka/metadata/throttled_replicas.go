@@ -16,8 +16,7 @@ const (
 	FollowerThrottleReplicas = "follower.replication.throttled.replicas"
 )
 
-// ThrottledReplicas are the replicas of a topic whose replication is throttled: "*" for all, or
-// "partition:broker" for each.
+// ThrottledReplicas lists a topic's throttled replicas as "partition:broker" pairs, or is "*" for all of them.
 type ThrottledReplicas []string
 
 // Has reports whether a replica is throttled.
@@ -42,8 +41,8 @@ func checkThrottled(list string) string {
 	return ""
 }
 
-// ThrottleRate returns the limit of a broker for the replication of throttled replicas in bytes per
-// second, 0 for no limit. name is LeaderThrottle or FollowerThrottle.
+// ThrottleRate returns a broker's replication throttle in bytes per second, or 0 if there is none. name is
+// LeaderThrottle or FollowerThrottle.
 func (i *Image) ThrottleRate(name string, broker int32) int64 {
 	text, ok := i.brokerConfigs[broker][name]
 	if !ok {

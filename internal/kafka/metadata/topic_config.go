@@ -165,7 +165,8 @@ func normalizeConfig(r Resource, config map[string]string) (map[string]string, e
 	return normal, nil
 }
 
-// TopicConfig is the configuration of a topic, including defaults. [Duration] converts its times.
+// TopicConfig is a topic's effective configuration, including defaults. Use [Duration] to convert its millisecond
+// fields.
 type TopicConfig struct {
 	Delete, Compact       bool // cleanup.policy
 	CompressionType       string
@@ -191,9 +192,9 @@ type TopicConfig struct {
 	FollowerThrottled     ThrottledReplicas
 }
 
-// ParseTopicConfig merges layers of topic configurations. Later layers take precedence over earlier
-// ones, and all over Kafka's defaults. Usually the layers are the defaults of the broker and what
-// is set on the topic. Unknown names and invalid values fail with ErrConfig.
+// ParseTopicConfig merges layers of topic settings on top of Kafka's defaults, with later layers taking precedence.
+// The layers are usually the broker's defaults followed by the topic's own settings. Unknown names and invalid values
+// fail with ErrConfig.
 func ParseTopicConfig(layers ...map[string]string) (TopicConfig, error) {
 	v := values{}
 	for _, layer := range layers {
@@ -237,7 +238,7 @@ func ParseTopicConfig(layers ...map[string]string) (TopicConfig, error) {
 	return c, nil
 }
 
-// values are the configurations that are set, in their normal form.
+// values maps the names of explicitly set settings to their normalized values.
 type values map[string]string
 
 func (v values) text(name string) string {
@@ -253,8 +254,8 @@ func (v values) number(name string) int64 {
 	return n
 }
 
-// Duration converts milliseconds to a duration, at most the longest possible (292 years). Negative
-// values mean no limit in Kafka and stay negative.
+// Duration converts milliseconds to a duration, capped at the maximum of about 292 years. Negative values mean no
+// limit in Kafka, and stay negative.
 func Duration(ms int64) time.Duration {
 	if ms > math.MaxInt64/int64(time.Millisecond) {
 		return math.MaxInt64
@@ -276,7 +277,7 @@ func TopicDefault(name, value string) (topicName, topicValue string, rank int, o
 			number, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64)
 			switch {
 			case err == nil && number < 0 && k.Name == "retention.ms":
-				value = "-1" // for brokers, but not for topics, Kafka takes any negative time as no limit
+				value = "-1" // in broker settings, Kafka treats any negative retention as unlimited
 			case s.Factor == 1:
 			case err != nil || number > math.MaxInt32 || number < math.MinInt32:
 				return "", "", 0, true, fmt.Errorf("%w: Invalid value %.100s for configuration %s: Not a number of type INT", ErrConfig, value, name)

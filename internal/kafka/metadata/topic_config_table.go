@@ -9,7 +9,7 @@ import (
 // ConfigType is the type of a configuration value, as DescribeConfigs reports it (KIP-569).
 type ConfigType = kmsg.ConfigType
 
-// The types that configurations of this broker have.
+// The value types that Leat's settings use.
 const (
 	BooleanConfig = kmsg.ConfigTypeBoolean
 	StringConfig  = kmsg.ConfigTypeString
@@ -19,7 +19,7 @@ const (
 	ListConfig    = kmsg.ConfigTypeList
 )
 
-// ConfigKey describes a configuration of topics or brokers.
+// ConfigKey describes a topic, group or broker setting.
 type ConfigKey struct {
 	Name    string
 	Type    ConfigType
@@ -35,11 +35,11 @@ type ConfigKey struct {
 	hidden   bool                      // DescribeConfigs shows it only if it is set
 	min, max int64                     // bounds of numbers; a max of 0 is no bound
 	oneOf    []string                  // allowed strings or items of a list; nil for any
-	check    func(value string) string // returns what else is wrong with a normalized value, or ""; may be nil
+	check    func(value string) string // optional extra validation; returns a complaint, or ""
 }
 
-// Synonym is a broker configuration that sets the default of a topic configuration. Its value times
-// Factor is the value for the topic.
+// Synonym is a broker setting that provides the default for a topic setting. Factor converts its value to the topic
+// setting's unit.
 type Synonym struct {
 	Name   string
 	Factor int64
@@ -66,9 +66,9 @@ func refuse(refused, complaint string) func(string) string {
 
 func same(name string) []Synonym { return []Synonym{{name, 1}} }
 
-// topicKeys has every topic configuration of Kafka 4.4 with its default, sorted by name. None may be missing,
-// even if it has no effect: when CreateTopics refuses one, MirrorMaker continues with a topic that has none
-// of its configurations, and so the wrong retention.
+// topicKeys lists every Kafka 4.4 topic setting with its default, sorted by name. Even settings that have no effect
+// must be listed. If CreateTopics rejects one, MirrorMaker carries on with a topic that has none of its settings, and
+// therefore the wrong retention.
 var topicKeys = []ConfigKey{
 	{Name: "cleanup.policy", Type: ListConfig, Default: "delete", Synonyms: same("log.cleanup.policy"),
 		oneOf: []string{"delete", "compact"},
@@ -133,7 +133,7 @@ var topicKeys = []ConfigKey{
 		Doc:   "Whether timestamps are set by the producer (CreateTime) or the broker (LogAppendTime)."},
 	{Name: "min.cleanable.dirty.ratio", Type: DoubleConfig, Default: "0.5", Synonyms: same("log.cleaner.min.cleanable.ratio"),
 		max: 1,
-		Doc: "Share of uncompacted bytes above which a log is compacted."},
+		Doc: "Fraction of uncompacted bytes above which a log is compacted."},
 	{Name: "min.compaction.lag.ms", Type: LongConfig, Default: "0", Synonyms: same("log.cleaner.min.compaction.lag.ms"),
 		Doc: "Minimum time before a record is compacted, in milliseconds."},
 	{Name: "min.insync.replicas", Type: IntConfig, Default: "1", Synonyms: same("min.insync.replicas"),
@@ -155,7 +155,7 @@ var topicKeys = []ConfigKey{
 	{Name: "remote.log.delete.on.disable", Type: BooleanConfig, Default: "false",
 		Unused: notTiered,
 		Doc:    "Whether remote segments are deleted when remote storage is turned off."},
-	// The owner of such a topic counts on its records not filling the disks. Kafka also refuses it without tiered storage.
+	// Silently ignoring this setting could fill the disks. Kafka also rejects it if tiered storage is off.
 	{Name: "remote.storage.enable", Type: BooleanConfig, Default: "false",
 		check: refuse("true", notTiered+": remove the configuration, and choose a retention that fits them"),
 		Doc:   "Whether old segments move to remote storage. Only false is accepted: " + notTiered + "."},

@@ -12,7 +12,7 @@ const ClusterTopic = "__cluster_metadata"
 // because it exists before the first entry.
 var ClusterTopicID = UUID{15: 1}
 
-// Topics of the group coordinators and the transaction coordinators.
+// The topics where the group and transaction coordinators store their state.
 const (
 	OffsetsTopic      = "__consumer_offsets"
 	TransactionsTopic = "__transaction_state"
@@ -50,8 +50,8 @@ func ValidateTopicName(name string) error {
 	return nil
 }
 
-// Collision returns a topic whose name differs from name only in '.' for '_', if there is one.
-// Kafka forbids such pairs because its metrics replace '.' by '_'.
+// Collision returns an existing topic whose name differs from name only by swapping '.' and '_'. Kafka forbids such
+// pairs, because its metric names replace '.' with '_'.
 func (i *Image) Collision(name string) (string, bool) {
 	if !strings.ContainsAny(name, "._") {
 		return "", false

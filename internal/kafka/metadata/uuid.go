@@ -6,8 +6,8 @@ import (
 	"io"
 )
 
-// UUID identifies a topic, a cluster, or an incarnation of a broker. Its text form is that of
-// Kafka: 22 characters of URL-safe base64 without padding.
+// UUID identifies a topic, a cluster or a broker incarnation. As in Kafka, its text form is 22 characters of unpadded
+// URL-safe base64.
 type UUID [16]byte
 
 // IsZero reports whether there is no id.

@@ -13,7 +13,7 @@ import (
 
 const tag = 10_070
 
-// Pays asks a cluster.
+// Pays reports whether the cluster benefits from receiving a transaction's records and offsets concurrently.
 func Pays(ctx context.Context, cluster kmsg.Requestor) (bool, error) {
 	request := kmsg.NewPtrApiVersionsRequest()
 	request.ClientSoftwareName = "leat"
@@ -26,7 +26,7 @@ func Pays(ctx context.Context, cluster kmsg.Requestor) (bool, error) {
 	return hasTag(&response.UnknownTags), nil
 }
 
-// Confirm adds the broker's answer to a response, if the request has asked.
+// Confirm advertises the broker's support in the response, if the request asked about it.
 func Confirm(request *kmsg.ApiVersionsRequest, response *kmsg.ApiVersionsResponse) {
 	if hasTag(&request.UnknownTags) {
 		response.UnknownTags.Set(tag, []byte{1})

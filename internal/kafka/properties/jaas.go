@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// parseJAAS returns the options of a sasl.jaas.config, which has the form
+// parseJAAS returns the options in a sasl.jaas.config value, which has the form
 //
 //	class flag name=value name="value"...;
 //
-// It accepts what Kafka accepts. Kafka reads the line with java.io.StreamTokenizer, so values with other characters than letters, digits,
-// '_', '-', '.' and '$' need quotes, and values that begin with a digit, too. The class has no influence, because the mechanism is set
-// separately.
+// It accepts the same syntax as Kafka, which uses java.io.StreamTokenizer. A value must be quoted if it starts with a
+// digit, or contains anything other than letters, digits, '_', '-', '.' and '$'. The class is ignored, because the
+// mechanism is set separately.
 func parseJAAS(text string) (map[string]string, error) {
 	t := tokenizer{rest: []rune(text)}
 	class, flag := t.next(), t.next()
@@ -44,7 +44,7 @@ func parseJAAS(text string) (map[string]string, error) {
 	return options, nil
 }
 
-// token has the kind word, 0 at the end of the text, or is a single character.
+// token is a JAAS token. Its kind is word, a punctuation character, or 0 at the end of the input.
 type token struct {
 	kind rune
 	text string
@@ -63,7 +63,7 @@ func (t *tokenizer) next() token {
 	switch {
 	case c == '"' || c == '\'':
 		return t.quoted(c)
-	case !inWord(c) || strings.ContainsRune("0123456789.-", c): // the tokenizer of Java reads a number
+	case !inWord(c) || strings.ContainsRune("0123456789.-", c): // Java would parse a number here
 		t.rest = t.rest[1:]
 		return token{kind: c}
 	}
@@ -82,7 +82,8 @@ func inWord(c rune) bool {
 	return letter || digit || c >= 160 || strings.ContainsRune("_$.-", c)
 }
 
-// quoted reads a string up to its quote or the end of the line. A backslash escapes like in Java, and octal numbers.
+// quoted reads a string up to the closing quote or the end of the line. It supports Java's backslash escapes,
+// including octal ones.
 func (t *tokenizer) quoted(quote rune) token {
 	var text []rune
 	for t.rest = t.rest[1:]; len(t.rest) > 0 && t.rest[0] != '\n' && t.rest[0] != '\r'; t.rest = t.rest[1:] {
@@ -105,7 +106,7 @@ func (t *tokenizer) quoted(quote rune) token {
 	return token{word, string(text)}
 }
 
-// octal reads up to three digits, at most 377, and leaves the last one to the caller.
+// octal reads an octal escape of up to \377. The caller consumes the last digit.
 func (t *tokenizer) octal() rune {
 	digits := 0
 	value := rune(0)

@@ -1,4 +1,4 @@
-// Package properties connects to clusters as the client.properties files of Apache Kafka describe it.
+// Package properties reads cluster connection settings from Apache Kafka's client.properties files.
 package properties
 
 import (
@@ -16,11 +16,11 @@ import (
 // Default is the address of a broker on this machine.
 const Default = "127.0.0.1:9092"
 
-// Connection is how to connect to a cluster.
+// Connection holds the settings for connecting to a cluster.
 type Connection struct {
 	// Bootstrap contains addresses of brokers as HOST:PORT.
 	Bootstrap []string
-	// TLS is nil if connections are not encrypted, and SASL if the brokers require no login.
+	// TLS is nil if connections aren't encrypted. SASL is nil if the brokers require no login.
 	TLS  *tls.Config
 	SASL sasl.Mechanism
 	// Registry is nil if no Schema Registry is configured.
@@ -29,11 +29,12 @@ type Connection struct {
 	File string
 }
 
-// Resolve returns the connection that the user of a command wants. Arguments that were not given are "".
+// Resolve determines the connection settings from command-line flags and the environment. Pass "" for flags that
+// weren't given. For each of the following, the first source that is set wins:
 //
-// The file is config, or the one of the profile, or that of LEAT_COMMAND_CONFIG or LEAT_PROFILE in the environment. The addresses
-// are bootstrap, or those of the file, or KAFKA_BOOTSTRAP_SERVERS, or [Default]. The registry is that of the file, or that of
-// [RegistryFrom].
+//   - The properties file: config or profile, then LEAT_COMMAND_CONFIG or LEAT_PROFILE.
+//   - The broker addresses: bootstrap, the file, KAFKA_BOOTSTRAP_SERVERS, then [Default].
+//   - The Schema Registry: the file, then the environment (see [RegistryFrom]).
 func Resolve(bootstrap, config, profile string, getenv func(string) string) (Connection, error) {
 	from := "--command-config and --profile"
 	if config == "" && profile == "" {
@@ -85,8 +86,8 @@ func profileFile(name string) (string, error) {
 	return file, nil
 }
 
-// Load reads a client.properties file. It ignores settings that are not about the connection, but returns an error for each setting of
-// the security that it does not support.
+// Load reads a client.properties file. Settings unrelated to the connection are ignored, but an unsupported security
+// setting is an error.
 func Load(file string) (Connection, error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
@@ -108,7 +109,7 @@ func Load(file string) (Connection, error) {
 	return c, nil
 }
 
-// settings remembers which values were used, so that no setting of the security is ignored silently.
+// settings tracks which values have been read, so that no security setting is silently ignored.
 type settings struct {
 	values map[string]string
 	unused map[string]bool
@@ -127,7 +128,7 @@ func (s *settings) get(name string) string {
 	return strings.TrimSpace(s.values[name])
 }
 
-// secret is get for a password, which can begin or end with a space.
+// secret returns a value without trimming it, because a password may begin or end with a space.
 func (s *settings) secret(name string) string {
 	delete(s.unused, name)
 	return s.values[name]
@@ -138,7 +139,7 @@ func (s *settings) has(name string) bool {
 	return ok
 }
 
-// tuning lists prefixes of settings that do not weaken the security of a client if they have no effect.
+// tuning lists the prefixes of settings that can be ignored without weakening security.
 var tuning = []string{
 	"sasl.login.refresh.", "sasl.login.retry.", "sasl.login.connect.timeout.ms", "sasl.login.read.timeout.ms", "sasl.kerberos.",
 	"sasl.oauthbearer.jwks.", "sasl.oauthbearer.header.urlencode",
@@ -177,7 +178,7 @@ func connection(s *settings) (c Connection, err error) {
 	return c, nil
 }
 
-// list splits a list at its commas.
+// list splits a comma-separated list.
 func list(text string) (items []string) {
 	for item := range strings.SplitSeq(text, ",") {
 		item = strings.TrimSpace(item)

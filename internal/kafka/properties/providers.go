@@ -12,7 +12,8 @@ import (
 // reference is ${provider:key} or ${provider:path:key}.
 var reference = regexp.MustCompile(`\$\{([^}:]+):(?:([^}]*):)?([^}:]*)\}`)
 
-// provide replaces references to environment variables and files, for the providers that config.providers declares (KIP-297).
+// provide expands references to environment variables and files, using the providers declared in config.providers
+// (KIP-297).
 func provide(values map[string]string) error {
 	lookUps := make(map[string]func(path, key string) (string, error))
 	for _, name := range list(values["config.providers"]) {

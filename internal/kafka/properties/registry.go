@@ -15,7 +15,8 @@ import (
 	"golang.org/x/oauth2/clientcredentials"
 )
 
-// Registry is how to connect to a Schema Registry. It converts to serde.Registry, which describes the fields.
+// Registry holds the settings for connecting to a Schema Registry. It is convertible to serde.Registry, which
+// documents the fields.
 type Registry struct {
 	URLs           []string
 	TLS            *tls.Config
@@ -24,10 +25,11 @@ type Registry struct {
 	Scratch        bool
 }
 
-// ErrRegistrySettings is wrapped by errors of Registry.Headers that a retry cannot change.
+// ErrRegistrySettings marks errors from Registry.Headers that retrying won't fix.
 var ErrRegistrySettings = errors.New("invalid settings for the Schema Registry")
 
-// RegistryFrom returns the registry of SCHEMA_REGISTRY_URL and SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO in the environment, or nil.
+// RegistryFrom returns the registry configured by the environment variables SCHEMA_REGISTRY_URL and
+// SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO, or nil.
 func RegistryFrom(getenv func(string) string) *Registry {
 	values := map[string]string{"schema.registry.url": getenv("SCHEMA_REGISTRY_URL")}
 	if info := getenv("SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO"); info != "" {
@@ -36,11 +38,12 @@ func RegistryFrom(getenv func(string) string) *Registry {
 	return registry(values)
 }
 
-// registry reads the settings of Confluent's clients, or returns nil if they have no address. Many programs share one file and never
-// use the registry. So a mistake in these settings does not fail the file, but each request to the registry.
+// registry reads the Schema Registry settings used by Confluent's clients. It returns nil if no URL is set. One file
+// is often shared with programs that never use the registry, so invalid settings cause an error on each registry
+// request rather than when the file is loaded.
 func registry(values map[string]string) *Registry {
 	own := map[string]string{}
-	for _, name := range slices.Sorted(maps.Keys(values)) { // a name with the prefix comes later, and wins
+	for _, name := range slices.Sorted(maps.Keys(values)) { // prefixed names sort later, so they win
 		short, prefixed := strings.CutPrefix(name, "schema.registry.")
 		if prefixed || strings.HasPrefix(name, "basic.auth.") || strings.HasPrefix(name, "bearer.auth.") {
 			own[short] = values[name]
@@ -85,7 +88,7 @@ func (r *Registry) secure(s *settings) (err error) {
 	return nil
 }
 
-// bearer returns the function for the headers of a login with a token, or nil if there is no such login.
+// bearer returns a function that produces bearer token headers, or nil if token authentication isn't configured.
 func bearer(s *settings, trust *tls.Config) (func() (map[string]string, error), error) {
 	var tokens oauth2.TokenSource
 	switch source := strings.ToUpper(s.get("bearer.auth.credentials.source")); {
@@ -104,7 +107,7 @@ func bearer(s *settings, trust *tls.Config) (func() (map[string]string, error), 
 	default:
 		return nil, fmt.Errorf("bearer.auth.credentials.source is %q: use STATIC_TOKEN or OAUTHBEARER", source)
 	}
-	// for Confluent Cloud
+	// These two settings are for Confluent Cloud.
 	cluster := s.get("bearer.auth.logical.cluster")
 	pool := s.get("bearer.auth.identity.pool.id")
 	return func() (map[string]string, error) {

@@ -71,7 +71,7 @@ func withPassword(mechanism string, jaas *settings) (sasl.Mechanism, error) {
 	return auth.AsSha512Mechanism(), nil
 }
 
-// accept returns an error if a setting names a class that is not one of these. Names of classes can be qualified.
+// accept returns an error if a setting names a Java class other than the given ones. The package name is ignored.
 func accept(s *settings, setting string, classes ...string) error {
 	class := s.get(setting)
 	name := class[strings.LastIndexByte(class, '.')+1:]
@@ -83,7 +83,8 @@ func accept(s *settings, setting string, classes ...string) error {
 	return fmt.Errorf("%s is %s, which is not supported: set stream.Config.SASL in the program, or use another login", setting, class)
 }
 
-// withToken returns the mechanism OAUTHBEARER. It gets tokens from a server, or from a file that another program maintains.
+// withToken returns the OAUTHBEARER mechanism. Tokens come from a server, or from a file that another program keeps
+// up to date.
 func withToken(s, jaas *settings) (sasl.Mechanism, error) {
 	err := errors.Join(
 		accept(s, "sasl.login.callback.handler.class", "OAuthBearerLoginCallbackHandler"),
@@ -119,7 +120,7 @@ func withToken(s, jaas *settings) (sasl.Mechanism, error) {
 	}), nil
 }
 
-// tokensOf returns a function that gets a token with a client id and secret, unless the previous token is still valid.
+// tokensOf returns a function that obtains a token using a client ID and secret. Tokens are cached until they expire.
 func tokensOf(endpoint *url.URL, s, jaas *settings) (func() (string, error), error) {
 	credentials := clientcredentials.Config{TokenURL: endpoint.String()}
 	credentials.ClientID = cmp.Or(s.get("sasl.oauthbearer.client.credentials.client.id"), jaas.get("clientId"))
@@ -128,7 +129,7 @@ func tokensOf(endpoint *url.URL, s, jaas *settings) (func() (string, error), err
 	if credentials.ClientID == "" || credentials.ClientSecret == "" {
 		return nil, errors.New("the client id or secret for OAUTHBEARER is missing: set sasl.oauthbearer.client.credentials.client.id and .client.secret")
 	}
-	trust, err := tlsConfig(jaas) // the options that begin with "ssl." are for this server
+	trust, err := tlsConfig(jaas) // the JAAS "ssl." options apply to the token server
 	if err != nil {
 		return nil, fmt.Errorf("sasl.jaas.config: %w", err)
 	}
@@ -137,7 +138,7 @@ func tokensOf(endpoint *url.URL, s, jaas *settings) (func() (string, error), err
 	return func() (string, error) {
 		token, err := source.Token()
 		if refused, ok := errors.AsType[*oauth2.RetrieveError](err); ok && refused.Response.StatusCode/100 == 4 {
-			err = fmt.Errorf("%w: %w", kerr.SaslAuthenticationFailed, err) // which a retry cannot change
+			err = fmt.Errorf("%w: %w", kerr.SaslAuthenticationFailed, err) // marks the error as permanent
 		}
 		if err != nil {
 			return "", err
@@ -146,11 +147,11 @@ func tokensOf(endpoint *url.URL, s, jaas *settings) (func() (string, error), err
 	}, nil
 }
 
-// AWSLogin returns the mechanism of Amazon MSK for a profile. Package stream/awslogin sets it when it is imported, so that other
-// programs do not link the AWS SDK.
+// AWSLogin returns the Amazon MSK login mechanism for a profile. Importing package stream/awslogin sets it, so that
+// other programs don't have to link the AWS SDK.
 var AWSLogin func(ctx context.Context, profile string) (sasl.Mechanism, error)
 
-// withAWS returns the mechanism of Amazon MSK.
+// withAWS returns the AWS_MSK_IAM mechanism.
 func withAWS(s, jaas *settings) (sasl.Mechanism, error) {
 	err := errors.Join(accept(s, "sasl.client.callback.handler.class", "IAMClientCallbackHandler"),
 		accept(s, "sasl.login.callback.handler.class", "IAMClientCallbackHandler"))

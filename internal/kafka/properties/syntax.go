@@ -19,8 +19,8 @@ type Entry struct {
 	Name, Value string
 }
 
-// Read returns the settings of a file in their order, with the references to config.providers replaced. Of a
-// name that appears twice, it returns the last value. After an error, it returns the settings that it could read.
+// Read returns a file's settings in order, with config provider references expanded. If a name appears twice, the
+// last value wins. On error, it also returns the settings that it could read.
 func Read(data []byte) ([]Entry, error) {
 	entries, err := parseEntries(data)
 	values := lastValues(entries)
@@ -78,8 +78,7 @@ func parseEntries(data []byte) (entries []Entry, err error) {
 	return entries, err
 }
 
-// logicalLines joins the lines that end with an escaped line break, and skips comments. Each line has the number
-// of its first part.
+// logicalLines joins continuation lines and skips comments. It yields each logical line with its starting line number.
 func logicalLines(text string) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
 		text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text)
@@ -142,7 +141,7 @@ func unescape(s string) (string, error) {
 		}
 		code, err := strconv.ParseUint(string(runes[i+1:min(i+5, len(runes))]), 16, 16)
 		if err != nil || i+5 > len(runes) {
-			return "", errors.New(`invalid \u: write four hexadecimal digits, or \\ for a backslash`) // s may be a password
+			return "", errors.New(`invalid \u: write four hexadecimal digits, or \\ for a backslash`) // don't quote s, which may be a password
 		}
 		out = append(out, rune(code))
 		i += 4
@@ -150,7 +149,7 @@ func unescape(s string) (string, error) {
 	return string(out), nil
 }
 
-// escaped returns the character that stands at the position of c in meanings, or c.
+// escaped translates an escape character: letters[i] becomes meanings[i], and anything else is unchanged.
 func escaped(c rune, letters, meanings string) rune {
 	if i := strings.IndexRune(letters, c); i >= 0 {
 		return rune(meanings[i])

@@ -72,7 +72,7 @@ func verifyChainOnly(c *tls.Config) {
 	}
 }
 
-// trusted returns the authorities of the trust store, or nil for those of the system.
+// trusted returns the trust store's CA certificates, or nil to use the system roots.
 func trusted(s *settings) (*x509.CertPool, error) {
 	const file = "ssl.truststore.location"
 	data, err := store(s, "ssl.truststore", "ssl.truststore.certificates")
@@ -94,19 +94,19 @@ func trusted(s *settings) (*x509.CertPool, error) {
 	} else {
 		certificates, err := pkcs12.DecodeTrustStore(data, password)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w: check ssl.truststore.password, and that the file is a PKCS12 store of keytool, or use PEM", file, err)
+			return nil, fmt.Errorf("%s: %w: check ssl.truststore.password, and that the file is a PKCS12 store created by keytool, or use PEM", file, err)
 		}
 		for _, certificate := range certificates {
 			add(certificate)
 		}
 	}
 	if !found {
-		return nil, errors.New("ssl.truststore contains no certificate: add the certificate of the authority that signed those of the brokers")
+		return nil, errors.New("ssl.truststore contains no certificate: add the CA certificate that signed the brokers' certificates")
 	}
 	return pool, nil
 }
 
-// ownCertificate returns the certificate by which the client identifies itself, or nothing.
+// ownCertificate returns the client certificate, if one is configured.
 func ownCertificate(s *settings) ([]tls.Certificate, error) {
 	data, err := store(s, "ssl.keystore", "ssl.keystore.certificate.chain")
 	if data == nil || err != nil {
@@ -137,8 +137,8 @@ func ownCertificate(s *settings) ([]tls.Certificate, error) {
 	return []tls.Certificate{certificate}, nil
 }
 
-// store returns the contents of a key store or trust store, or nil if there is none. The type needs no attention, because the contents
-// show it, but Kafka's tools require the right one.
+// store returns the contents of a key store or trust store, or nil if none is configured. The type setting is only
+// validated. Unlike Kafka's tools, Leat detects the format from the contents.
 func store(s *settings, prefix, inline string) ([]byte, error) {
 	kind, file := strings.ToUpper(s.get(prefix+".type")), s.get(prefix+".location")
 	switch {

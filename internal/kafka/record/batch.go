@@ -66,10 +66,10 @@ const (
 	deleteHorizonFlag = 0x40
 )
 
-// Codec is a compression codec. Its values are those of the batch attributes.
+// Codec is a compression codec, numbered as in a batch's attributes.
 type Codec int8
 
-// The codecs of Kafka.
+// Kafka's compression codecs.
 const (
 	CodecNone Codec = iota
 	CodecGzip
@@ -97,8 +97,8 @@ func (c Codec) String() string {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Batch is one whole record batch with its header. Its methods read and write the bytes in place.
-// They panic if the header is incomplete, which [Parse] excludes.
+// Batch is one complete record batch, including its header. Its methods read and write the bytes in place. They panic
+// if the header is incomplete, which can't happen with a batch from [Parse].
 type Batch []byte
 
 // Parse splits the first batch off b without copying it. It checks only the magic and the length:
@@ -115,7 +115,7 @@ func Parse(b []byte) (batch Batch, rest []byte, err error) {
 		return nil, b, fmt.Errorf("%w: length field %d, at least %d", ErrCorrupt, length-LengthPrefix, HeaderSize-LengthPrefix)
 	}
 	if length > int64(len(b)) {
-		return nil, b, fmt.Errorf("%w: batch of %d bytes, %d are there", ErrTruncated, length, len(b))
+		return nil, b, fmt.Errorf("%w: batch of %d bytes, only %d are present", ErrTruncated, length, len(b))
 	}
 	return Batch(b[:length:length]), b[length:], nil
 }
@@ -143,7 +143,7 @@ func (b Batch) ValidateChecksum() error {
 	return nil
 }
 
-// ValidateHeader is [Batch.Validate] without the checksum.
+// ValidateHeader checks the header fields and the batch's length, but not the checksum.
 func (b Batch) ValidateHeader() error {
 	if err := b.ValidateFields(); err != nil {
 		return err
@@ -154,7 +154,7 @@ func (b Batch) ValidateHeader() error {
 	return nil
 }
 
-// ValidateFields is [Batch.ValidateHeader] for a header without its records.
+// ValidateFields checks only the header fields, so b doesn't need to include the records.
 func (b Batch) ValidateFields() error {
 	if len(b) < HeaderSize {
 		return fmt.Errorf("%w: %d bytes, a header has %d", ErrTruncated, len(b), HeaderSize)
@@ -181,8 +181,8 @@ func (b Batch) ValidateFields() error {
 // ChecksumFrom is the position of the first byte that the checksum of a batch covers.
 const ChecksumFrom = attributesAt
 
-// UpdateChecksum adds the next bytes of a batch to a checksum that starts as 0 at [ChecksumFrom]. It
-// is for batches that are not in memory as a whole.
+// UpdateChecksum computes a checksum incrementally, for batches that aren't entirely in memory. Start with a sum of 0
+// at byte [ChecksumFrom].
 func UpdateChecksum(sum uint32, b []byte) uint32 { return crc32.Update(sum, castagnoli, b) }
 
 // ValidateProduced checks the additional rules for batches from clients: at least one record, no gaps

@@ -6,8 +6,8 @@ import (
 	"math/bits"
 )
 
-// Builder builds batches. Their offsets start at 0, because the log assigns the final ones. A
-// Builder can be used again after Reset. It is not safe for concurrent use.
+// Builder builds record batches. Offsets start at 0, because the log assigns the final ones. A Builder can be reused
+// after Reset. It is not safe for concurrent use.
 type Builder struct {
 	codec         Codec
 	attributes    int16
@@ -15,7 +15,7 @@ type Builder struct {
 	count         int32
 	lastDelta     int32
 	baseTimestamp int64
-	fixedBase     bool // baseTimestamp is not that of the first record
+	fixedBase     bool // don't take baseTimestamp from the first record
 	maxTimestamp  int64
 	producerID    int64
 	producerEpoch int16
@@ -67,8 +67,8 @@ func (b *Builder) Append(timestamp int64, key, value []byte, headers []Header) {
 	b.AppendAt(b.lastDelta+1, timestamp, key, value, headers)
 }
 
-// AppendAt adds a record with an offset delta, which must be larger than that of the previous
-// record. Compacted batches have gaps.
+// AppendAt adds a record at the given offset delta, which must exceed the previous record's. Use it to build
+// compacted batches, whose offsets have gaps.
 func (b *Builder) AppendAt(delta int32, timestamp int64, key, value []byte, headers []Header) {
 	if delta <= b.lastDelta {
 		panic(fmt.Sprintf("record: AppendAt: offset delta %d after %d", delta, b.lastDelta))

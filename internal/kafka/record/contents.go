@@ -11,15 +11,15 @@ type Contents struct {
 	// MinTimestamp and MaxTimestamp are in milliseconds, and ignore records without a timestamp.
 	// Both are NoTimestamp if no record has one.
 	MinTimestamp, MaxTimestamp int64
-	// Keyless reports whether a record has no key.
+	// Keyless is true if any record has a null key.
 	Keyless bool
-	// LargestRecord is the size of the largest record in bytes, without its length.
+	// LargestRecord is the size of the largest record in bytes, excluding its length prefix.
 	LargestRecord int
 }
 
-// CheckRecords checks the decompressed records of a produced batch: their number is that in the
-// header, their offsets have no gaps, and their fields fill them exactly. It returns [ErrCorrupt]
-// otherwise. It does not allocate, and reads neither keys nor values.
+// CheckRecords validates the decompressed records of a produced batch. It returns [ErrCorrupt] unless the record
+// count matches the header, the offsets are consecutive, and each record's fields add up to its length. It doesn't
+// allocate, and skips over keys and values.
 func (b Batch) CheckRecords(records []byte) (Contents, error) {
 	c := Contents{MinTimestamp: math.MaxInt64, MaxTimestamp: NoTimestamp}
 	base := b.BaseTimestamp()
@@ -79,7 +79,7 @@ func (b Batch) CheckRecords(records []byte) (Contents, error) {
 	return c, nil
 }
 
-// maxRecordHeaders bounds the memory of readers, which need 40 bytes for a header of two.
+// maxRecordHeaders bounds readers' memory use. A header that is encoded in 2 bytes takes 40 bytes once decoded.
 const maxRecordHeaders = 1 << 16
 
 // null is the length -1 in zigzag encoding.
@@ -104,7 +104,7 @@ func shortVarint(b []byte, at int) (zigzag uint64, next int) {
 	return 0, 0
 }
 
-// longVarint reads any varint of a field with that many bits. Java cannot read wider ones.
+// longVarint reads a varint of any length. It rejects values wider than bits, because Java clients couldn't read them.
 func longVarint(b []byte, at, bits int) (zigzag uint64, next int) {
 	zigzag, n := binary.Uvarint(b[min(at, len(b)):])
 	tooWide := bits == 32 && (n > binary.MaxVarintLen32 || zigzag > math.MaxUint32)
@@ -114,7 +114,7 @@ func longVarint(b []byte, at, bits int) (zigzag uint64, next int) {
 	return zigzag, at + n
 }
 
-// skipField skips bytes whose length is in zigzag encoding.
+// skipField skips a field, given its zigzag-encoded length.
 func skipField(b []byte, at int, length uint64) int {
 	if (length&1 != 0 && length != null) || length>>1 > uint64(len(b)) {
 		return len(b) + 1
@@ -140,20 +140,19 @@ func skipHeaders(b []byte, at int) int {
 	return at
 }
 
-// SetCreateTime sets the largest timestamp, marks the timestamps as those of the producer, and updates
-// the checksum.
+// SetCreateTime sets the maximum timestamp, sets the timestamp type to CreateTime, and updates the checksum.
 func (b Batch) SetCreateTime(maxTimestamp int64) {
 	b[attributesAt+1] &^= logAppendTimeFlag
 	binary.BigEndian.PutUint64(b[maxTimestampAt:], uint64(maxTimestamp))
 	b.SetCRC()
 }
 
-// UnpackSlack is the capacity beyond its limit that the buffer of [Batch.Unpack] needs, because
-// decoders notice the limit only after a block.
+// UnpackSlack is the extra buffer capacity that [Batch.Unpack] needs beyond its limit, because decoders check the
+// limit only after each block.
 const UnpackSlack = 256 << 10
 
-// Unpack is [Decompress] for the records of a produced batch. It writes them to buffer. It also refuses
-// the forms of the codecs that Leat can read but Kafka's clients cannot.
+// Unpack decompresses a produced batch's records into buffer. Unlike [Decompress], it rejects codec variants that
+// Leat can read but Kafka's clients can't.
 func (b Batch) Unpack(buffer []byte, limit int) (records []byte, err error) {
 	switch src := b.Records(); {
 	case b.Codec() == CodecLZ4 && !isPlainLZ4(src):

@@ -20,12 +20,12 @@ var (
 	lz4Readers  = sync.Pool{New: func() any { return lz4.NewReader(nil) }}
 )
 
-// Decompress appends the decompressed bytes of src to dst. It is the only decoder of batches in Leat, so
-// every reader can read what the broker has accepted.
+// Decompress appends the decompressed bytes of src to dst. It is Leat's only batch decompressor, so every reader can
+// read whatever the broker has accepted.
 //
-// It returns [ErrTooLarge] for more than limit bytes, [ErrCorrupt] if src is damaged, and [ErrCodec] for an
-// unknown codec. After ErrTooLarge, a larger limit can reveal ErrCorrupt. The buffer grows with the
-// output, and not to a size that src only claims.
+// It returns [ErrTooLarge] if the output exceeds limit bytes, [ErrCorrupt] if src is damaged, and [ErrCodec] for an
+// unknown codec. Input that is too large may also turn out to be corrupt. The buffer grows with the actual output,
+// regardless of any size claimed by src.
 func Decompress(dst []byte, codec Codec, src []byte, limit int) ([]byte, error) {
 	var err error
 	switch codec {
@@ -80,13 +80,13 @@ func readLimited(dst []byte, r io.Reader, limit int) ([]byte, error) {
 	return dst, ErrTooLarge
 }
 
-// xerialMagic starts the framing of Java's snappy library: the magic, two int32 versions, then blocks
-// that follow their int32 length.
+// xerialMagic starts the framing used by Java's snappy library. It is followed by two int32 versions, and then by
+// blocks with an int32 length prefix.
 var xerialMagic = []byte{0x82, 'S', 'N', 'A', 'P', 'P', 'Y', 0}
 
 const (
 	xerialHeader = 16
-	// maxSnappyRatio is more than snappy can reach: its densest element has 3 bytes and stands for 64.
+	// maxSnappyRatio is an upper bound on snappy's compression ratio. At best, 3 bytes expand to 64.
 	maxSnappyRatio = 22
 )
 

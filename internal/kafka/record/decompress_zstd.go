@@ -10,13 +10,13 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// The header of a zstd frame (RFC 8878) says little about the memory that the frame needs. The Java client and
-// librdkafka state no size, and at level 22 they announce a window of 128 MiB for a batch of 100 bytes. An attacker
-// states any size. But the library allocates the stated size, and refuses a window that exceeds its memory limit.
+// A zstd frame header (RFC 8878) says little about how much memory the frame really needs. The Java client and
+// librdkafka declare no content size, and at level 22 they declare a 128 MiB window for a 100-byte batch. An attacker
+// can declare anything. Yet the zstd library allocates the declared size, and rejects windows above its memory limit.
 //
-// So we replace the header. Ours states no size, and has a window that is no larger than the room that we give
-// to the output. Output that fits into the room cannot refer further back than that. If the output does not
-// fit, we try again with four times the room.
+// So we substitute our own header. It declares no content size, and its window is no larger than the room we allow
+// for the output. This is safe, because output that fits can't contain a longer back-reference. If the output doesn't
+// fit, we retry with four times the room.
 
 const (
 	// maxZstdBlock is the largest decompressed size of a block.
@@ -25,7 +25,7 @@ const (
 	zstdSlack = maxZstdBlock + 1<<10
 
 	firstRoom zstdWindow = 10 << 3 // 1 MiB
-	fourTimes zstdWindow = 2 << 3  // added to a window
+	fourTimes zstdWindow = 2 << 3  // adding this quadruples a window
 )
 
 // zstdWindow is a size in the encoding of a Window_Descriptor: an exponent, and three bits that count eighths.
@@ -48,7 +48,7 @@ func windowFor(n uint64) (w zstdWindow) {
 type zstdFrame struct {
 	zstd.Header
 	body []byte // the blocks and the checksum
-	most uint64 // no valid frame with this header and these blocks has more output
+	most uint64 // upper bound on the decompressed size
 }
 
 // parseZstdFrame splits the first frame off src. It reads only the headers of the frame and of its blocks.
@@ -126,7 +126,7 @@ func decompressZstd(dst, src []byte, limit int) (_ []byte, err error) {
 	return dst, err
 }
 
-// appendFrame appends the output of a frame to dst, unless it has more than limit bytes.
+// appendFrame decompresses a frame and appends it to dst. It returns ErrTooLarge if the output exceeds limit bytes.
 func (d *zstdDecoder) appendFrame(dst []byte, f *zstdFrame, limit uint64) ([]byte, error) {
 	if f.HasFCS && f.FrameContentSize > limit {
 		return dst, ErrTooLarge
@@ -154,7 +154,7 @@ func (d *zstdDecoder) appendFrame(dst []byte, f *zstdFrame, limit uint64) ([]byt
 		case f.HasFCS && wrongSize:
 			return dst, zstd.ErrFrameSizeMismatch
 		case err == nil:
-			return append(dst, out...), nil // copies nothing if the output is in its place
+			return append(dst, out...), nil // no copy if out was decoded in place
 		case !errors.Is(err, ErrTooLarge) || room == lastRoom:
 			return dst, err
 		}
@@ -179,7 +179,8 @@ func (d *zstdDecoder) decode(buffer []byte, f *zstdFrame, room zstdWindow) ([]by
 	}
 	d.input = append(append(d.input[:0], 0x28, 0xb5, 0x2f, 0xfd, flags, byte(min(window, room))), f.body...)
 	out, err := d.library.DecodeAll(d.input, buffer)
-	// The block that crosses the end of the room can fail because it refers further back than our window.
+	// A block that overflows the room may fail with a different error, because it can refer back beyond our reduced
+	// window.
 	failedAtEndOfRoom := err != nil && window > room && uint64(len(out))+maxZstdBlock > room.bytes()
 	if errors.Is(err, zstd.ErrDecoderSizeExceeded) || failedAtEndOfRoom {
 		err = ErrTooLarge

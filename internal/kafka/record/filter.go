@@ -14,10 +14,9 @@ func (b Batch) DeleteHorizon() (ms int64, ok bool) {
 	return b.BaseTimestamp(), true
 }
 
-// Filter appends the batch to dst with only those records for whose index keep returns true. It keeps
-// offsets, producer, sequence, codec and flags, so that even a batch without records still contains the
-// producer's last sequence number. A horizon of at least 0 becomes the delete horizon. The decompressed
-// records may have up to limit bytes.
+// Filter appends a copy of the batch to dst, containing only the records for which keep returns true. It preserves
+// the offsets, producer, sequence, codec and flags, so even an empty result still carries the producer's last
+// sequence number. If horizon isn't negative, it becomes the delete horizon. limit bounds the decompressed size.
 func (b Batch) Filter(dst []byte, limit int, horizon int64, keep func(index int) bool) ([]byte, error) {
 	start := len(dst)
 	dst = append(dst, b[:HeaderSize]...)

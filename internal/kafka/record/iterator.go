@@ -10,14 +10,14 @@ import (
 // minRecordSize is the size of a record with neither key, value nor headers.
 const minRecordSize = 7
 
-// MaxRecordsBytes is the size up to which every reader decompresses the records of a batch. The broker
-// accepts no larger batch, whatever its settings are.
+// MaxRecordsBytes is the largest decompressed batch size that every reader supports. The broker rejects larger
+// batches regardless of its settings.
 const MaxRecordsBytes = 256 << 20
 
-// Record is one record as bytes. Nil stands for null in Key, Value and header values.
+// Record is a record with its raw key and value. A nil key, value or header value represents null.
 //
-// The slices alias the buffer that the record was read from. They are valid only as long as the
-// function that returns or passes the record says, often only during a call: copy what you keep.
+// The slices alias the buffer that the record was read from. Each function that provides a record documents how long
+// it stays valid, which is often just for one call. Copy anything you want to keep.
 type Record struct {
 	// Offset is the offset in the partition. Producers ignore it.
 	Offset int64
@@ -25,7 +25,7 @@ type Record struct {
 	Timestamp  int64
 	Key, Value []byte
 	Headers    []Header
-	// Transactional is set if a fetcher has found the record in a transaction. Producers ignore it.
+	// Transactional is set by a fetcher if the record was written in a transaction. Producers ignore it.
 	Transactional bool
 }
 
@@ -38,7 +38,7 @@ type Header = struct {
 // Iterator reads the records of one batch. It is not safe for concurrent use.
 type Iterator struct {
 	baseOffset, lastDelta int64
-	timestamp             int64 // of all records with appendTime, otherwise the base
+	timestamp             int64 // the base timestamp or, with appendTime, every record's timestamp
 	appendTime            bool
 	buffer                *[]byte // pooled memory for decompressed records, or nil
 	rest                  []byte
@@ -52,8 +52,8 @@ type Iterator struct {
 
 var iterators = sync.Pool{New: func() any { return new(Iterator) }}
 
-// NewIterator opens a batch and decompresses its records to at most limit bytes. Errors are
-// returned by [Iterator.Err]. The caller must call [Iterator.Close] in any case.
+// NewIterator opens a batch and decompresses its records, up to limit bytes. Errors are reported by [Iterator.Err].
+// Always call [Iterator.Close], even after an error.
 func NewIterator(b Batch, limit int) *Iterator {
 	it := iterators.Get().(*Iterator)
 	it.baseOffset = b.BaseOffset()
@@ -81,7 +81,7 @@ func (it *Iterator) Next() bool {
 	return it.next(&it.record)
 }
 
-// Check returns the error that reading the remaining records would end with, without consuming them.
+// Check validates the remaining records without consuming them.
 func (it *Iterator) Check() error {
 	rest := it.rest
 	left := it.left
@@ -94,16 +94,17 @@ func (it *Iterator) Check() error {
 	return it.err
 }
 
-// The memory of a decoded [Record] and [Header], without the bytes that they refer to.
+// The sizes of the [Record] and [Header] structs, excluding the bytes they point to.
 const (
 	RecordMemory = 96
 	HeaderMemory = 40
 )
 
-// AppendTo appends the next records from offset from on to dst, until there are no more or they need limit bytes of memory
-// besides their keys and values. It returns that memory. The headers are valid until the next call, the rest until Close.
+// AppendTo decodes the next records and appends them to dst, skipping offsets below from. It stops once the records
+// take up limit bytes, not counting keys and values, and returns the memory used. Headers are valid until the next
+// call, and everything else until Close.
 //
-// The first call finds any error in the batch, also behind the limit. It then returns dst unchanged.
+// The first call validates the whole batch, even beyond the limit. On error, dst is returned unchanged.
 func (it *Iterator) AppendTo(dst []Record, from int64, limit int) (all []Record, memory int, err error) {
 	n := len(dst)
 	first := it.previous < 0
@@ -118,7 +119,7 @@ func (it *Iterator) AppendTo(dst []Record, from int64, limit int) (all []Record,
 		}
 	}
 	if first && memory >= limit {
-		it.headers = nil // the records keep theirs
+		it.headers = nil // so that Check doesn't overwrite the returned records' headers
 		_ = it.Check()
 	}
 	if it.err != nil {
@@ -202,7 +203,7 @@ func (it *Iterator) decode(r *Record) error {
 	if ok {
 		r.Value, b, ok = nullable(b)
 	}
-	if ok && (len(b) != 1 || b[0] != 0) { // one byte that is 0 stands for no headers
+	if ok && (len(b) != 1 || b[0] != 0) { // a single zero byte means no headers
 		r.Headers, ok = it.decodeHeaders(b)
 	} else {
 		r.Headers = nil
@@ -230,7 +231,8 @@ func (it *Iterator) decodeHeaders(b []byte) ([]Header, bool) {
 		return nil, false
 	}
 	if int(count) > cap(it.headers)-len(it.headers) {
-		// Earlier records keep the full block. Growing it would copy their headers and keep both copies alive.
+		// Start a new block, because earlier records still point into the old one. Growing it would keep two copies of their
+		// headers alive.
 		it.headers = make([]Header, 0, max(int(count), min(2*cap(it.headers), maxHeaders)))
 	}
 	start := len(it.headers)
@@ -248,15 +250,14 @@ func (it *Iterator) decodeHeaders(b []byte) ([]Header, bool) {
 	return it.headers[start:len(it.headers):len(it.headers)], len(b) == 0
 }
 
-// Header keys repeat. An iterator remembers this many keys up to this length, to avoid allocating
-// them again.
+// Header keys tend to repeat, so an iterator interns up to maxNames keys of at most maxNameBytes each.
 const (
-	maxHeaders   = 1024 // that an iterator keeps memory for
+	maxHeaders   = 1024 // largest header buffer kept for reuse
 	maxNames     = 256
 	maxNameBytes = 64
 )
 
-// name returns b as a string.
+// name returns b as an interned string.
 func (it *Iterator) name(b []byte) string {
 	if s, ok := it.names[string(b)]; ok {
 		return s
@@ -287,7 +288,7 @@ func varint(b []byte) (v int64, width int) {
 	return 0, 0
 }
 
-// nullable reads bytes that follow their length. A negative length stands for null.
+// nullable reads a length-prefixed byte string. A negative length means null.
 func nullable(b []byte) (field, rest []byte, ok bool) {
 	length, n := varint(b)
 	if n == 0 || length > int64(len(b)-n) {

@@ -5,9 +5,9 @@ import (
 	"fmt"
 )
 
-// Recompress appends the batch to dst with its records in another codec. Everything else stays the
-// same. It returns [ErrCorrupt] if the records do not match the header, and [ErrTooLarge] if they have more
-// than limit bytes after decompression. If scratch is not nil, Recompress uses and grows that buffer.
+// Recompress appends a copy of the batch to dst, compressed with a different codec. It returns [ErrCorrupt] if the
+// records don't match the header, and [ErrTooLarge] if they exceed limit bytes when decompressed. scratch is an
+// optional reusable buffer.
 func (b Batch) Recompress(dst []byte, codec Codec, limit int, scratch *[]byte) ([]byte, error) {
 	if scratch == nil {
 		scratch = new([]byte)

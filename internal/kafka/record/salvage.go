@@ -17,14 +17,14 @@ type Found struct {
 	Mended bool
 }
 
-// Find returns the first batch with a valid checksum in damaged data. If a batch should begin at the start
-// of data, it corrects one flipped bit in its length or magic, or anywhere in a transaction marker. It
-// changes data for that. The checksum does not cover base offset and leader epoch, so they can be wrong.
+// Find returns the first batch with a valid checksum in damaged data. For a batch at the very start of data, it
+// repairs a single flipped bit in the length or magic, or anywhere in a transaction marker. The repair modifies data.
+// The base offset and leader epoch may still be wrong, because the checksum doesn't cover them.
 func Find(data []byte) Found {
 	at := 0
 	mended := false
 	if !intact(data) && len(data) >= HeaderSize {
-		// Prefer the length to a search, which could find a batch inside the value of a record.
+		// Trust the length field if possible. Scanning could find a batch embedded in a record's value.
 		mended = mend(data)
 		if !mended {
 			size := SizeOf(data)
@@ -53,8 +53,8 @@ func intact(data []byte) bool {
 		b.Count() >= 0 && b.LastOffsetDelta() >= max(b.Count()-1, 0) && UpdateChecksum(0, data[ChecksumFrom:size]) == b.CRC()
 }
 
-// mend reports whether it made the batch intact by flipping a bit. It tries only a few hundred bits. With
-// the millions of a large batch, one could match the checksum by chance.
+// mend tries to repair a batch by flipping one bit, and reports whether it succeeded. It tries only a few hundred
+// positions, because among the millions in a large batch, one could match the checksum by chance.
 func mend(data []byte) bool {
 	end := crcAt
 	if SizeOf(data) == MarkerSize {
@@ -81,8 +81,8 @@ func Placeholder(from, to int64, leaderEpoch int32, timestamp int64) Batch {
 	return b.WithoutTransaction(false)
 }
 
-// WithoutTransaction returns a copy that belongs to no transaction, with all records or none. It keeps
-// the offsets and the sequence numbers.
+// WithoutTransaction returns a non-transactional copy of the batch, with or without its records. Offsets and sequence
+// numbers are preserved.
 func (b Batch) WithoutTransaction(keepRecords bool) Batch {
 	b = slices.Clone(b)
 	b[attributesAt+1] &^= transactionalFlag

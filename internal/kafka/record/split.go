@@ -8,7 +8,7 @@ import (
 // Size returns the number of decompressed bytes that the iterator has not read yet.
 func (it *Iterator) Size() int { return len(it.rest) }
 
-// Shrink moves the unread records to a buffer of their own size. A pooled one can be much larger.
+// Shrink moves the unread records to a right-sized buffer, since a pooled buffer can be much larger.
 func (it *Iterator) Shrink() {
 	if it.buffer != nil {
 		own := slices.Clone(it.rest)
@@ -18,13 +18,14 @@ func (it *Iterator) Shrink() {
 	}
 }
 
-// Split reads all records of b, whose iterator it is, and compresses those from offset from on again in smaller batches. Each
-// of these pieces has up to size bytes of records, or one larger record. Its header is that of b, apart from count and codec.
+// Split recompresses b's records into smaller batches, skipping offsets below from. The iterator must have been
+// opened on b. Each piece holds up to size bytes of records, or a single larger record. It inherits b's header,
+// except for the count and codec.
 //
-// When the pieces need keep bytes together, Split makes no further ones, and all is false. If b has an error anywhere, there are
+// Once the pieces add up to keep bytes, Split stops and returns all as false. If any part of b is invalid, it returns
 // no pieces.
 func (it *Iterator) Split(b Batch, from int64, size, keep int) (pieces []Batch, all bool, err error) {
-	codec := CodecSnappy // it is the fastest, but pieces should not be much larger than b
+	codec := CodecSnappy // fastest, but use zstd if snappy would make the pieces much larger than b
 	if b.Codec() == CodecZstd || b.Codec() == CodecGzip {
 		codec = CodecZstd
 	}
@@ -71,7 +72,7 @@ func (it *Iterator) Split(b Batch, from int64, size, keep int) (pieces []Batch, 
 	return pieces, true, nil
 }
 
-// newPiece returns a batch with the header of another one.
+// newPiece builds a batch from compressed records and another batch's header.
 func newPiece(of Batch, codec Codec, count uint32, compressed []byte) Batch {
 	b := slices.Concat(of[:HeaderSize], compressed)
 	b[attributesAt+1] = b[attributesAt+1]&^codecMask | byte(codec)

@@ -51,7 +51,8 @@ func (s *Schema) parseAvro(sources []source) error {
 	return nil
 }
 
-// InRecord returns what a record has for Avro data of the type. It is a part of data.
+// InRecord returns the part of the Avro data that is written to a Kafka record. That is all of it, except that a
+// top-level bytes value loses its length prefix.
 func (t *Type) InRecord(data []byte) []byte {
 	if !t.bare {
 		return data

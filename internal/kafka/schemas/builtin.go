@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
-// builtInTexts declares the files that registries have without a reference, apart from those in google/protobuf. Google's module with
-// their generated code is so large that every user of Leat would notice it.
+// builtInTexts defines the .proto files that registries provide implicitly, other than those in google/protobuf. We
+// declare them here because Google's module with the generated code would be a very large dependency.
 var builtInTexts = map[string]string{
 	"google/type/calendar_period.proto": `enum CalendarPeriod { CALENDAR_PERIOD_UNSPECIFIED = 0; DAY = 1; WEEK = 2; FORTNIGHT = 3; MONTH = 4;
 		QUARTER = 5; HALF = 6; YEAR = 7; }`,

@@ -12,31 +12,33 @@ import (
 )
 
 const (
-	// patience is how long callers wait for a request. It is far below the timeout of a transaction. While the registry is down, they
-	// wait only for shortPatience, so that the waits of many tasks do not add up.
+	// patience is how long callers wait for a request. It is well below the transaction timeout. While the registry is
+	// down, shortPatience applies instead, so that the waits of many tasks don't add up.
 	patience, shortPatience = time.Second, 50 * time.Millisecond
-	// errorLifetime is how long an error is cached. Records with the same unknown id then do not cause a request each.
+	// errorLifetime is how long an error is cached, so that a run of records with the same unknown ID doesn't cause one
+	// request each.
 	errorLifetime = time.Second
-	// unseenLifetime is how long an error that is not temporary is kept for a caller that has given up waiting. It is longer than any
-	// pause of a task, which would otherwise start one slow request after the other and never see an answer.
+	// unseenLifetime is how long a permanent error is kept for a caller that gave up waiting. It exceeds any task's retry
+	// delay. Otherwise a task could start one slow request after another and never see the answer.
 	unseenLifetime = 2 * time.Minute
-	// loadTimeout limits all requests for one entry.
+	// loadTimeout limits the total time spent loading one entry.
 	loadTimeout = time.Minute
-	// maxEntries and maxBytes limit a cache. Bytes are those of the texts of schemas.
+	// maxEntries and maxBytes limit a cache's size. maxBytes counts schema text.
 	maxEntries, maxBytes = 4096, 16 << 20
 )
 
-// Cache has the results of requests, which it makes in the background. The zero value is empty. It is safe for concurrent use.
+// Cache runs registry requests in the background and caches their results. The zero value is an empty cache. It is
+// safe for concurrent use.
 type Cache[K comparable, V interface{ Size() int }] struct {
 	mu      sync.RWMutex
 	entries map[K]*entry[V]
 	bytes   int
 }
 
-// entry is a request. The cache's lock protects its result.
+// entry is a pending or finished request. Its result is guarded by the cache's lock.
 type entry[V any] struct {
 	done chan struct{}
-	// until is the end of the patience while the request runs, and then the end of the life of an error.
+	// until is when callers stop waiting for a pending request, or when a cached error expires.
 	until    time.Time
 	finished bool
 	value    V

@@ -1,27 +1,28 @@
-// Package schemas gets schemas from a Schema Registry and parses them, for package schema and for the tools.
+// Package schemas fetches and parses schemas from a Schema Registry, for package schema and the tools.
 //
 // # Waiting
 //
-// A serde runs on the goroutine of a worker, often within a transaction. If it waited for a registry that does not answer, it would
-// stop the other tasks of the worker, and the transaction would time out. So a request runs on a goroutine of its own, and callers
-// wait for it only briefly. Then they get a temporary error, and find the result in the cache when they try again.
+// A serde runs on a worker's goroutine, often inside a transaction. Blocking on an unresponsive registry would stall
+// the worker's other tasks and time out the transaction. So requests run in the background, and callers wait only
+// briefly. If a request is slow, the caller receives a temporary error and finds the result in the cache when it
+// retries.
 //
-// # Whose fault an error is
+// # Permanent and temporary errors
 //
-// An error policy may drop a record only if the record is at fault. That is the case if the registry says that it has no schema with
-// this id, if the schema is invalid, or if the data does not fit it. Everything else is temporary, even a refused login. An answer
-// counts as that of the registry only if it has a schema or an error code, because a proxy can answer with any status. And the node
-// that answers may not have heard of a new schema yet, see doubts.
+// An error policy may drop a record only if the record is at fault: the registry has no schema with its ID, the
+// schema is invalid, or the data doesn't match the schema. Every other error is temporary, even a rejected login.
+// Because a proxy can return any HTTP status, a response is trusted only if it contains a schema or a registry error
+// code. A registry node may also be slow to learn of a new schema; see the doubts type.
 //
-// The opposite mistake matters, too: any producer can write any id, and must not be able to make an app wait forever. See
+// The opposite mistake matters too. Any producer can write any ID, and that must not make an app wait forever. See
 // Client.fetch.
 //
 // # Untrusted input
 //
-// Whoever can register a schema controls what this package parses. The sizes of responses, of the references of a schema and of the
-// cache are limited. A few bytes of a record cannot cause unlimited work. A JSON schema validates only
-// what the process writes, so only those who may change the subject of its output can make that slow. No schema can make the process
-// read a file or contact another server.
+// Anyone who can register a schema controls what this package parses. So responses, schema references and the cache
+// all have size limits, and a small record can't cause unbounded work. JSON schemas are used to validate output only,
+// so only someone who can change an output's subject can slow validation down. No schema can make the process read a
+// file or contact another server.
 package schemas
 
 import (
@@ -52,31 +53,32 @@ const (
 	maxResponse = 4 << 20
 )
 
-// Errors of requests. All others wrap plan.ErrTemporary.
+// Errors returned by requests. Other failures wrap plan.ErrTemporary.
 var (
 	ErrNotFound = errors.New("not found in the Schema Registry")
 	ErrDenied   = errors.New("the Schema Registry denies access")
 	ErrRejected = errors.New("the Schema Registry rejects the schema")
 )
 
-// Client is the client of a registry, with a cache. It is safe for concurrent use, and has no goroutine or connection while it is idle.
+// Client is a caching Schema Registry client. It is safe for concurrent use, and holds no goroutines or connections
+// while idle.
 type Client struct {
 	api *sr.Client
-	err error // why there is no api
-	// down is set while the last request has had a temporary error.
+	err error // why api is nil
+	// down holds the last request's error if that error was temporary, and is nil otherwise.
 	down    atomic.Pointer[error]
 	schemas Cache[id, *Schema]
-	// doubts is nil in a replay, whose records are old.
+	// doubts is nil during a replay, because old records can't refer to a brand-new schema.
 	doubts *doubts
-	// scratch has the schemas of [Client.Pretend] by id, and pretended is their number.
+	// scratch holds the schemas added by [Client.Pretend], keyed by ID. pretended counts them.
 	scratch   sync.Map
 	pretended atomic.Int32
 }
 
-// clients has a *Client for each weak.Pointer[serde.Registry].
+// clients maps weak.Pointer[serde.Registry] to *Client.
 var clients sync.Map
 
-// Of returns the client of a registry. The requests of the client for nil fail with plan.ErrNoRegistry.
+// Of returns the shared client for a registry. If r is nil, the client's requests fail with plan.ErrNoRegistry.
 func Of(r *serde.Registry) *Client {
 	if r == nil {
 		return &Client{err: plan.ErrNoRegistry}
@@ -121,8 +123,8 @@ func newClient(r serde.Registry) *Client {
 	return c
 }
 
-// parseAddresses returns the addresses with a scheme. Its error does not quote them: if a password has a character such as / or #, a
-// parser takes a part of it for the port or the path, where nothing hides it.
+// parseAddresses validates the addresses and adds a missing scheme. Its error doesn't quote the address. If a
+// password contains / or #, part of it is parsed as the port or path, where it wouldn't be redacted.
 func parseAddresses(addresses []string) (urls []string, err error) {
 	for i, address := range addresses {
 		if !strings.Contains(address, "://") {
@@ -139,7 +141,8 @@ func parseAddresses(addresses []string) (urls []string, err error) {
 	return urls, nil
 }
 
-// limited limits the size of responses. It turns the failure of a server into an error, because only then is the next address tried.
+// limited is a transport that limits the size of responses. It also turns 5xx responses into errors, which makes the
+// client try the next address.
 type limited struct{ http.RoundTripper }
 
 func (l limited) RoundTrip(request *http.Request) (*http.Response, error) {
@@ -215,7 +218,7 @@ func classify(err error) error {
 	return fmt.Errorf("%w: the Schema Registry is not available: %w", plan.ErrTemporary, err)
 }
 
-// Versions returns the versions of a subject. It has none if it does not exist.
+// Versions returns a subject's versions, or nil if the subject doesn't exist.
 func (c *Client) Versions(ctx context.Context, subject string) ([]int, error) {
 	versions, err := Ask(c, func(api *sr.Client) ([]int, error) { return api.SubjectVersions(ctx, subject) })
 	if errors.Is(err, ErrNotFound) {
@@ -227,7 +230,7 @@ func (c *Client) Versions(ctx context.Context, subject string) ([]int, error) {
 // Latest is the latest version of a subject.
 const Latest = -1
 
-// Version returns a version of a subject, and the prefix of its records.
+// Version returns the schema for one version of a subject, and the schema ID prefix that its records start with.
 func (c *Client) Version(ctx context.Context, subject string, version int) (s *Schema, prefix []byte, err error) {
 	found, err := Ask(c, func(api *sr.Client) (sr.SubjectSchema, error) { return api.SchemaByVersion(ctx, subject, version) })
 	if err != nil {

@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	// maxLag is how long a node of the registry gets to hear of a new schema.
+	// maxLag is how long a new schema may take to reach all registry nodes.
 	maxLag = 5 * time.Second
-	// doubtPause is how long records do not wait for unknown ids, after one id has stayed unknown for maxLag.
+	// doubtPause is how long unknown IDs fail without waiting, once one ID has stayed unknown for maxLag.
 	doubtPause = time.Minute
 )
 
@@ -26,9 +26,9 @@ func (m missing) Unwrap() error { return m.error }
 // other new ids fail at once for the next minute.
 type doubts struct {
 	mu sync.Mutex
-	// until has the end of the wait for each id, or the zero time if it is over.
+	// until holds each ID's deadline, or the zero time once the wait is over.
 	until map[id]time.Time
-	// resume is the end of the doubtPause.
+	// resume is when records start waiting for unknown IDs again.
 	resume time.Time
 }
 

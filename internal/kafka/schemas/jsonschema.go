@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 )
 
-// maxApplied limits the schemas that apply to one JSON value, through keywords such as allOf and $ref. Each level of these can double
-// their number.
+// maxApplied limits how many subschemas may apply to one JSON value through keywords such as allOf and $ref. Each
+// level of nesting can double the count.
 const maxApplied = 10_000
 
 // parseJSON only reads the title and the names of properties. Most readers need no more than that, because JSON can be decoded without its schema.
@@ -45,7 +45,7 @@ func (s *Schema) parseJSON(sources []source) error {
 	return nil
 }
 
-// addCaseTwins adds the names of the properties in a schema that differ from another one of their object only in case.
+// addCaseTwins collects the property names that differ from a sibling property only in case.
 func addCaseTwins(names map[string]bool, schema any) {
 	switch schema := schema.(type) {
 	case []any:
@@ -68,10 +68,10 @@ func addCaseTwins(names map[string]bool, schema any) {
 	}
 }
 
-// compileJSON compiles the last of the sources. The names of the others are relative to its $id.
+// compileJSON compiles the last source. The other sources' names are resolved relative to its $id.
 func compileJSON(id string, sources []source) (*jsonschema.Schema, error) {
 	c := jsonschema.NewCompiler()
-	c.DefaultDraft(jsonschema.Draft7)         // as Confluent's registry
+	c.DefaultDraft(jsonschema.Draft7)         // same default as Confluent's registry
 	c.UseLoader(jsonschema.SchemeURLLoader{}) // the default would read files
 	c.UseRegexpEngine(compilePattern)
 	root := &url.URL{Scheme: "https", Host: "registry.invalid", Path: "/leat-schema.json"}
@@ -101,8 +101,8 @@ func compileJSON(id string, sources []source) (*jsonschema.Schema, error) {
 	return compiled, checkApplied(compiled)
 }
 
-// compilePattern lets a pattern match everything if Go cannot compile it, as with the lookahead of JavaScript. Otherwise nothing could
-// be written with its schema.
+// compilePattern compiles a regular expression. A pattern that Go doesn't support, such as a JavaScript lookahead,
+// matches everything. Rejecting it would make the whole schema unusable for writing.
 func compilePattern(pattern string) (jsonschema.Regexp, error) {
 	if compiled, err := regexp.Compile(pattern); err == nil {
 		return compiled, nil
@@ -119,7 +119,7 @@ func checkApplied(root *jsonschema.Schema) error {
 		if n, known := counts[s]; known || s == nil {
 			return n
 		}
-		counts[s] = maxApplied + 1 // if it applies itself to the same value
+		counts[s] = maxApplied + 1 // makes a cycle exceed the limit
 		same, inner := subschemas(s)
 		next = append(next, inner...)
 		n := 1
@@ -137,7 +137,8 @@ func checkApplied(root *jsonschema.Schema) error {
 	return nil
 }
 
-// subschemas returns the schemas that s applies to the same value, and to its parts. Some are nil.
+// subschemas returns the schemas that s applies to the value itself, and the ones it applies to the value's children.
+// Entries may be nil.
 func subschemas(s *jsonschema.Schema) (same, inner []*jsonschema.Schema) {
 	same = slices.Concat([]*jsonschema.Schema{s.Ref, s.RecursiveRef, s.Not, s.If, s.Then, s.Else}, s.AllOf, s.AnyOf, s.OneOf)
 	same = slices.AppendSeq(same, maps.Values(s.DependentSchemas))
@@ -165,7 +166,7 @@ func Validate(s *jsonschema.Schema, text []byte) error {
 		return err
 	}
 	if err := s.Validate(value); err != nil {
-		_, details, _ := strings.Cut(err.Error(), "\n") // the first line has only our address of the schema
+		_, details, _ := strings.Cut(err.Error(), "\n") // the first line only names our placeholder URL
 		return fmt.Errorf("the JSON does not match its schema: %.500s", strings.Join(strings.Fields(details), " "))
 	}
 	return nil

@@ -4,8 +4,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Lossy is a default serde that would lose a part of what a serde with a schema has read. Its Check keeps it out of stores and
-// internal topics, see serde.Check.
+// Lossy wraps a default serde that can't preserve everything a schema-based serde has decoded. Its Check method
+// fails, which keeps it from being used for stores and internal topics. See serde.Check.
 type Lossy[T any] struct {
 	serde.Serde[T]
 	Err error

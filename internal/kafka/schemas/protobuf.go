@@ -30,11 +30,12 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// maxNesting limits the depth of messages, and maxBrackets that of the recursion in the parser.
+// maxNesting limits how deeply messages are nested. maxBrackets bounds the parser's recursion.
 const maxNesting, maxBrackets = 100, 20_000
 
-// parseProtobuf links the files leniently. Registries have built-in files that schemas import without a reference. If one is not among
-// builtInFiles, a field whose type is in it is unknown, and all others can be read.
+// parseProtobuf parses and links the files leniently. Schemas can import a registry's built-in files without
+// declaring a reference. If such a file isn't in builtInFiles, fields that use its types are treated as unknown, and
+// the other fields remain readable.
 func (s *Schema) parseProtobuf(sources []source) error {
 	var (
 		known   files
@@ -91,9 +92,9 @@ func (s *Schema) parseProtobuf(sources []source) error {
 	return nil
 }
 
-// declaredMessage returns the message with an index in a text with fields such as map<string, int32>. The parser adds a message for the
-// entries of each. Confluent's Java client counts only the messages in the text, and the others count the added ones, too. The first
-// is assumed, unless the index is too great for that.
+// declaredMessage resolves a message index in a schema that has map fields. The parser generates an entry message for
+// each map field. Confluent's Java client leaves those generated messages out when it numbers messages, while other
+// clients count them. We assume Java's numbering unless that puts the index out of range.
 func declaredMessage(messages protoreflect.MessageDescriptors, index int) protoreflect.MessageDescriptor {
 	for i, declared := 0, 0; i < messages.Len(); i++ {
 		if m := messages.Get(i); !m.IsMapEntry() {
@@ -106,7 +107,8 @@ func declaredMessage(messages protoreflect.MessageDescriptors, index int) protor
 	return messages.Get(index)
 }
 
-// addMessages adds the types. If the entries of maps are implied, they have no index, see declaredMessage.
+// addMessages adds a Type for each message, recursively. If implied is set, generated map entry messages aren't
+// numbered. See declaredMessage.
 func (s *Schema) addMessages(messages protoreflect.MessageDescriptors, parent []int, implied bool, byMessage map[protoreflect.MessageDescriptor]*Type) {
 	for i, next := 0, 0; i < messages.Len() && len(parent) < maxNesting; i++ {
 		m := messages.Get(i)
@@ -115,15 +117,15 @@ func (s *Schema) addMessages(messages protoreflect.MessageDescriptors, parent []
 			continue
 		}
 		next++
-		prefix, _ := wire.AppendEncode(nil, 0, index) // it has no errors
+		prefix, _ := wire.AppendEncode(nil, 0, index) // never fails
 		byMessage[m] = &Type{Format: sr.TypeProtobuf, Name: string(m.FullName()), Index: prefix[len(Prefix(0)):], Proto: m}
 		s.Types = append(s.Types, byMessage[m])
 		s.addMessages(m.Messages(), index, implied, byMessage)
 	}
 }
 
-// describeFile reads a .proto file, or a file descriptor in base64, which is what most clients register. shortMaps is set if the text
-// has a field such as map<string, int32>, and so does not declare the message for its entries.
+// describeFile parses either .proto source or a base64 file descriptor, which is what most clients register.
+// shortMaps reports whether the source uses map<K, V> syntax instead of declaring entry messages.
 func describeFile(name, text string) (_ *descriptorpb.FileDescriptorProto, shortMaps bool, _ error) {
 	if encoded, err := base64.StdEncoding.DecodeString(text); err == nil {
 		described := new(descriptorpb.FileDescriptorProto)
@@ -139,10 +141,11 @@ func describeFile(name, text string) (_ *descriptorpb.FileDescriptorProto, short
 	if err != nil {
 		return nil, false, err
 	}
-	// The checks of the parser refuse "option map_entry = true", with which registries print maps. Linking checks the file anyway.
+	// Skip the parser's validation, which rejects the "option map_entry = true" that registries print for maps. Linking
+	// validates the file anyway.
 	result, err := parser.ResultFromAST(tree, false, handler)
 	if err == nil {
-		shortMaps = hasMapEntry(result.FileDescriptorProto().MessageType) // the options in the text have no effect yet
+		shortMaps = hasMapEntry(result.FileDescriptorProto().MessageType) // options aren't interpreted yet, so this finds only generated entries
 		_, err = options.InterpretUnlinkedOptions(result)
 	}
 	if err != nil {
@@ -157,7 +160,7 @@ func hasMapEntry(messages []*descriptorpb.DescriptorProto) bool {
 	})
 }
 
-// files are the references of a schema, and behind them the files that registries have built in.
+// files resolves imports against a schema's references, falling back to the registries' built-in files.
 type files struct{ protoregistry.Files }
 
 func (f *files) FindFileByPath(path string) (protoreflect.FileDescriptor, error) {
@@ -183,7 +186,7 @@ func (f *files) FindDescriptorByName(name protoreflect.FullName) (protoreflect.D
 	return nil, protoregistry.NotFound
 }
 
-// BuiltIn reports whether registries have a .proto file without a reference.
+// BuiltIn reports whether registries provide a .proto file implicitly, so that importing it needs no reference.
 func BuiltIn(path string) bool {
 	return strings.HasPrefix(path, "google/protobuf/") || strings.HasPrefix(path, "google/type/") || strings.HasPrefix(path, "confluent/")
 }

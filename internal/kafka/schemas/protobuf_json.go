@@ -23,13 +23,13 @@ import (
 	"github.com/leatlog/leat/internal/kafka/exact"
 )
 
-// This file converts between protobuf messages and JSON. It is the standard JSON of protobuf, except for the types in shortForms, and
-// it leaves nothing out. Fields that the schema does not explain are members such as "#7". They have the encoded field in base64, as does
-// the member "value" of an Any whose type is not in the schema.
+// This file converts between protobuf messages and JSON. It follows protobuf's standard JSON mapping, except that it
+// uses shortForms for some types and never omits data. Unknown fields appear as base64 under names such as "#7". An
+// Any of an unknown type appears as base64 under "value".
 
 const anyName = "google.protobuf.Any"
 
-// hasOwnJSON reports whether the standard gives a message another JSON than an object with its fields.
+// hasOwnJSON reports whether m is a well-known type with a special JSON form, such as Timestamp.
 func hasOwnJSON(m protoreflect.MessageDescriptor) bool {
 	return m.FullName().Parent() == "google.protobuf" && m.ParentFile().Path() != "google/protobuf/descriptor.proto"
 }
@@ -43,7 +43,7 @@ func (f *files) toJSON(m protoreflect.MessageDescriptor, data []byte) ([]byte, e
 type protoOutput struct {
 	*files
 	text  []byte
-	depth int // of messages of type Any
+	depth int // nesting depth of Any messages
 	err   error
 }
 
@@ -54,7 +54,7 @@ func (o *protoOutput) decode(of protoreflect.MessageDescriptor, data []byte) pro
 }
 
 func (o *protoOutput) quote(s string) {
-	o.text, _ = jsontext.AppendQuote(o.text, s) // it replaces what is not UTF-8
+	o.text, _ = jsontext.AppendQuote(o.text, s) // invalid UTF-8 is replaced
 }
 
 // next begins an element of an array or an object.
@@ -80,7 +80,7 @@ func (o *protoOutput) message(m protoreflect.Message) {
 		return
 	}
 	if hasOwnJSON(d) && d.FullName() != anyName {
-		if text, err := protojson.Marshal(m.Interface()); err == nil { // an invalid one is shown with its fields
+		if text, err := protojson.Marshal(m.Interface()); err == nil { // an invalid message is shown field by field instead
 			o.text = append(o.text, text...)
 			return
 		}
@@ -181,7 +181,7 @@ func (o *protoOutput) value(f protoreflect.FieldDescriptor, v protoreflect.Value
 		o.text = fmt.Append(o.text, x)
 	}
 	if scalar != nil {
-		text, _ := protojson.Marshal(scalar) // each float has a JSON
+		text, _ := protojson.Marshal(scalar) // never fails for floats
 		o.text = append(o.text, text...)
 	}
 }
@@ -198,8 +198,8 @@ func (f *files) fromJSON(of protoreflect.MessageDescriptor, text []byte) ([]byte
 	return proto.MarshalOptions{Deterministic: true}.Marshal(m)
 }
 
-// expand replaces the short forms in the JSON of a message by objects, and refuses numbers that a float would round. It leaves all
-// other mistakes to the library.
+// expand rewrites the short forms in a message's JSON as objects, and rejects numbers that a float would round. It
+// leaves all other validation to protojson.
 func (f *files) expand(m protoreflect.MessageDescriptor, text []byte) ([]byte, error) {
 	if form := shortForms[m.FullName()]; form.parse != nil && jsontext.Value(text).Kind() != '{' && jsontext.Value(text).Kind() != 'n' {
 		short := string(text) // a decimal can be a number
@@ -253,12 +253,13 @@ func (f *files) expand(m protoreflect.MessageDescriptor, text []byte) ([]byte, e
 	})
 }
 
-// checkFloats returns an error if a float cannot hold one of the numbers in JSON. If quoted is set, they can be in strings.
+// checkFloats returns an error if any number in the JSON doesn't fit a float of the given size. If quoted is set, it
+// also checks numbers inside strings.
 func checkFloats(text []byte, bits int, quoted bool) error {
 	for d := jsontext.NewDecoder(bytes.NewReader(text)); ; {
 		token, err := d.ReadToken()
 		if err != nil {
-			return nil // it is the end, or a mistake that the library finds
+			return nil // EOF, or a syntax error that protojson will report
 		}
 		number := token.String()
 		isQuotedNumber := quoted && jsontext.Value(number).Kind() == '0' && jsontext.Value(number).IsValid()
@@ -280,7 +281,7 @@ func rewrite(text []byte, replace func(name string, value []byte) ([]byte, error
 	}
 	var (
 		out  []byte
-		done int64 // the part of text that is in out
+		done int64 // how much of text has been copied to out
 	)
 	for d.PeekKind() != '}' && d.PeekKind() != ']' {
 		var name string

@@ -11,11 +11,11 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// repair removes the flaws from a file that protoc refuses, but that do not affect the bytes. Registries parse .proto files without
-// protoc, and Java's library checks less than Go's.
+// repair fixes flaws that protoc would reject but that don't affect the encoding. Such files exist because registries
+// don't use protoc, and Java's protobuf library is more lenient than Go's.
 func (f *files) repair(file *descriptorpb.FileDescriptorProto) {
 	file.Dependency = append(file.Dependency, f.usedFiles(file.MessageType)...)
-	// Public imports make the types of a file visible to those that import this one.
+	// Make all imports public, so that their types are also visible to files that import this one.
 	seen := map[string]bool{file.GetName(): true}
 	var imports []string
 	var public []int32
@@ -35,7 +35,7 @@ func (f *files) repair(file *descriptorpb.FileDescriptorProto) {
 	repairTypes(file.MessageType, file.EnumType, file.GetSyntax() == "proto3")
 }
 
-// usedFiles returns the known files that have the types of fields, whether or not they are imported.
+// usedFiles returns the known files that define the messages' field types, whether or not they are imported.
 func (f *files) usedFiles(messages []*descriptorpb.DescriptorProto) (paths []string) {
 	for _, m := range messages {
 		for _, field := range m.Field {
@@ -102,7 +102,8 @@ func repairTypes(messages []*descriptorpb.DescriptorProto, enums []*descriptorpb
 	}
 }
 
-// separateSymbols adds the number to a symbol that some generators could not tell from an earlier one, such as red after COLOR_RED.
+// separateSymbols renames enum values that some code generators would confuse with an earlier value, such as red
+// after COLOR_RED. It appends the value's number.
 func separateSymbols(e *descriptorpb.EnumDescriptorProto) {
 	prefix := regexp.MustCompile(`(?i)^_*` + strings.Join(strings.Split(strings.ReplaceAll(regexp.QuoteMeta(e.GetName()), "_", ""), ""), "_*") + `_*`)
 	numbers := map[string]int32{}

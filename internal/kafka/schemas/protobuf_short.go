@@ -11,10 +11,11 @@ import (
 	"github.com/leatlog/leat/internal/kafka/exact"
 )
 
-// shortForm is how people write a common protobuf message.
+// shortForm is a compact text form for a common protobuf message, such as "12.50 EUR" for Money.
 type shortForm struct {
 	example string
-	// format gets a function that returns the fields by name. parse returns them for JSON, or nil if the text is invalid.
+	// format builds the text from the message's fields. parse returns the fields as a JSON object, or nil if the text is
+	// invalid.
 	format func(field func(name string) protoreflect.Value) string
 	parse  func(text string) map[string]any
 }
@@ -86,7 +87,7 @@ func shortText(m protoreflect.Message) (string, bool) {
 	if form.format == nil || len(m.GetUnknown()) > 0 {
 		return "", false
 	}
-	// A schema can have its own file with a message of this name.
+	// The schema may define a different message with the same name.
 	found, _ := builtInFiles().FindDescriptorByName(d.FullName())
 	fields, usual := d.Fields(), found.(protoreflect.MessageDescriptor).Fields()
 	for i := range max(fields.Len(), usual.Len()) {

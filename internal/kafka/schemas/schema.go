@@ -22,7 +22,7 @@ import (
 // maxReferences and maxText limit a schema together with all that it refers to. maxText is in bytes.
 const maxReferences, maxText = 500, 4 << 20
 
-// Errors of data. They are a serde.ErrFormat, too.
+// Errors caused by a record's data. Both wrap serde.ErrFormat.
 var (
 	// ErrNoSchema means that the data has no schema id, or one that the registry does not know.
 	ErrNoSchema = fmt.Errorf("%w: no schema", serde.ErrFormat)
@@ -30,7 +30,7 @@ var (
 	ErrInvalid = fmt.Errorf("%w: invalid schema", serde.ErrFormat)
 )
 
-// invalid limits the message, because it can quote the schema.
+// invalid returns an [ErrInvalid]. It truncates the message, which may quote the schema.
 func invalid(format string, arguments ...any) error {
 	return fmt.Errorf("%w: %.500s", ErrInvalid, fmt.Sprintf(format, arguments...))
 }
@@ -38,40 +38,42 @@ func invalid(format string, arguments ...any) error {
 // Schema is a parsed schema. It is safe for concurrent use.
 type Schema struct {
 	Format sr.SchemaType
-	// Types has at least one type: the messages of a protobuf file, the branches of an Avro union, or else the whole schema.
+	// Types lists the messages of a protobuf file or the branches of an Avro union. Any other schema has exactly one type.
 	Types []*Type
-	// choose returns the type that the beginning of data selects, and the rest of data. It is nil if there is no such beginning.
+	// choose reads the type index at the start of data, and returns the selected type and the remaining data. It is nil
+	// if records have no type index.
 	choose func(data []byte) (*Type, []byte, error)
 	size   int
 }
 
-// Size returns the length of the texts of the schema and its references.
+// Size returns the total text length of the schema and its references.
 func (s *Schema) Size() int { return s.size }
 
-// Type is a type of which a schema allows records.
+// Type is one of the top-level types that a schema allows.
 type Type struct {
 	Format sr.SchemaType
 	// Name is the full name of the Avro record or protobuf message, or the title of the JSON schema.
 	Name string
-	// Several is set for a record in an Avro union with other records. Only its name tells it from them.
+	// Several is set if this is one of several records in an Avro union, so that it must be selected by name.
 	Several bool
-	// Index selects the type. In a record it is between the schema id and the data.
+	// Index is the encoded type index, which a record carries between the schema ID and the data.
 	Index []byte
-	// The field for the format is set. JSON compiles the schema when it is first called.
+	// Exactly one of these is set, depending on Format. JSON compiles the schema on its first call.
 	Avro  *avro.Type
 	Proto protoreflect.MessageDescriptor
 	JSON  func() (*jsonschema.Schema, error)
 	// Text is the text of an Avro schema that is not a union.
 	Text string
-	// MayHaveDefaults is set for a JSON schema that contains the word.
+	// MayHaveDefaults is set if a JSON schema's text contains "default".
 	MayHaveDefaults bool
-	// CaseMatters has the names of properties that a JSON schema also has in another case, such as "p" and "P".
+	// CaseMatters holds a JSON schema's property names that differ only in case, such as "p" and "P".
 	CaseMatters map[string]bool
-	// Derived is for what callers compute from the type. It lives as long as the schema is cached.
+	// Derived lets callers cache values computed from the type, for as long as the schema itself is cached.
 	Derived sync.Map
 
 	files *files // of a protobuf schema
-	// bare is set for an Avro schema that is only bytes. Confluent's serializers write them without the length that Avro has.
+	// bare is set if the whole Avro schema is just "bytes". Confluent's serializers write such values without Avro's
+	// length prefix.
 	bare bool
 }
 
@@ -80,23 +82,25 @@ func (t *Type) Is(name string) bool {
 	return t.Name == name || t.Name[strings.LastIndexByte(t.Name, '.')+1:] == name
 }
 
-// id is the prefix of a record, padded with zeros: 0 and a number of 4 bytes, or 1 and a GUID of 16 bytes.
+// id is a record's schema prefix, padded with zeros. It is either a 0 followed by a 4-byte ID, or a 1 followed by a
+// 16-byte GUID.
 type id [17]byte
 
-// wire is the format of prefixes.
+// wire encodes and decodes Confluent's schema ID prefix.
 var wire sr.ConfluentHeader
 
 // Prefix returns the prefix for a schema id.
 func Prefix(id int) []byte {
-	prefix, _ := wire.AppendEncode(nil, id, nil) // it has no errors
+	prefix, _ := wire.AppendEncode(nil, id, nil) // never fails
 	return prefix
 }
 
-// Read returns the type of a key or value that begins with a schema id, and the encoded data. If the schema is not cached, it waits
-// for a short time. Its error is a serde.ErrFormat or a plan.ErrTemporary, unless there is no registry.
+// Read resolves the schema ID at the start of a key or value, and returns its type and the remaining data. If the
+// schema isn't cached, Read waits briefly for it. Unless no registry is configured, errors wrap serde.ErrFormat or
+// plan.ErrTemporary.
 func (c *Client) Read(data []byte) (*Type, []byte, error) { return c.read(data, c.doubts) }
 
-// read is Read. If doubts is nil, an id that the registry does not know is an error at once.
+// read implements Read. If doubts is nil, an unknown ID is a permanent error right away.
 func (c *Client) read(data []byte, doubts *doubts) (*Type, []byte, error) {
 	var key id
 	switch {
@@ -123,7 +127,8 @@ func (c *Client) read(data []byte, doubts *doubts) (*Type, []byte, error) {
 	return s.choose(data)
 }
 
-// Pretend returns a prefix with which this client reads a schema that is not registered. No registry has such an id.
+// Pretend registers a schema with this client only, and returns its prefix. The ID is negative, so it can't collide
+// with a real one.
 func (c *Client) Pretend(s *Schema) []byte {
 	var key id
 	prefix := Prefix(-int(c.pretended.Add(1)))
@@ -164,11 +169,12 @@ func (c *Client) load(key id) (*Schema, error) {
 	})
 }
 
-// fetch gets the schema with an id, or with a GUID if that is not "".
+// fetch retrieves a schema by GUID, or by number if guid is empty.
 //
-// A registry answers some ids with a plain 404 or 400, such as GUIDs before Confluent 8. So does a proxy that has lost its
-// backend. The first must not stop the app and the second must not drop a record. Another request tells them apart. After it, the
-// first one is repeated, because the registry may have returned in between.
+// A plain 404 or 400 response is ambiguous. It may come from a registry that doesn't understand the ID, such as a
+// GUID before Confluent 8, which must not stall the app. Or it may come from a proxy that has lost its backend, which
+// must not drop the record. So fetch sends a probe to see whether the registry is up. If it is, fetch repeats the
+// original request, in case the registry has only just recovered.
 func (c *Client) fetch(ctx context.Context, number int, guid string) (sr.Schema, error) {
 	get := func() (s sr.Schema, unclear bool, err error) {
 		s, err = Ask(c, func(api *sr.Client) (sr.Schema, error) {
@@ -196,10 +202,10 @@ func (c *Client) fetch(ctx context.Context, number int, guid string) (sr.Schema,
 	return s, err
 }
 
-// source is the text of a schema, and the name by which another one refers to it.
+// source is a schema's text, and the name under which other schemas refer to it.
 type source struct{ name, text string }
 
-// Parse gets the references of a schema, and parses it.
+// Parse fetches a schema's references and parses the schema.
 func (c *Client) Parse(ctx context.Context, text sr.Schema) (s *Schema, err error) {
 	r := references{client: c, seen: map[sr.SchemaReference]bool{}}
 	if err := r.collect(ctx, "", text); err != nil {
@@ -221,18 +227,18 @@ func (c *Client) Parse(ctx context.Context, text sr.Schema) (s *Schema, err erro
 	return s, nil
 }
 
-// refusePanic turns a panic of a library into an error, so that no schema ends the process.
+// refusePanic turns a panic in a library into an error, so that a bad schema can't crash the process.
 func refusePanic(err *error) {
 	if v := recover(); v != nil {
 		*err = invalid("%v", plan.Recovered(v))
 	}
 }
 
-// references collects the texts of a schema.
+// references collects the text of a schema and of everything it refers to.
 type references struct {
 	client *Client
 	seen   map[sr.SchemaReference]bool
-	// sources has each text after those that it refers to, so the schema itself is the last.
+	// sources is in dependency order, so the root schema comes last.
 	sources []source
 	size    int
 }

@@ -17,10 +17,11 @@ import (
 
 // This file converts between records and JSON without a Go type, for the console and the leat command.
 
-// maxProtobuf limits the bytes of a message that is shown, because each of them can be a value that takes memory.
+// maxProtobuf limits the size of messages converted for display, because every byte could decode to a separate value
+// in memory.
 const maxProtobuf = 2 << 20
 
-// Converter returns the functions with which the console uses the registry.
+// Converter returns the functions that the console uses to convert records to and from JSON.
 func (c *Client) Converter() plan.SchemaConverter {
 	return plan.SchemaConverter{Decode: c.Decode, Encode: func(ctx context.Context, subject string, text []byte) ([]byte, error) {
 		encode, err := c.Encoder(ctx, subject, Latest, "")
@@ -31,9 +32,10 @@ func (c *Client) Converter() plan.SchemaConverter {
 	}}
 }
 
-// Decode is a plan.SchemaDecoder. The JSON has the field names of the schema, and decimals and times as people write them.
+// Decode converts a key or value to JSON, with the schema's field names and human-readable decimals and times. It is
+// a plan.SchemaDecoder.
 func (c *Client) Decode(data []byte) (text []byte, err error) {
-	t, data, err := c.read(data, nil) // a person should not wait, and much data only looks as if it had an id
+	t, data, err := c.read(data, nil) // don't wait for unknown IDs: plenty of data only appears to start with one
 	if errors.Is(err, ErrNoSchema) {
 		return nil, nil
 	} else if err != nil {
@@ -63,8 +65,9 @@ func (t *Type) toJSON(data []byte) ([]byte, error) {
 	return data, nil
 }
 
-// Encoder returns the function that turns JSON into a key or value with a version of a subject, which can be [Latest]. name selects
-// one of the types of the schema, and "" the first. The null of an Avro union is chosen only for a null.
+// Encoder returns a function that encodes JSON as a key or value, using the given version of a subject or [Latest].
+// name selects one of the schema's types, and defaults to the first. An Avro union's null branch is used only for a
+// JSON null.
 func (c *Client) Encoder(ctx context.Context, subject string, version int, name string) (func(text []byte) ([]byte, error), error) {
 	s, prefix, err := c.Version(ctx, subject, version)
 	if err != nil {

@@ -1,4 +1,4 @@
-// Package scram derives and checks the credentials of SCRAM (RFC 5802, RFC 7677).
+// Package scram derives and verifies SCRAM credentials (RFC 5802, RFC 7677).
 package scram
 
 import (
@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Mechanism is the hash function of a credential, with its number in KIP-554.
+// Mechanism identifies a credential's hash function, numbered as in KIP-554.
 type Mechanism int8
 
 const (
@@ -26,13 +26,13 @@ const (
 // Mechanisms are all valid mechanisms.
 var Mechanisms = []Mechanism{SHA256, SHA512}
 
-// The numbers of iterations that Kafka allows.
+// The range of iteration counts that Kafka allows.
 const (
 	MinIterations = 4096
 	MaxIterations = 16384
 )
 
-// MaxUserBytes limits the name of a user.
+// MaxUserBytes is the maximum length of a user name.
 const MaxUserBytes = 255
 
 // ValidUser reports whether a name is short UTF-8 text without control characters.
@@ -92,8 +92,8 @@ func (m Mechanism) Salt(user, password string, salt []byte, iterations int32) (U
 	return Upsertion{Name: user, Mechanism: int8(m), Iterations: iterations, Salt: salt, SaltedPassword: salted}, err
 }
 
-// Credential is what a broker stores of a password. It is not enough to log in, but an attacker
-// could use it to guess the password offline, so it is a secret.
+// Credential is what a broker stores instead of a password. It isn't enough to log in with, but it must be kept
+// secret because it allows offline password guessing.
 type Credential struct {
 	Mechanism  Mechanism `json:"mechanism"`
 	Iterations int32     `json:"iterations"`
@@ -115,8 +115,7 @@ func (c Credential) Matches(password string) bool {
 	return err == nil && hmac.Equal(NewCredential(u).StoredKey, c.StoredKey)
 }
 
-// Verify checks the proof of a client for the messages of an exchange, and returns the signature of
-// the server.
+// Verify checks a client's proof against the exchanged messages, and returns the server's signature.
 func (c Credential) Verify(messages string, proof []byte) (signature []byte, ok bool) {
 	key := c.Mechanism.sign(c.StoredKey, messages)
 	if len(proof) != len(key) {

@@ -6,12 +6,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// API is a row of the table of served APIs.
+// API describes a Kafka API and the range of versions that the broker serves.
 type API struct {
 	Key      int16
 	Min, Max int16
-	// Advertised is the lowest version that clients are told, if it is below Min. Only Produce has
-	// it (KIP-896). A request with such a version closes the connection.
+	// Advertised, if set, is a version below Min that is advertised to clients as the minimum. Only Produce needs this
+	// (KIP-896). A request that actually uses a version below Min closes the connection.
 	Advertised *int16
 }
 

@@ -2,8 +2,9 @@ package wire
 
 import "net/netip"
 
-// Client is a user at an address. It can be many programs behind one proxy, so it only decides which connections give way
-// when a resource of the broker is short. It does not include the client id, because a client can choose any.
+// Client identifies a client by principal and IP address. Many programs behind one proxy can share a Client, so it is
+// used only to decide which connections yield when the broker runs short of a resource. The client ID isn't included,
+// because clients can choose it freely.
 type Client struct {
 	Principal string
 	IP        netip.Addr

@@ -79,7 +79,7 @@ func (r *Request) malformed(err error) error {
 // clientIDField is the last field of the header. Its length is never compact.
 var clientIDField = field{kind: stringKind}
 
-// checkRest decodes the client id, and checks the tags of the header and the body.
+// checkRest decodes the client ID, then checks the header's tagged fields and the body.
 func (t *Table) checkRest(r *Request, rest []byte) error {
 	g := guard{rest: rest, version: r.Version}
 	n, err := g.length(&clientIDField, false)

@@ -1,7 +1,7 @@
-// Package wire defines the requests and responses that the sockets and the handlers of the broker
-// share, and decodes requests safely.
+// Package wire defines the request and response types shared by the broker's network layer and its handlers, and
+// decodes untrusted requests safely.
 //
-// A frame on a connection:
+// A request frame looks like this:
 //
 //	0        4           6           8                12
 //	+--------+-----------+-----------+----------------+------------------+------+
@@ -9,11 +9,10 @@
 //	| int32  | int16     | int16     | int32          | nullable string  |      |
 //	+--------+-----------+-----------+----------------+------------------+------+
 //
-// kmsg decodes the body. It trusts the frame: it allocates an array of the claimed length if there
-// is one byte left for each element, and reads as many tagged fields as claimed. So [Table.Decode]
-// first checks every frame with its schema (schema_table.go). Each length must fit into the rest of
-// the frame, and each array must contain its elements. The memory for an accepted request is in
-// proportion to its size.
+// The body is decoded by kmsg, which trusts its input. It allocates an array of the claimed length as long as one
+// byte per element remains, and reads as many tagged fields as claimed. So [Table.Decode] first validates every frame
+// against its schema (see schema_table.go). Every length must fit within the frame, and every array must really
+// contain its elements. An accepted request therefore uses memory proportional to its size.
 //
 // Decoded strings are copies. Byte fields, such as records, alias the frame.
 package wire

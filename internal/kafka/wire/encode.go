@@ -55,5 +55,5 @@ func raiseThrottle(response kmsg.Response, millis int32) {
 	}
 }
 
-// Empty reports whether nothing must be sent.
+// Empty reports whether there is nothing to send.
 func (r *Response) Empty() bool { return r.Body == nil && len(r.Chunks) == 0 }

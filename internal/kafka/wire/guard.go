@@ -7,7 +7,7 @@ import (
 	"math"
 )
 
-// Errors of Decode. Each closes the connection, as in Kafka.
+// Errors returned by Decode. As in Kafka, each of them closes the connection.
 var (
 	// ErrMalformed means that a request cannot be read.
 	ErrMalformed = errors.New("malformed request")
@@ -21,8 +21,8 @@ var (
 // about 60,000 topics or 90,000 partitions in a request.
 const maxDecoded = 32 << 20
 
-// These amounts are added for each element of an array, because the response has an element for it
-// that often needs more memory. An element that is only a name stands for a whole topic or group.
+// Each array element in a request is also charged for its counterpart in the response, which is often larger. A name
+// costs the most, because its response describes a whole topic or group.
 const (
 	nameAnswer   = 500
 	structAnswer = 256
@@ -32,13 +32,13 @@ const (
 // maxTags bounds the tagged fields of a struct. No request has more than five.
 const maxTags = 64
 
-// guard checks a request without allocating. kmsg can decode what it accepts within maxDecoded, and
-// does not read outside of the request.
+// guard validates a request without allocating. If guard accepts a request, kmsg can decode it within maxDecoded
+// bytes and without reading past its end.
 type guard struct {
 	rest     []byte
 	version  int16
 	flexible bool
-	memory   int // for the values so far
+	memory   int // estimated decoded size so far
 }
 
 // Reasons for ErrMalformed.
@@ -65,7 +65,7 @@ func (g *guard) value(f *field) error {
 		if err != nil || n < 0 {
 			return err
 		}
-		if n > math.MaxInt16 { // older versions and the records of coordinators could not hold it
+		if n > math.MaxInt16 { // too long for older versions and for the coordinators' records
 			return errLongString
 		}
 		return g.skip(n)
@@ -208,8 +208,8 @@ func (g *guard) tag(known []field, tag uint32, size int) error {
 	return g.skip(size)
 }
 
-// length reads the length of a string, of bytes or of an array, -1 for null. If it is not compact,
-// it has four bytes if wide is true, else two.
+// length reads the length prefix of a string, byte string or array, and returns -1 for null. In non-flexible
+// versions, the prefix is four bytes if wide is true, and two otherwise.
 func (g *guard) length(f *field, wide bool) (int, error) {
 	n := 0
 	switch {

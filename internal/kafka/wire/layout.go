@@ -16,17 +16,15 @@ var (
 		"topics []?{topic string, partitions []int32}, last_update_timestamp int64, start_timestamp int64", 1, 1)
 )
 
-// Layout describes the value of a record of a coordinator, so that it can be checked before kmsg
-// decodes it.
+// Layout describes the value of a coordinator's record, so that the value can be validated before kmsg decodes it.
 type Layout struct {
 	root     *field
 	last     int16 // the newest known version
 	flexible int16 // the first version with tagged fields
 }
 
-// newLayout compiles a schema. The value begins with its version, an int16 that the schema does not
-// contain. Versions 0 to last are known. They have tagged fields from flexible on. newLayout panics
-// if the schema is invalid.
+// newLayout compiles a schema, and panics if it is invalid. The schema omits the int16 version that each value starts
+// with. last is the newest known version, and flexible is the first version with tagged fields.
 func newLayout(schema string, last, flexible int16) *Layout {
 	root, err := compile(schema)
 	if err != nil {
@@ -46,7 +44,7 @@ func (l *Layout) Check(value []byte) error {
 	if version < 0 || version > l.last {
 		return fmt.Errorf("%w: the value has version %d, versions 0 to %d are known", ErrUnsupportedVersion, version, l.last)
 	}
-	// The log bounds the size of a record, and no response is needed.
+	// Disable the memory limit. The log already bounds a record's size, and there is no response to build.
 	g := guard{rest: value[2:], version: version, flexible: version >= l.flexible, memory: math.MinInt}
 	if err := g.structure(l.root); err != nil {
 		return fmt.Errorf("%w: the value %w", ErrMalformed, err)

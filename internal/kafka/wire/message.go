@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Header is versions 1 and 2 of the request header.
+// Header is a request header, version 1 or 2.
 type Header struct {
 	Key           int16
 	Version       int16
@@ -27,14 +27,14 @@ type Header struct {
 type Request struct {
 	Header
 	Body kmsg.Request
-	// Decoded estimates the bytes of Body and of a response with as many items, without the frame.
+	// Decoded estimates the memory needed for Body and its response, in bytes. It excludes the frame.
 	Decoded int
 	// Unsupported means that this is an ApiVersions request with a version that is not supported.
 	// Body is then empty and at version 0, the version of the response (KIP-511).
 	Unsupported bool
-	// Timed means that a quota is charged with the time that the request takes.
+	// Timed means that the request's handling time counts against a quota.
 	Timed bool
-	// ThrottleMillis is the least throttle time of the response. [AppendResponse] sets it in a response with a Body.
+	// ThrottleMillis is the minimum throttle time to report. [AppendResponse] applies it to responses that have a Body.
 	ThrottleMillis int32
 	Conn           *Conn
 	Size           int   // of the frame in bytes, without the size field
@@ -43,23 +43,22 @@ type Request struct {
 	encoded []byte // the body, between Table.Check and DecodeBody
 }
 
-// Frame is the memory in which a request has arrived.
+// Frame is the buffer that a request was read into.
 type Frame interface {
-	// ReleaseRecords frees a Produce request before its response. The handler calls it at most once, and must not use
-	// the topics of the request afterwards.
+	// ReleaseRecords frees a Produce request's buffer before the response is ready. The handler may call it at most once,
+	// and must not use the request's topics afterwards.
 	ReleaseRecords()
 }
 
 // Response is the answer to a request. Either Body or Chunks is set, or neither if nothing is sent,
 // as for Produce with acks=0.
 type Response struct {
-	// Body is encoded by the writer of the connection, at the version that it is set to. The
-	// handler must not change it after it has responded.
+	// Body is encoded later by the connection's writer, using Body's own version. The handler must not modify it after
+	// responding.
 	Body kmsg.Response
 	// Chunks are the encoded body. Their bytes must not change until Release is called.
 	Chunks []Chunk
-	// Release is called exactly once, after the response was sent or when it never will be. It must
-	// not block and may be nil.
+	// Release, if set, is called exactly once, after the response has been sent or abandoned. It must not block.
 	Release func()
 	// Close closes the connection after the response was sent, or at once if nothing is sent.
 	Close bool
@@ -82,7 +81,7 @@ func (c *Chunk) Len() int {
 	return len(c.Bytes)
 }
 
-// File is a file that a range is sent from.
+// File is a file that backs a [Chunk].
 type File interface {
 	io.ReaderAt
 	// Fd returns the operating system's descriptor, false if there is none.
@@ -109,18 +108,19 @@ type Conn struct {
 	// change after the first request.
 	Principal string
 
-	// Throttled has the times before which quotas allow no further request of each kind. They need no
-	// lock, because a connection admits the requests of a kind one at a time.
+	// Throttled holds, for each kind of quota, the earliest time at which the next request is allowed. It needs no lock,
+	// because a connection admits requests of each kind one at a time.
 	Throttled struct{ Produce, Fetch, Mutation, Request time.Time }
 
-	// Line is shared by the connections of a [Client]. A handler holds it while it waits for something that all clients
-	// compete for. So each client has one place in that queue, however many connections it has. It may be nil.
+	// Line, if set, is shared by all of a [Client]'s connections. A handler holds it while waiting for a resource that
+	// all clients compete for. This gives each client a single place in the queue, no matter how many connections it
+	// opens.
 	Line *sync.Mutex
 
 	software atomic.Pointer[Software]
 }
 
-// IP returns the address of the client without a zone. It is invalid for a connection in memory.
+// IP returns the client's address without its zone. For an in-memory connection, it returns the zero Addr.
 func (c *Conn) IP() netip.Addr {
 	var address netip.AddrPort
 	if tcp, ok := c.RemoteAddr.(*net.TCPAddr); ok {
@@ -136,7 +136,7 @@ type Software struct{ Name, Version string }
 
 func (c *Conn) SetSoftware(s Software) { c.software.Store(&s) }
 
-// Software returns what the client reported, if it has.
+// Software returns the name and version that the client reported, if any.
 func (c *Conn) Software() Software {
 	if s := c.software.Load(); s != nil {
 		return *s

@@ -13,8 +13,8 @@ import (
 // identities are the fields that a response copies from the request.
 var identities = []string{"Topic", "TopicID", "Partition", "ResourceType", "ResourceName", "Group"}
 
-// Refuse returns the response that refuses a whole request. It sets the code and the description of
-// the error for the response and for each of its items, as far as there are fields for them.
+// Refuse builds a response that rejects an entire request. It fills in every error code and error message field, both
+// at the top level and for each item.
 func Refuse(request kmsg.Request, err *kerr.Error) kmsg.Response {
 	if alter, ok := request.(*kmsg.AlterUserSCRAMCredentialsRequest); ok {
 		return refuseUsers(alter, err)
@@ -91,15 +91,14 @@ func refuseItems(list reflect.Type, name string, request reflect.Value, err *ker
 	return items
 }
 
-// Errorf returns err with another description, which the client gets as the message.
+// Errorf returns a copy of err with a custom description, which is sent to the client as the error message.
 func Errorf(err *kerr.Error, format string, args ...any) *kerr.Error {
 	described := *err
 	described.Description = fmt.Sprintf(format, args...)
 	return &described
 }
 
-// ErrorOf returns the error of a response, nil for none. If only the items of the response have
-// errors, it returns that of the first item.
+// ErrorOf returns a response's error, or nil. If the response has only per-item error codes, it uses the first item's.
 func ErrorOf(response kmsg.Response) *kerr.Error {
 	value := reflect.ValueOf(response).Elem()
 	code := value.FieldByName("ErrorCode")

@@ -7,8 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// refuseLists completes the refusal of changes of ACLs and quotas. Their responses do not mirror the
-// requests.
+// refuseLists fills in the per-item errors for ACL and quota changes, whose responses don't mirror their requests.
 func refuseLists(response kmsg.Response, request kmsg.Request, err *kerr.Error) {
 	switch r := request.(type) {
 	case *kmsg.CreateACLsRequest:
@@ -34,6 +33,6 @@ func refuseLists(response kmsg.Response, request kmsg.Request, err *kerr.Error) 
 	}
 }
 
-// explainedItems is the number of items that get the message of the error. It is much longer than an
-// item of the request.
+// explainedItems limits how many items carry the error message. The message is much longer than a request item, so
+// repeating it would inflate the response.
 const explainedItems = 100

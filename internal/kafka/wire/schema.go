@@ -32,7 +32,7 @@ type field struct {
 	memory   int // bytes of the decoded value, without what it points to
 }
 
-const never = math.MaxInt16 // as a version
+const never = math.MaxInt16 // a version that is never reached
 
 // Memory of decoded values on a 64-bit machine, in bytes.
 const (
@@ -94,7 +94,7 @@ func (p *schemaParser) word() string {
 	return w
 }
 
-// number reads digits. It returns otherwise if there are none.
+// number reads a decimal number, or returns the given default if there are no digits.
 func (p *schemaParser) number(otherwise int16) (int16, error) {
 	n := 0
 	for n < len(p.rest) && p.rest[n] >= '0' && p.rest[n] <= '9' {

@@ -27,7 +27,8 @@ func (s *Screening) Pass(handle func(Responder)) {
 	handle(s.Respond)
 }
 
-// Amend calls change with the response, before the functions of earlier calls.
+// Amend registers a function that modifies the response before it is sent. The functions run in reverse order of
+// registration.
 func Amend[R kmsg.Response](s *Screening, change func(R)) {
 	respond := s.Respond
 	s.Respond = func(r Response) {
@@ -38,8 +39,8 @@ func Amend[R kmsg.Response](s *Screening, change func(R)) {
 	}
 }
 
-// Sift removes the items for which check returns an error from a list in the request. The response
-// gets these items with their errors.
+// Sift removes the items that fail check from a list in the request. They are added to the response later, with their
+// errors.
 func Sift[T any](s *Screening, list *[]T, check func(*T) *kerr.Error) {
 	var errs []*kerr.Error
 	var refused map[*kerr.Error][]T
@@ -68,7 +69,7 @@ func Sift[T any](s *Screening, list *[]T, check func(*T) *kerr.Error) {
 	s.NothingLeft = len(kept) == 0 && len(errs) > 0
 }
 
-// appendItems appends the lists of part to those of a response of the same type.
+// appendItems appends each list in part to the same list in response.
 func appendItems(response, part kmsg.Response) {
 	to, from := reflect.ValueOf(response).Elem(), reflect.ValueOf(part).Elem()
 	for i := range to.NumField() {
@@ -78,7 +79,7 @@ func appendItems(response, part kmsg.Response) {
 	}
 }
 
-// refusal is [Refuse] with the values that Kafka puts into refused items.
+// refusal builds an error response whose items carry the same placeholder values as Kafka's, such as an offset of -1.
 func refusal(request kmsg.Request, err *kerr.Error) kmsg.Response {
 	response := AnswerAt(request, Refuse(Latest(request), err))
 	switch r := response.(type) {
@@ -112,7 +113,8 @@ func refusal(request kmsg.Request, err *kerr.Error) kmsg.Response {
 	return response
 }
 
-// Denial returns the response with which Kafka denies a whole request. For some APIs it has no items.
+// Denial returns the response that Kafka sends when it denies an entire request. For some APIs, that response lists
+// no items.
 func Denial(request kmsg.Request, err *kerr.Error) kmsg.Response {
 	response := refusal(request, err)
 	switch r := response.(type) {

@@ -7,9 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Latest returns a copy of a request that has the same meaning at the highest version of its API.
-// So the controller does not depend on the versions of clients, and a node can forward the request
-// at another version.
+// Latest returns an equivalent copy of a request at its API's highest version. This keeps the controller independent
+// of client versions, and lets a node forward the request at a different version.
 func Latest(request kmsg.Request) kmsg.Request {
 	value := reflect.New(reflect.TypeOf(request).Elem())
 	value.Elem().Set(reflect.ValueOf(request).Elem())
