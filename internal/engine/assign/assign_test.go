@@ -101,7 +101,7 @@ func TestTasksStay(t *testing.T) {
 				t.Errorf("%s keeps %d of %d tasks, has %d in all", m.ID, kept, len(m.Owned), len(assigned[i].Tasks))
 			}
 		}
-		// An assignment that is taken up is stable.
+		// Once the members have applied an assignment, it is stable.
 		for i := range members {
 			members[i].Owned = assigned[i].Tasks
 		}

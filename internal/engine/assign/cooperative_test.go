@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// fleet is the members of an app over several assignments: they give up, restore and
-// follow what they are told to.
+// fleet simulates an app's members over several assignments. They release tasks, restore state and run standbys as
+// instructed.
 type fleet struct {
 	goal    Goal
 	members []Member
@@ -34,7 +34,7 @@ func drawFleet(t *rapid.T) *fleet {
 	return f
 }
 
-// assign makes an assignment, checks what each has to keep, and has the members take it up.
+// assign computes an assignment, checks its invariants, and applies it to the members.
 func (f *fleet) assign(t *rapid.T) (moving int) {
 	t.Helper()
 	shares, moving := Cooperative(f.goal, f.members)
@@ -96,7 +96,7 @@ func (f *fleet) assign(t *rapid.T) (moving int) {
 	return moving
 }
 
-// takeUp gives up and takes what a member was told to; everything catches up.
+// takeUp applies a member's share, and lets all of its stores catch up.
 func (f *fleet) takeUp(m *Member, s Share, held map[plan.TaskID]uint64) {
 	for _, task := range m.Owned {
 		if _, stateful := f.goal.Ends[task]; stateful {
@@ -143,8 +143,8 @@ func (f *fleet) settle(t *rapid.T) {
 	}
 }
 
-// Whatever members own and hold: no task has two owners at any time, none waits for its
-// state while somebody has it, and in the end shares are even and standbys complete.
+// From any starting point, no task ever has two owners, or waits for a restore while another member has its state.
+// Eventually, the tasks are balanced and all standbys exist.
 func TestCooperativeConverges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f := drawFleet(t)
@@ -171,8 +171,8 @@ func TestCooperativeConverges(t *testing.T) {
 	})
 }
 
-// Who joins gets no more than its share, and nobody else anything; what a member that
-// leaves has run is all that moves, and goes to copies of it first.
+// When a member joins, only that member gains tasks, and no more than its share. When a member leaves, only its tasks
+// move, preferably to their standbys.
 func TestJoiningAndLeavingMoveNoMoreThanNeeded(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f := drawFleet(t)
@@ -223,8 +223,8 @@ func TestOrderOfMembersDoesNotMatterToCopies(t *testing.T) {
 	})
 }
 
-// A member that comes empty-handed warms up before its tasks move, as many at a time as
-// are allowed; when it has caught up, they move, in two steps.
+// A member that joins without state first warms up a limited number of standbys at a time. Once they have caught up,
+// their tasks move in two steps.
 func TestTasksWaitForWarmCopies(t *testing.T) {
 	goal := Goal{Ends: make(map[plan.TaskID]uint64), AcceptableLag: 10, WarmUps: 1}
 	a := Member{ID: "a"}
@@ -257,8 +257,7 @@ func TestTasksWaitForWarmCopies(t *testing.T) {
 	step("a [0_0 0_1] [], b [0_2 0_3] [], 0 moving")
 }
 
-// The tasks of a member that has gone run on at once where their copies are, even beyond
-// an even share.
+// A departed member's tasks move to their standbys at once, even if that unbalances the assignment.
 func TestTasksGoToTheirCopies(t *testing.T) {
 	goal := Goal{Ends: make(map[plan.TaskID]uint64), AcceptableLag: 10, WarmUps: 2, Standbys: 1}
 	b := Member{ID: "b"}
@@ -285,9 +284,8 @@ func TestTasksGoToTheirCopies(t *testing.T) {
 	}
 }
 
-// After both processes of an app had lost their tasks, one of them by a death and the other
-// by a suspension, the one with a little more of everything on disk got all tasks with
-// state, and the other all those without: its stores and its memory did nothing.
+// Both processes have lost their tasks, and one has slightly newer state for all of them. That process used to get
+// every stateful task, which left the other's disk and memory unused.
 func TestStateIsSpreadThoughOneHasABitMoreOfIt(t *testing.T) {
 	goal := Goal{Ends: map[plan.TaskID]uint64{}, AcceptableLag: 10_000}
 	ahead, behind := Member{ID: "a", Capacity: 2}, Member{ID: "b", Capacity: 2}
@@ -314,7 +312,7 @@ func TestStateIsSpreadThoughOneHasABitMoreOfIt(t *testing.T) {
 	}
 }
 
-// A process that comes back keeps what it has all of, while the other has a little less.
+// A returning process keeps the tasks whose state it has in full, even if the other process is only slightly behind.
 func TestStateStaysWhereMostOfItIs(t *testing.T) {
 	goal := Goal{Ends: map[plan.TaskID]uint64{}, AcceptableLag: 10_000}
 	members := []Member{{ID: "a"}, {ID: "b"}}

@@ -244,7 +244,7 @@ func TestClassOf(t *testing.T) {
 	}
 }
 
-// What a plan takes out of use stays known until its topics are deleted.
+// The manifest remembers state that a deploy has retired until its topics are deleted.
 func TestSucceedAndForget(t *testing.T) {
 	first, second := running(), running()
 	second.Stores = second.Stores[:2]

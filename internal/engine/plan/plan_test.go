@@ -32,7 +32,7 @@ func TestOperatorError(t *testing.T) {
 	}
 }
 
-// What a user function or name brings along must not end a label.
+// Special characters in user-supplied text must not break out of a label.
 func TestMermaidEscapes(t *testing.T) {
 	p := &plan.Physical{SubTopologies: []plan.SubTopology{{
 		Operators: []plan.Operator{{Name: "in", KindLabel: "from", Detail: `a "b" <c> #d & e`}},

@@ -12,7 +12,8 @@ import (
 func TestPauseFollowsWhatHappens(t *testing.T) {
 	const ms = time.Millisecond
 	for name, c := range map[string]struct {
-		// Of the partitions of each topic, changed have a new record after elapsed. unread is a topic in which one is not processed.
+		// Each topic has partitions partitions, of which changed have a new record after elapsed. unread names a topic with
+		// an unprocessed record.
 		partitions, changed int
 		elapsed             int64
 		unread              string

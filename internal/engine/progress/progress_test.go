@@ -245,7 +245,8 @@ func TestFreshness(t *testing.T) {
 	}
 }
 
-// The record has moved the watermark to 70. Only the second task behind the repartition has a window that this closes.
+// The record has advanced the watermark to 70. Downstream of the repartition, this closes a window only in the second
+// task.
 func TestWaitIncludesTheWindowsThatARecordCloses(t *testing.T) {
 	w := NewWait(deploy.Flow{"in": {between}, between: nil}, Position{Topic: "in", Offset: 1}, nil)
 	at := func(applied, due int64) offsets {

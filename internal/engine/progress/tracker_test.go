@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// chain is an input topic "in", a repartition, and an ordered sub-topology behind it.
+// chain returns a tracker for an ordered sub-topology that reads the topic "in" through a repartition.
 func chain() *Tracker {
 	repartition := plan.Topic{Name: "r", Internal: true}
 	return NewTracker(&plan.Physical{SubTopologies: []plan.SubTopology{
@@ -72,7 +72,7 @@ func TestIdleTimeBeginsAgain(t *testing.T) {
 	expect(51000, Partition{Committed: 2, End: 2}, true)
 }
 
-// twoRepartitions is chain with a further repartition, and the tracker of the sub-topology behind that.
+// twoRepartitions returns a tracker for a sub-topology that is downstream of two repartitions.
 func twoRepartitions() *Tracker {
 	p := chain().plan
 	second := plan.Topic{Name: "s", Internal: true}

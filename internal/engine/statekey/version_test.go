@@ -16,8 +16,7 @@ type version struct {
 	time int64
 }
 
-// Rows are in the order of keys, then of times, whatever bytes the keys have; and the
-// versions of a key have a prefix of their own.
+// Rows sort by key and then by time, whatever bytes the keys contain. Each key's versions share a unique prefix.
 func TestVersionKeysAreOrdered(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var versions []version

@@ -8,7 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// Package monitor runs whole apps that are broken or unusual. These tests have what is hard to cause there.
+// Package monitor tests whole apps that are broken or unusual. These tests cover the cases that are hard to reproduce
+// there.
 
 // firstStall returns the second at which a task with ten waiting records in each of two topics has a stall, or 0 if it has none within five minutes.
 func firstStall(seconds func(step int) int64, standing func(step int) *Standing) int {

@@ -39,9 +39,10 @@ func (w *world) deploy(top *topology.Topology) {
 	}
 }
 
-// Deploys add and remove the only ordered operator behind a repartition, whose readers are always behind. So each program finds records that
-// the other one has written. The output that was there all the time must get those of each key in their order, and a lookup
-// must find the rows of a table that is older than their partitions. Another app must keep that order, too, if it sorts an added output.
+// Deploys add and remove the only ordered operator downstream of a repartition. Its readers always lag, so each
+// program reads records that the other one wrote. The existing output must keep each key's order, and a lookup must
+// find the rows of a table that is older than their partitions. A downstream app that sorts an added output must
+// preserve the order too.
 func TestDeploysThatBeginAndEndSorting(t *testing.T) {
 	const (
 		once = iota
@@ -192,8 +193,8 @@ func sortedByHandover(records []plan.Record) []plan.Record {
 	})
 }
 
-// Operators that a deploy adds begin at the time that the app has reached. So one record from the future must not move the time of a task
-// behind a repartition, also if the program does not need that time yet.
+// Newly deployed operators start at the app's current event time. A single record from the future must therefore not
+// advance time downstream of a repartition, even if the program doesn't use event time yet.
 func TestWrongClockDoesNotMoveTheTimeBehindARepartition(t *testing.T) {
 	for name, build := range map[string]func(events *stream){
 		"single records":     func(events *stream) { events.SelectKey(keyOf).Repartition("keys").To(withoutTimeHeader("out")) },

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// A record that has failed runs alone, when what is before it is committed; a rewind runs
-// nothing else again.
+// A failed record is retried on its own, after all earlier records are committed. A rewind therefore repeats only
+// that record.
 func TestIsolatedRecordRunsAlone(t *testing.T) {
 	f := newFixture(t, 1, 0)
 	f.script.fail = "30"
@@ -59,14 +59,14 @@ func TestIsolatedRecordRunsAlone(t *testing.T) {
 	}
 }
 
-// panicking is a processor of which everything panics.
+// panicking is a processor whose methods panic.
 type panicking struct{ script }
 
 func (*panicking) Process(int, []plan.Record) (int, error) { panic("oh") }
 func (*panicking) Flush() error                            { panic("oh") }
 func (*panicking) Punctuate() error                        { panic("oh") }
 
-// A panic is an error whose record is to be found; an isolating task has looked for it already.
+// A panic becomes an error that asks for the offending record to be isolated, unless the task is already isolating.
 func TestPanicIsAnError(t *testing.T) {
 	f := newFixture(t, 1, 0)
 	f.processor = new(panicking)

@@ -34,7 +34,7 @@ func (w *world) expect(want []string) {
 	}
 }
 
-// A task that is stuck is not idle, however long that takes, and although it was idle before.
+// A stuck task never counts as idle, however long it is stuck, and even if it was idle before.
 func TestBacklogIsNeverIdleness(t *testing.T) {
 	for name, build := range map[string]func(events, rows func() *stream) *stream{"windows": finalCounts, "table": lookUp} {
 		t.Run(name, func(t *testing.T) {
@@ -86,7 +86,7 @@ func TestJoinWaitsForResultsThatAnIdlePartitionHoldsBack(t *testing.T) {
 	}
 }
 
-// A record that comes after its turn is counted, also if the task has started again since that turn.
+// A record that arrives after its turn counts as out of order, even if the task has restarted since.
 func TestOutOfOrderAfterARestart(t *testing.T) {
 	w := newWorld(t, byKey(lookUp), rand.New(rand.NewPCG(1, 1)))
 	w.send(event{Topic: "events", Value: "k/order", At: 20})

@@ -182,7 +182,7 @@ func TestWaitingRecordsOverCrashes(t *testing.T) {
 	}
 }
 
-// Rows expire although they were written while the table had no time-to-live, also if it had one before.
+// Rows written while the table had no TTL expire once a TTL is set, even if the table also had one earlier.
 func TestTTLComesAndGoes(t *testing.T) {
 	table := func(opts ...topology.TableOption) *topology.Topology {
 		top := topology.New()

@@ -64,7 +64,7 @@ type process struct {
 	next    []int64 // by source
 	written map[partition][]plan.Record
 	calls   []plan.Call
-	// slowness is the number of turns of which it uses one.
+	// slowness makes the task use only one out of this many chances to run.
 	slowness int
 }
 

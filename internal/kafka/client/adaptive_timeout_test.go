@@ -10,7 +10,8 @@ import (
 
 func TestAdaptiveTimeout(t *testing.T) {
 	const dead = 1e6
-	// Each attempt needs some seconds. If it gets fewer, it has timed out.
+	// needs is how long each attempt takes, and gets is how long it is allowed to run. An attempt that gets less than it
+	// needs times out.
 	for name, c := range map[string]struct{ needs, gets []time.Duration }{
 		"slow cluster":    {[]time.Duration{15, 15, 15, 15}, []time.Duration{5, 10, 15, 15}},
 		"uneven cluster":  {[]time.Duration{8, 8, 8, 0, 0, 12}, []time.Duration{5, 8, 8, 0, 0, 12}},

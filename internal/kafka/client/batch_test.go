@@ -107,8 +107,7 @@ func TestDamagedBatchesAreRefused(t *testing.T) {
 	}
 }
 
-// The checksum does not cover the base offset. A reader jumped to the one that a flipped bit had made, and missed the
-// records in between.
+// The checksum doesn't cover the base offset. A bit flip there used to make readers jump ahead and skip records.
 func TestBatchWithAnotherBaseOffsetIsRefused(t *testing.T) {
 	records := randomRecords(rand.New(rand.NewPCG(3, 3)), 5)
 	for damaged := 1; damaged < 4; damaged++ {

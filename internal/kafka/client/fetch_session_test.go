@@ -66,7 +66,7 @@ func (c *tapped) Write(b []byte) (int, error) {
 	case kmsg.Metadata:
 		c.lookups.Add(1)
 	case kmsg.Fetch:
-		body := 15 + int(binary.BigEndian.Uint16(b[12:])) // behind the client id and the tags of the header
+		body := 15 + int(binary.BigEndian.Uint16(b[12:])) // skip the header's client ID and tags
 		req := &kmsg.FetchRequest{Version: int16(binary.BigEndian.Uint16(b[6:]))}
 		if err := req.ReadFrom(b[body:]); err != nil {
 			return 0, err

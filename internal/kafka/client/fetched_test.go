@@ -26,7 +26,7 @@ func TestBatchOfTinyRecordsIsDecodedInParts(t *testing.T) {
 		t.Errorf("the records end at %d", next)
 	}
 
-	// Damage at the end keeps the reader from the beginning, too.
+	// If the end of a batch is damaged, the reader must not get its first records either.
 	damaged := buildBatch(record.CodecNone, 0, make([]record.Record, total))
 	damaged[len(damaged)-1] = 0x7f
 	var r Records
@@ -79,7 +79,7 @@ func TestLargeBatchIsDecodedWithinTheRoom(t *testing.T) {
 				t.Errorf("the records end at %d after %d passes, and %d bytes are left", next, passes, f.Memory())
 			}
 
-			// The last record is missing. That keeps the reader from the first piece, too.
+			// The last record is missing, so the reader must not get the first piece either.
 			damaged := buildBatch(test.codec, 0, records)
 			damaged[record.HeaderSize-1]++
 			var r Records

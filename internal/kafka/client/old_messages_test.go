@@ -94,7 +94,7 @@ func TestDecodeGoesOnBehindWhatIsUnreadable(t *testing.T) {
 		return []record.Record{{Value: []byte(value)}, {Value: []byte(value)}}
 	}
 	unknown := buildBatch(record.CodecNone, 2, two("b"))
-	unknown[22] |= 6 // a codec that there is not
+	unknown[22] |= 6 // an unknown codec
 	bomb := buildBatch(record.CodecZstd, 4, []record.Record{{Value: make([]byte, maxDecompressBytes)}, {}})
 	raw := append(buildBatch(record.CodecNone, 0, two("a")), unknown...)
 	raw = append(append(raw, bomb...), buildBatch(record.CodecNone, 6, two("d"))...)

@@ -42,7 +42,7 @@ func TestStandingTakesNoEndFromAReplacedLeader(t *testing.T) {
 		case kmsg.Metadata:
 			toldBy = append(toldBy, address)
 		case kmsg.ListOffsets:
-			body := 15 + int(binary.BigEndian.Uint16(b[12:])) // behind the client id and the tags of the header
+			body := 15 + int(binary.BigEndian.Uint16(b[12:])) // skip the header's client ID and tags
 			req := &kmsg.ListOffsetsRequest{Version: int16(binary.BigEndian.Uint16(b[6:]))}
 			if err := req.ReadFrom(b[body:]); err != nil {
 				t.Error(err)

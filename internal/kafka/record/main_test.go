@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestMain makes property tests repeat themselves, unless a seed is given.
+// TestMain gives property tests a fixed seed, unless one is specified.
 func TestMain(m *testing.M) {
 	flag.Parse()
 	for name, value := range map[string]string{"rapid.seed": "1", "rapid.nofailfile": "true"} {

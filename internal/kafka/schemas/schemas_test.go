@@ -34,7 +34,7 @@ func withSchema(t *testing.T, s sr.Schema) *Client {
 	})
 }
 
-// decode is Client.Decode that waits for the answer of the registry.
+// decode decodes data, retrying until the registry has responded.
 func decode(t *testing.T, c *Client, data []byte) (text []byte, err error) {
 	await.True(t, "an answer", func() bool {
 		text, err = c.Decode(data)

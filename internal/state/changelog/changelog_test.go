@@ -271,7 +271,7 @@ func BenchmarkPutCommit(b *testing.B) {
 	}
 }
 
-// discard is an engine that forgets.
+// discard is an engine that drops all writes.
 type discard struct{ *crashEngine }
 
 func (discard) Apply(*state.Batch) error { return nil }

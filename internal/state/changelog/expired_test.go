@@ -8,8 +8,8 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// A windowed store that goes on for long leaves little more than a retention in its changelog, also
-// after restarts, though its clock row is in each commit, and another metadata row only in the first.
+// A long-running windowed store needs little more than one retention period of its changelog, even after restarts.
+// Its clock row is written in every commit, and another metadata row only in the first.
 func TestExpiredBeginningOfAChangelogCanBeDeleted(t *testing.T) {
 	spec := state.Spec{Name: "w", Kind: state.Window, WindowSize: time.Second, Retention: time.Minute}
 	e := newCrashEngine()

@@ -28,7 +28,7 @@ func TestRowThatExpiresOnArrival(t *testing.T) {
 	})
 }
 
-// A flush has no turn, so it must not take a row for expired whose removal is not due yet.
+// A flush has no turn, so it must not treat a row as expired before its removal is due.
 func TestFlushFindsRowInItsLastMillisecond(t *testing.T) {
 	check(t, Case{
 		Partitions: 1,
@@ -42,7 +42,7 @@ func TestFlushFindsRowInItsLastMillisecond(t *testing.T) {
 	})
 }
 
-// A row that came and went between two flushes was no update, although a join of tables had found it.
+// A row that was added and deleted between two flushes emitted no update, although a table join had already seen it.
 func TestJoinGetsRemovalOfRowThatItFoundInCache(t *testing.T) {
 	check(t, Case{
 		Partitions: 1, Tail: 7,
@@ -89,7 +89,8 @@ func TestOrderedOperatorWaitsForTimersOfPartitionThatEndsEarly(t *testing.T) {
 	})
 }
 
-// A timer and the next record both fail. The commit in front of that record began the count of the timer's attempts again, for ever.
+// A timer and the next record both fail. The commit before that record used to reset the timer's attempt count, so
+// the retries never ended.
 func TestRetriesOfTimerBeforeFailedRecordEnd(t *testing.T) {
 	check(t, Case{
 		Partitions: 1, Tail: 5400000000,
@@ -180,7 +181,8 @@ func TestQuietSourceFollowsThoseThatItsResultsMeet(t *testing.T) {
 	})})
 }
 
-// A task that has no partition of the sources of a repartition wrote watermarks all the same. Readers took them for records.
+// A task with no partition of a repartition's sources used to write watermarks anyway, and readers mistook them for
+// records.
 func TestTaskWithoutInputWritesNoWatermarks(t *testing.T) {
 	check(t, Case{
 		Partitions: 1, Tail: 7, Schedule: 534635,
@@ -228,8 +230,8 @@ func TestLastInASecondAppKeepsTheOrderOfTies(t *testing.T) {
 	})
 }
 
-// The deploy adds a source in front of the other one, while one of two records with the same time is under way. They changed places,
-// because the source of both got another rank.
+// A deploy adds a source ahead of the existing one, while one of two records with equal times is in flight. The
+// records used to swap places, because their source's rank changed.
 func TestAddedSourceKeepsTheOrderOfRecordsWithTheSameTime(t *testing.T) {
 	check(t, Case{
 		Partitions: 3, Tail: 0, Uneven: false, Pace: 0, Schedule: 337566, Drains: false,
@@ -286,7 +288,8 @@ func TestBackfillWaitsForItsTurn(t *testing.T) {
 	})
 }
 
-// A record waited for the second of two calls. That had begun after the app had asked what is under way, so the join did not wait for it.
+// A record was waiting for the second of two calls. That call started after the app had checked for in-flight work,
+// so the join didn't wait for it.
 func TestJoinWaitsForTwoCallsInARow(t *testing.T) {
 	check(t, Case{
 		Partitions: 1, Tail: 7, Uneven: false, Pace: 0, Schedule: 911582, Drains: false,

@@ -29,8 +29,8 @@ func readLines(t *testing.T, name string) [][]string {
 	return lines
 }
 
-// The interpreter judges the engine, so something else has to judge it. DuckDB has computed the answers of the flights example
-// with SQL: daily totals, a ranking, a lookup of versions, and sessions.
+// The interpreter is the engine's oracle, so it needs an independent check. DuckDB computed the expected results for
+// the flights example in SQL: daily totals, a ranking, a versioned lookup, and sessions.
 func TestAnswersOfDuckDB(t *testing.T) {
 	const hour, day = 3600_000, 24 * 3600_000
 	column := func(n int) func(...string) string {

@@ -136,7 +136,7 @@ func TestPartitionVerifyRepairsTheLeader(t *testing.T) {
 	r.refused("partition", "partition", "verify", "orders", "7")
 }
 
-// The background verification emptied each damaged replica, to copy it from one that was damaged in another place.
+// Background verification used to empty each damaged replica, and recopy it from a replica that was damaged elsewhere.
 func TestReplicasThatAreAllDamagedKeepTheirRecords(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
@@ -183,7 +183,7 @@ func (r *replicated) combine(id int32) {
 	r.cluster.Restart(node)
 }
 
-// The command waited without a word when no replica could be read.
+// The command used to wait silently when no replica was readable.
 func TestConsumeSaysWhyItWaits(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()

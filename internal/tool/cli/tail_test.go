@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// transactions writes transactions to a partition, each of them some words that are its records,
-// and waits until the last one has ended there.
+// transactions writes one transaction per value, with a record for each word. It waits until the last transaction has
+// ended in the partition.
 func (l *leat) transactions(topic string, partition int32, values ...string) {
 	l.t.Helper()
 	c, err := client.New(client.Config{Bootstrap: []string{l.addr}})
@@ -50,7 +50,7 @@ func (l *leat) transactions(topic string, partition int32, values ...string) {
 			l.t.Fatal(err)
 		}
 	}
-	newProducer().Close() // the id is given again when nothing of it is open
+	newProducer().Close() // initializing the ID waits for its last transaction to end
 }
 
 func TestLastRecordsOfTransactions(t *testing.T) {
@@ -97,7 +97,7 @@ func TestConsumeShowsCommittedRecords(t *testing.T) {
 	}
 }
 
-// Logs with any gaps: the last n records are found, and little more than they need is read.
+// Whatever gaps a log has, its last n records are found without reading much more than necessary.
 func TestLastRecordsWithGaps(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		start := rapid.Int64Range(0, 100).Draw(t, "start")

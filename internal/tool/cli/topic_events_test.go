@@ -40,7 +40,7 @@ func TestCommandsProtectEvents(t *testing.T) {
 	}
 }
 
-// Neither is in the plan of an app: a vault never, and an entity not after a reset.
+// A vault is never part of an app's plan, and neither is an entity after a reset.
 func TestCommandsProtectVaultsAndEntitiesWithoutAPlan(t *testing.T) {
 	l := newLeat(t)
 	vault := name("people")

@@ -65,7 +65,7 @@ func fixtureWith(t *testing.T, bootstrap []string, configure func(*Console)) *fi
 	configure(c)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	ctx, cancel := context.WithCancel(context.Background()) // that of the test ends before its tabs are closed
+	ctx, cancel := context.WithCancel(context.Background()) // the test's context ends before its tabs are closed
 	served := make(chan error)
 	go func() { served <- c.Serve(ctx, l) }()
 	t.Cleanup(func() {

@@ -61,7 +61,7 @@ func (b *tab) click(selector, text string) {
 	b.Eval(element + `.dispatchEvent(new MouseEvent("click", {bubbles: true, cancelable: true}))`)
 }
 
-// follow is click for a link or a button that leads to another page.
+// follow clicks a link or button, and waits for the next page.
 func (b *tab) follow(selector, text string) {
 	b.t.Helper()
 	b.leave(func() { b.click(selector, text) })

@@ -119,7 +119,7 @@ func TestDashboardsInPrometheus(t *testing.T) {
 		if len(due) > 0 || events[end+2*windowSeconds] != nil || end == lastSecond {
 			f.awaitWindow(end, to, store)
 		}
-		// The store now has what it has from the arrival of this window until that of the next.
+		// In a live system, the store would hold exactly this data from this window's arrival until the next one's.
 		for _, e := range due {
 			for _, now := range []int{second + closingSeconds, end + delaySeconds} {
 				if alert := fmt.Sprint(e.query, " > ", e.threshold); len(store.query(alert, f.at(now))) == 0 {

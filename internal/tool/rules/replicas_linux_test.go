@@ -28,7 +28,8 @@ func TestReplicasOfPrometheus(t *testing.T) {
 		if toCome > 0 {
 			requests, toCome = requests+1, toCome-1
 		}
-		// Without a time, a sample gets that at which its scrape began. A scrape that a busy machine has delayed would then look like a reset.
+		// A sample without a timestamp gets its scrape's start time. A scrape delayed by a busy machine would then look like
+		// a counter reset.
 		w.Header().Set("Content-Type", "text/plain")
 		fmt.Fprintf(w, "requests_total %d %d\n", requests, time.Now().UnixMilli())
 	}))

@@ -302,7 +302,8 @@ func TestWhatWouldGiveWrongResultsIsRefused(t *testing.T) {
 	}
 }
 
-// The server keeps what it has got. It takes a lower total for a reset, and all of that for growth.
+// The server keeps the samples that it has received. It would treat a lower total as a counter reset, and count the
+// whole value as growth.
 func TestRewoundTotalsInventNoGrowth(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
