@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// open returns a backend on dir that is closed at the end of the test, and what it logs.
+// open returns a backend in dir, and its log. The backend is closed when the test ends.
 func open(t testing.TB, dir string) (*Backend, *strings.Builder) {
 	t.Helper()
 	var log strings.Builder
@@ -169,7 +169,7 @@ func TestLargeRestoreWritesEachRowOnce(t *testing.T) {
 	}
 }
 
-// Badger's own keys have at most 65,000 bytes. Those of a store can be longer, and can differ only behind that limit.
+// Badger limits keys to 65,000 bytes. Store keys can be longer, and two keys may differ only beyond that limit.
 func TestKeysBeyondTheLimitOfBadger(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())

@@ -114,8 +114,8 @@ func copyFile(from, to string) error {
 	return errors.Join(err, os.WriteFile(to, content, 0o644))
 }
 
-// reopen opens a copy of the image after damage was done to it; rebuilt is true when
-// the engine came up empty. An engine that did not is checked against the image.
+// reopen damages a copy of the image and opens it. rebuilt reports whether the engine came up empty. If it didn't,
+// its contents are checked against the image.
 func (i image) reopen(t testing.TB, name string, damage func(store string)) (rebuilt bool, log string) {
 	t.Helper()
 	dir := t.TempDir()

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// What a store holds is known without opening it, and while it is open.
+// The backend can report what a store holds, whether or not the store is open.
 func TestHeld(t *testing.T) {
 	dir := t.TempDir()
 	b, _ := open(t, dir)

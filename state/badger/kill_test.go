@@ -107,7 +107,7 @@ func TestKilledAtAnyMomentPositionIsNeverAheadOfData(t *testing.T) {
 			must(t, b.Close())
 			continue
 		}
-		// Replaying the rest gives what the changelog says.
+		// After replaying the rest, the store must match the changelog.
 		must(t, e.Apply(changelogBatch(position.Offset, written)))
 		m := storetest.Model{}
 		m.Apply(changelogBatch(0, written))
@@ -147,8 +147,8 @@ func checkBetween(t *testing.T, e state.Engine, position, end int64) {
 	}
 }
 
-// runAndKill starts a child on dir and kills it after it has said so many lines. It
-// returns the last batch it began and the last checkpoint it finished.
+// runAndKill starts a child on dir, and kills it after the given number of output lines. It returns the last batch
+// that the child started and the last checkpoint that it finished.
 func runAndKill(t *testing.T, dir string, lines int) (applied, checkpointed int64) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])

@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// smallDisk returns a directory with a file system of its own, which is full soon.
+// smallDisk returns a directory on its own small file system.
 func smallDisk(t *testing.T, size int) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -53,8 +53,8 @@ func fill(path string) error {
 	}
 }
 
-// A real disk is filled to the last byte, again and again, while a store is written or as it
-// rests. Without what this package does about it, the process ends with SIGBUS.
+// A real disk is repeatedly filled to the last byte, while a store is either busy or idle. Without this package's
+// safeguards, the process would crash with SIGBUS.
 func TestFullDiskDoesNotEndTheProcess(t *testing.T) {
 	slow.Test(t)
 	dir := smallDisk(t, 256<<20)
@@ -79,7 +79,7 @@ func TestFullDiskDoesNotEndTheProcess(t *testing.T) {
 		}
 		must(t, write(e, 1000))
 		must(t, e.Checkpoint(state.Position{Offset: int64(round + 1)}))
-		if round%2 == 0 { // as it rests
+		if round%2 == 0 { // while the store is idle
 			must(t, fill(other))
 			await.True(t, "no room", func() bool { return b.Room() != nil })
 		} else {

@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// disk is a disk of which a test says how much is free.
+// disk is a fake disk whose free space the test controls.
 type disk struct{ free atomic.Int64 }
 
 func openOn(t *testing.T, d *disk) *Backend {
@@ -24,7 +24,7 @@ func openOn(t *testing.T, d *disk) *Backend {
 	return b
 }
 
-// Less than the reserve is free: the stores end, with all that they hold, before the disk is full.
+// When free space drops below the reserve, the stores are suspended with their data intact, before the disk fills up.
 func TestStoresAreSuspendedBeforeTheDiskIsFull(t *testing.T) {
 	t.Parallel()
 	d := &disk{}
@@ -72,7 +72,7 @@ func TestStoresAreSuspendedBeforeTheDiskIsFull(t *testing.T) {
 	must(t, e.Close())
 }
 
-// A batch that is larger than what is free is refused, and the store goes on.
+// A batch that exceeds the free space is rejected, and the store remains usable.
 func TestBatchWithoutRoomIsRefused(t *testing.T) {
 	t.Parallel()
 	d := &disk{}

@@ -22,7 +22,7 @@ func TestMetamorphic(t *testing.T) {
 	rapid.Check(t, storetest.Metamorphic(func(*rapid.T) (state.Backend, func()) { return New(), func() {} }, storetest.Volatile))
 }
 
-// A writer may change only what it made: every earlier moment stays as it was.
+// A writer may modify only data that it created, so earlier snapshots never change.
 func TestOldMomentsStayAsTheyWere(t *testing.T) {
 	e := storetest.Open(t, New()).(*engine)
 	type moment struct {
