@@ -28,8 +28,7 @@ import (
 	"github.com/leatlog/leat/broker"
 )
 
-// idleFlag starts a broker in a process of its own, which prints the start time and the memory of the idle
-// process, and exits.
+// idleFlag makes this program start a broker, print its startup time and idle memory use, and exit.
 const idleFlag = "--idle-broker"
 
 func main() {

@@ -1,4 +1,4 @@
-# Checks of a cluster of three brokers. A suite that uses them defines:
+# Checks for a three-broker cluster. A suite that uses them must define:
 #
 #   client ARGUMENTS...   runs the leat command against the cluster
 #   discard_volume NODE   deletes a broker's volume, and starts the broker with an empty one

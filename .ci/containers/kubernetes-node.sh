@@ -97,7 +97,7 @@ start_control_plane() {
   daemon kube-scheduler --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0
 }
 
-# pretend_sysctl NAME VALUE shows a kernel setting's value to the sandbox, while the machine keeps its own.
+# pretend_sysctl NAME VALUE fakes a kernel setting inside the sandbox, without changing it on the host.
 pretend_sysctl() {
   local file=/run/sysctl-${1##*/}
   if [ -e "/proc/sys/$1" ]; then

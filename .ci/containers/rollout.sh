@@ -75,7 +75,7 @@ record_arrivals() {
   grep --line-buffered live- | jq --unbuffered --raw-output '"\(now) \(.account) \(.payments)"' >>"$work/arrivals"
 }
 
-# await_live_balances waits until each live account has a result for a payment that is yet to be made.
+# await_live_balances waits until each live account has a result for a payment made after this call.
 await_live_balances() {
   local made=$((($(wc -l <"$work/paid") - 2 * past_accounts) / live_accounts + 1))
   await prints $live_accounts awk -v made=$made '$3 > made && !seen[$2]++ { n++ } END { print n }' "$work/arrivals"

@@ -1,4 +1,4 @@
-// This module pins the tools of CI, so that programs that import Leat do not inherit their dependencies.
+// This module pins the CI tools, so that programs that import Leat do not inherit their dependencies.
 module github.com/leatlog/leat/ci/tools
 
 go 1.27.0

@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// Run runs a topology in memory, with one task for each sub-topology, on the goroutine of the caller. Topics
-// have one partition, and stores in memory write changelogs.
+// Run runs a topology in memory on the caller's goroutine, with one task per sub-topology. Every topic has one
+// partition. Stores are kept in memory, but still write changelogs.
 type Run struct {
 	tasks      []*task
 	cacheBytes int // of each task

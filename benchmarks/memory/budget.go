@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// budget is stream.Config.MemoryBytes of a load, and limit the memory that its process may use.
+	// budget is the stream.Config.MemoryBytes setting for a load test. limit is the most memory that its process may use.
 	budget, limit = 512 << 20, 768 << 20
 	// An idle app may use this share of a core, and this much disk.
 	idleCPU, idleDisk = 0.03, 100 << 20
@@ -24,7 +24,7 @@ const (
 	idleTime = 35 * time.Second
 )
 
-// totals is what the process of a load has done and needed since its start.
+// totals holds an app process's progress and resource usage since it started.
 type totals struct {
 	records   int // of each input
 	took, cpu time.Duration
@@ -35,11 +35,11 @@ type totals struct {
 type usage struct {
 	totals
 	grown        totals  // when the last new key was committed, for a load that goes on to update its keys
-	memory, disk int64   // the greatest resident size without mapped files, and the size of the state
+	memory, disk int64   // peak resident size excluding mapped files, and state size
 	idle         float64 // share of a core after the last result, for a load that idles
 }
 
-// since formats the speed and the costs after an earlier moment.
+// since formats the throughput and resource usage since an earlier reading.
 func (p totals) since(earlier totals) string {
 	n := float64(p.records - earlier.records)
 	written := p.written - earlier.written
@@ -217,7 +217,7 @@ func cpuTime(pid int) (time.Duration, error) {
 
 // diskUsage returns the size of the blocks of a directory.
 func diskUsage(dir string) (int64, error) {
-	out, failed := exec.Command("du", "-sk", dir).Output() // also fails if Badger removes a file meanwhile, but has a result then
+	out, failed := exec.Command("du", "-sk", dir).Output() // du fails if Badger deletes a file mid-scan, but still prints a total
 	var kiB int64
 	if _, err := fmt.Sscan(string(out), &kiB); err != nil {
 		return 0, fmt.Errorf("du: %w", errors.Join(failed, err))

@@ -16,7 +16,7 @@ type (
 	counts     = topology.WindowedTable[string, int64]
 )
 
-// The input has two partitions, which get the records in turn. The value of a record is its number.
+// Records alternate between the input's two partitions. Each record's value is its sequence number.
 var (
 	input  = topology.NewTopic("input", serde.String, serde.String)
 	rows   = topology.NewTopic("rows", serde.String, serde.String)
@@ -24,18 +24,18 @@ var (
 )
 
 const (
-	// last is the value of one more record at the end of each partition, which only moves time.
+	// last is the value of a final record in each partition, whose only purpose is to advance time.
 	last = "last"
 	// start is the first event time, 2020-01-01.
 	start = 1_577_836_800_000
 	day   = 24 * time.Hour
 )
 
-// replay is a case.
+// replay is a test case: a topology and the timing of its input.
 type replay struct {
 	name  string
 	build func(*topology.Topology) *textStream
-	// time returns the event time of a record after start, and end is that of the last ones.
+	// time returns record n's event time, relative to start. end is the time of the final records.
 	time func(n int) time.Duration
 	end  time.Duration
 	// results returns the number of results for a number of records.
@@ -53,7 +53,7 @@ func withoutLast(t *topology.Topology) *textStream {
 	return t.From(input).Filter(func(v string) bool { return v != last })
 }
 
-// inOneTask makes the values keys, and sends the records of both partitions to one task.
+// inOneTask re-keys records by value, and sends both partitions to a single task.
 func inOneTask(s *textStream) *textStream {
 	return s.SelectKey(func(v string) string { return v }).Repartition("by-key", topology.Partitions(1))
 }
@@ -92,7 +92,7 @@ func timers(t *topology.Topology) *textStream {
 	}).Output(out)
 }
 
-// burst is the greatest number of timers that the last records make due.
+// burst is the maximum number of timers that the final records fire at once.
 const burst = 1_000_000
 
 var cases = []replay{

@@ -86,7 +86,7 @@ func (c *cluster) committed() (offsets map[client.Partition]int64, sum int, err 
 	return offsets, sum, err
 }
 
-// checkOutput returns an error unless the output has from least to most committed records.
+// checkOutput returns an error unless the number of committed output records is in [least, most].
 func (c *cluster) checkOutput(least, most int) error {
 	ends, err := c.admin.ListOffsets(context.Background(), c.partitionsOf(output.Name), client.LatestOffset, false)
 	count := 0

@@ -10,13 +10,13 @@ import (
 )
 
 const (
-	// backlog is the number of records by which each input is ahead of an app that is kept busy.
+	// backlog is how many unread records each input should hold to keep the app busy.
 	backlog = 500_000
 	// feedBatch is the number of records that are written at once.
 	feedBatch = 50_000
 )
 
-// feeder writes the input of a load. All inputs get the same keys, and values of which half can be compressed.
+// feeder writes a load test's input. All inputs use the same keys, and values are about 50% compressible.
 type feeder struct {
 	cluster *cluster
 	load    load
@@ -47,7 +47,7 @@ func (f *feeder) close() {
 
 // writeUpTo writes records until each input has this number.
 func (f *feeder) writeUpTo(records int) error {
-	// The feeder shares the processors with the app, so it cuts the values of a batch from one text.
+	// The feeder shares the CPU with the app, so it saves work by slicing a batch's values out of one string.
 	for step := f.load.valueBytes / 10; f.written < records; {
 		batch := make([]*record, min(feedBatch, records-f.written))
 		text := f.text(len(batch)*step + f.load.valueBytes)

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// heap is a live heap in MiB.
+// heap is the live heap size in MiB.
 //
-// Badger counts apart. It appears only when a store exceeds its buffer, and the buffers with which it merges tables come and
-// go. That would hide a growth of the rest.
+// Badger is counted separately. It is only used once a store outgrows its buffer, and its compaction buffers
+// fluctuate enough to hide growth elsewhere.
 type heap struct{ app, badger float64 }
 
 // watchHeap samples the heap until stop is called, which returns the greatest size of each part.

@@ -7,14 +7,16 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// load is an app that must stay within its budget. It has one result for each record of an input, unless keys repeat.
+// load is a load test for an app that must stay within its memory budget. The app emits one result per input record,
+// unless keys repeat.
 type load struct {
 	name                string
 	build               func(*topology.Topology) *textStream
 	inputs              []topology.Topic[string, string]
 	partitions          int32
 	records, valueBytes int // of each input
-	// keys is the number of records with a key of their own. Later ones have a random one of these keys. 0 means all.
+	// keys is the number of distinct keys. Once they are used up, records pick one at random. 0 means that every key is
+	// unique.
 	keys  int
 	idles bool
 }

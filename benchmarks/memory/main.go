@@ -6,8 +6,8 @@
 //
 // The first form checks that the heap does not grow with the length of a replay.
 // For each case it writes N records, and then four times as many, to a broker in this process. A second process runs the app
-// with the smallest budget until the end of the input, and reports its greatest live heap. The command fails if that has grown
-// much, or if the app has not written the expected number of results. docs/operations/memory.md has the figures.
+// with the smallest budget until the end of the input, and reports its peak live heap. The command fails if the heap has grown
+// noticeably, or if the app has not written the expected number of results. docs/operations/memory.md has the figures.
 //
 // The second form runs heavy loads with a budget of 512 MiB, and fails if a process needs more than 768 MiB. It also checks
 // the CPU time and the disk space of an idle app with 256 stores. It needs Linux. docs/operations/memory.md has the figures.
@@ -39,7 +39,7 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// appFlag makes the command the app. The name of the case, the address of the broker and a directory follow.
+// appFlag makes this command run as the app. It is followed by the case name, the broker's address and a directory.
 const appFlag = "--app"
 
 // appID is the name of the app and of its group.
@@ -48,8 +48,8 @@ const appID = "memory"
 // smallestBudget is stream.Config.MemoryBytes of a case.
 const smallestBudget = 16 << 20
 
-// allowedGrowth is the difference in MiB between two runs that does not count as growth. The heap depends on how much one
-// commit contains and on what is fetched ahead. With the default number of records, it is 100 bytes for each.
+// allowedGrowth is the tolerated heap difference between two runs, in MiB. The heap varies with commit sizes and
+// prefetching. At the default record count, this allows 100 bytes per record.
 const allowedGrowth = 15
 
 func main() {
@@ -178,7 +178,8 @@ func withOutput(build func(*topology.Topology) *textStream) *topology.Topology {
 	return top
 }
 
-// runApp runs a load until it gets a signal, or a case to the end of its input. For a case it prints the parts of its greatest heap.
+// runApp runs a load test until it is signaled, or a replay case to the end of its input. A replay case prints its
+// peak heap sizes.
 func runApp(name, address, dir string) error {
 	run := func(top *topology.Topology, memory int64, workers int, flags ...string) error {
 		p := program.New(appID, top, program.Configure(func(config *stream.Config) {
@@ -203,7 +204,7 @@ func runApp(name, address, dir string) error {
 	if err != nil {
 		return err
 	}
-	debug.SetMemoryLimit(1 << 40) // the process exceeds so small a budget, and frequent collections would only cost time
+	debug.SetMemoryLimit(1 << 40) // the process will exceed this tiny budget anyway, so avoid constant GC
 	stop := watchHeap()
 	if err := run(withOutput(c.build), smallestBudget, 1, "--until-end"); err != nil {
 		return err

@@ -159,7 +159,7 @@ func (g *Generator) price() int64 { return int64(math.Round(math.Pow(10, g.rando
 
 func (g *Generator) one(of []string) string { return of[g.random.IntN(len(of))] }
 
-// text returns 3 to most letters.
+// text returns a random string whose length is in [3, most].
 func (g *Generator) text(most int) string { return g.letters(3 + g.random.IntN(most-2)) }
 
 func (g *Generator) letters(n int) string {

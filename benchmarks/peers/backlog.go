@@ -40,7 +40,7 @@ func (j *job) measureBacklogs(rate float64) measure {
 	}
 }
 
-// nextBacklog returns the next n blocks, or n rounds for Nexmark.
+// nextBacklog returns the input for the next n blocks, or n rounds for Nexmark.
 func (j *job) nextBacklog(n int) []input {
 	if isNexmark(j.name) {
 		return j.nextRounds(n)
@@ -62,7 +62,7 @@ func (j *job) next(n int) (blocks []*block) {
 	return blocks
 }
 
-// inputs gives blocks their event time, and tells the checker about them.
+// inputs assigns event times to blocks, and registers them with the checker.
 func (j *job) inputs(blocks []*block) (inputs []input) {
 	step := int64(100) // a window has 120 records for each page
 	if j.name == joinJob || j.name == sessionsJob {
@@ -83,8 +83,8 @@ func (j *job) inputs(blocks []*block) (inputs []input) {
 	return inputs
 }
 
-// process measures from the moment at which the input becomes visible until the job has committed its results. The
-// spread is that of the quarters of the input.
+// process measures the time from when the input becomes visible until the job has committed its results. The sample's
+// range compares the four quarters of the input.
 func (j *job) process(ctx context.Context, inputs []input) (sample, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -21,19 +21,19 @@ type bench struct {
 	child   []string // the command that starts a child, see [runChild]
 	setup   setup
 	results results
-	taken   results // all samples, of which results has the medians
+	taken   results // every sample; results holds only the medians
 	failed  []string
-	apps    int                                 // that were started
+	apps    int                                 // number of apps started
 	report  func(dir string, all results) error // saves the results
 
-	// JVMs serve several workloads, because they need long to warm up.
+	// JVMs are reused across workloads, because they take a long time to warm up.
 	engineJVMs  map[string]*process // by family and number
 	engineScope scope
 	kafka       *broker
 	kafkaScope  scope
 
 	data    *dataset          // of the workload that runs, shared by its systems
-	waiting map[string]*trial // for their next sample, by system
+	waiting map[string]*trial // trials waiting for their next sample, by system
 }
 
 func newBench(o options, log io.Writer) (*bench, error) {
@@ -119,15 +119,15 @@ func (b *bench) tryAll(ctx context.Context, attempts []attempt) error {
 	return nil
 }
 
-// trial is one system in one workload. Its processes and files are removed at its end.
+// trial is a run of one workload on one system. Its processes and files are removed afterwards.
 type trial struct {
 	*bench
 	scope  scope
 	system string
 	point  point
-	row    string     // that is being measured
-	jvms   []*process // that take part
-	cold   bool       // one of them has just started
+	row    string     // the row being measured
+	jvms   []*process // the JVMs in this trial
+	cold   bool       // a JVM has just started
 	// A workload can set nextSample if its processes have next to nothing to do between samples. They then keep running while the other
 	// systems are measured, and don't have to start and warm up again.
 	nextSample func(context.Context) error
@@ -176,15 +176,15 @@ func (t *trial) save(r result) error {
 // measure takes a sample of about the given duration.
 type measure func(context.Context, time.Duration) (sample, error)
 
-// warmJIT is the largest percentage of its time that a warm JVM spends on compiling. With 14 %, Kafka Streams has been less than half as
-// fast as later on.
+// warmJIT is the highest percentage of time that a JVM may spend compiling and still count as warm. At 14%, Kafka
+// Streams ran at less than half its final speed.
 const warmJIT = 3
 
-// warmTries limits the samples of a JVM that is not warm after its warm-up.
+// warmTries limits the attempts to take a sample from a JVM that is still compiling after its warm-up.
 const warmTries = 3
 
-// warm takes short samples until one has had nearly the planned duration and the JIT compilers are done, or until the
-// time is over.
+// warm takes short samples until one lasts about as long as planned and JIT compilation has settled, or until the
+// warm-up time runs out.
 func (t *trial) warm(ctx context.Context, m measure) error {
 	limit, d := t.warmUp, min(t.warmUp/4, t.time, 5*time.Second)
 	if t.cold {
@@ -205,7 +205,8 @@ func (t *trial) warm(ctx context.Context, m measure) error {
 	return nil
 }
 
-// record takes the sample that counts, unless it has to be refused. It profiles p, which may be nil, if that was requested.
+// record takes the final sample and saves it if it is valid. If profiling is enabled and p isn't nil, it also
+// profiles p.
 func (t *trial) record(ctx context.Context, p *process, m measure) error {
 	s, err := t.profiled(ctx, p, m)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// broker is a cluster. The process and the address, which has no proxy, are those of its first node.
+// broker is a cluster under test. process and address refer to its first node, bypassing any proxy.
 type broker struct {
 	*process
 	address     string
@@ -26,7 +26,7 @@ type broker struct {
 	network     *network // nil without proxies
 }
 
-// startBroker returns a broker of the system of the trial. fsync applies to Leat.
+// startBroker returns a broker for the trial's system. fsync applies only to Leat.
 func (t *trial) startBroker(ctx context.Context, fsync bool) (_ *broker, err error) {
 	switch {
 	case t.system == leat && fsync:
@@ -53,7 +53,7 @@ func (t *trial) startLeat(ctx context.Context, settings ...string) (*broker, err
 	return t.startLeatCluster(ctx, 1, nil, settings...)
 }
 
-// startLeatCluster starts nodes that clients and other nodes reach through a network, which one node can do without.
+// startLeatCluster starts a Leat cluster whose traffic goes through n. For a single node, n may be nil.
 func (t *trial) startLeatCluster(ctx context.Context, nodes int, n *network, settings ...string) (*broker, error) {
 	ports, err := reserve(nodes, n)
 	if err != nil {
@@ -92,8 +92,8 @@ func (t *trial) startLeatCluster(ctx context.Context, nodes int, n *network, set
 	return b, b.connect(ctx, &t.scope)
 }
 
-// nodePorts are the addresses of a node. Clients are told advertise, which leads to listen, and other nodes advertiseInternal.
-// control is for gossip, or for the controllers of Kafka.
+// nodePorts holds a node's addresses. Clients connect to advertise, which forwards to listen. Other nodes connect to
+// advertiseInternal, which forwards to internal. control is used for gossip, or by Kafka's controllers.
 type nodePorts struct{ listen, advertise, internal, advertiseInternal, control string }
 
 func reserve(nodes int, n *network) (ports []nodePorts, err error) {
@@ -111,8 +111,8 @@ func reserve(nodes int, n *network) (ports []nodePorts, err error) {
 	return ports, err
 }
 
-// kafkaProperties are Kafka's defaults, except that the kernel sizes the socket buffers, as it does for Leat, that
-// deleted topics disappear at once, and that each node has a replica of each partition.
+// kafkaProperties departs from Kafka's defaults in three ways: the kernel sizes the socket buffers (as it does for
+// Leat), deleted topics disappear immediately, and every node replicates every partition.
 const kafkaProperties = `process.roles=broker,controller
 node.id=%[1]d
 listeners=PLAINTEXT://%[2]s,CONTROLLER://%[4]s,INTERNAL://%[9]s
@@ -133,12 +133,12 @@ log.initial.task.delay.ms=0
 log.segment.delete.delay.ms=50
 `
 
-// kafkaOptions are those of kafka-server-start.sh.
+// kafkaOptions are the JVM options from kafka-server-start.sh.
 const kafkaOptions = "-Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 " +
 	"-XX:+ExplicitGCInvokesConcurrent -XX:MaxInlineLevel=15"
 
-// startKafka starts nodes that clients and other nodes reach through a network, which one node can do without.
-// They stay for later trials.
+// startKafka starts a Kafka cluster whose traffic goes through n. For a single node, n may be nil. Later trials reuse
+// the cluster.
 func (b *bench) startKafka(ctx context.Context, nodes int, n *network) (*broker, error) {
 	s := &b.kafkaScope
 	if err := errors.Join(s.reset(), os.MkdirAll(s.dir, 0o700)); err != nil {

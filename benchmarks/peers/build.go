@@ -100,11 +100,11 @@ func (b *bench) buildJava(ctx context.Context, project, prefix string, sources .
 	return fmt.Sprintf("%s (%s)", strings.TrimSuffix(jars[0][len(prefix):], ".jar"), java), err
 }
 
-// quickJVM is an option for programs that end after seconds.
+// quickJVM is a JVM option for short-lived programs.
 const quickJVM = "-XX:TieredStopAtLevel=1"
 
-// java returns a command. Its temporary files are removed with the data, because a killed JVM leaves them behind.
-// Its compiler threads stay, so that their time can be measured.
+// java returns a java command line. Temporary files go in the data directory, because a killed JVM doesn't clean them
+// up. Compiler threads are kept alive so that their CPU time can be measured.
 func (b *bench) java(project, options string, args ...string) []string {
 	classes := b.competitors(project, "target") + string(filepath.ListSeparator) + b.competitors(project, "target", "dependency", "*")
 	java := []string{"java", "-cp", classes, "-Djava.io.tmpdir=" + b.dir, "-XX:-UseDynamicNumberOfCompilerThreads"}
@@ -130,7 +130,7 @@ func firstLine(text string) string {
 	return line
 }
 
-// describeMachine leaves out what it cannot find out.
+// describeMachine describes the hardware and OS, omitting anything it can't determine.
 func describeMachine(dir string) string {
 	text := fmt.Sprintf("%d cores", runtime.NumCPU())
 	if cpus, _ := cpu.Info(); len(cpus) > 0 {

@@ -11,18 +11,19 @@ import (
 
 var errWrongOutput = errors.New("the output does not match the input")
 
-// checker compares the output of a job with its input. Both have a checksum that is a sum over final results, so it
-// does not matter in which order a system emits them, or how many updates come before them.
+// checker verifies a job's output against its input. It compares checksums that are sums over the final results, so
+// neither the output order nor intermediate updates matter.
 type checker struct {
 	job      string
 	expected uint64
-	sessions map[int32]*session // the last one of each user
-	// ignored are the minutes of the records that only close windows. Their own windows may still be open.
+	sessions map[int32]*session // each user's latest session
+	// ignored holds the minutes whose records were written only to close earlier windows. Their own windows may still be
+	// open.
 	ignored map[int64]bool
 	read    [partitions]struct {
 		next     int64             // offset
 		checksum uint64            // of the records before next
-		latest   map[uint64]uint64 // the part of each key in it
+		latest   map[uint64]uint64 // each key's contribution to checksum
 	}
 }
 
@@ -43,7 +44,7 @@ func newChecker(job string) *checker {
 
 func minute(timestamp int64) int64 { return timestamp / 60_000 }
 
-// expect adds the results of some input.
+// expect adds an input's results to the expected checksum.
 func (c *checker) expect(in input) {
 	if c.job == windowsJob {
 		c.expected += in.checksum * hashOf(minute(in.timestamp))
@@ -117,7 +118,7 @@ func (c *checker) ofUpdate(key, value []byte) uint64 {
 	return (&session{hash(key), n, start, end}).checksum()
 }
 
-// cutTime removes a bound of a window from the end of a key.
+// cutTime splits a window timestamp off the end of a key.
 func cutTime(key []byte) (rest []byte, timestamp int64) {
 	if len(key) < 8 {
 		return key, 0

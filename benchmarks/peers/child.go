@@ -18,7 +18,8 @@ import (
 // childArgument turns this program into a measured process.
 const childArgument = "child"
 
-// runChild serves commands. With arguments it also is the leat command, which cannot write profiles by itself.
+// runChild serves the benchmark's control commands. Given arguments, it also runs them as the leat command, so that
+// leat can be profiled.
 func runChild(args []string) error {
 	if len(args) == 0 {
 		return serveCommands()

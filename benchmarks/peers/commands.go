@@ -17,12 +17,12 @@ import (
 // sends its next command.
 type commands struct{ callers, keys int }
 
-// eventStore decides about commands and keeps their events.
+// eventStore handles commands and stores the resulting events.
 type eventStore interface {
 	// deposit returns the version of the account after the command with this id.
 	deposit(ctx context.Context, key, id string, c deposit) (version int64, err error)
 	balance(ctx context.Context, key string) (int64, error)
-	// events passes on all stored events, those of each key in order.
+	// events calls the callback for every stored event, in order within each key.
 	events(ctx context.Context, each func(storedDeposit)) error
 }
 
@@ -48,7 +48,7 @@ type storedDeposit struct {
 	version, amount int64
 }
 
-// call is a command that has got its reply.
+// call is a completed command.
 type call struct {
 	storedDeposit
 	began, ended time.Duration // since the start of the sample
@@ -70,7 +70,7 @@ func (w commands) run(ctx context.Context, t *trial) error {
 	return checkEvents(ctx, store, all)
 }
 
-// record measures a store, and adds the calls to all.
+// record benchmarks a store, and appends the calls it made to *all.
 func (w commands) record(ctx context.Context, t *trial, store eventStore, profiled *process, all *[]call) error {
 	m := func(ctx context.Context, d time.Duration) (sample, error) {
 		ctx, cancel := context.WithTimeout(ctx, d+t.patience)
@@ -90,7 +90,7 @@ func (w commands) record(ctx context.Context, t *trial, store eventStore, profil
 	return t.warmAndRecord(ctx, profiled, m)
 }
 
-// send lets each caller send commands for a time, but at least one.
+// send has each caller send commands for the duration d. Every caller sends at least one.
 func (w commands) send(ctx context.Context, store eventStore, d time.Duration) ([]call, error) {
 	group, ctx := errgroup.WithContext(ctx)
 	start := time.Now()
@@ -141,8 +141,8 @@ func summarize(calls []call, latency bool) sample {
 	return s
 }
 
-// checkEvents checks that a repeated command has no effect, that the stored events are exactly those of the replies, that
-// versions have no gaps, and that a balance is the sum of its events.
+// checkEvents checks that repeating a command has no effect, that the stored events match the replies, that versions
+// have no gaps, and that a balance equals the sum of its events.
 func checkEvents(ctx context.Context, store eventStore, calls []call) error {
 	first := calls[0]
 	if version, err := store.deposit(ctx, first.key, first.id, deposit{first.amount}); err != nil || version != first.version {

@@ -31,7 +31,7 @@ type leatAccounts struct {
 	topicsOnly bool
 }
 
-// startAccounts also returns the process of the app.
+// startAccounts starts the Leat event store, and returns it with the app's process.
 func (t *trial) startAccounts(ctx context.Context) (eventStore, *process, error) {
 	s, err := t.startAccountsWith(ctx, partitions)
 	if err != nil {

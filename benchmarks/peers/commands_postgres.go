@@ -18,7 +18,7 @@ import (
 // old events.
 type eventTable struct {
 	pool *pgxpool.Pool
-	// locks makes a command lock its account before it decides. Otherwise it tries again after a conflict.
+	// locks selects row locks instead of optimistic retries.
 	locks bool
 }
 
@@ -28,11 +28,11 @@ CREATE TABLE events (
 	key text, version bigint, type text NOT NULL, time timestamptz NOT NULL, command text NOT NULL, data jsonb NOT NULL,
 	PRIMARY KEY (key, version), UNIQUE (key, command))`
 
-// loadAccount also returns the version that a command has got, or 0 if it is new.
+// loadAccount reads an account. It also returns the version that the command produced earlier, or 0 for a new command.
 const loadAccount = `
 SELECT version, state, coalesce((SELECT version FROM events WHERE key = $1 AND command = $2), 0) FROM accounts WHERE key = $1`
 
-// appendEvent inserts no row unless the account has the version before $2.
+// appendEvent appends an event only if the account is at version $2 - 1.
 const appendEvent = `
 WITH moved AS (
 	INSERT INTO accounts VALUES ($1, $2, $3)
@@ -108,7 +108,7 @@ func (t *trial) startEventTable(ctx context.Context) (eventStore, *process, erro
 		return nil, nil, err
 	}
 	host, port, _ := net.SplitHostPort(addresses[0])
-	dir, err := os.MkdirTemp(t.parent, "leat-postgres-") // another user must reach it
+	dir, err := os.MkdirTemp(t.parent, "leat-postgres-") // must be accessible to the postgres user
 	if err != nil {
 		return nil, nil, err
 	}
@@ -149,8 +149,8 @@ func (t *trial) startEventTable(ctx context.Context) (eventStore, *process, erro
 	return eventTable{pool, t.system == lockingPostgres}, nil, err
 }
 
-// connections returns the size of the pool. With many keys, 32 and 64 were equally fast on two cores, and 16 were slower. With one
-// key, more connections only compete, so the callers can also queue for a single one.
+// connections returns the pool size. With many keys, 32 and 64 connections were equally fast on two cores, and 16
+// were slower. With one key, extra connections only add contention, so serialPostgres uses just one.
 func (t *trial) connections() int {
 	if t.system == serialPostgres {
 		return 1

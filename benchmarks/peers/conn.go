@@ -83,7 +83,7 @@ func (c *conn) Request(_ context.Context, r kmsg.Request) (kmsg.Response, error)
 	return response, c.receive(response)
 }
 
-// produceRequest returns a request with acks=all and one batch for each partition from first on.
+// produceRequest returns an acks=all request that sends batches[i] to partition first+i.
 func produceRequest(topic string, first int, batches ...[]byte) *kmsg.ProduceRequest {
 	t := kmsg.ProduceRequestTopic{Topic: topic}
 	for i, batch := range batches {

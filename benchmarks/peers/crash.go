@@ -49,7 +49,7 @@ func (w crash) run(ctx context.Context, t *trial) error {
 	})
 }
 
-// revive starts the processes that do not run.
+// revive starts any processes that aren't running.
 func (c *crashingJob) revive(ctx context.Context) (err error) {
 	for i, p := range c.running {
 		if p != nil {
@@ -120,8 +120,8 @@ func (c *crashingJob) measure(ctx context.Context) (pause time.Duration, err err
 	return pause, err
 }
 
-// killOne returns, for a restart, the time from the kill until all partitions have results of later input.
-// Otherwise it returns the longest time in which a partition had no result.
+// killOne kills a process and measures the interruption. For a restart, that is the time until every partition has
+// results for new input. For a failover, it is the longest gap in any partition's results.
 func (c *crashingJob) killOne(ctx context.Context, results *arrivals) (time.Duration, error) {
 	const d = 750 * time.Millisecond
 	if err := results.awaitNew(ctx, c.engine); err != nil {
@@ -176,7 +176,7 @@ func (a *arrivals) takeLongestPause() (pause time.Duration) {
 	return pause
 }
 
-// awaitNew waits until every partition has a result of input that is written after the call.
+// awaitNew waits until every partition has produced a result for input written after this call.
 func (a *arrivals) awaitNew(ctx context.Context, engine *process) error {
 	now := time.Now().UnixMilli()
 	return retry(ctx, func() error {

@@ -139,7 +139,7 @@ func appendKey(dst []byte, user int32) []byte {
 	return dst
 }
 
-// arrivals is the number of users of a partition who begin a visit in each block.
+// arrivals returns how many users start a visit, per partition and block.
 func (g *generator) arrivals() int { return max(1, g.batchRecords/10) }
 
 // user chooses the key of a record. For the join and for large state, each key occurs once. Otherwise a user stays for
@@ -203,8 +203,8 @@ func (g *generator) event(user []byte) event {
 	}
 }
 
-// profile returns 100 bytes that are valid until the next call: the number of visits, which is 1, and text of which half
-// can be compressed.
+// profile returns a 100-byte value: a visit count of 1, followed by text that is about 50% compressible. It is valid
+// until the next call.
 func (g *generator) profile() []byte {
 	var random [24]byte
 	for i := 0; i < len(random); i += 8 {

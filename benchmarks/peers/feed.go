@@ -147,7 +147,7 @@ func pipeline(ctx context.Context, address string, n int, request func(i int) []
 	return group.Wait()
 }
 
-// stamp changes the header of a batch, whose layout package record describes. It adds timestamp to the records' times.
+// stamp rewrites a batch's header in place, adding timestamp to the records' times. See package record for the layout.
 func stamp(batch record.Batch, timestamp int64, tx *transaction, sequence int32) {
 	binary.BigEndian.PutUint64(batch[27:], binary.BigEndian.Uint64(batch[27:])+uint64(timestamp))
 	binary.BigEndian.PutUint64(batch[35:], binary.BigEndian.Uint64(batch[35:])+uint64(timestamp))

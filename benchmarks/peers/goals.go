@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// The clusters on which the command goals measures.
+// The cluster configurations used by the "goals" command.
 var (
 	oneBroker      = point{Broker: leatBroker, Nodes: 1, Partitions: partitions, Processes: 1}
 	threeBrokers   = point{Broker: leatBroker, Nodes: 3, Partitions: partitions, Processes: 1, RoundTrip: roundTrip}
@@ -33,7 +33,7 @@ var goalWorkloads = []workload{
 
 var commandBytes = unit{"bytes/command", "", true}
 
-// goalRows are the rows that only the command goals has.
+// goalRows are the result rows specific to the "goals" command.
 var goalRows = []row{
 	{"transaction", "", milliseconds},
 	{"join-heap", "", unit{"times the records", "", true}},

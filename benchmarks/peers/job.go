@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/stream"
 )
 
-// app is the name of a job that has a broker of its own, and of its consumer group.
+// app is the app ID and consumer group for jobs that have a broker to themselves.
 const app = "shop"
 
 // job is a stream job of one system, as the load generator sees it.
@@ -23,7 +23,7 @@ type job struct {
 	in     []*topic
 	out    *topic
 	engine *process
-	// engines are all processes of a job of the command scale.
+	// engines lists all of the job's processes. Only the "scale" measurements use it.
 	engines []*process
 	check   *checker
 	// queryPorts configures Leat's processes, by number. Processes without an entry use the default.
@@ -93,7 +93,8 @@ func (b *bench) engineCommand(system string) []string {
 	return b.child
 }
 
-// startEngine returns a process that can run a job. A JVM stays for later trials, which get it by its number.
+// startEngine returns a process that can run a job. JVMs are kept, and reused by later trials that ask for the same
+// number.
 func (t *trial) startEngine(system string, number int) (_ *process, err error) {
 	command := t.engineCommand(system)
 	if command[0] != "java" {
@@ -137,14 +138,14 @@ func (j *job) start(ctx context.Context, engine *process, instance int) error {
 // commitInterval is the usual time between two commits of a job under load.
 const commitInterval = 100 * time.Millisecond
 
-// await waits until the job has committed all input and the correct output, and returns the time of its last commit.
-// Meanwhile it calls progress with the sum of the committed offsets.
+// await waits until the job has committed all input and produced the correct output, and returns the time of its last
+// commit. While waiting, it calls progress with the sum of the committed offsets.
 //
-// The offsets do not tell when the job is done, because records may still be in a repartition topic. Only the output
-// does, but reading it would take CPU time from the job. So await reads it when the job has committed nothing for a moment.
+// Input offsets don't show that the job is done, because records may still be in a repartition topic. Only the output
+// does, but reading it would take CPU time from the job. So await reads the output only after commits have stopped.
 //
-// Flink commits only once a second, and that wait would distort a short sample. So for Flink, await returns the time at which it has read
-// its last record or emitted its last result.
+// Flink commits only once a second, which would distort a short sample. For Flink, await instead returns the time at
+// which it read its last record or emitted its last result.
 func (j *job) await(ctx context.Context, patience time.Duration, progress func(offsets int64)) (time.Time, error) {
 	quiet := min(j.time/10, commitInterval+300*time.Millisecond)
 	var offsets int64
@@ -200,7 +201,7 @@ func (j *job) outputProgress(ctx context.Context) ([]int64, error) {
 // committedInput returns the sum of the committed offsets of the job, and reports whether they include all input.
 // Offsets beyond the input, such as that of a transaction marker, do not count.
 func (j *job) committedInput(ctx context.Context) (offsets int64, all bool, err error) {
-	if j.system == flink { // it commits its last offsets up to ten seconds late, when its poll of the consumer ends
+	if j.system == flink { // Flink commits its last offsets up to ten seconds late, when its consumer poll returns
 		read, err := j.engine.ask(ctx, "records")
 		return j.fed - j.records + read, read == j.records, err
 	}

@@ -54,11 +54,11 @@ func (j *job) singleEvents(g *generator, n int) (requests [][]byte) {
 	return requests
 }
 
-// matcher returns the numbers of the requests that a result includes for the first time, or false if the result is wrong.
+// matcher returns the indexes of the requests that are first reflected in a result, or false if the result is wrong.
 type matcher func(*record.Record) (requests []int64, ok bool)
 
-// latencies sends a request at each interval, without waiting for responses. It returns the median of the milliseconds until a consumer
-// of committed records has the result of a request, and checks that each arrives once.
+// latencies sends one request per interval, without waiting for responses. It returns the median time in milliseconds
+// until a read-committed consumer sees a request's result, and checks that each result arrives once.
 func (j *job) latencies(ctx context.Context, requests [][]byte, interval time.Duration, match matcher) (sample, error) {
 	d := time.Duration(len(requests)) * interval
 	ctx, cancel := context.WithTimeout(ctx, d+j.patience)

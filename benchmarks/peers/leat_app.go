@@ -33,13 +33,13 @@ const (
 	orderedJob  = "ordered"
 	// orderedWindowsJob has the same results as windowsJob, but each whole event passes the repartition topic and is aggregated in order.
 	orderedWindowsJob = "ordered-windows"
-	// These can have a number behind a space.
-	accountsJob = "accounts" // of partitions
-	hoppingJob  = "hopping"  // of windows that a record is in
-	standbysJob = "standbys" // of standby replicas; otherwise it is windowsJob
+	// These job names may be followed by a space and a number.
+	accountsJob = "accounts" // number of partitions
+	hoppingJob  = "hopping"  // number of windows per record
+	standbysJob = "standbys" // number of standby replicas; otherwise like windowsJob
 )
 
-// hoppingAdds counts the calls of the function of hoppingJob in this process.
+// hoppingAdds counts calls to hoppingJob's aggregation function in this process.
 var hoppingAdds atomic.Int64
 
 const sessionGap = 30 * time.Second
@@ -135,7 +135,7 @@ func leatTopology(job string, number int) *topology.Topology {
 	return t
 }
 
-// visits returns the number with which a profile begins.
+// visits returns the visit count stored at the start of a profile.
 func visits(profile []byte) uint64 { return binary.BigEndian.Uint64(profile) }
 
 func nextProfile(old, next []byte) []byte {

@@ -56,7 +56,8 @@ func procTime(file string) (name string, seconds float64) {
 	return name, (user + system) / 100
 }
 
-// metered calls work, which returns a sample and the number of records or kB in it, and adds what that has cost p.
+// metered calls work and adds p's resource usage to the resulting sample. work also returns how many records or kB it
+// processed.
 func (t *trial) metered(p *process, work func() (sample, float64, error)) (sample, error) {
 	ctx, stop := context.WithCancel(context.Background())
 	peak := make(chan float64)
@@ -85,8 +86,9 @@ func (t *trial) metered(p *process, work func() (sample, float64, error)) (sampl
 	return s, err
 }
 
-// watchJIT returns a function that tells the percentage of its CPU time that the coldest JVM of the trial has spent on compiling since
-// the call. The time that has passed counts if that is longer, because a JVM with little to do goes on compiling a method now and then.
+// watchJIT returns a function that reports the highest percentage of CPU time that any of the trial's JVMs has spent
+// compiling since watchJIT was called. It divides by the elapsed time if that is longer, because even a nearly idle
+// JVM compiles a method now and then.
 func (t *trial) watchJIT() func() float64 {
 	start := time.Now()
 	before := map[*process]usage{}
@@ -102,8 +104,8 @@ func (t *trial) watchJIT() func() float64 {
 	}
 }
 
-// meteredTogether is [trial.metered] for the callers in this process, all processes of the trial, and their children. The memory
-// is that at the end, and leaves out this process. The written bytes are those of the whole machine.
+// meteredTogether is like [trial.metered], but sums the usage of this process, the trial's processes and their
+// children. Memory is sampled at the end and excludes this process. Disk writes are counted machine-wide.
 func (t *trial) meteredTogether(work func() (sample, float64, error)) (sample, error) {
 	before, _ := t.totalUsage()
 	jit := t.watchJIT()
@@ -125,7 +127,7 @@ func (t *trial) totalUsage() (sum usage, memory float64) {
 			all = append(all, pid(child.Pid))
 		}
 	}
-	// The figure of a process counts a whole folio of the page cache for a small write, which would be unfair to PostgreSQL.
+	// Per-process counters charge a whole page cache folio for a small write, which would be unfair to PostgreSQL.
 	sum = usage{cpu: pid(os.Getpid()).usage().cpu, written: 1024 * procValue("/proc/vmstat", "\npgpgout")}
 	for _, p := range all {
 		sum.cpu += p.usage().cpu

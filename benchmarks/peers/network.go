@@ -43,7 +43,8 @@ func (n *network) traffic() traffic {
 	return traffic{n.counted.sent, n.counted.received, maps.Clone(n.counted.requests)}
 }
 
-// proxy returns an address that leads to target. forClients tells whether connections speak the Kafka protocol, and are counted.
+// proxy returns an address that forwards to target. If forClients is set, the traffic is parsed as Kafka requests and
+// counted.
 func (n *network) proxy(target string, forClients bool) (string, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -115,7 +116,8 @@ func readRequest(from *bufio.Reader) ([]byte, error) {
 	return frame, err
 }
 
-// countRequest reports whether the request counts. Its header has the length, the API, the version, the correlation id and the client id.
+// countRequest counts a request unless it came from the load generator, and reports whether it did. The header holds
+// the length, API key, version, correlation ID and client ID.
 func (n *network) countRequest(frame []byte) bool {
 	if len(frame) < 14 || (int(binary.BigEndian.Uint16(frame[12:])) == len(generatorID) && bytes.HasPrefix(frame[14:], []byte(generatorID))) {
 		return false
@@ -127,7 +129,8 @@ func (n *network) countRequest(frame []byte) bool {
 	return true
 }
 
-// delay writes what it reads half a round trip later. It goes on reading meanwhile, so that the delay does not limit the bandwidth.
+// delay forwards data after half a round trip. It keeps reading in the meantime, so that the delay doesn't limit
+// bandwidth.
 func (n *network) delay(ctx context.Context, to io.Writer, read func() ([]byte, error)) {
 	type packet struct {
 		data []byte

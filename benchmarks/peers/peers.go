@@ -29,11 +29,11 @@ type options struct {
 	verbose               bool
 	settle                time.Duration // before an app counts as idle
 	onlyCounts            bool
-	records               int // of the backlogs that have a fixed size
+	records               int // size of the fixed-size backlogs
 
 	batchRecords int
-	patience     time.Duration // for which a job may make no progress
-	longestQueue time.Duration // the longest sample.queued that leaves a latency a figure of the job, or 0 for any
+	patience     time.Duration // how long a job may go without progress
+	longestQueue time.Duration // reject latency samples that queued longer at the broker; 0 for no limit
 	syncDisks    func()
 }
 
@@ -69,7 +69,7 @@ func (o *options) parse(flags *flag.FlagSet, args []string, workloads []workload
 	return selected, nil
 }
 
-// choices defines a flag with some of the words in all, separated by commas.
+// choices defines a flag that accepts a comma-separated subset of the words in all.
 func choices(flags *flag.FlagSet, chosen *[]string, name, all, usage string) {
 	*chosen = strings.Split(all, ",")
 	flags.Func(name, fmt.Sprintf("%s (default %s)", usage, all), func(value string) error {

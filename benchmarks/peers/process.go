@@ -131,8 +131,8 @@ func retry(ctx context.Context, f func() error, needed ...*process) error {
 	return nil
 }
 
-// freeAddresses returns n unused loopback addresses. Their ports are below those that the system chooses, for example for a proxy,
-// and below those of package brokertest.
+// freeAddresses returns n unused loopback addresses. Their ports are below both the system's ephemeral range and the
+// range used by package brokertest.
 func freeAddresses(n int) (addresses []string, err error) {
 	for _, port := range rand.Perm(2000) {
 		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 10_000+port))

@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// transfer moves data for about d. It returns the number of bytes, and the time that this took without preparations.
+// transfer moves data for about d. It returns the number of bytes and the elapsed time, excluding setup.
 type transfer func(ctx context.Context, d time.Duration) (bytes int64, took time.Duration, err error)
 
-// measureBroker returns a measure that consists of transfers of up to one slice each.
+// measureBroker returns a measure that runs f repeatedly, for at most the duration slice each time.
 func (t *trial) measureBroker(b *broker, slice time.Duration, f transfer) measure {
 	return func(ctx context.Context, d time.Duration) (sample, error) {
 		return t.metered(b.process, func() (sample, float64, error) {
@@ -93,7 +93,7 @@ func (w produce) run(ctx context.Context, t *trial) error {
 	}))
 }
 
-// transfer also checks that the topic has the acknowledged records.
+// transfer produces for the duration d, then checks that the topic holds the acknowledged records.
 func (w produce) transfer(ctx context.Context, d time.Duration, to *topic) (int64, time.Duration, error) {
 	batch := randomBatch(w.size)
 	acknowledged, err := to.ends(ctx, written)

@@ -29,7 +29,7 @@ func saveFiles(name string, all results, svg, markdown string) error {
 	)
 }
 
-// updateDocument puts the results of files into a document, and writes the chart next to it.
+// updateDocument inserts the results from the given files into a document, and writes the chart next to it.
 func updateDocument(document string, files []string) error {
 	all, err := readResults(files)
 	if err != nil {
@@ -44,7 +44,7 @@ func updateDocument(document string, files []string) error {
 // readResults combines runs. If several have a result for the same row, system and point, the last one counts.
 func readResults(files []string) (all results, err error) {
 	if len(files) == 0 {
-		return nil, errors.New("name the JSON files with the results behind \"report\"")
+		return nil, errors.New("list the JSON result files after \"report\"")
 	}
 	for _, file := range files {
 		var run results
@@ -108,7 +108,8 @@ func lead(own, other result, u unit) float64 {
 	return own.Value / other.Value
 }
 
-// weakPoints lists where Leat is slower than another system, or needs or writes over 50 % more.
+// weakPoints lists the results in which Leat is slower than another system, or uses over 50% more memory or disk
+// writes.
 func weakPoints(all results) (text string) {
 	for _, row := range rows {
 		found := all.of(row.name)

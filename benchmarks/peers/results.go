@@ -25,11 +25,11 @@ type result struct {
 	Setup setup  `json:"setup"`
 }
 
-// point is the cluster and the size of an app in a result of the command scale. It is zero in the others.
+// point describes the cluster and app size at which a result was measured. It is zero for the "peers" command.
 type point struct {
 	Broker     string        `json:"broker,omitempty"` // leatBroker or kafkaBroker
 	Nodes      int           `json:"nodes,omitempty"`
-	RoundTrip  time.Duration `json:"round_trip_ns,omitempty"` // that the proxies add
+	RoundTrip  time.Duration `json:"round_trip_ns,omitempty"` // added by the proxies
 	Partitions int           `json:"partitions,omitempty"`
 	Processes  int           `json:"processes,omitempty"`
 }
@@ -48,7 +48,7 @@ func (p point) String() string {
 	return text
 }
 
-// setup describes a run. Each result has it, because a report can combine several runs.
+// setup describes a run. It is stored with each result, because a report can combine several runs.
 type setup struct {
 	Date     string        `json:"date"`
 	Machine  string        `json:"machine"`
@@ -75,7 +75,7 @@ type sample struct {
 	// Unsteady is set if the system was busy with something else, so that a comparison would be unfair.
 	Unsteady bool  `json:"unsteady,omitempty"`
 	Cost     *cost `json:"cost,omitempty"`
-	// queued is for how long the last record of a measurement of latency has waited for the broker to accept it.
+	// queued is how long the last record of a latency measurement waited for the broker to accept it.
 	queued time.Duration
 }
 
@@ -90,7 +90,7 @@ func (s *sample) refusal(longestQueue time.Duration) string {
 	return ""
 }
 
-// spread returns a sample whose slices have had the values of parts.
+// spread returns a sample whose Low and High are the extremes of parts.
 func spread(value float64, parts []float64, took time.Duration) sample {
 	s := sample{Value: value, Seconds: took.Seconds()}
 	if len(parts) > 1 {
@@ -104,8 +104,8 @@ func (r result) isOfSame(other result) bool {
 	return r.Row == other.Row && r.System == other.System && r.point == other.point
 }
 
-// median returns the middle one of the samples for the row, system and point of the last one, with the range of all. Errors count only if there
-// is not a sample.
+// median returns the median of the samples that share last's row, system and point, along with their range. It
+// returns an error result only if every sample failed.
 func (all results) median(last result) result {
 	samples := slices.DeleteFunc(slices.Clone(all), func(r result) bool { return !r.isOfSame(last) || r.Error != "" })
 	if len(samples) == 0 {
@@ -134,7 +134,7 @@ func (all *results) add(r result) {
 	}
 }
 
-// of returns the results of a row, those of Leat first.
+// of returns a row's results, with Leat's first.
 func (all results) of(row string) results {
 	var own, others results
 	for _, r := range all {
@@ -154,7 +154,7 @@ func rowNamed(name string) row {
 	return all[slices.IndexFunc(all, func(r row) bool { return r.name == name })]
 }
 
-// fillIn completes a title.
+// fillIn replaces the KEYS and SERIES placeholders in a title.
 func (s setup) fillIn(title string) string {
 	text := func(n int) string {
 		if n >= 1e6 {
@@ -199,7 +199,7 @@ func list(items ...string) string {
 	return strings.Join(slices.DeleteFunc(items, func(s string) bool { return s == "" }), ", ")
 }
 
-// quantile returns the nearest of the values, which must not be empty.
+// quantile returns the value nearest to quantile q. values must not be empty.
 func quantile(values []float64, q float64) float64 {
 	return slices.Sorted(slices.Values(values))[int(math.Round(q*float64(len(values)-1)))]
 }

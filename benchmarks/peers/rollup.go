@@ -28,16 +28,16 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// The load of the workload "rollup". Requests and shards are like those of a Prometheus that is catching up.
+// Parameters of the "rollup" workload. The requests and shards mimic a Prometheus server that is catching up.
 const (
 	scrapeInterval             = 15 * time.Second
 	warmRounds, measuredRounds = 5, 8
 	requestSamples, shards     = 2000, 16
-	keysPerSeries              = 20 // the flag --keys has this many times the number of series
+	keysPerSeries              = 20 // the series count is --keys divided by this
 )
 
-// rollupLoad is a variant of the workload. With otlp the samples arrive by OTLP/HTTP, and with passes no rule selects them, and they pass
-// through to a server that only counts them.
+// rollupLoad is a variant of the rollup workload. If otlp is set, samples arrive over OTLP/HTTP. If passes is set, no
+// rule matches them, so they are passed through to a server that just counts them.
 type rollupLoad struct{ otlp, passes bool }
 
 const rollupRules = `receive: {listen: %q}
@@ -51,7 +51,7 @@ type scrapes struct {
 	requests [shards][warmRounds + measuredRounds][][]byte
 }
 
-// counter is a series of the load. Each target has a thousand.
+// counter is one generated series. Each scrape target has 1,000 of them.
 type counter struct {
 	number int
 	value  float64
@@ -151,7 +151,7 @@ func encodeOTLP(counters []counter, at time.Time) []byte {
 	}
 	var compressed bytes.Buffer
 	w := gzip.NewWriter(&compressed)
-	_, _ = w.Write(m.Marshal(nil)) // a buffer takes everything
+	_, _ = w.Write(m.Marshal(nil)) // writing to a buffer can't fail
 	_ = w.Close()
 	return compressed.Bytes()
 }
@@ -194,7 +194,7 @@ func post(ctx context.Context, url, encoding string, body []byte) error {
 	return nil
 }
 
-// send sends some rounds. Each shard waits for each answer.
+// send sends the rounds in [from, to). Each shard waits for a response before sending its next request.
 func (s *scrapes) send(ctx context.Context, address string, from, to int) error {
 	var sending errgroup.Group
 	path, encoding := "/api/v1/write", "snappy"
@@ -214,11 +214,11 @@ func (s *scrapes) send(ctx context.Context, address string, from, to int) error 
 	return sending.Wait()
 }
 
-// aggregator is a running system of the workload.
+// aggregator is a running system under test in the rollup workload.
 type aggregator struct {
 	*process
 	address string
-	// await waits until the results count a number of samples. last is set at the end of the input.
+	// await waits until the results account for the given number of samples. last is true at the end of the input.
 	await func(ctx context.Context, samples int, last bool) error
 }
 
@@ -310,7 +310,7 @@ func (t *trial) startVictoria(addresses []string) (*aggregator, error) {
 	}}, err
 }
 
-// startRollup starts `leat rollup` with its own broker, so the costs include that.
+// startRollup starts `leat rollup` with its embedded broker, so the measured costs include the broker.
 func (t *trial) startRollup(addresses []string, match, send string) (*aggregator, error) {
 	rules := filepath.Join(t.dir, "rules.yaml")
 	if err := os.WriteFile(rules, fmt.Appendf(nil, rollupRules, addresses[0], match, send), 0o600); err != nil {
@@ -321,7 +321,7 @@ func (t *trial) startRollup(addresses []string, match, send string) (*aggregator
 	if err != nil {
 		return nil, err
 	}
-	for lines := bufio.NewScanner(p.out); lines.Scan() && !strings.Contains(lines.Text(), "OTLP"); { // the last line of its start
+	for lines := bufio.NewScanner(p.out); lines.Scan() && !strings.Contains(lines.Text(), "OTLP"); { // the last line of the startup message
 	}
 	up := encodeLabels("__name__", "up")
 	return &aggregator{p, addresses[0], func(ctx context.Context, samples int, _ bool) error {
@@ -338,7 +338,7 @@ func (t *trial) startRollup(addresses []string, match, send string) (*aggregator
 	}}, nil
 }
 
-// awaitCount reads committed results until they count a number of samples.
+// awaitCount reads committed results until they account for the given number of samples.
 func awaitCount(ctx context.Context, broker string, samples int) error {
 	counted := 0
 	results := topology.NewTopic("rollup-results", serde.String, serde.Bytes)
@@ -361,7 +361,7 @@ func awaitCount(ctx context.Context, broker string, samples int) error {
 	return nil
 }
 
-// sampleCounter is a server for remote write that counts the samples. Each series of a request has one.
+// sampleCounter is a remote write server that counts samples. It assumes one sample per series in each request.
 type sampleCounter struct{ samples atomic.Int64 }
 
 func (c *sampleCounter) ServeHTTP(w http.ResponseWriter, request *http.Request) {

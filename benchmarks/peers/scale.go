@@ -16,10 +16,10 @@ import (
 // The values of [point.Broker].
 const leatBroker, kafkaBroker = "Leat", "Kafka"
 
-// roundTrip is that between the zones of a cloud region.
+// roundTrip is a typical round-trip time between the zones of a cloud region.
 const roundTrip = 2 * time.Millisecond
 
-// scaleWorkload is a workload of the command scale.
+// scaleWorkload is a workload for the "scale" command.
 type scaleWorkload struct {
 	workload
 	nodes []int
@@ -54,7 +54,7 @@ var (
 	cpuTime     = unit{"µs/record", "", true}
 )
 
-// scaleRows are the rows of the command scale. A workload begins with the row of its own name.
+// scaleRows lists the result rows of the "scale" command. A workload starts out in the row that has its name.
 var scaleRows = []row{
 	{"windows", "", milliseconds}, {"windows-idle", "", networkRate}, {"windows-slow", "", networkRate},
 	{"join", "", milliseconds}, {"join-idle", "", networkRate}, {"join-slow", "", networkRate},
@@ -122,13 +122,14 @@ func numbers(flags *flag.FlagSet, chosen *[]int, name, usage string) {
 	})
 }
 
-// matrix is what the flags select. Systems and brokers are families.
+// matrix is the set of configurations selected by the flags. Systems and brokers are given by family name, such as
+// "kafka".
 type matrix struct {
 	systems, brokers      []string
 	partitions, processes []int
 }
 
-// attempts returns the trials of some workloads. Those on one broker follow one another, so that Kafka stays warm.
+// attempts returns the trials for the selected workloads. They are grouped by broker, so that Kafka stays warm.
 func (m matrix) attempts(selected []workload) (all []attempt) {
 	for _, broker := range []string{leatBroker, kafkaBroker} {
 		for _, w := range scaleWorkloads {
@@ -159,7 +160,7 @@ func (m matrix) attemptsOf(w scaleWorkload, broker string) (all []attempt) {
 	return all
 }
 
-// startCluster returns a cluster without topics for the point of the trial, behind proxies that do not delay yet.
+// startCluster returns an empty cluster that matches t.point. Its proxies start out with no delay.
 func (t *trial) startCluster(ctx context.Context) (b *broker, err error) {
 	if t.point.Broker == leatBroker {
 		n := newNetwork()
@@ -246,7 +247,7 @@ func (j *job) startBalanced(ctx context.Context, subTopologies int) error {
 	return retry(ctx, func() error {
 		tasks, err := j.askAll(ctx, "tasks")
 		if err == nil && (sum(tasks) < want || slices.Min(tasks) < max(1, want/int64(len(tasks))-1)) {
-			time.Sleep(100 * time.Millisecond) // the answer takes long with many tasks
+			time.Sleep(100 * time.Millisecond) // this query is expensive with many tasks
 			err = fmt.Errorf("the processes run %v of %d tasks", tasks, want)
 		}
 		return err

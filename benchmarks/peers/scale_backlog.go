@@ -48,8 +48,8 @@ func catchUp(factor int) func(context.Context, *trial) error {
 	}
 }
 
-// hopping returns a workload that measures the CPU time for a record that is in many windows, which advance by a second. Each partition has
-// one key. The last records close all windows of the others.
+// hopping returns a workload that measures the CPU time per record when each record falls into many hopping windows.
+// The windows advance by one second, and each partition has one key. Extra records at the end close all windows.
 func hopping(windows int) func(context.Context, *trial) error {
 	return func(ctx context.Context, t *trial) error {
 		j, err := t.newScaleJob(ctx, fmt.Sprint(hoppingJob, " ", windows))
@@ -110,7 +110,7 @@ func (j *job) fill(ctx context.Context, records int, next func(i int) (timestamp
 	return producer.Flush(ctx)
 }
 
-// drain starts the job, and visits its results until there are that many. The sample has no value yet.
+// drain starts the job and calls visit for the given number of results. The caller fills in the sample's Value.
 func (j *job) drain(ctx context.Context, results int, visit func(*record.Record)) (sample, error) {
 	start := time.Now()
 	if err := j.startProcesses(ctx); err != nil {

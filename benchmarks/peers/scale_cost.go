@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// cost is what an app takes from its cluster and its machines in one second.
+// cost is an app's resource usage per second.
 type cost struct {
 	// Network counts both directions. Log includes the topics of transactions and offsets, but not the input.
 	Network  float64            `json:"network_kb"`
@@ -43,7 +43,7 @@ func cpuOf(processes []*process) (seconds float64) {
 	return seconds
 }
 
-// costed calls work, and adds to its sample what the job has cost meanwhile.
+// costed calls work, and adds the job's resource usage during that call to the sample.
 func (j *job) costed(ctx context.Context, work func() (sample, error)) (sample, error) {
 	b := j.broker
 	sizes, err := b.logSizes(ctx)
@@ -76,17 +76,17 @@ func (j *job) costed(ctx context.Context, work func() (sample, error)) (sample, 
 	later, err := b.logSizes(ctx)
 	for p, size := range later {
 		if !slices.ContainsFunc(j.in, func(in *topic) bool { return in.name == p.Topic }) {
-			c.Log += float64(max(0, size-sizes[p])) / 1e3 / seconds // a log that has lost a segment meanwhile counts too little
+			c.Log += float64(max(0, size-sizes[p])) / 1e3 / seconds // undercounts if a segment was deleted in between
 		}
 	}
 	return s, err
 }
 
-// slowInterval is the time between two records of a job with little to do.
+// slowInterval is the time between records under light load.
 const slowInterval = 100 * time.Millisecond
 
-// countQuiet saves the cost of the job without input, and with a record at each slowInterval, which send writes. Counts do not depend on a
-// warm JVM, so no sample is refused.
+// countQuiet records the job's cost when idle, and then while send writes one record per slowInterval. These counts
+// don't depend on JVM warm-up, so no sample is rejected.
 func (j *job) countQuiet(ctx context.Context, send func(records int) error) error {
 	defer func(row string) { j.row = row }(j.row)
 	name := j.row

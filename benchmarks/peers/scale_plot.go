@@ -10,7 +10,7 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
-// Sizes of a plot in pixels. Its curves are between the left and the right, and between the top and the bottom.
+// Plot dimensions in pixels. The first four are the edges of the drawing area.
 const (
 	plotLeft   = 56
 	plotRight  = 400
@@ -19,7 +19,8 @@ const (
 	plotHeight = 240
 )
 
-// plot shows a figure over the number of partitions. Both axes are logarithmic, so a square is twice as steep as a linear cost.
+// plot graphs a metric against the partition count. Both axes are logarithmic, so a quadratic cost is twice as steep
+// as a linear one.
 type plot struct {
 	row, title, unit string
 	figure           func(sample) float64
@@ -67,7 +68,7 @@ func plots(all results) string {
 	return fmt.Sprintf(chartFrame, columns*panelWidth+margin, y, &svg)
 }
 
-// draw returns the curves of some results with the same number of processes. The axes have room for all.
+// draw plots a subset of results that share a process count. The axes are scaled to fit all results.
 func (p plot) draw(some, all results) string {
 	height := func(r result) float64 { return math.Log10(max(0.1, p.figure(r.sample))) }
 	low := math.Inf(1)

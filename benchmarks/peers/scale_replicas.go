@@ -36,8 +36,8 @@ func replicatedBacklog(ctx context.Context, t *trial) error {
 	return t.eachRoundTrip(j.broker, func() error { return t.warmAndRecord(ctx, j.engine, backlogs) })
 }
 
-// replicatedCommands measures the latency of commands beside that of a single produce request, which is the least that a durable
-// command can take.
+// replicatedCommands compares command latency with the latency of a single produce request, which is the lower bound
+// for a durable command.
 func replicatedCommands(ctx context.Context, t *trial) error {
 	s, err := t.startScaleAccounts(ctx)
 	if err != nil {

@@ -11,12 +11,12 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
-// saveScale writes results of the command scale as JSON, SVG and Markdown.
+// saveScale writes the "scale" command's results as JSON, SVG and Markdown.
 func saveScale(dir string, all results) error {
 	return saveFiles(filepath.Join(dir, "scale"), all, plots(all), scaleSection(all, "scale.svg"))
 }
 
-// updateScale puts the results of files into a document, and writes the plots next to it.
+// updateScale inserts the results from the given files into a document, and writes the plots next to it.
 func updateScale(document string, files []string) error {
 	all, err := readResults(files)
 	if err != nil {
@@ -45,14 +45,15 @@ var pairings = []pairing{{leat, leatBroker}, {leat, kafkaBroker}, {kafkaStreams,
 
 func (p pairing) String() string { return p.system + " on " + p.broker }
 
-// pairings returns those that have results.
+// pairings returns the engine and broker combinations that have results.
 func (all results) pairings() []pairing {
 	return slices.DeleteFunc(slices.Clone(pairings), func(p pairing) bool {
 		return !slices.ContainsFunc(all, func(r result) bool { return p == pairing{r.System, r.Broker} })
 	})
 }
 
-// figures finds the figures of a pairing with a number of processes. A figure is NaN if it was not measured, and infinite if that failed.
+// figures looks up results for one pairing and process count. A value is NaN if it wasn't measured, and infinite if
+// the measurement failed.
 type figures struct {
 	all results
 	pairing
@@ -144,7 +145,7 @@ var goals = []goal{
 	}, "below 7", above(7)},
 }
 
-// line returns a line of a table, and head the first two.
+// line formats a Markdown table row. head formats the header and its separator.
 func line(cells ...string) string { return "| " + strings.Join(cells, " | ") + " |\n" }
 func head(cells ...string) string { return line(cells...) + strings.Repeat("|---", len(cells)) + "|\n" }
 

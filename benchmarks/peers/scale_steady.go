@@ -27,7 +27,7 @@ type pageWindow struct {
 	minute int64
 }
 
-// page has the events in a window that no result has counted yet.
+// page tracks the events in one window that no result has counted yet.
 type page struct {
 	counted uint64
 	waiting []int64
@@ -121,7 +121,7 @@ func (j *steadyJob) send(ctx context.Context, events int, interval time.Duration
 	})
 }
 
-// matchCount is a [matcher] for the counts of windowsJob. If a count has grown by n, it includes the n oldest events that wait.
+// matchCount is the [matcher] for windowsJob. A count that grew by n accounts for the n oldest pending events.
 func (j *steadyJob) matchCount(r *record.Record) ([]int64, bool) {
 	key, start := cutTime(r.Key)
 	p := j.windows[pageWindow{string(key), minute(start)}]

@@ -44,8 +44,8 @@ func largeState(ctx context.Context, t *trial) (err error) {
 	return second(ctx)
 }
 
-// load processes one record for each key. Kafka Streams can need very long for that. So it gets them in parts until
-// the option loadTime is over, and the rest through [largeJob.restore].
+// load processes one record per key. Kafka Streams can take very long to do that, so it is fed in chunks until
+// loadTime runs out. It receives the remaining keys through [largeJob.restore].
 func (j *largeJob) load(ctx context.Context, _ time.Duration) (sample, error) {
 	all := len(j.missing)
 	part := all

@@ -12,7 +12,8 @@ func dieWithParent() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsi
 
 func syncDisks() { syscall.Sync() }
 
-// unprivileged is dieWithParent for PostgreSQL, which refuses to run as root. It gives dir to the user that it chooses.
+// unprivileged returns process attributes for PostgreSQL, which refuses to run as root. If necessary, it switches to
+// the postgres user and makes that user own dir.
 func unprivileged(dir string) (*syscall.SysProcAttr, error) {
 	attributes := dieWithParent()
 	if os.Getuid() != 0 {

@@ -20,7 +20,7 @@ type topic struct {
 	partitions []int32
 }
 
-// createTopic returns when the broker serves the topic. If name is empty, it chooses one.
+// createTopic creates a topic and waits until the broker serves it. An empty name is replaced by a random one.
 func (b *broker) createTopic(ctx context.Context, name string, partitions int32) (*topic, error) {
 	t := &topic{broker: b, name: cmp.Or(name, rand.Text())}
 	for p := range partitions {
@@ -41,7 +41,7 @@ func (b *broker) createTopic(ctx context.Context, name string, partitions int32)
 	return t, retry(ctx, func() error { _, err := t.ends(ctx, written); return err }, b.process)
 }
 
-// The records that count for [topic.ends].
+// Values for the onlyCommitted argument of [topic.ends].
 const written, committed = false, true
 
 // ends returns the offset after the last written or committed record of each partition.

@@ -82,13 +82,14 @@ var (
 	pause        = unit{"s", "", true}
 )
 
-// row is one result of several systems.
+// row is one measurement, compared across several systems.
 type row struct {
 	name, title string
 	unit        unit
 }
 
-// rows are in the order of the report. KEYS in a title stands for the flag --keys, and SERIES for the series that follow from it.
+// rows are in report order. In titles, KEYS is replaced by the --keys flag, and SERIES by the corresponding series
+// count.
 var rows = []row{
 	{"stream-filter", "Parse, filter and map", recordRate},
 	{"stream-windows", "New key, one-minute windows", recordRate},

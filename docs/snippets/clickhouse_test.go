@@ -74,7 +74,7 @@ func TestClickHouseGuide(t *testing.T) {
 	check(w.Write(t.Context(), "cake", 450))
 	process()
 
-	// ClickHouse must pass an aborted record and a deletion on its way to the last update of "tea".
+	// ClickHouse must get past an aborted record and a tombstone to reach the last update of "tea".
 	producer, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.TransactionalID("other"), kgo.DefaultProduceTopic(productRevenue.Name),
 		kgo.RecordPartitioner(kgo.StickyKeyPartitioner(func(_ []byte, partitions int) int {
 			return kgo.StickyKeyPartitioner(nil).ForTopic("").Partition(kgo.KeyStringRecord("tea", ""), partitions)

@@ -9,7 +9,7 @@ import (
 )
 
 type Totals struct{ Cups, Sales int }
-type totalsV1 struct{ Count int } // what Totals was before
+type totalsV1 struct{ Count int } // the previous version of Totals
 
 func fromV1(old totalsV1) Totals { return Totals{Cups: old.Count} }
 

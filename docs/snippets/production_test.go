@@ -129,7 +129,7 @@ func TestEachQueryOfTheDashboardHasAnAnswer(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = prometheus.Wait() }) // the context has killed it
 
-	// A default would hide a wrong name.
+	// A default value in a query would mask a misspelled metric name.
 	expand := strings.NewReplacer("$app", "orders", "$__rate_interval", "1m",
 		" or vector(0)", "", ` or 0 * count(leat_stream_start_time_seconds{app="$app"})`, "")
 	for _, panel := range dashboard.Panels {
@@ -141,7 +141,7 @@ func TestEachQueryOfTheDashboardHasAnAnswer(t *testing.T) {
 	awaitSeries(t, server, choices[1], "{{"+choices[2]+"}}")
 }
 
-// awaitSeries waits until a query returns a number with all labels of a legend.
+// awaitSeries waits until a query returns a series with every label that the legend uses.
 func awaitSeries(t *testing.T, server, query, legend string) {
 	t.Helper()
 	await.True(t, fmt.Sprintf("%s has a result for the legend %s", query, legend), func() bool {

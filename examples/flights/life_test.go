@@ -29,13 +29,13 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// TestLife changes the app in the middle of the week, and kills its process during each change. The final rows must still be those
-// of the batch query.
+// TestLife changes the app partway through the week of data, killing the process during each change. The final rows
+// must still match the batch query.
 func TestLife(t *testing.T) {
 	l := newLife(t)
 
-	// The first release stores the time of a weather report in the field "observed". It stops between two reports, so that the next
-	// flights need the stored ones.
+	// The first release stores a weather report's time in the field "observed". Stop it between two reports, so that the
+	// next flights have to join against stored reports.
 	l.run("first", "--until-end") // creates the topics
 	l.feed("2013-01-02T13:20:00Z")
 	l.start("first")
@@ -68,7 +68,8 @@ func TestLife(t *testing.T) {
 	compareRows(t, l.rows(), unpack(t, "data/answers.txt.gz"))
 }
 
-// rescale takes the app from 4 to 12 partitions. Both inputs have unread records from before and after they got theirs.
+// rescale grows the app from 4 to 12 partitions. Both inputs have unread records from before and after their
+// partitions were added.
 func (l *life) rescale() {
 	l.feed("2013-01-05T13:20:00Z")
 	admin, err := client.New(client.Config{Bootstrap: l.config.Bootstrap})
@@ -106,7 +107,7 @@ func killInRescale(config *stream.Config) {
 	}))
 }
 
-// weatherV1 is what the first release stores of a report.
+// weatherV1 is a weather report as the first release stores it.
 type weatherV1 struct {
 	Observed time.Time `json:"observed"`
 	Origin   string    `json:"origin"`
@@ -135,7 +136,7 @@ var releases = map[string]func(topics) *topology.Topology{
 	},
 }
 
-// firstRelease is flightsTopology with another type in the store of the weather.
+// firstRelease builds the original topology, which stores the weather as weatherV1.
 func firstRelease(to topics) *topology.Topology {
 	t := topology.New()
 	flights := t.From(to.flights, topology.EventTime(func(f Flight) time.Time { return f.Departure }))
@@ -172,14 +173,14 @@ func TestMain(m *testing.M) {
 	browser.Stop()
 }
 
-// life is a cluster, and the process of the app that runs on it.
+// life is a test fixture: a cluster and the app process that runs on it.
 type life struct {
 	t       *testing.T
 	to      topics
 	config  stream.Config
 	dir     string
 	process *procs.Process // the last one
-	// flights and weather are the input that is not in the topics yet. fed is the number of flights that are.
+	// flights and weather hold the input that hasn't been written yet. fed counts the flights written so far.
 	flights []Flight
 	weather []Weather
 	fed     int
@@ -206,7 +207,8 @@ func (l *life) must(err error) {
 	}
 }
 
-// feed writes the input before a time. The app must be stopped, so that it finds both topics equally far.
+// feed writes all input up to the given time. The app must be stopped, so that it doesn't see one topic ahead of the
+// other.
 func (l *life) feed(before string) {
 	end, err := time.Parse(time.RFC3339, before)
 	l.must(err)
@@ -259,7 +261,7 @@ func (l *life) try(release string, arguments ...string) (status int, log string)
 	return l.process.State().ExitCode(), l.log()
 }
 
-// run is try for a program that must succeed.
+// run runs a release to completion, and fails the test unless it succeeds.
 func (l *life) run(release string, arguments ...string) {
 	l.t.Helper()
 	if status, _ := l.try(release, arguments...); status != 0 {
@@ -277,7 +279,7 @@ func (l *life) stop() {
 // departures returns the number of flights that the app has joined with their weather.
 func (l *life) departures() int { return len(lines(l, l.to.departures, false, flightLine)) }
 
-// awaitDepartures waits until the app has committed at least n of them.
+// awaitDepartures waits until the app has committed at least n departures.
 func (l *life) awaitDepartures(n int) {
 	l.t.Helper()
 	ctx, cancel := context.WithTimeout(l.t.Context(), await.Timeout)

@@ -34,7 +34,7 @@ type tables struct {
 	boards *topology.Table[string, Board]         // by airport
 }
 
-// liveTopology replays the week at a speed, and adds two tables for the page.
+// liveTopology replays the week at the given speed, and adds two tables for the web page.
 func liveTopology(speed time.Duration) (*topology.Topology, tables) {
 	t := topology.New()
 	flights := t.FromSource("schedule", fastForward[Flight]{"data/flights.csv.gz", speed}, topology.EventTime(Flight.eventTime))
@@ -51,7 +51,7 @@ func liveTopology(speed time.Duration) (*topology.Topology, tables) {
 func (t tables) serve(_ context.Context, r *program.Running) error {
 	r.Mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
-		_, _ = w.Write(page) // it fails only if the browser has left
+		_, _ = w.Write(page) // fails only if the browser has disconnected
 	})
 	r.Mux.HandleFunc("GET /state", func(w http.ResponseWriter, request *http.Request) {
 		s, err := t.query(request.Context(), r)
@@ -82,7 +82,7 @@ func consolePage(r *program.Running) string {
 	return r.ConsoleURL + "/apps/" + r.Config.AppID
 }
 
-// state is the answer to /state.
+// state is the response to GET /state.
 type state struct {
 	Console string           `json:"console"`
 	Time    time.Time        `json:"time,omitzero"` // of the latest departure

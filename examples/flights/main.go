@@ -13,10 +13,10 @@ const defaultSpeed = 2 * time.Hour
 
 var (
 	speed       = flag.Duration("speed", defaultSpeed, "how much of the week passes in one second, at most 168h")
-	batch       = flag.Bool("batch", false, "process two files, print the results and end")
+	batch       = flag.Bool("batch", false, "process two files, print the results and exit")
 	flightsFile = flag.String("flights", "examples/flights/data/flights.csv.gz", "for --batch: `FILE` with flights, sorted by time")
 	weatherFile = flag.String("weather", "examples/flights/data/weather.csv.gz", "for --batch: `FILE` with weather reports, sorted by time")
-	all         = flag.Bool("all", false, "for --batch: print all results, and not only the top destinations")
+	all         = flag.Bool("all", false, "for --batch: print all results, not just the top destinations")
 )
 
 func main() {

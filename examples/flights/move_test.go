@@ -23,8 +23,8 @@ import (
 func TestMoveToLeat(t *testing.T)  { move(t, moving.Leat(t)) }
 func TestMoveToKafka(t *testing.T) { move(t, moving.Kafka(t)) }
 
-// move runs the first half of the week on the program's own broker, and the rest on a cluster. The results must be those of the batch
-// query, as in a run that never moves, also in a table that gets a row for each departure.
+// move runs the first half of the week on the program's embedded broker, and the rest on a cluster. The results must
+// match the batch query, including a PostgreSQL table with one row per departure.
 func move(t *testing.T, cluster string) {
 	slow.Test(t)
 	db := pgtest.New(t)
@@ -63,7 +63,7 @@ func move(t *testing.T, cluster string) {
 		n := 0
 		for _, err := range stream.Read(ctx, r.Config, l.to.departures) {
 			n++
-			if err != nil || n == l.fed*3/4 { // the rest is anywhere on its way
+			if err != nil || n == l.fed*3/4 { // stop while the rest is still in flight
 				return err
 			}
 		}

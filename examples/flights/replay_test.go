@@ -127,7 +127,7 @@ func misdirect(f Flight) Flight {
 	return f
 }
 
-// affected computes from the file which results of closed windows and which departures the bug changes, as the report names them.
+// affected computes which closed windows and departures the bug changes, formatted as in the replay report.
 func affected(t *testing.T) (lines []string) {
 	var flights []Flight
 	must(t, csvutil.Unmarshal([]byte(unpack(t, "data/flights.csv.gz")), &flights))

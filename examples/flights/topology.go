@@ -25,7 +25,7 @@ func (f Flight) shifted(by time.Duration) Flight {
 	return f
 }
 
-// Weather is the hourly report of an airport.
+// Weather is an airport's hourly weather report.
 type Weather struct {
 	Time   time.Time `json:"time" csv:"time"`
 	Origin string    `json:"origin" csv:"origin"`
@@ -40,7 +40,7 @@ func (w Weather) shifted(by time.Duration) Weather {
 	return w
 }
 
-// Departure is a flight with the last weather report before it, which is nil if there was none.
+// Departure is a flight joined with the latest weather report before it. Weather is nil if there was no report.
 type Departure struct {
 	Flight  Flight   `json:"flight"`
 	Weather *Weather `json:"weather"`
@@ -66,30 +66,29 @@ func newOutputs(partitions int32) outputs {
 	return outputs{
 		totals:     topology.NewTopic("flights-by-day", serde.Windowed(serde.String, day), serde.Int64, n, table),
 		top:        topology.NewTopic("top-destinations", serde.JSON[topology.Window](), serde.JSON[[]Total](), n, table),
-		departures: topology.NewTopic("departures", serde.String, serde.JSON[Departure](), n, forever), // their timestamps are old
+		departures: topology.NewTopic("departures", serde.String, serde.JSON[Departure](), n, forever), // records from 2013 would expire at once
 		sessions:   topology.NewTopic("aircraft-sessions", serde.Session(serde.String), serde.Int64, n, table),
 	}
 }
 
-// analyze computes the results. It doesn't care whether its input is live or comes from files. weatherStore has further
-// options for the weather's store, such as a migration.
+// analyze computes the results. It works the same for live input and for files. weatherStore holds extra options for
+// the weather table, such as a migration.
 func analyze(flights *topology.Stream[string, Flight], reports *topology.Stream[string, Weather], to outputs, weatherStore ...topology.StoreOption,
 ) (totals *topology.WindowedTable[string, int64], departures *topology.Stream[string, Departure]) {
-	// The flights to each destination in each day, and the three destinations with the most. Of two with the same number, the
-	// first name wins.
+	// Count the flights per destination and day, and rank the top three destinations. Ties are broken alphabetically.
 	totals = flights.GroupBy("by-dest", func(f Flight) string { return f.Dest }).
 		Window(topology.Tumbling(day).Grace(time.Hour)).
 		Count("totals", topology.OnWindowClose(), topology.Retention(week))
 	totals.To(to.totals)
 	totals.Top("top", 3, cmp.Compare).To(to.top)
 
-	// Each flight with the weather at its time.
+	// Join each flight with the weather at its departure time.
 	weather := reports.ToVersionedTable("weather", day, weatherStore...)
 	departures = flights.SelectKey(func(f Flight) string { return f.Origin }).Repartition("by-origin").
 		LeftJoinTable(weather, withWeather)
 	departures.To(to.departures)
 
-	// The runs of flights of each aircraft without a break of more than twelve hours.
+	// Count each aircraft's flights per session. A session ends after twelve hours without a flight.
 	flights.Filter(func(f Flight) bool { return f.Aircraft != "" }).
 		GroupBy("by-aircraft", func(f Flight) string { return f.Aircraft }).
 		Window(topology.Session(12*time.Hour).Grace(time.Hour)).

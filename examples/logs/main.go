@@ -25,7 +25,8 @@ func main() {
 	program.Main("logs", t, parts(table)...)
 }
 
-// parts returns what runs beside the topology. Log lines are quoted, because they must not control the terminal.
+// parts returns the parts that run alongside the topology. Log lines are quoted so that they can't send escape codes
+// to the terminal.
 func parts(table *perMinute) []program.Part {
 	return []program.Part{
 		program.Go(func(ctx context.Context, r *program.Running) error { return showCounts(ctx, r, table) }),
@@ -42,7 +43,7 @@ func parts(table *perMinute) []program.Part {
 	}
 }
 
-// showCounts shows the lines of the last hour below the errors, if the output is a terminal.
+// showCounts displays the last hour's line counts below the errors, if the output is a terminal.
 func showCounts(ctx context.Context, r *program.Running, table *perMinute) error {
 	for tick := time.Tick(time.Second); ; {
 		text, err := lastHour(ctx, r.App, table)
@@ -70,7 +71,7 @@ func lastHour(ctx context.Context, app *stream.App, table *perMinute) (string, e
 		}
 		sums[e.Key.Key] += e.Value
 	}
-	text := "\nlines of the last hour:\n"
+	text := "\nlines in the last hour:\n"
 	for _, k := range slices.SortedFunc(maps.Keys(sums), func(a, b kind) int {
 		return cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.Level, b.Level))
 	}) {

@@ -19,14 +19,14 @@ type Entry struct {
 	Message string    `json:"message"`
 }
 
-// Errors of lines that become dead letters.
+// Lines that fail with these errors become dead letters.
 var (
 	errNotText = errors.New("line is not valid UTF-8")
 	errJSON    = errors.New("line is not valid JSON")
 )
 
-// parse reads JSON as written by zerolog, slog, zap and others, logfmt, and free text with a level near its
-// start. Lines without a time get the time seen.
+// parse understands three formats: JSON (as written by zerolog, slog or zap), logfmt, and free text with a level near
+// the start. If a line has no timestamp, seen is used instead.
 func parse(source, line string, seen time.Time) (Entry, error) {
 	e := Entry{Source: source, Time: seen, Level: "none", Message: line}
 	if !utf8.ValidString(line) {
@@ -106,7 +106,7 @@ var (
 	leadingTime = regexp.MustCompile(`^\[?\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:[.,]\d+)?(?:Z|[+-]\d\d:?\d\d)?`)
 )
 
-// levels maps the names of levels.
+// levels maps common level names to their canonical form.
 var levels = map[string]string{
 	"trace": "trace", "debug": "debug", "info": "info", "notice": "info", "information": "info", "warn": "warn", "warning": "warn",
 	"err": "error", "error": "error", "crit": "fatal", "critical": "fatal", "fatal": "fatal", "panic": "fatal", "dpanic": "fatal",
@@ -120,7 +120,7 @@ func levelOf(name string) string {
 	return "none"
 }
 
-// timeLayouts lists the formats of times. Times without a zone are local.
+// timeLayouts lists the accepted time formats. Times without a zone are local.
 var timeLayouts = []string{time.RFC3339Nano, "2006-01-02T15:04:05.999999999Z0700", "2006-01-02T15:04:05.999999999", "2006-01-02 15:04:05.999999999"}
 
 // setTime sets the time if it is valid and not before 1970.
@@ -132,7 +132,7 @@ func (e *Entry) setTime(text string) {
 			return
 		}
 	}
-	// The number is in seconds or milliseconds since 1970.
+	// Otherwise, try a Unix time in seconds or milliseconds.
 	if n, err := strconv.ParseFloat(text, 64); err == nil && n > 1e8 && n < 1e14 {
 		if n > 1e11 {
 			n /= 1000

@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/topology/source/file"
 )
 
-// The topics. The key is the file.
+// All three topics are keyed by file name.
 var (
 	entries     = topology.NewTopic("log-entries", serde.String, serde.JSON[Entry](), topology.Partitions(2), week)
 	counts      = topology.NewTopic("log-counts", serde.String, serde.JSON[Count](), topology.Partitions(2), week)
@@ -17,11 +17,11 @@ var (
 
 var week = topology.Retention(7 * 24 * time.Hour)
 
-// grace is the time after the end of a minute in which it accepts lines. Files are written with different delays, and a new file
-// begins with older lines.
+// grace is how long a one-minute window keeps accepting lines after it ends. It is generous, because files are
+// written with different delays and a newly discovered file may contain old lines.
 const grace = 24 * time.Hour
 
-// Count is the number of lines of a file with a level in a minute.
+// Count is the number of lines for one file, level and minute.
 type Count struct {
 	Source string    `json:"source"`
 	Level  string    `json:"level"`
@@ -29,7 +29,7 @@ type Count struct {
 	Lines  int64     `json:"lines"`
 }
 
-// kind is what lines are counted by.
+// kind is the grouping key for the counts.
 type kind struct {
 	Level  string `json:"level"`
 	Source string `json:"source"`
@@ -38,12 +38,13 @@ type kind struct {
 // perMinute is the table of counts.
 type perMinute = topology.WindowedTable[kind, int64]
 
-// countLines returns its table and this topology:
+// countLines builds the following topology, and returns it with its table of counts:
 //
 //	log files ── parse ─┬─> log-entries ── by level and source ── 1 m ── count ──> log-counts
 //	                    └─ (invalid) ──> log-dead-letters
 //
-// The time in a line decides its minute. Lines that come after the grace are in log-entries, but not in log-counts.
+// Each line is counted in the minute of its own timestamp. Lines that arrive after the grace period appear in
+// log-entries, but aren't counted.
 func countLines(pattern string) (*topology.Topology, *perMinute) {
 	t := topology.New()
 	lines := t.FromSource("lines", file.Lines(pattern, file.Follow()), topology.Partitions(2), topology.OnError(topology.DeadLetter(deadLetters.Name)))

@@ -1,4 +1,5 @@
-// Command orders removes duplicate orders, lets orders wait for their customer, and puts invalid ones aside. See README.md.
+// Command orders removes duplicate orders, holds each order until its customer is known, and sets invalid orders
+// aside. See README.md.
 package main
 
 import (
@@ -20,10 +21,10 @@ var (
 	invalid    = topology.NewTopic("invalid-orders", serde.String, serde.String, topology.Retention(topology.Unlimited))
 )
 
-// euros is the value of a currency.
+// euros maps each currency to its value in euros.
 var euros = map[string]float64{"EUR": 1, "USD": 0.9}
 
-// parse returns the number of an order, and the order.
+// parse turns a line into an order, keyed by order number.
 func parse(r *topology.Record[string, string]) (number string, o Order, err error) {
 	var amount float64
 	var currency string
@@ -40,7 +41,7 @@ func parse(r *topology.Record[string, string]) (number string, o Order, err erro
 func deliver() *topology.Topology {
 	t := topology.New()
 	orders := t.FromSource("orders", file.Lines(file.Stdin)) // lines such as "17 ann 20 EUR"
-	// The name of the operator is in the dead letters. They return to it when they are processed again.
+	// Dead letters record the operator's name, so that a redrive can send them back to it.
 	joined, unknown := orders.
 		MapRecord(parse, topology.Named("parse"), topology.OnError(topology.DeadLetter(invalid.Name))).
 		Repartition("by-number").Distinct("seen-orders", 24*time.Hour).
@@ -51,7 +52,7 @@ func deliver() *topology.Topology {
 	return t
 }
 
-// addCustomers writes some customers. Yours may come from a database.
+// addCustomers writes sample customers. A real app might read them from a database.
 func addCustomers(ctx context.Context, r *program.Running) error {
 	return r.App.Writer(customers).WriteRecords(ctx,
 		&topology.Record[string, Customer]{Key: "ann", Value: Customer{"Ann Lee", "Oslo"}},

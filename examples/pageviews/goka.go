@@ -10,7 +10,8 @@ import (
 	"github.com/leatlog/leat/stream/gokastream"
 )
 
-// totals is an ordinary goka program, such as one that you wrote before you used Leat. Its table has each visitor's views.
+// totals is an ordinary goka program, like one you might have written before adopting Leat. Its table counts each
+// visitor's views.
 func totals() *goka.GroupGraph {
 	return goka.DefineGroup("views-per-visitor",
 		goka.Input(goka.Stream(activities.Name), new(codec.Bytes), func(ctx goka.Context, message any) {

@@ -38,7 +38,7 @@ func visitEachMinute(at *time.Time) program.Part {
 	})
 }
 
-// goka's table gets all views that the topology has counted, also those before a restart.
+// goka's table includes every view that the topology has counted, even across a restart.
 func TestGokaInTheApp(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -71,7 +71,7 @@ func TestGokaInTheApp(t *testing.T) {
 	}
 }
 
-// The goka program also runs without an app, on a broker of Leat instead of Apache Kafka.
+// The goka program also runs standalone, against a Leat broker instead of Apache Kafka.
 func TestGokaByItself(t *testing.T) {
 	t.Parallel()
 	brokers := []string{brokertest.Start(t).Addr()}

@@ -15,29 +15,29 @@ import (
 )
 
 const (
-	// gap is the time without activity that ends a session.
+	// gap is how long a visitor must be inactive for a session to end.
 	gap = 30 * time.Second
-	// grace is the time that the session waits for late records.
+	// grace is how long a session waits for out-of-order records.
 	grace = 5 * time.Second
-	// keep is the time that the program remembers sessions and views for the site.
+	// keep is how long sessions and view counts remain available to the site.
 	keep = time.Hour
 )
 
 var (
-	// activities has what visitors do. The key is the visitor, or "" for ticks.
+	// activities records what visitors do. The key is the visitor, or "" for ticks.
 	activities = topology.NewTopic("pageviews-activities", serde.String, serde.JSON[Activity](), topology.Retention(7*24*time.Hour))
-	// ended has the sessions that have ended. The key is the visitor with the start and end of the session.
+	// ended receives finished sessions, keyed by visitor and session window.
 	ended = topology.NewTopic("pageviews-ended", serde.Session(serde.String), serde.JSON[Session](), topology.Retention(7*24*time.Hour))
 )
 
-// Activity is something that a visitor did. Ticks only advance the time: without them, the last sessions would not end, because
-// event time comes from records.
+// Activity is something that a visitor did, or a tick. Event time advances only when records arrive, so without ticks
+// the last sessions would never end.
 type Activity struct {
 	Kind string `json:"kind"` // view, click or tick
 	Page string `json:"page,omitempty"`
 }
 
-// Session is what a visitor did until a pause.
+// Session summarizes one visit.
 type Session struct {
 	Clicks int      `json:"clicks"`
 	Pages  []string `json:"pages"`
@@ -47,13 +47,13 @@ func (s Session) add(a Activity) Session {
 	switch {
 	case a.Kind == "click":
 		s.Clicks++
-	case a.Kind == "view" && len(s.Pages) < 100: // a script could view pages forever, but the record has a maximum size
+	case a.Kind == "view" && len(s.Pages) < 100: // cap the list, or a bot could exceed the maximum record size
 		s.Pages = append(s.Pages, a.Page)
 	}
 	return s
 }
 
-// join adds a later session. A late record can turn two sessions into one.
+// join merges s with a later session. This happens when an out-of-order record bridges the gap between them.
 func (s Session) join(later Session) Session {
 	return Session{s.Clicks + later.Clicks, append(s.Pages, later.Pages...)}
 }
@@ -61,7 +61,7 @@ func (s Session) join(later Session) Session {
 // tables are what the site shows.
 type tables struct {
 	sessions *topology.WindowedTable[string, Session]
-	views    *topology.WindowedTable[string, int64] // of each page and minute
+	views    *topology.WindowedTable[string, int64] // per page and minute
 }
 
 func follow() (*topology.Topology, tables) {
@@ -77,7 +77,7 @@ func follow() (*topology.Topology, tables) {
 	return t, tables{sessions, perMinute}
 }
 
-// tick lets the time advance in all partitions.
+// tick periodically advances event time in all partitions.
 func tick(ctx context.Context, r *program.Running) error {
 	w := r.App.Writer(activities)
 	for next := time.Tick(2 * time.Second); ; {

@@ -16,7 +16,7 @@ import (
 //go:embed site.html
 var site []byte
 
-// pages are the paths of the site. All have the same HTML, whose script shows the text for the path.
+// pages lists the site's paths. They all serve the same HTML, and a script picks the text to show.
 var pages = []string{"/", "/leat", "/wheel", "/bakery"}
 
 var visitorName = regexp.MustCompile(`^[a-z]{1,20}-[0-9]{1,9}$`)
@@ -46,7 +46,7 @@ func (t tables) serve(_ context.Context, r *program.Running) error {
 	return nil
 }
 
-// record writes an activity. The status 204 means that it is on disk.
+// record writes an activity, and responds with 204 once it is on disk.
 func record(out http.ResponseWriter, request *http.Request, w *stream.Writer[string, Activity]) {
 	var sent struct {
 		Visitor string
@@ -65,7 +65,7 @@ func record(out http.ResponseWriter, request *http.Request, w *stream.Writer[str
 	out.WriteHeader(http.StatusNoContent)
 }
 
-// state is what the site shows of the last hour.
+// state is the last hour's activity, as shown on the site.
 type state struct {
 	Sessions []visit          `json:"sessions"` // ordered by their end
 	Views    map[string]int64 `json:"views"`    // by page
@@ -87,7 +87,7 @@ func (t tables) state(ctx context.Context, app *stream.App) (state, error) {
 		if err != nil {
 			return s, err
 		}
-		if len(e.Value.Pages) > 0 { // it is not the session of the ticks
+		if len(e.Value.Pages) > 0 { // skip the session formed by ticks
 			s.Sessions = append(s.Sessions, visit{e.Key.Key, e.Key.StartTime(), e.Key.EndTime(), now.Sub(e.Key.EndTime()) <= gap, e.Value})
 		}
 	}

@@ -17,7 +17,7 @@ var (
 	results = topology.NewTopic("rollups-results", serde.String, serde.JSON[rollup.Sample](), topology.Retention(24*time.Hour))
 )
 
-// every has the lengths of the windows. Each is computed from the one before.
+// every lists the window sizes. Each size is computed from the previous one.
 var every = []time.Duration{2 * time.Second, 10 * time.Second, time.Minute}
 
 var rules = []rollup.Rule{
@@ -34,7 +34,7 @@ func aggregate() *topology.Topology {
 	return t
 }
 
-// measure writes the samples of this machine twice a second.
+// measure samples this machine's metrics twice a second.
 func measure(ctx context.Context, r *program.Running) error {
 	receiver, err := metrics.NewReceiver(r.App.Writer(samples), metrics.Config{Logger: r.Config.Logger})
 	if err != nil {
@@ -44,11 +44,11 @@ func measure(ctx context.Context, r *program.Running) error {
 	for first, tick := true, time.Tick(500*time.Millisecond); ; first = false {
 		readings, err := read(ctx)
 		if err != nil && first {
-			r.Config.Logger.Warn().Err(err).Msg("this machine does not have all metrics")
+			r.Config.Logger.Warn().Err(err).Msg("some metrics are not available on this machine")
 		}
 		countFromStart(readings, initial)
 		if err := receiver.Write(ctx, readings...); err != nil && ctx.Err() == nil {
-			r.Config.Logger.Warn().Err(err).Msg("samples are lost")
+			r.Config.Logger.Warn().Err(err).Msg("could not write samples")
 		}
 		select {
 		case <-ctx.Done():

@@ -14,7 +14,8 @@ import (
 	"github.com/leatlog/leat/topology/rollup"
 )
 
-// read returns the raw counters and gauges of this machine, as an exporter would. The error is about those that it does not have.
+// read returns this machine's raw counters and gauges, as an exporter would. If some are unavailable, it returns the
+// rest along with an error.
 func read(ctx context.Context) (samples []rollup.Sample, err error) {
 	type labels = map[string]string
 	now := time.Now()
@@ -46,8 +47,8 @@ func read(ctx context.Context) (samples []rollup.Sample, err error) {
 	return samples, errors.Join(cpuErr, memoryErr, networkErr, diskErr)
 }
 
-// countFromStart lets the counters begin at zero when the program starts, like those of a service. Nobody measures while the program
-// is stopped, so all that the machine has done meanwhile would otherwise belong to the first window afterwards.
+// countFromStart makes the counters start at zero with the program, as a service's counters would. Otherwise,
+// everything the machine did while the program was stopped would be attributed to the first window after a restart.
 func countFromStart(samples []rollup.Sample, initial map[rollup.Labels]float64) {
 	for i, s := range samples {
 		if !strings.HasSuffix(s.Labels.Name(), "_total") {
@@ -60,7 +61,7 @@ func countFromStart(samples []rollup.Sample, initial map[rollup.Labels]float64) 
 	}
 }
 
-// isPartition reports whether the device is a part of another one: sda1 of sda, or nvme0n1p1 of nvme0n1.
+// isPartition reports whether a device is a disk partition, such as sda1 or nvme0n1p1.
 func isPartition(name string, disks map[string]disk.IOCountersStat) bool {
 	parent := strings.TrimRight(name, "0123456789")
 	_, sda := disks[parent]

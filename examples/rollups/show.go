@@ -22,10 +22,10 @@ import (
 //go:embed page.html
 var page []byte
 
-// The numbers of windows of each series on the page and in the terminal.
+// How many windows per series are shown on the page and in the terminal.
 const onPage, inTerminal = 60, 20
 
-// history has the last results of each series in order.
+// history holds each series' most recent results, oldest first.
 type history struct {
 	mu     sync.Mutex
 	series map[rollup.Labels][]point
@@ -75,7 +75,7 @@ func (h *history) show(ctx context.Context, r *program.Running) error {
 	}
 }
 
-// byText returns the series by the text of their labels.
+// byText returns the series keyed by their formatted labels.
 func (h *history) byText() map[string][]point {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -86,7 +86,7 @@ func (h *history) byText() map[string][]point {
 	return series
 }
 
-// table returns a line for each series with the shortest windows.
+// table formats one line for each series of two-second windows.
 func table(series map[string][]point) string {
 	if len(series) == 0 {
 		return "\nWaiting for the first window to close.\n"

@@ -16,12 +16,12 @@ import (
 // balancer is a load balancer that never repeats a failed request. Each failure fails the test.
 type balancer struct {
 	t *testing.T
-	// routing is held for reading until a request has arrived at its process. So when remove returns, nothing is still on
-	// its way to that process. In Kubernetes, a preStop hook does that.
+	// routing is read-locked until a request reaches its process. So once remove returns, no request is still in flight
+	// to that process. In Kubernetes, a preStop hook serves this purpose.
 	routing sync.RWMutex
 	ready   []string
 
-	// cutShort counts the waits for a saga that a stopping process has ended.
+	// cutShort counts the saga waits that were interrupted by a stopping process.
 	requests, cutShort atomic.Int64
 }
 

@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
-// This file has the customers of a life, and the checks at its end.
+// This file simulates the customers in a life cycle test, and checks the final state.
 
 // call sends a request to any process, and repeats it until the answer is final. It returns 0 only when the test ends.
 // With a balancer, it only waits until some process is ready.

@@ -34,7 +34,7 @@ func TestChangesOnKafka(t *testing.T) {
 	runChanges(t, address)
 }
 
-// changingShop is a life whose processes run releases behind a balancer.
+// changingShop runs successive releases of the shop behind a load balancer.
 type changingShop struct {
 	*life
 	release release
@@ -149,7 +149,7 @@ func (s *changingShop) retire(p *process) {
 	}
 }
 
-// freedSeat has been held and freed, so the fix of the fold changes its state.
+// freedSeat is a seat that has been held and then freed, so its state depends on release.FixesFold.
 const freedSeat = "freed"
 
 func (s *changingShop) holdAndFreeSeat() {

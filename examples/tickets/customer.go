@@ -14,7 +14,7 @@ var customers = eventsource.New[Customer]("customers", partitions).
 	Outcome(addresses, Customer.Claimed).Sends[eventsource.Release](addresses).
 	Event(Customer.Applied).Event(Customer.Became)
 
-// Customer is a person with an email address that no other customer has.
+// Customer is a person with a unique email address.
 type Customer struct {
 	Email personal.Unique[string] `json:"email"`
 	// Status is "applied", and then "active" or "refused". At any time it can become "left".
@@ -53,7 +53,7 @@ func (c Customer) Register(d *eventsource.Decision, r Register) error {
 
 func (c Customer) Claimed(d *eventsource.Decision, o eventsource.Outcome[eventsource.Claim]) error {
 	switch {
-	case c.Status == "left": // its Release is right behind the Claim
+	case c.Status == "left": // Leave has already sent a Release for this claim
 		return nil
 	case o.Err != nil:
 		return d.Record(Became{"refused"})
@@ -81,5 +81,5 @@ func (c Customer) Check(*eventsource.Decision, Check) error {
 func (c Customer) Applied(e Applied) Customer { return Customer{e.Email, "applied"} }
 func (c Customer) Became(e Became) Customer   { c.Status = e.Status; return c }
 
-// atRest reports whether the customer waits for nothing.
+// atRest reports whether the registration is no longer pending.
 func (c Customer) atRest() bool { return c.Status != "applied" }

@@ -19,11 +19,11 @@ type ledger struct {
 	mu       sync.Mutex
 	random   *rand.Rand
 	payments map[string]*payment // by the idempotency key of the charge
-	// finished has the orders that a caller has seen after their charge, with the number of the last process that had started by then.
+	// finished holds the orders whose charge a caller has seen complete, mapped to the newest process at that time.
 	finished map[string]int
 	faults   int
-	// attempted is nil, or has the idempotency keys so far. Only a request's first attempt then meets a random fault, so
-	// that bad luck can't make a saga outlast a caller's deadline.
+	// attempted, if set, holds the idempotency keys seen so far. Faults are then injected only on a request's first
+	// attempt, so that bad luck can't make a saga outlast a caller's deadline.
 	attempted map[string]bool
 }
 
@@ -70,7 +70,7 @@ func (l *ledger) serve(w http.ResponseWriter, r *http.Request) {
 	case 0:
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return
-	case 1: // it does its work when the shop has stopped waiting
+	case 1: // process the request only after the shop has timed out
 		<-r.Context().Done()
 	}
 	status := l.book(r, body.Charge, body.Refund)

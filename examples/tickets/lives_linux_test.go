@@ -31,8 +31,8 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// In a life, customers use the shop without a pause while it goes through these steps in a random order. They are those of stream/internal/lives.
-// But here the processes are real and get their options from the command line, so that calls, clients and the vault die with their process.
+// A life cycle test runs these steps in random order while customers keep using the shop. They mirror the steps in
+// stream/internal/lives, but use real processes, so that calls, clients and the vault die with their process.
 var steps = []step{
 	{"kill", func(l *life) { p := l.processes[l.IntN(len(l.processes))]; l.kill(p); l.start(p.dir) }},
 	{"restart", func(l *life) { l.startAll(l.stopAll()) }},
@@ -53,7 +53,8 @@ type step struct {
 	run  func(*life)
 }
 
-// LEAT_TEST_LIVES is a number of lives with all steps, and LEAT_SEED the seed of the first one. By default there is one with half of them.
+// By default, TestLives runs one life cycle with half of the steps. Set LEAT_TEST_LIVES to run that many with all
+// steps, and LEAT_SEED to choose the first seed.
 func TestLives(t *testing.T) {
 	slow.Test(t)
 	if os.Getenv("LEAT_TEST_LIVES") == "" {
@@ -337,7 +338,8 @@ func (l *life) terminate(p *process) {
 	}
 }
 
-// stopAll returns the directories of the processes. It ends their sessions, as the cluster would after some seconds.
+// stopAll stops every process and returns their directories. It also ends their group sessions, rather than waiting
+// for the timeout.
 func (l *life) stopAll() (dirs []string) {
 	for _, p := range slices.Clone(l.processes) {
 		dirs = append(dirs, p.dir)
@@ -355,7 +357,7 @@ func (l *life) stopAll() (dirs []string) {
 	return dirs
 }
 
-// ends returns the ends of all topics, except those with hints and those of the cluster itself.
+// ends returns the end offsets of all topics, except the progress topic and the cluster's internal topics.
 func (l *life) ends() map[client.Partition]int64 {
 	topics, err := l.client.Topics(l.t.Context())
 	l.must(err)

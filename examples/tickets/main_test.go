@@ -39,7 +39,7 @@ func request(ctx context.Context, address, line, id, body string) (status int, a
 	return response.StatusCode, string(text)
 }
 
-// serves reports whether a process has its pages, and gets answers from the entities.
+// serves reports whether a process is serving HTTP and can reach the entities.
 func serves(ctx context.Context, address string) bool {
 	_, answer := request(ctx, address, "GET /seats/none", "", "")
 	return strings.Contains(answer, "not-found")

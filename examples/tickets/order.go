@@ -18,7 +18,7 @@ var orders = eventsource.New[Order]("orders", partitions).
 
 var attempt = eventsource.AttemptTimeout(2 * time.Second)
 
-// Order is a saga that buys one seat. Its status follows the first line, unless something goes wrong:
+// Order is a saga that buys one seat. The top row shows its statuses when all goes well:
 //
 //	placed ──▶ held ──▶ paying ──▶ paid ──▶ sold
 //	   │        │        │  │       │        │
@@ -49,7 +49,7 @@ type (
 		Seat     string `json:"seat"`
 	}
 	Pay struct {
-		// Card is a token of the payment service, and not the number of a card.
+		// Card is a token from the payment service, not a card number.
 		Card string `json:"card"`
 	}
 	Cancel struct{}
@@ -63,7 +63,7 @@ type (
 		Card  string `json:"card"`
 		Cents int64  `json:"cents"`
 	}
-	// Refund also keeps a charge from being made later, if the service has not got it yet.
+	// Refund reverses a charge. If the charge hasn't reached the service yet, the refund blocks it.
 	Refund struct {
 		Payment string `json:"payment"`
 	}
@@ -82,7 +82,7 @@ type (
 )
 
 var (
-	errPlaced  = errors.New("the order exists already")
+	errPlaced  = errors.New("the order already exists")
 	errNotHeld = errors.New("the order holds no seat")
 	errNotSold = errors.New("the order has no ticket")
 )
@@ -111,7 +111,7 @@ func (o Order) Held(d *eventsource.Decision, h eventsource.Outcome[Hold]) error 
 }
 
 func (o Order) Expired(d *eventsource.Decision, _ Expired) error {
-	if o.Status != "held" { // a payment is under way, and finds out when it asks for the seat
+	if o.Status != "held" { // a payment in progress will find out when its Sell is rejected
 		return nil
 	}
 	return d.Record(Progressed{Status: "expired"})
@@ -159,7 +159,7 @@ func (o Order) refund(d *eventsource.Decision, payment, reason string) error {
 
 func (o Order) Refunded(d *eventsource.Decision, r eventsource.Result[Refund, struct{}]) error {
 	if r.Err != nil {
-		return d.Record(Progressed{"stuck", r.Err.Error()}) // a person has to look at it
+		return d.Record(Progressed{"stuck", r.Err.Error()}) // needs manual intervention
 	}
 	return d.Record(Progressed{"refunded", o.Reason})
 }
@@ -179,7 +179,7 @@ func (o Order) Progressed(e Progressed) Order {
 	return o
 }
 
-// atRest reports whether the order has ended, or waits for its customer.
+// atRest reports whether the order is finished or waiting for the customer to pay.
 func (o Order) atRest() bool {
 	return o.Status != "placed" && o.Status != "paying" && o.Status != "paid" && o.Status != "refunding"
 }

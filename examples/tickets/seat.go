@@ -10,7 +10,7 @@ import (
 // partitions is enough for one hall.
 var partitions = eventsource.Partitions(3)
 
-// holdTime is the time that a customer has to pay.
+// holdTime is how long a customer has to pay.
 var holdTime = time.Minute
 
 var seats = eventsource.New[Seat]("seats", partitions).
@@ -26,7 +26,7 @@ type Seat struct {
 	Status string `json:"status"`
 }
 
-// Commands, which only orders send, and the timeout.
+// Hold, Sell and Free are commands sent by orders. Expire is a timeout.
 type (
 	Hold   struct{}
 	Sell   struct{}

@@ -27,7 +27,7 @@ var recorder = sync.OnceValue(func() *tracetest.SpanRecorder {
 	return r
 })
 
-// pathsOf returns the way to each span of a trace, from the span with the id root.
+// pathsOf returns the path from root to each span in a trace.
 func pathsOf(spans []sdk.ReadOnlySpan, id trace.TraceID, root trace.SpanID, before string) (paths []string) {
 	for _, s := range spans {
 		if s.SpanContext().TraceID() == id && s.Parent().SpanID() == root {
@@ -87,7 +87,7 @@ func TestOneTraceFromTheRequestToTheRow(t *testing.T) {
 	defer func() { t.Logf("the trace:\n%s", strings.Join(paths, "\n")) }()
 	await.True(t, "the trace reaches the payment service and the database", func() bool {
 		paths = pathsOf(spans.Ended(), id, browser, "browser")
-		// If the event shares its update of the table with earlier ones, a span for that is between them.
+		// If the table update is batched with earlier events, there is an extra span in between.
 		return slices.Contains(paths, called+" > POST") &&
 			(slices.Contains(paths, sold+" > write rows") || slices.Contains(paths, sold+" > update all-orders > write rows"))
 	})

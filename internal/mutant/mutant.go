@@ -1,26 +1,30 @@
-// Package mutant names known bugs of systems of this kind, which the simulator or generated programs must
-// catch (go run -tags mutant ./broker/internal/sim/mutants). The code has each of them
-// where it would be made, behind mutant.Is. Without the build tag "mutant" Is is constant
-// false, so that the compiler leaves nothing of them.
+// Package mutant lists deliberate bugs that the simulator and the generated tests must catch. To check that they do,
+// run:
+//
+//	go run -tags mutant ./broker/internal/sim/mutants
+//
+// Each bug is planted in the real code, guarded by [Is]. Without the "mutant" build tag, Is always returns false and
+// the compiler removes the bugs entirely.
 package mutant
 
-// Name names a bug; the comment says what goes wrong.
+// Name identifies a bug. Each constant's comment describes the faulty behavior.
 type Name string
 
-// The bugs.
+// Bugs in the broker and the stream runtime.
 const (
-	// AckBeforeSync: a leader counts what it wrote and did not sync.
+	// AckBeforeSync: a leader treats records as durable before it has synced them.
 	AckBeforeSync Name = "ack-before-sync"
 	// JournalReusedEarly: a journal file is used again before its records are durable in their logs.
 	JournalReusedEarly Name = "journal-reused-early"
-	// JournalEndsAtDamage: a start takes a damaged header for the end of the journal.
+	// JournalEndsAtDamage: recovery mistakes a damaged header for the end of the journal.
 	JournalEndsAtDamage Name = "journal-ends-at-damage"
-	// JournalTrustsNames: after damage to the journal, a start copies its entries to any log with their name, over
-	// what is there.
+	// JournalTrustsNames: when the journal is damaged, recovery copies its entries into any log with a matching name,
+	// overwriting existing data.
 	JournalTrustsNames Name = "journal-trusts-names"
 	// DoubtfulLogLeads: a broker does not tell the controller that it has dropped the last write of a log.
 	DoubtfulLogLeads Name = "doubtful-log-leads"
-	// CrashedReplicaTrusted: a replica that has found no damage after a crash leads without a comparison.
+	// CrashedReplicaTrusted: a crashed replica that found no damage becomes leader without its log being compared with
+	// the other replicas.
 	CrashedReplicaTrusted Name = "crashed-replica-trusted"
 	// LostMetadataVotes: a node votes although it has lost entries of the metadata log that it had acknowledged.
 	LostMetadataVotes Name = "lost-metadata-votes"
@@ -28,75 +32,77 @@ const (
 	RecoveryReusesProducerIDs Name = "recovery-reuses-producer-ids"
 	// UnconfirmedISRCommits: a leader commits without replicas that the controller still counts as eligible.
 	UnconfirmedISRCommits Name = "unconfirmed-isr-commits"
-	// FollowerAckBeforeSync: a follower fetches on from what it did not sync.
+	// FollowerAckBeforeSync: a follower advances its fetch offset past records that it hasn't synced.
 	FollowerAckBeforeSync Name = "follower-ack-before-sync"
-	// NoEpochCheck: a leader does not look whether a follower's log fits its own.
+	// NoEpochCheck: a leader doesn't check whether a follower's log has diverged.
 	NoEpochCheck Name = "no-epoch-check"
-	// TruncateByHighWatermark: a follower cuts its log to its high watermark (before KIP-101).
+	// TruncateByHighWatermark: a follower truncates its log to its high watermark, as Kafka did before KIP-101.
 	TruncateByHighWatermark Name = "truncate-by-high-watermark"
-	// ReadBeyondHighWatermark: consumers read what is not committed.
+	// ReadBeyondHighWatermark: consumers can read records above the high watermark.
 	ReadBeyondHighWatermark Name = "read-beyond-high-watermark"
-	// OldLeaderAcknowledges: a deposed leader answers what was parked as it follows.
+	// OldLeaderAcknowledges: a deposed leader acknowledges its pending writes after becoming a follower.
 	OldLeaderAcknowledges Name = "old-leader-acknowledges"
-	// ProposedReplicaIgnored: the high watermark passes a replica that joins (KIP-497).
+	// ProposedReplicaIgnored: the high watermark doesn't wait for a replica that is joining the ISR (KIP-497).
 	ProposedReplicaIgnored Name = "proposed-replica-ignored"
-	// ProposalTakenForCommitted: it passes one that is to leave, before the controller knows.
+	// ProposalTakenForCommitted: the high watermark stops waiting for a replica before the controller has confirmed its
+	// removal from the ISR.
 	ProposalTakenForCommitted Name = "proposal-taken-for-committed"
-	// JoinsBelowEpochStart: a replica joins the in-sync replicas without the log that the leader had
-	// when its epoch began.
+	// JoinsBelowEpochStart: a replica joins the ISR before it has caught up to the start of the leader's epoch.
 	JoinsBelowEpochStart Name = "joins-below-epoch-start"
-	// CommitsBelowMinISR: the high watermark moves with too few in sync (KIP-966).
+	// CommitsBelowMinISR: the high watermark advances with too few in-sync replicas (KIP-966).
 	CommitsBelowMinISR Name = "commits-below-min-isr"
 	// MissedTombstonesIgnored: a follower continues although compaction has removed tombstones or
 	// markers that it never got.
 	MissedTombstonesIgnored Name = "missed-tombstones-ignored"
-	// HungDiskKeepsLeading: a broker whose disk hangs sends heartbeats as before.
+	// HungDiskKeepsLeading: a broker with a hung disk keeps sending heartbeats.
 	HungDiskKeepsLeading Name = "hung-disk-keeps-leading"
-	// DeletionFailsTheDisk: compaction takes the deletion of its log for a failure of the disk.
+	// DeletionFailsTheDisk: compaction mistakes the deletion of its log for a disk failure.
 	DeletionFailsTheDisk Name = "deletion-fails-the-disk"
 	// OutOfSyncElected: any live replica may lead.
 	OutOfSyncElected Name = "out-of-sync-elected"
-	// LeaderEpochStays: another leader, the same epoch.
+	// LeaderEpochStays: the leader changes without a new leader epoch.
 	LeaderEpochStays Name = "leader-epoch-stays"
-	// LostLogKeptInSync: a broker with a new disk stays in sync.
+	// LostLogKeptInSync: a broker stays in the ISR after its disk is replaced.
 	LostLogKeptInSync Name = "lost-log-kept-in-sync"
-	// ControllerAnswersBeforeCommit: what was answered may never have been.
+	// ControllerAnswersBeforeCommit: the controller acknowledges a change before it is committed.
 	ControllerAnswersBeforeCommit Name = "controller-answers-before-commit"
-	// ControllerUnconfirmed: one that was suspended says what was true before.
+	// ControllerUnconfirmed: a controller that was suspended answers from stale state, without confirming that it is
+	// still the leader.
 	ControllerUnconfirmed Name = "controller-unconfirmed"
-	// DuplicateAppended: a leader does not know a batch again.
+	// DuplicateAppended: a leader fails to recognize a retried batch.
 	DuplicateAppended Name = "duplicate-appended"
 	// FollowerForgetsProducers: only leaders keep track of producers.
 	FollowerForgetsProducers Name = "follower-forgets-producers"
-	// MetadataNotSynced: a controller answers for entries before they are synced.
+	// MetadataNotSynced: a controller acknowledges metadata entries before syncing them.
 	MetadataNotSynced Name = "metadata-not-synced"
-	// ZombieProducerAccepted: who lost its transactional id may end the transaction.
+	// ZombieProducerAccepted: a fenced producer can still end the transaction.
 	ZombieProducerAccepted Name = "zombie-producer-accepted"
 	// EpochOverflows: a producer whose transaction timed out in its last epoch continues in the epoch that is reserved for
 	// markers, so the markers of its next transaction have a negative epoch (KAFKA-20090).
 	EpochOverflows Name = "epoch-overflows"
-	// LateBatchBeginsTransaction: a batch is appended though the coordinator knows nothing of
-	// the partition (before KIP-890).
+	// LateBatchBeginsTransaction: a transactional batch is appended to a partition that the coordinator doesn't know
+	// about, as in Kafka before KIP-890.
 	LateBatchBeginsTransaction Name = "late-batch-begins-transaction"
 	// ListedPartitionNotJoined: a partition that joins a transaction without a write gets no marker.
 	ListedPartitionNotJoined Name = "listed-partition-not-joined"
 	// EarlierJoinsForgotten: a coordinator that has taken over a transaction writes markers only to the partitions that join later.
 	EarlierJoinsForgotten Name = "earlier-joins-forgotten"
-	// ReadBeyondLastStable: readers of committed records get what is still open.
+	// ReadBeyondLastStable: read-committed consumers receive records from open transactions.
 	ReadBeyondLastStable Name = "read-beyond-last-stable"
-	// AbortedNotListed: nobody tells them which transactions were aborted.
+	// AbortedNotListed: fetch responses don't list aborted transactions.
 	AbortedNotListed Name = "aborted-not-listed"
-	// CoordinatorLoadsNothing: a coordinator begins before it has read its partition: offsets
-	// are as if nobody had committed any.
+	// CoordinatorLoadsNothing: a coordinator starts serving before it has loaded its partition, so committed offsets
+	// appear to be missing.
 	CoordinatorLoadsNothing Name = "coordinator-loads-nothing"
-	// CoordinatorLoadsUncommitted: it takes for true what its predecessor could not commit.
+	// CoordinatorLoadsUncommitted: a coordinator trusts records that its predecessor never committed.
 	CoordinatorLoadsUncommitted Name = "coordinator-loads-uncommitted"
-	// CoordinatorAppendsAfterFailure: a coordinator appends a record, and answers, although the disk has refused the one before it.
+	// CoordinatorAppendsAfterFailure: a coordinator appends and acknowledges a record even though the previous write
+	// failed.
 	CoordinatorAppendsAfterFailure Name = "coordinator-appends-after-failure"
-	// StaleMemberCommits: offsets are taken from members whose partitions others have.
+	// StaleMemberCommits: a member can commit offsets for partitions that now belong to another member.
 	StaleMemberCommits Name = "stale-member-commits"
-	// ReplacementForgotten: who took a static member's place while the group rebalances has it
-	// only until the coordinator is lost; the next one hears the predecessor again.
+	// ReplacementForgotten: replacing a static member during a rebalance isn't persisted, so the next coordinator accepts
+	// the replaced member again.
 	ReplacementForgotten Name = "replacement-forgotten"
 	// SnapshotForgetsEpochs: a producer snapshot leaves out producers whose epoch a transaction
 	// marker has raised.
@@ -124,13 +130,14 @@ const (
 	// LeftTaskNotAborted: a task leaves without a commit, and its output stays in the transaction of
 	// the other tasks.
 	LeftTaskNotAborted Name = "left-task-not-aborted"
-	// RestoreTrustsEnd: a restore ends where a broker says, although the last commit has written more.
+	// RestoreTrustsEnd: a restore stops at the end offset that a broker reports, even though the last commit wrote beyond
+	// it.
 	RestoreTrustsEnd Name = "restore-trusts-end"
-	// GreatestWatermark: watermarks are combined to their maximum instead of their minimum.
+	// GreatestWatermark: watermarks are combined by taking the maximum instead of the minimum.
 	GreatestWatermark Name = "greatest-watermark"
 	// PreviousOutcomesIgnored: an entity looks for the outcome of a command only in the current generation.
 	PreviousOutcomesIgnored Name = "previous-outcomes-ignored"
-	// ExpiredCommandDecided: an entity decides about a command whose outcome it may have forgotten.
+	// ExpiredCommandDecided: an entity handles a command so old that its earlier outcome may have been forgotten.
 	ExpiredCommandDecided Name = "expired-command-decided"
 	// ReplyBeforeCommit: a worker sends its direct replies before it commits their transaction.
 	ReplyBeforeCommit Name = "reply-before-commit"
@@ -139,27 +146,28 @@ const (
 	ComparisonDropped Name = "comparison-dropped"
 )
 
-// Mistakes in operators, in the passes of the compiler and in the merge of inputs. Generated programs must catch them.
+// Bugs in operators, compiler passes and input merging. Generated programs must catch them.
 const (
-	// WindowTakesLateRecord: a window takes a record that comes in the millisecond in which it closes.
+	// WindowTakesLateRecord: a window accepts a record that arrives in the same millisecond that it closes.
 	WindowTakesLateRecord Name = "window-takes-late-record"
-	// SessionGapExclusive: a record that is exactly the gap after a session starts a new one.
+	// SessionGapExclusive: a record exactly one gap after a session starts a new session instead of extending it.
 	SessionGapExclusive Name = "session-gap-exclusive"
-	// SlidingWindowMissing: a record that is out of order gets no sliding window for the records behind it.
+	// SlidingWindowMissing: an out-of-order record doesn't create the sliding window that starts just after it.
 	SlidingWindowMissing Name = "sliding-window-missing"
-	// SliceTakesLateRecord: a record that is late for some of its windows is added to the slice of the records that are in time.
+	// SliceTakesLateRecord: a record that is late for some of its windows is added to the same slice as on-time records.
 	SliceTakesLateRecord Name = "slice-takes-late-record"
-	// PiecesOverlap: what is merged of three or more slices counts from one window too early.
+	// PiecesOverlap: a partial aggregate merged from three or more slices takes effect one window too early.
 	PiecesOverlap Name = "pieces-overlap"
-	// PieceForgottenAtStart: after a restart, the open windows of a key lack a piece that has moved on without a write.
+	// PieceForgottenAtStart: after a restart, a key's open windows are missing a partial aggregate that had advanced
+	// without being written.
 	PieceForgottenAtStart Name = "piece-forgotten-at-start"
 	// DistinctForgetsAtStart: after a restart, Distinct reads only the later of its two windows.
 	DistinctForgetsAtStart Name = "distinct-forgets-at-start"
 	// RowLivesTooLong: a row expires a millisecond after its time-to-live.
 	RowLivesTooLong Name = "row-lives-too-long"
-	// JoinWindowExclusive: a join of streams misses the earliest partner that its window allows.
+	// JoinWindowExclusive: a stream join misses a match at the very start of its window.
 	JoinWindowExclusive Name = "join-window-exclusive"
-	// PartnerNotStored: an outer join notes only in its cache that a waiting record has found a partner.
+	// PartnerNotStored: an outer join marks a record as matched in its cache, but not in its store.
 	PartnerNotStored Name = "partner-not-stored"
 	// OldForeignKeyKept: a row whose foreign key changes stays subscribed to the old one.
 	OldForeignKeyKept Name = "old-foreign-key-kept"
@@ -167,15 +175,15 @@ const (
 	RetractionLost Name = "retraction-lost"
 	// RankingTieReversed: of two entries with the same value, Top prefers the greater key.
 	RankingTieReversed Name = "ranking-tie-reversed"
-	// LastTieByArrival: of two records with the same event time, First and Last go by which arrives first.
+	// LastTieByArrival: First and Last break event time ties by arrival order.
 	LastTieByArrival Name = "last-tie-by-arrival"
 	// CombinerTakesLateRecord: a late record becomes a part of a partial aggregate.
 	CombinerTakesLateRecord Name = "combiner-takes-late-record"
 	// ViewHidesUpdates: a table may skip updates, although an operator sees each of them through a filter or a mapping.
 	ViewHidesUpdates Name = "view-hides-updates"
-	// TableRankedAsStream: a lookup can miss the row of its own millisecond.
+	// TableRankedAsStream: a lookup can miss a table update with the same timestamp.
 	TableRankedAsStream Name = "table-ranked-as-stream"
-	// NoStageAfterCalls: an ordered operator stays in the task of an asynchronous call before it.
+	// NoStageAfterCalls: an ordered operator runs in the same task as an asynchronous call upstream of it.
 	NoStageAfterCalls Name = "no-stage-after-calls"
 	// CopyUpdatedLast: the copy of a table gets an update after the other readers of the table.
 	CopyUpdatedLast Name = "copy-updated-last"
@@ -185,18 +193,20 @@ const (
 	UpdatesCombined Name = "updates-combined"
 	// BackfillEndsEarly: a backfill that is interrupted by a commit does not continue.
 	BackfillEndsEarly Name = "backfill-ends-early"
-	// DrainSkipsInput: a drain takes the input for processed, although its records are before the horizon.
+	// DrainSkipsInput: a drain treats its input as finished while records before the horizon are still unprocessed.
 	DrainSkipsInput Name = "drain-skips-input"
 	// TieNotAwaited: a record does not wait for a source with a lower rank that has reached the same time.
 	TieNotAwaited Name = "tie-not-awaited"
 	// WatermarkPassesSorter: the watermark is not held back for the records that wait in the sorter.
 	WatermarkPassesSorter Name = "watermark-passes-sorter"
-	// ReleasedPathForgotten: after a restart, the sorter has only a part of the turn of the last record that it has released.
+	// ReleasedPathForgotten: after a restart, the sorter remembers only part of its last released record's position in
+	// the processing order.
 	ReleasedPathForgotten Name = "released-path-forgotten"
-	// BlockHidesOldest: a spilled block counts as being as old as its first record, and not as its oldest one.
+	// BlockHidesOldest: a spilled block is dated by its first record instead of its oldest.
 	BlockHidesOldest Name = "block-hides-oldest"
 	// WatermarkBeforeRecords: a task applies the watermark of its writers although it has not read their records yet.
 	WatermarkBeforeRecords Name = "watermark-before-records"
-	// BranchesByArrival: two results of one record are sorted by their arrival, and not by their ways through the graph.
+	// BranchesByArrival: two results of the same record are ordered by arrival instead of by their paths through the
+	// graph.
 	BranchesByArrival Name = "branches-by-arrival"
 )

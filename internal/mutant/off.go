@@ -2,7 +2,7 @@
 
 package mutant
 
-// Is reports whether the running program has the bug: never, without the build tag.
+// Is reports whether a bug is enabled. Without the build tag, it is always false.
 func Is(Name) bool { return false }
 
 // Set panics, because only a program with the build tag can have a bug. It lets CI vet its callers without the tag.

@@ -4,11 +4,11 @@ package mutant
 
 import "os"
 
-// active is the bug of this process. A test of a package gets it from its environment.
+// active is the enabled bug. Package tests select it with LEAT_MUTANT.
 var active = Name(os.Getenv("LEAT_MUTANT"))
 
-// Is reports whether the running program has the bug.
+// Is reports whether a bug is enabled.
 func Is(n Name) bool { return n == active }
 
-// Set gives the program a bug, or none with "". Nothing else may run at the same time.
+// Set enables a bug, or none if n is "". It must not be called while other code is running.
 func Set(n Name) { active = n }

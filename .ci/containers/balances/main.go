@@ -1,4 +1,4 @@
-// Command balances is the app of the suite "rollout". Version 1 forgets to subtract fees, and version 2 fixes that.
+// Command balances is the app used by the "rollout" suite. Version 1 forgets to subtract fees, and version 2 fixes that.
 package main
 
 import (

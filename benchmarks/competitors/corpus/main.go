@@ -133,7 +133,7 @@ func withFranz(address, topic string, j job) {
 	}
 }
 
-// withKafkaGo writes without transactions, which the writer of kafka-go does not have.
+// withKafkaGo writes without transactions, which kafka-go's writer doesn't support.
 func withKafkaGo(address, topic string, j job) {
 	w := &kafka.Writer{Addr: kafka.TCP(address), Topic: topic, BatchSize: 10_000, BatchBytes: maxBatch, BatchTimeout: linger, RequiredAcks: kafka.RequireAll}
 	check(w.Compression.UnmarshalText([]byte(j.Codec)))

@@ -60,7 +60,7 @@ func start(graph *goka.GroupGraph, broker, dir string) {
 	}()
 }
 
-// event and summary are those of ../../peers/leat_app.go.
+// event and summary mirror the types in ../../peers/leat_app.go.
 type event struct {
 	ID       int64    `json:"id"`
 	Time     int64    `json:"time"`

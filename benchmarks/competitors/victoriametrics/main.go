@@ -61,5 +61,5 @@ func main() {
 	bufio.NewScanner(os.Stdin).Scan()
 	aggregators.MustStop()
 	fmt.Println(counted.Load())
-	select {} // the benchmark still reads what the process has used
+	select {} // stay alive so that the benchmark can read our resource usage
 }

@@ -18,7 +18,7 @@ type Account struct {
 	Balance int64                 `json:"balance"`
 }
 
-// Commands ask for something.
+// Commands request a change, and may be rejected.
 type (
 	Open struct {
 		Owner personal.Data[string] `json:"owner"`
@@ -29,14 +29,14 @@ type (
 	Withdraw Deposit
 )
 
-// Events say what has happened.
+// Events record what happened.
 type (
 	Opened    Open
 	Deposited Deposit
 	Withdrawn Withdraw
 )
 
-// InsufficientFunds is the reason to reject a withdrawal.
+// InsufficientFunds is returned when a withdrawal exceeds the balance.
 type InsufficientFunds struct {
 	Balance int64 `json:"balance"`
 }
@@ -46,7 +46,7 @@ func (e InsufficientFunds) Error() string { return fmt.Sprintf("the balance is o
 const maxAmount = 1_000_000_000
 
 var (
-	errExists    = errors.New("it exists already")
+	errExists    = errors.New("it already exists")
 	errNoAccount = errors.New("there is no such account")
 	errAmount    = fmt.Errorf("the amount must be between 1 and %d", maxAmount)
 )

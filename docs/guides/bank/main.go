@@ -1,4 +1,4 @@
-// Command bank keeps accounts and transfers by event sourcing, behind an HTTP API. See README.md.
+// Command bank is an event-sourced service for accounts and transfers, with an HTTP API. See README.md.
 package main
 
 import (
@@ -78,14 +78,14 @@ func serve(ctx context.Context, p *program.Running, turnover *stream.View[string
 	return nil
 }
 
-// answer returns a handler that answers with the result of f as JSON.
+// answer returns a handler that responds with f's result as JSON.
 func answer(f func(*http.Request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if result, err := f(r); err != nil {
 			eventsource.WriteError(w, err)
 		} else {
 			w.Header().Set("Content-Type", "application/json")
-			_ = json.NewEncoder(w).Encode(result) // the client has left
+			_ = json.NewEncoder(w).Encode(result) // fails only if the client has disconnected
 		}
 	}
 }

@@ -44,7 +44,7 @@ func TestTransferIsPaidBack(t *testing.T) {
 	}
 }
 
-// running is the program while it runs.
+// running is a running instance of the bank.
 type running struct {
 	t    *testing.T
 	url  string
@@ -73,7 +73,7 @@ func start(t *testing.T, p *program.Program, arguments ...string) *running {
 	return &running{t, strings.TrimSpace(strings.TrimPrefix(line, "The bank is open at ")), stop}
 }
 
-// call sends a request such as "POST /accounts/1001/deposit", which can end with the id of its command.
+// call sends a request such as "POST /accounts/1001/deposit", optionally followed by a command ID.
 func (b *running) call(request, body string) string {
 	words := strings.Fields(request)
 	r, _ := http.NewRequestWithContext(b.t.Context(), words[0], b.url+words[1], strings.NewReader(body))

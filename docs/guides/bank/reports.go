@@ -26,7 +26,7 @@ func (t Turnover) add(e eventsource.Event) Turnover {
 	return t
 }
 
-// Statement lists the bookings of an account.
+// Statement lists an account's deposits and withdrawals.
 type Statement struct {
 	Owner    string    `json:"owner"`
 	Bookings []Booking `json:"bookings"`

@@ -12,8 +12,8 @@ var transfers = eventsource.New[Transfer]("transfers").
 	Outcome(accounts, Transfer.Taken).Outcome(accounts, Transfer.Paid).
 	Event(Transfer.Started).Event(Transfer.Progressed)
 
-// Transfer is a saga. It takes the money from one account and pays it into another. A large one waits for an approval in between. If that
-// does not come in time, or the other account does not take the money, it is paid back.
+// Transfer is a saga that withdraws money from one account and deposits it in another. Large transfers wait for
+// approval in between. If the approval times out or the deposit is rejected, the money is refunded.
 type Transfer struct {
 	From   string `json:"from"`
 	To     string `json:"to"`
@@ -27,7 +27,7 @@ const (
 	approvalTime = time.Minute
 )
 
-// Commands, and the timeout.
+// Start and Approve are commands. Expire is a timeout.
 type (
 	Start struct {
 		From   string `json:"from"`
@@ -49,7 +49,7 @@ type (
 
 var (
 	errAccounts   = errors.New("a transfer needs two different accounts")
-	errNotWaiting = errors.New("the transfer does not wait for an approval")
+	errNotWaiting = errors.New("the transfer is not waiting for approval")
 )
 
 func (t Transfer) Start(d *eventsource.Decision, c Start) error {
@@ -95,7 +95,7 @@ func (t Transfer) Paid(d *eventsource.Decision, o eventsource.Outcome[Deposit]) 
 	case o.Err == nil:
 		return d.Record(Progressed{"refunded", t.Reason})
 	}
-	return d.Record(Progressed{"stuck", o.Err.Error()}) // a person has to look at it
+	return d.Record(Progressed{"stuck", o.Err.Error()}) // needs manual intervention
 }
 
 func (t Transfer) pay(d *eventsource.Decision, account string, progress Progressed) error {

@@ -17,7 +17,7 @@ import (
 
 var interval = flag.Duration("interval", 500*time.Millisecond, "time between two new jobs; 0 for none")
 
-// parts run beside the topology.
+// parts run alongside the topology.
 var parts = []program.Part{program.Go(addJobs), program.PrintFunc(done, show), program.PrintFunc(failed, show)}
 
 func main() {

@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/stream/streamtest"
 )
 
-// A failed job is retried after 1, 2, 4 and 8 seconds, also after restarts and crashes, and then put aside. Other jobs do not
-// wait.
+// A failed job is retried after 1, 2, 4 and 8 seconds, even across restarts and crashes, and then set aside. It doesn't
+// hold up other jobs.
 func TestTopology(t *testing.T) {
 	d := streamtest.New(t, queueTopology(func(_ string, j Job, attempt int) error {
 		if j.To == "nobody" || (j.To == "busy" && attempt < 3) {
@@ -61,7 +61,7 @@ func TestTopology(t *testing.T) {
 	}
 }
 
-// Jobs that wait when the program stops are retried after its next start, and each job has one result.
+// Jobs that are still waiting when the program stops are retried after its next start, and each job has one result.
 func TestRestart(t *testing.T) {
 	slow.Test(t)
 	dir := t.TempDir()

@@ -14,14 +14,14 @@ type Job struct {
 	Text string `json:"text"`
 }
 
-// Result is the result of the attempts to run a job.
+// Result is a job's outcome so far.
 type Result struct {
 	Job      Job    `json:"job"`
 	Attempts int    `json:"attempts"`
-	Error    string `json:"error,omitempty"` // of the last attempt
+	Error    string `json:"error,omitempty"` // from the last attempt
 }
 
-// The topics. The key is the unique id of a job.
+// All three topics are keyed by job ID.
 var (
 	jobs   = topology.NewTopic("queue-jobs", serde.String, serde.JSON[Job](), topology.Partitions(4))
 	done   = topology.NewTopic("queue-done", serde.String, serde.JSON[Result](), topology.Partitions(4))
@@ -30,7 +30,7 @@ var (
 
 const (
 	maxAttempts = 5
-	firstPause  = time.Second // before the second attempt; later pauses are twice as long as the one before
+	firstPause  = time.Second // before the first retry; doubles after each failure
 )
 
 // queueTopology returns this topology:
@@ -61,7 +61,7 @@ func queueTopology(try func(id string, j Job, attempt int) error) *topology.Topo
 // worker runs jobs.
 type worker struct {
 	try func(id string, j Job, attempt int) error
-	// waiting has a timer for the next attempt of each failed job.
+	// waiting holds a retry timer for each failed job.
 	waiting      *topology.Timers[string, Result]
 	done, failed *topology.Output[string, Result]
 }

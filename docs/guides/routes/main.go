@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/topology/sink/postgres"
 )
 
-// requests has an event for each request. The key is the route.
+// requests holds one event per request, keyed by route.
 var requests = topology.NewTopic("requests", serde.String, serde.JSON[Request](), topology.Retention(24*time.Hour))
 
 func (s Stats) add(r Request) Stats {
@@ -30,7 +30,7 @@ func newRow(k topology.WindowedKey[string], s Stats) row {
 	return row{k.StartTime(), k.Key, s.Requests, s.Errors, float64(p99.Microseconds()) / 1000}
 }
 
-// measure returns the topology and its result: the stats of each route and minute.
+// measure returns the topology and its table of stats per route and minute.
 func measure() (*topology.Topology, *topology.WindowedTable[string, Stats]) {
 	t := topology.New()
 	return t, t.From(requests).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(10*time.Second)).

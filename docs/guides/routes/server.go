@@ -27,9 +27,9 @@ func (s server) handle(route string, h http.HandlerFunc) {
 		answer := &answer{w, http.StatusOK}
 		h(answer, r)
 		event := Request{answer.status, time.Since(start)}
-		go func() { // the client does not wait until the event is on disk
+		go func() { // don't make the client wait for the write
 			if err := s.events.Write(s.ctx, route, event); err != nil && s.ctx.Err() == nil {
-				s.run.Config.Logger.Err(err).Str("route", route).Msg("a request is not counted")
+				s.run.Config.Logger.Err(err).Str("route", route).Msg("could not record a request")
 			}
 		}()
 	})
@@ -46,7 +46,7 @@ func (a *answer) WriteHeader(status int) {
 	a.ResponseWriter.WriteHeader(status)
 }
 
-// work is a route that is slow and fails now and then.
+// work is a slow handler that occasionally fails.
 func work(w http.ResponseWriter, _ *http.Request) {
 	time.Sleep(rand.N(200 * time.Millisecond))
 	if rand.IntN(10) == 0 {
@@ -54,7 +54,7 @@ func work(w http.ResponseWriter, _ *http.Request) {
 	}
 }
 
-// rows returns the stats of the last ten minutes, the latest first.
+// rows returns the stats for the last ten minutes, newest first.
 func (s server) rows(ctx context.Context) ([]row, error) {
 	rows := []row{}
 	now := time.Now()

@@ -12,14 +12,14 @@ type Request struct {
 	Duration time.Duration `json:"duration_ns"`
 }
 
-// Stats describes the requests of a route in one minute.
+// Stats summarizes one minute of requests to a route.
 type Stats struct {
 	Requests  int              `json:"requests"`
 	Errors    int              `json:"errors"`
 	Durations sketch.Quantiles `json:"durations"`
 }
 
-// row is the result for a route and minute, on the page and in the database.
+// row is one route's stats for one minute, as shown on the page and stored in the database.
 type row struct {
 	Minute   time.Time `json:"minute" db:",key"`
 	Route    string    `json:"route" db:",key"`

@@ -1,4 +1,4 @@
-// Command cafe follows the sales of some coffee shops.
+// Command cafe tracks sales at a chain of coffee shops.
 package main
 
 import (
@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Sale is what a till reports. The key of its record is the product.
+// Sale is what a till reports. The record's key is the product.
 type Sale struct {
 	Shop string `json:"shop"`
 	Cups int    `json:"cups"`
@@ -56,7 +56,7 @@ var cupsPerMinute = topology.NewTopic("cups-per-minute", serde.Windowed(serde.St
 var prices = topology.NewTopic("prices", serde.String, serde.JSON[int](), topology.Partitions(4), topology.Compacted())
 var revenue = topology.NewTopic("revenue", serde.String, serde.JSON[int](), topology.Compacted())
 
-// Payment is what a shop has earned with a sale.
+// Payment is what a shop earned from one sale.
 type Payment struct {
 	Shop  string
 	Cents int

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// serve adds a page with the revenue of a shop to the web server of the program.
+// serve adds an HTTP endpoint that reports a shop's revenue.
 func serve(totals *topology.Table[string, int]) program.Part {
 	return program.Serve(func(_ context.Context, r *program.Running) error {
 		r.Mux.HandleFunc("GET /revenue/{shop}", func(w http.ResponseWriter, req *http.Request) {

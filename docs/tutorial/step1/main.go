@@ -1,4 +1,4 @@
-// Command cafe follows the sales of some coffee shops.
+// Command cafe tracks sales at a chain of coffee shops.
 package main
 
 import (
@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Sale is what a till reports. The key of its record is the product.
+// Sale is what a till reports. The record's key is the product.
 type Sale struct {
 	Shop string `json:"shop"`
 	Cups int    `json:"cups"`

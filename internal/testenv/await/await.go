@@ -1,4 +1,4 @@
-// Package await waits in tests for things that happen in the background.
+// Package await lets tests wait for conditions that become true in the background.
 package await
 
 import (
@@ -9,13 +9,15 @@ import (
 // Timeout is long, because tests run in parallel on slow machines.
 const Timeout = slowdown * 60 * time.Second
 
-// The pause between two checks grows. Many conditions send requests, which take processor time from the work that they wait for.
+// Polling slows down over time, because many conditions send requests that compete for CPU with the work being
+// awaited.
 const (
 	shortestPause = 2 * time.Millisecond
 	longestPause  = 20 * time.Millisecond
 )
 
-// True waits until condition returns true. After [Timeout] it fails the test, whose message names what.
+// True polls until condition returns true, and fails the test after [Timeout]. what describes the condition in the
+// failure message.
 func True(t testing.TB, what string, condition func() bool) {
 	t.Helper()
 	began := time.Now()

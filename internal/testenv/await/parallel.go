@@ -6,7 +6,7 @@ import (
 	"strconv"
 )
 
-// minParallel is the least number of tests that [Together] lets run at a time.
+// minParallel is the minimum parallelism that [Together] sets.
 const minParallel = 8
 
 // Together raises the default of -parallel, for a package whose tests wait more than they compute. Call it in TestMain,

@@ -1,5 +1,6 @@
-// Package bankcase is an event-sourced bank for tests with faults: its entities, random calls, and the checks of what callers saw.
-// The kill test of package eventsource and the simulator share it.
+// Package bankcase is an event-sourced bank for fault injection tests. It provides the entities, a generator of
+// random calls, and checks on what the callers observed. It is shared by the simulator and package eventsource's kill
+// test.
 package bankcase
 
 import (
@@ -18,14 +19,14 @@ const (
 	Audits    = "audits"
 )
 
-// State is the state of an account, which has a balance, or of a transfer, which has the other fields.
+// State is shared by accounts and transfers. Accounts use Balance, and transfers use the other fields.
 type State struct {
 	Balance int64
 	Start
 	Status string
 }
 
-// The commands of accounts. Transfer is the key of the transfer that has sent one, or "".
+// Account commands. Transfer is the key of the transfer that sent the command, or "".
 type (
 	Deposit struct {
 		Amount   int64
@@ -45,7 +46,7 @@ type (
 	expire  struct{}
 )
 
-// The events. An account is booked, a transfer is started and then gets statuses, and an audit counts the withdrawals of an account.
+// Events. Accounts record booked, transfers record started and became, and audits record counted for each withdrawal.
 type (
 	booked  Deposit // the amount of a withdrawal is negative
 	started Start
@@ -63,13 +64,13 @@ const (
 	paid     = "paid"
 )
 
-// Bank has the entities by their names.
+// Bank maps names to entities.
 type Bank map[string]*eventsource.Entity[State]
 
-// New returns a bank whose transfers wait for their approval for the time of patience.
+// New returns a bank. patience is how long transfers wait for approval.
 //
-// Only commands of callers look at the status of a transfer. So an outcome or a timeout that arrives twice, or a timeout that was
-// cancelled, moves money and is noticed.
+// Only callers' commands check a transfer's status. So a duplicated outcome or timeout, or a canceled timeout that
+// still fires, moves money and will be detected.
 func New(patience time.Duration, options ...eventsource.Option) Bank {
 	accounts := eventsource.New[State](Accounts, options...).
 		Command(func(_ State, d *eventsource.Decision, c Deposit) error { return d.Record(booked(c)) }).

@@ -29,7 +29,8 @@ type Outcome struct {
 // Result says how a call has ended.
 type Result string
 
-// The results. After Unknown, a command may have taken effect or not. Failed means that the entity has not looked at it.
+// The possible results. After Unknown, a command may or may not have taken effect. Failed means that the entity never
+// handled it.
 const (
 	Unknown  Result = ""
 	Accepted Result = "accepted"
@@ -41,7 +42,7 @@ const (
 // accountKeys are few, so that callers and transfers compete for them.
 var accountKeys = []string{"ann", "ben", "cleo", "dan", "eve"}
 
-// Reads returns a read of each account. Make them when the bank has nothing more to do.
+// Reads returns one read per account. Run them once the bank is idle.
 func Reads() (calls []Call) {
 	for _, key := range accountKeys {
 		calls = append(calls, Call{Entity: Accounts, Key: key})
@@ -56,7 +57,7 @@ type Caller struct {
 	count    int
 	versions map[string]int64 // the latest that it has seen
 	last     Call             // the latest command
-	transfer string           // which it may still approve
+	transfer string           // a transfer that this caller may still approve
 }
 
 // NewCaller returns a caller. Its name must be unique.

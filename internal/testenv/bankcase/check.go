@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/stream/eventsource"
 )
 
-// Events are the committed events of each entity, those of a key in the order of their topic.
+// Events holds each entity's committed events. Each key's events are in topic order.
 type Events map[string][]eventsource.Event
 
 // byKey returns the events of each key of an entity.
@@ -75,7 +75,8 @@ func Check(calls, final []Call, all Events) (violations []string) {
 	return violations
 }
 
-// firstOutcomes merges the calls with the same id, which must all have the same outcome. Those of an id come from one caller, in order.
+// firstOutcomes merges calls that share an ID, and checks that their outcomes agree. Such calls come from one caller,
+// in order.
 func firstOutcomes(calls []Call) (merged []Call, err error) {
 	index := map[string]int{}
 	for _, c := range calls {
@@ -161,8 +162,8 @@ func eventOf(command any) any {
 	return became{approved}
 }
 
-// checkSagas checks that each transfer has taken one of its three ways, with exactly the bookings of that way, and that each withdrawal was
-// audited once.
+// checkSagas checks that each transfer was refused, completed or refunded, with exactly the matching bookings. It
+// also checks that each withdrawal was audited once.
 func (all Events) checkSagas() error {
 	bookings := map[string][]string{}
 	for _, e := range all[Accounts] {
@@ -208,10 +209,10 @@ func (all Events) checkSum(final []Call) error {
 	return nil
 }
 
-// checkLinearizable checks that the calls of each key fit one order in which each takes effect between its beginning and its end.
+// checkLinearizable checks that each key's history is linearizable.
 //
-// No caller has seen the work of sagas, or what became of a command with an unknown outcome. These are taken from the events, and can take
-// effect at any time after the command or the transfer has begun.
+// No caller observes the steps of a saga, or the effect of a command with an unknown outcome. Those operations are
+// reconstructed from the events, and may take effect at any time after the command or transfer began.
 func (all Events) checkLinearizable(calls []Call) error {
 	histories := map[string][]porcupine.Operation{}
 	byID := map[string]Call{}
@@ -244,7 +245,8 @@ func (all Events) checkLinearizable(calls []Call) error {
 	return nil
 }
 
-// step is the model of a key. It reports whether a call or an event is possible at a version and state, and returns those after it.
+// step is the sequential model for one key. It reports whether a call or event is valid in the current state, and
+// returns the next state.
 func step(now Outcome, input any) (bool, Outcome) {
 	if e, ok := input.(eventsource.Event); ok {
 		next := after(now, e.Data)

@@ -17,8 +17,8 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
-// chromium is a browser that is driven with the DevTools protocol: JSON messages that end with a zero byte, on the file
-// descriptors 3 and 4. It ends when they are closed. All tests share one, because it is expensive to start.
+// chromium is a browser controlled over the DevTools protocol, using NUL-terminated JSON messages on file descriptors
+// 3 and 4. It exits when they are closed. All tests share one browser, because starting it is expensive.
 type chromium struct {
 	commands *os.File
 

@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/model"
 )
 
-// runAtLeastOnce runs a program a second time, without transactions. It skips programs that have state.
+// runAtLeastOnce runs a program a second time, without transactions. It skips stateful programs.
 func (c Case) runAtLeastOnce(former *plan.Physical, plans []*plan.Physical) error {
 	if slices.ContainsFunc(plans, needsTransactions) {
 		return nil

@@ -15,14 +15,14 @@ import (
 	"github.com/leatlog/leat/topology/sink"
 )
 
-// This file and build_tables.go write a program in the DSL.
+// This file and build_tables.go translate a model program into the DSL.
 
 type (
 	stream = topology.Stream[string, string]
 	record = topology.Record[string, string]
 )
 
-// Topic returns the name of the topic of a From, a Global or a To, or for the dead letters of another step.
+// Topic returns the topic name for a From, Global or To step. For any other step, it returns the dead letter topic.
 func (c Case) Topic(step int) string {
 	if c.Program[step].How.Source {
 		return plan.FeedTopic(c.appOf(step), stepName(step))
@@ -30,10 +30,10 @@ func (c Case) Topic(step int) string {
 	return cmp.Or(c.Program[step].How.Topic, fmt.Sprint("t", step))
 }
 
-// Build returns the topology of the program. prefix is put before the names of its topics.
+// Build returns the program's topology, with prefix prepended to all topic names.
 func (c Case) Build(prefix string) *topology.Topology { return c.BuildAll(prefix)[0] }
 
-// BuildAll is Build for a program that may have a Cut, and so two topologies.
+// BuildAll returns the program's topologies: two if a Cut splits it into two apps, and otherwise one.
 func (c Case) BuildAll(prefix string) []*topology.Topology {
 	b := &builder{Case: c, top: topology.New(), prefix: prefix, shapes: shapes(c.Program), built: make([]result, len(c.Program))}
 	added := c.added()
@@ -55,14 +55,14 @@ func stepName(id int) string { return fmt.Sprint("s", id) }
 
 type builder struct {
 	Case
-	// second is the app behind a Cut, or nil.
+	// second is the app downstream of a Cut, or nil.
 	top, second *topology.Topology
 	prefix      string
 	shapes      []shape
 	built       []result
 }
 
-// result has what a step has returned in the DSL.
+// result holds the DSL objects that building a step produced.
 type result struct {
 	stream *stream
 	side   func() *stream
@@ -83,13 +83,13 @@ type step struct {
 	*result
 	id   int
 	name string
-	// form has the choices that are left of How.Form.
+	// form is the part of How.Form that choose hasn't consumed yet.
 	form int
 	// inPlace is set for an aggregation whose functions change their arguments.
 	inPlace bool
 }
 
-// choose returns a number below n. All are 0 in the plainest form.
+// choose picks one of n equivalent ways to write the step. 0 is always the simplest.
 func (s *step) choose(n int) int {
 	choice := s.form % n
 	s.form /= n
@@ -104,7 +104,7 @@ func (s *step) topic() topology.Topic[string, string] {
 	return topology.NewTopic(s.prefix+s.Topic(s.id), serde.String, serde.String)
 }
 
-// write builds a To with one of the two methods of its input.
+// write builds an output, using either To or ToSink.
 func write[K, V any](s *step, to func(topology.Topic[K, V], ...topology.Option), toSink func(string, sink.Target[K, V], ...topology.SerdeOption),
 	key topology.Serde[K], value topology.Serde[V],
 ) {
@@ -125,7 +125,7 @@ func write[K, V any](s *step, to func(topology.Topic[K, V], ...topology.Option),
 
 var errPlanned = errors.New("the function fails for this value")
 
-// check returns the error of the function of the step for a value.
+// check returns an error if the step's function is meant to fail on this value.
 func (s *step) check(value string) error {
 	if s.FailsOn(value) {
 		return errPlanned
@@ -133,7 +133,7 @@ func (s *step) check(value string) error {
 	return nil
 }
 
-// must is check for a function that returns no error.
+// must panics if the step's function is meant to fail on this value. It is for functions that can't return an error.
 func (s *step) must(value string) string {
 	if err := s.check(value); err != nil {
 		panic(err)
@@ -195,7 +195,7 @@ func storeOptions[O any](s *step, more ...any) (list []O) {
 		more = append(more, s.policy())
 	}
 	for _, m := range s.migrations(2) {
-		if s.Op != model.ToTable { // it can have one already
+		if s.Op != model.ToTable { // a ToTable may already have this option
 			more = append(more, m)
 		}
 	}
@@ -276,7 +276,7 @@ func (s *step) sourceOptions() []topology.SourceOption {
 	return list
 }
 
-// The functions of operators.
+// The callbacks passed to operators.
 func (s *step) accepts(v string) bool                 { return s.Accepts(s.must(v)) }
 func (s *step) key(v string) string                   { return s.Key(s.must(v)) }
 func (s *step) value(v string) string                 { return s.Value(s.must(v)) }
@@ -359,7 +359,7 @@ func (s *step) onStream(in *stream) *stream {
 // history is longer than any input, because each task has its own horizon.
 const history = 10 * 365 * 24 * time.Hour
 
-// transform builds the operators without state. Most have a second form whose function gets the record.
+// transform builds the stateless operators. Most have a variant whose callback takes the whole record.
 func (s *step) transform(in *stream) *stream {
 	plain := s.choose(2) == 0
 	opts := s.options()

@@ -16,7 +16,7 @@ type (
 
 func newOutput(name string) *output { return topology.NewOutput(name, serde.String, serde.String) }
 
-// processValues is FlatMapValues as a processor.
+// processValues implements FlatMapValues with a processor.
 func (s *step) processValues(in *stream, opts []topology.Option) *stream {
 	return in.ProcessValues(topology.ValuesProcessor[string, string, string]{
 		Process: func(_ *topology.ProcessorContext, r *record, forward func(string) error) error {
@@ -54,13 +54,14 @@ func forward(c *topology.ProcessorContext, out *output, key, value string) error
 	return out.Forward(c, key, value)
 }
 
-// processorStore is one of the two kinds of stores. A versioned one has all its versions at the same time.
+// processorStore is either a key-value store or a versioned store. The versioned store uses the same timestamp for
+// every write.
 type processorStore struct {
 	rows     *topology.KeyValueStore[string, string]
 	versions *topology.VersionedStore[string, string]
 }
 
-// processor has what a Process declares.
+// processor holds the store, outputs and timers of a Process step.
 type processor struct {
 	*processorStore
 	outputs [2]*output

@@ -21,7 +21,8 @@ type (
 
 // numbers is a table whose values are numbers.
 type numbers[T any] struct {
-	// text converts them. Each reader does that itself, which keeps the order of the readers.
+	// text converts the values to strings. Each downstream step does its own conversion, which preserves the order of
+	// those steps.
 	text func() T
 	// write builds a To, which needs no conversion. It can be nil.
 	write func(to *step)
@@ -77,7 +78,7 @@ func (decimal[N]) Decode(src []byte) (N, error) {
 	return N(f), err
 }
 
-// keysOf returns the serde for the keys of a table with windows, in a topic of the program or in that of a sink.
+// keysOf returns the key serde for a windowed table. ofSink selects the serde used by a sink's topic.
 func keysOf(w model.Windows, ofSink bool) topology.Serde[windowedKey] {
 	switch {
 	case w.Kind == model.Hopping, w.Kind == model.Sliding:
@@ -112,7 +113,7 @@ func (s *step) windows() (w topology.Windows) {
 	return w.Grace(ms(s.Grace))
 }
 
-// fold is the function of an Aggregate, and foldSecond that for the second group of a Cogroup.
+// fold is an Aggregate's callback. foldSecond is the callback for a Cogroup's second input.
 func (s *step) fold(a, v string) string {
 	s.must(v)
 	if s.Fold == model.Total {
@@ -136,7 +137,8 @@ func minus(a, b string) string { return model.Text(model.Parse(a) - model.Parse(
 // tally is an aggregate that its functions change in place.
 type tally struct{ Sum string }
 
-// take changes both of its arguments, so an aggregate that two windows share gives wrong results.
+// take merges other into t and deliberately corrupts other. This exposes any aggregate that is wrongly shared by two
+// windows.
 func (t *tally) take(other *tally) *tally {
 	t.Sum = plus(t.Sum, other.Sum)
 	other.Sum = "1000000"
@@ -269,7 +271,8 @@ func (s *step) mapRow(k, v string) (string, bool) { return s.Value(k, v), s.Acce
 
 func (s *step) regrouped(v string) (string, string) { return s.Key(v), model.Text(s.Number(v)) }
 
-// suppression has limits that are never reached, because they count for each task.
+// suppression returns the step's Suppression. Its size limits are too high to reach, because they apply per task and
+// the model has no tasks.
 func (s *step) suppression() topology.Suppression {
 	limit := topology.UntilTimeLimit(ms(s.Span))
 	switch s.choose(4) {

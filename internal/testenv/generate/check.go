@@ -15,13 +15,13 @@ import (
 	"github.com/leatlog/leat/internal/testenv/model"
 )
 
-// PartitionsOf returns the number of partitions of the topic of a From, a Global or a To.
+// PartitionsOf returns the partition count of a From, Global or To step's topic.
 func (c Case) PartitionsOf(step int) int32 {
 	return c.Partitions + max(0, c.Program[step].How.Partitions-1)
 }
 
-// Events returns the input as it is written. An operator follows only the time of the sources that feed it, so each source that
-// is not quiet gets a last record with the same time.
+// Events returns the input as it will be written. An operator's time is driven only by its own sources, so Events
+// appends a final record with the same timestamp to every source that isn't marked Quiet.
 func (c Case) Events() []model.Event {
 	if c.events != nil {
 		return c.events
@@ -80,14 +80,14 @@ type Write struct {
 	plan.Record
 	Step      int
 	Partition int32
-	// Reached is the time of its partition.
+	// Reached is the partition time after this record.
 	Reached int64
 	// AtStart is set if the record must be written before the app starts.
 	AtStart bool
 }
 
-// Writes returns the records of the input by the times of their partitions. If a producer writes them in this order, and those
-// with the same time at once, none comes after its turn.
+// Writes returns the input records ordered by partition time. If a producer writes them in this order, with equal
+// times written together, no record will be processed out of order.
 func (c Case) Writes() (writes []Write) {
 	bytes := func(s string) []byte {
 		if s == "" {
@@ -118,15 +118,16 @@ func (c Case) inWriteOrder() []model.Turn {
 // ErrRefused is wrapped by the error of [Case.Check] if Build refuses the program. That is allowed, if it is rare.
 var ErrRefused = errors.New("refused")
 
-// ErrCounted is the error of [Case.Check] if the run has counted, with good reason, that its results can differ.
+// ErrCounted is returned by [Case.Check] if the engine legitimately reported out-of-order records, so that its
+// results may differ from the model's.
 var ErrCounted = errors.New("the run has counted records that came too late")
 
-// Failed reports whether an error of [Case.Check] is a fault.
+// Failed reports whether an error from [Case.Check] is a real test failure.
 func Failed(err error) bool {
 	return err != nil && !errors.Is(err, ErrRefused) && !errors.Is(err, ErrCounted)
 }
 
-// Check runs the case in memory, and returns an error unless it gives the results of the model.
+// Check runs the case in memory, and returns an error unless the results match the model.
 func (c Case) Check() (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -210,7 +211,7 @@ func (c Case) run(former *plan.Physical, plans []*plan.Physical) error {
 	if c.outOfOrder && err == nil {
 		return ErrCounted
 	}
-	// An added operator can find its inputs at different times, and a duplicate comes after its turn.
+	// Some disorder is expected: an added operator can find its inputs at different times, and duplicates arrive late.
 	explained := c.outOfOrder || addsSteps || c.atLeastOnce
 	if counted && !explained {
 		err = errors.Join(fmt.Errorf("%d records count as out of order and %d as behind a closed window, but no producer has paused", out.OutOfOrder, out.Closed), err)
@@ -221,7 +222,7 @@ func (c Case) run(former *plan.Physical, plans []*plan.Physical) error {
 	return nil
 }
 
-// checkRefusals forgets each Repartition in turn that stands between new keys and an operator that works by key. Build must notice.
+// checkRefusals omits each required Repartition in turn, and checks that Build rejects the program.
 func (c Case) checkRefusals() error {
 	byKey := []model.Op{model.Distinct, model.ToTable, model.ToVersionedTable, model.JoinTable, model.JoinTableWithin, model.JoinStreams}
 	shapes := shapes(c.Program)
@@ -250,11 +251,11 @@ func (c Case) mayCount() bool {
 	return c.Pace == schedule.Paused || c.hasUnrefutedJump()
 }
 
-// Compare returns an error unless the topics have the results of the model. read returns the records that a To has written, with
-// those of a partition in order.
+// Compare returns an error unless the output topics match the model. read returns the records written by a To step,
+// in order within each partition.
 //
-// Streams must have the same keys, values and times. The order within a key counts if the DSL promises it. Of a table only the
-// final rows count.
+// Streams must have the same keys, values and times. Per-key order is checked where the DSL guarantees it. For
+// tables, only the final rows are compared.
 func (c Case) Compare(read func(step int) []plan.Record) error {
 	emitted := model.Run(c.Program, c.Events())
 	shapes := shapes(c.Program)
@@ -300,7 +301,7 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 	return nil
 }
 
-// byKeys returns what counts of the records of each key.
+// byKeys groups records by key, keeping only the parts that are compared.
 func byKeys(records []model.Record, from shape) map[string][]model.Record {
 	keys := map[string][]model.Record{}
 	for _, r := range records {

@@ -6,10 +6,11 @@ import (
 	"github.com/leatlog/leat/internal/testenv/model"
 )
 
-// This file says what must hold even if a run has counted records as out of order.
+// This file defines what must hold even if a run processed records out of order.
 //
-// An order that comes late may find a newer price than in the model. But a table of orders that is joined with a table of customers must
-// still end with the join of their last rows, and a sum must have all its records. Otherwise one pause of a producer leaves a wrong row for ever.
+// A delayed order may join against a newer price than in the model. But a join of two tables must still converge to
+// the join of their final rows, and a sum must still include every record. Otherwise a single producer pause would
+// leave a row wrong forever.
 
 // inAnyOrder returns what is known about the results of each step if the partitions are read in any order.
 func (c Case) inAnyOrder() []certainty {
@@ -43,7 +44,8 @@ func (c Case) inAnyOrder() []certainty {
 	return all
 }
 
-// withoutEmptyGroups replaces the value 0 by a removal. Which groups have had a row for a while depends on the order.
+// withoutEmptyGroups replaces zero values with tombstones. Whether an empty group ever had a row depends on the
+// processing order.
 func withoutEmptyGroups(records []model.Record) []model.Record {
 	records = slices.Clone(records)
 	for i := range records {

@@ -15,10 +15,10 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// This file cuts a program into two apps. The first one writes a stream to a topic, and the second one has all that is behind it. For the
-// model, a Cut does nothing.
+// This file splits a program into two apps. The first app writes a stream to a topic, and the second runs everything
+// downstream of it. In the model, a Cut has no effect.
 
-// sortAndCut gives some sources a declared disorder, and cuts some programs.
+// sortAndCut gives some sources a disorder bound, and splits some programs into two apps.
 func (g *generator) sortAndCut(seed uint64) {
 	own := &generator{Rand: rand.New(rand.NewPCG(seed, 48)), unit: g.unit}
 	for id := range g.p {
@@ -55,15 +55,16 @@ func cutBehind(p model.Program, id int) model.Program {
 	return cut
 }
 
-// isBehindCut reports whether a step is in the second app. The Cut itself is.
+// isBehindCut reports whether a step runs in the second app, which includes the Cut itself.
 func isBehindCut(p model.Program, id int) bool {
 	return p[id].Op == model.Cut || slices.ContainsFunc(p[id].In, func(in int) bool { return isBehindCut(p, in) })
 }
 
-// fitsCut reports whether the inputs of a step are in its app, and mean the same there as in one app.
+// fitsCut reports whether a step's inputs are in the same app as the step, and behave as they would without the Cut.
 //
-// The second app has only the event time of the stream. Behind operators that hold records back, that is earlier than their turns, so
-// timers would fire at other moments, and a record that was not held back would be late less often.
+// The second app sees only each record's event time. Downstream of operators that hold records back, that is earlier
+// than the time at which a single app would process the record. Timers would then fire at different moments, and
+// fewer records would be late.
 func fitsCut(p model.Program, id int) bool {
 	s := &p[id]
 	behind := isBehindCut(p, id)
@@ -89,7 +90,7 @@ func dependsOnTurns(s *model.Step) bool {
 	return (hasTimers(s) && !s.Windows.OnClose) || s.Op == model.Distinct
 }
 
-// lags reports whether the event time of a step can be earlier than the turns of its records.
+// lags reports whether a step's event time can lag behind the time at which its records are processed.
 func lags(p model.Program, id int) bool {
 	s := &p[id]
 	return s.Windows.Kind != "" || s.Op == model.JoinStreams || s.Op == model.JoinTableWithin || s.Op == model.Suppress ||
@@ -105,8 +106,8 @@ func passesAtOnce(p model.Program, id int) bool {
 	return s.Op == model.From || (s.Windows.Kind == "" && slices.ContainsFunc(s.In, func(in int) bool { return passesAtOnce(p, in) }))
 }
 
-// The second app learns the time only from records, but its timers must get as far as those of the model. So if it has any, the
-// first app ends each partition of the topic with a tick, which the second one removes.
+// The second app's time advances only through records, but its timers must get as far as the model's. So if it has
+// timers, the first app ends each partition with a tick record, which the second app filters out.
 const ticks = "ticks"
 
 func (c Case) needsTicks() bool {
@@ -152,7 +153,7 @@ func (c Case) addCut(in schedule.Input, writes []Write) []Write {
 	return writes
 }
 
-// appOf returns the id of the app that has a step.
+// appOf returns the ID of the app that runs a step.
 func (c Case) appOf(step int) string {
 	if isBehindCut(c.Program, step) {
 		return schedule.AppID(1)

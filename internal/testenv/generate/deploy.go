@@ -10,16 +10,17 @@ import (
 	"github.com/leatlog/leat/internal/testenv/model"
 )
 
-// This file lets an app begin with a part of its program, and deploys the whole in the middle of the input. The model runs the
-// whole program over the whole input. That is what the earlier steps must give, and what some of the added ones must.
+// This file starts an app with part of its program, and deploys the rest midway through the input. The model runs the
+// whole program over the whole input. The original steps must match the model, and so must some of the added steps.
 
-// addLife lets some cases drain, and adds some steps of others by a deploy.
+// addLife makes some cases drain during their run, and makes some add steps in a deploy.
 func (c *Case) addLife(seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 49))
 	if slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.Op == model.Cut }) {
 		return
 	}
-	// Both can take the idle time, after which the next record of a source with a disorder may be out of order.
+	// A drain or deploy can outlast the idle timeout. The next record from a source with a disorder bound may then be out
+	// of order.
 	if c.Pace != schedule.Backlog && slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.Disorder > 0 }) {
 		return
 	}
@@ -32,7 +33,7 @@ func (c *Case) addLife(seed uint64) {
 	}
 }
 
-// added reports for each step whether the former program lacks it. It returns nil if that would be all steps or none.
+// added reports, for each step, whether the deploy adds it. It returns nil if that would be all steps or none.
 func (c Case) added() []bool {
 	added := make([]bool, len(c.Program))
 	for changed := true; changed; {
@@ -65,17 +66,17 @@ type certainty uint8
 
 const (
 	unknown certainty = iota
-	// whole results are those of the model.
+	// whole means that all results match the model.
 	whole
-	// finalRows is for a table whose rows end as those of the model, or for its updates.
+	// finalRows means that a table, or its update stream, ends with the same rows as in the model.
 	finalRows
-	// finalGroups is the same, except that groups can be missing which had lost all their rows before the deploy.
+	// finalGroups means that the final rows match, but groups that were emptied before the deploy may be missing.
 	finalGroups
-	// retainedRows is the same for a table with windows, which lacks those that had expired.
+	// retainedRows means that a windowed table's final rows match, except for windows that had already expired.
 	retainedRows
-	// laterRecords is for a stream that has all records with event times after the deploy.
+	// laterRecords means that a stream has every record whose event time is after the deploy.
 	laterRecords
-	// laterWindows is for a table with exactly the windows of the model that begin after the deploy.
+	// laterWindows means that a table has exactly the model's windows that start after the deploy.
 	laterWindows
 )
 
@@ -84,7 +85,7 @@ func (c Case) certainties() []certainty {
 	added := c.added()
 	shapes := shapes(c.Program)
 	all := make([]certainty, len(c.Program))
-	// These give records a later time than the app has reached.
+	// These steps can give a record an event time that is ahead of the app's current time.
 	ahead := slices.ContainsFunc(c.Program, func(s model.Step) bool {
 		return s.Op == model.Retime || s.Ahead > 0 || s.Jump > 0 || s.MovesTime || s.How.EventTime || s.LoadFirst
 	})
@@ -130,7 +131,7 @@ func (c Case) certainties() []certainty {
 	return all
 }
 
-// expected returns the records of the model that an output must have with a certainty, and the keys that it may lack.
+// expected returns the records that an output must contain at the given certainty, and the keys that it may omit.
 func (c Case) expected(to int, emitted []model.Record, certain certainty, deployed *deploy.Manifest) (_ []model.Record, optional map[string]bool) {
 	from := c.Program[to].In[0]
 	reached := int64(plan.NoTime)
@@ -153,7 +154,7 @@ func (c Case) expected(to int, emitted []model.Record, certain certainty, deploy
 			}
 		}
 		if added && certain == laterWindows && s.Operator == stepName(from) && s.Windows != nil {
-			for _, r := range emitted { // such a window exists because of a record just before it, which the operator may not have got
+			for _, r := range emitted { // this window is created by a record just before it, which the operator may have missed
 				optional[model.Name(r.Key, r.Window)] = c.Program[from].Windows.Kind == model.Sliding && r.Window.Start == began+1
 			}
 			return slices.DeleteFunc(slices.Clone(emitted), func(r model.Record) bool { return r.Window.Start <= began }), optional
@@ -187,8 +188,8 @@ func (c Case) watermarkAfter(step int, processed int64) int64 {
 	return watermark
 }
 
-// keepsRanks reports whether two plans take records with the same time in the same order. A source comes earlier once it feeds a lookup, and
-// then the model of neither program describes the whole run.
+// keepsRanks reports whether two plans break timestamp ties between sources in the same way. A source that starts
+// feeding a lookup moves up in that order, in which case neither program's model describes the whole run.
 func keepsRanks(former, next *plan.Physical) bool {
 	byRank := func(p *plan.Physical) (topics []string) {
 		var inputs []plan.Source

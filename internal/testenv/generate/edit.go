@@ -31,7 +31,7 @@ const (
 	Rename         Edit = "rename"
 )
 
-// Edits has all edits. Those that fit few programs are in it twice.
+// Edits lists all edits. Edits that rarely apply are listed twice, to make them more likely.
 var Edits = []Edit{RaiseVersion, ChangeFunction, ChangeType, ChangeType, Redefine, Redefine, AddBranch, AddHistory, Insert, Remove, Reorder, Reorder, Move, Rename}
 
 // withRoom returns the case with absent steps after each step, and more at the end.
@@ -58,7 +58,7 @@ func (c Case) withRoom() Case {
 type Editor struct {
 	*generator
 	from Case
-	// used has the steps of all programs so far. A new step never takes the index of one of them.
+	// used holds the steps of all programs so far. New steps never reuse their indexes.
 	used    model.Program
 	dropped []int
 	failed  bool
@@ -109,12 +109,12 @@ func sourceOrder(p model.Program) []model.Turn {
 	return model.Turns(p, events)
 }
 
-// copies stands for the step of the stores that the compiler adds.
+// copies is a pseudo step index for stores that the compiler adds.
 const copies = -1
 
 // storeNames returns each step's arguments for Topology.Dropped, or false if the program doesn't build.
 func (c Case) storeNames() (map[int][]string, bool) {
-	c.Sinks = nil // a mere proposal must not replace their targets
+	c.Sinks = nil // a trial build must not replace the sinks' targets
 	plans, err := c.plans()
 	if err != nil {
 		return nil, false
@@ -194,7 +194,7 @@ func (e *Editor) Apply(edit Edit) {
 	}
 }
 
-// TakeWaysOut changes the program as the messages of a refusal advise.
+// TakeWaysOut edits the program by following the advice in a refused deploy's messages.
 func (e *Editor) TakeWaysOut(refused Prediction) {
 	e.dropped = slices.AppendSeq(slices.Clone(refused.Refusals[NeedsDropped]), maps.Keys(refused.Next.Dropped))
 	past := pick(e.generator, model.FromNow, model.FromRetained, model.FromRetained)

@@ -9,22 +9,23 @@ import (
 	"github.com/leatlog/leat/internal/testenv/model"
 )
 
-// Feed is the input of a case while a producer writes it. Meanwhile its topics can get more partitions or lose records, and the app
-// can skip some. The model gets what the app has really been given.
+// Feed tracks a case's input while a producer writes it. Along the way, topics can gain partitions or lose records,
+// and the app can skip records. The model is given exactly the input that the app received.
 //
-// The records come in the order of [Case.Writes], so none is written after its turn.
+// Records are written in the order of [Case.Writes], so none is processed out of order.
 type Feed struct {
 	c Case
-	// written has the records in the topics, and rest those to come. The app leaves out the first records of the partitions in skipped.
+	// written holds the records already in the topics, and rest holds the remainder. skipped counts the records that the
+	// app skips at the start of each partition.
 	written, rest []model.Event
 	skipped       map[Place]int
 	partitions    map[int]int32
 	compacted     []int
-	// reached is the greatest time of a partition so far, and end that of the records which end the input.
+	// reached is the highest partition time so far. end is the time of the input's final records.
 	reached, end int64
 }
 
-// Place is a partition of the topic of a source.
+// Place identifies one partition of a source's topic.
 type Place struct {
 	Step      int
 	Partition int32
@@ -63,7 +64,7 @@ func (f *Feed) sort() {
 	}
 }
 
-// Into returns a case with the input of the feed.
+// Into returns c with its input replaced by the feed's.
 func (f *Feed) Into(c Case) Case {
 	c.events = f.events()
 	return c
@@ -72,7 +73,7 @@ func (f *Feed) Into(c Case) Case {
 // Left returns the number of records to come.
 func (f *Feed) Left() int { return len(f.rest) }
 
-// take returns the next records while more accepts them. They then count as written.
+// take consumes records for as long as the predicate accepts them, and marks them as written.
 func (f *Feed) take(more func(n int, w Write) bool) []Write {
 	writes := f.Into(f.c).Writes()
 	writes = writes[len(writes)-len(f.rest):]
@@ -85,12 +86,13 @@ func (f *Feed) take(more func(n int, w Write) bool) []Write {
 	return writes[:n]
 }
 
-// Next returns up to n records to write, and all that must be there before the app starts. It keeps those with the last time.
+// Next returns up to n records to write, plus any that must exist before the app starts. It holds back the records at
+// the input's end time.
 func (f *Feed) Next(n int) []Write {
 	return f.take(func(i int, w Write) bool { return w.AtStart || (i < n && w.Reached < f.end) })
 }
 
-// Ties returns the remaining records with the time of the last one.
+// Ties returns the remaining records that have the same time as the last written record.
 func (f *Feed) Ties() []Write {
 	return f.take(func(_ int, w Write) bool { return w.Reached <= f.reached })
 }
@@ -101,7 +103,8 @@ func (f *Feed) Rest() []Write { return f.take(func(int, Write) bool { return tru
 // Partitions returns the number of partitions of a source.
 func (f *Feed) Partitions(step int) int32 { return f.partitions[step] }
 
-// Grow multiplies the partitions of a source. Like the methods below, it needs the result of Ties to be written first.
+// Grow increases a source's partition count to a multiple of the current count. As with the methods below, write the
+// result of Ties first.
 func (f *Feed) Grow(step int, to int32) {
 	from := f.partitions[step]
 	f.partitions[step] = to
@@ -122,7 +125,8 @@ func (f *Feed) Grow(step int, to int32) {
 	f.align(step)
 }
 
-// Skip makes the app read only the last records of some partitions, and the whole of the others.
+// Skip records that the app reads only the given number of records at the end of each listed partition. Other
+// partitions are read in full.
 func (f *Feed) Skip(last map[Place]int) {
 	before := f.skipped
 	f.skipped = map[Place]int{}
@@ -143,17 +147,17 @@ func (f *Feed) Skip(last map[Place]int) {
 	f.align(slices.Compact(changed)...)
 }
 
-// Mark is a moment of a [Feed].
+// Mark is a saved position in a [Feed].
 type Mark struct {
 	written int
 	skipped map[Place]int
 }
 
-// Mark returns the present moment.
+// Mark returns the feed's current position.
 func (f *Feed) Mark() Mark { return Mark{len(f.written), f.skipped} }
 
-// Return makes the app leave out the same records as at a moment. With lose, the topics also lose those that were written since. They must
-// have the same partitions as then.
+// Return restores the set of skipped records from m. If lose is set, records written since m are also dropped. The
+// partition counts must not have changed since m.
 func (f *Feed) Return(m Mark, lose bool) {
 	if !lose && maps.Equal(f.skipped, m.skipped) {
 		return
@@ -165,8 +169,8 @@ func (f *Feed) Return(m Mark, lose bool) {
 	f.align(slices.Sorted(maps.Keys(f.partitions))...)
 }
 
-// align lets each partition of some sources continue with a record whose time is later than all so far. A partition that is new or has
-// lost records is behind, and a record that is out of order would otherwise get a turn there that has passed.
+// align queues a tick for every partition of the given sources, later than any record so far. A partition that is new
+// or has lost records lags in time. Without the tick, its next out-of-order record would be scheduled in the past.
 func (f *Feed) align(steps ...int) {
 	var ticks []model.Event
 	for _, id := range steps {
@@ -195,7 +199,7 @@ func (f *Feed) Clone() *Feed {
 	return &clone
 }
 
-// Fence returns records that bring all partitions to the same time. All further records have later turns.
+// Fence returns records that bring all partitions to the same time. All later records are processed after them.
 func (f *Feed) Fence() []Write {
 	f.reached = max(f.reached, 0)
 	writes := f.Ties()
@@ -204,7 +208,7 @@ func (f *Feed) Fence() []Write {
 	return slices.Concat(writes, f.Ties())
 }
 
-// SoFar is [Feed.Into] without the records to come.
+// SoFar returns c with its input replaced by the records written so far.
 func (f *Feed) SoFar(c Case) Case {
 	events := f.events()
 	c.events = events[:len(events)-len(f.rest)]

@@ -1,8 +1,8 @@
-// Package generate makes arbitrary programs with input, and checks that the engine gives the results of package model for them.
+// Package generate creates random programs and input, and checks that the engine's results match package model.
 //
-// [New] makes the [Case] of a seed. [Case.Build] writes it in the public DSL, [Case.Check] runs it in memory under a random
-// schedule, and [Case.Compare] judges the output of any other run. [Case.Shrink] makes a failure small, and [Case.GoTest] prints it.
-// docs/contributing/generator.md shows how to use it.
+// [New] generates a [Case] from a seed. [Case.Build] translates it into the public DSL, [Case.Check] runs it in
+// memory under a random schedule, and [Case.Compare] checks the output of any other run. [Case.Shrink] minimizes a
+// failing case, and [Case.GoTest] prints it as a test. See docs/contributing/generator.md.
 package generate
 
 import (
@@ -17,25 +17,26 @@ import (
 // Case is a program with its input, and the schedule of a run in memory.
 type Case struct {
 	Program model.Program
-	// Input has the records of each partition in the order of writing. Their partitions count only if the key does not decide.
+	// Input holds the records in write order. An event's Partition is used only if its key doesn't determine the
+	// partition.
 	Input []model.Event
 	// Partitions is the usual number of partitions of a topic.
 	Partitions int32
-	// Tail is the time between the last record of Input and the records that end it, see [Case.Events].
+	// Tail is the gap between the last record of Input and the final records that [Case.Events] appends.
 	Tail int64
-	// Uneven is set if only the first partition of each source gets such a record.
+	// Uneven appends a final record to only the first partition of each source.
 	Uneven bool
 
 	Pace schedule.Pace
-	// Schedule is the seed of the schedule, or 0 for a calm one.
+	// Schedule seeds the random schedule. 0 selects an undisturbed run.
 	Schedule uint64
 	Life
-	// Drains is set if the app drains once in that run.
+	// Drains makes the app drain once during the run.
 	Drains bool
-	// Raises, unless it is 0, makes a deploy raise some versions in that run. It is the seed that picks the steps.
+	// Raises, if nonzero, adds a deploy that raises some steps' versions. It is also the seed that picks those steps.
 	Raises uint64
 
-	// forgotten is a Repartition that Build leaves out, or 0.
+	// forgotten is the index of a Repartition step that Build should omit, or 0.
 	forgotten int
 	// outOfOrder is set after a run that has counted records as out of order, see converge.go.
 	outOfOrder bool
@@ -43,7 +44,7 @@ type Case struct {
 	atLeastOnce bool
 }
 
-// New returns the case of a seed.
+// New generates a case from a seed.
 func New(seed uint64) Case { return newGenerator(seed, false).finish(seed) }
 
 // newGenerator returns a generator that has drawn its program, but no input yet.
@@ -54,7 +55,7 @@ func newGenerator(seed uint64, replayable bool) *generator {
 		g.unit = 3 * time.Hour.Milliseconds()
 		g.start = time.Date(2024, 3, 20, 23, 0, 0, 0, time.UTC).UnixMilli()
 	}
-	for len(g.p) == 0 { // nothing is left of a program whose results the model does not define
+	for len(g.p) == 0 { // a program is pruned to nothing if the model defines none of its results
 		g.program()
 	}
 	g.sortAndCut(seed)
@@ -78,8 +79,8 @@ func (g *generator) finish(seed uint64) Case {
 	return c
 }
 
-// ForCluster returns a case for a run with real producers and a real clock. If they write [Case.Writes] one after the other, the
-// run must give the results of the model however long they pause. suits can be nil, or refuse further cases.
+// ForCluster returns a case that can run with real producers and a real clock. If the producers write [Case.Writes]
+// in order, the results must match the model no matter how long they pause. suits is an optional filter on the cases.
 func ForCluster(seed uint64, suits func(Case) bool) Case {
 	for random := rand.New(rand.NewPCG(seed, 1)); ; {
 		c := New(random.Uint64())
@@ -88,12 +89,13 @@ func ForCluster(seed uint64, suits func(Case) bool) Case {
 			s := &c.Program[id]
 			s.How.Sink = false
 			if s.Op == model.From {
-				s.How.Form = 0 // it keeps the idle time of the app
+				s.How.Form = 0 // use the app's default idle timeout
 			}
 			if !hasWrongDates(c.Input, id) {
 				s.Jump = 0 // the ordinary gaps in the input would be confirmed jumps, see Case.hasUnrefutedJump
 			}
-			// JoinTableWithin also gives up by the clock, and a declared disorder is waited for only until the input is idle.
+			// Avoid wall-clock dependencies: JoinTableWithin also times out by the clock, and a disorder bound applies only until
+			// the input goes idle.
 			suitable = suitable && (s.Op != model.JoinTableWithin || s.Span >= time.Hour.Milliseconds()) && s.Disorder == 0
 			suitable = suitable && s.Op != model.Cut // such a run has one app
 		}
@@ -141,7 +143,7 @@ func (g *generator) oneIn(n int) bool { return g.IntN(n) == 0 }
 
 func (g *generator) span(choices ...int64) int64 { return g.unit * pick(g, choices...) }
 
-// sometimes returns one of the durations in one of n cases, and otherwise 0.
+// sometimes returns one of the durations with probability 1/n, and otherwise 0.
 func (g *generator) sometimes(n int, choices ...int64) int64 {
 	if g.oneIn(n) {
 		return g.span(choices...)
@@ -149,7 +151,7 @@ func (g *generator) sometimes(n int, choices ...int64) int64 {
 	return 0
 }
 
-// operators has the operators from which a program is made. Those that are in it several times are more frequent.
+// operators lists the operators that programs are built from. Repeated entries are picked more often.
 var operators = []model.Op{
 	model.Filter, model.Peek, model.Branch, model.Merge, model.Merge, model.MapValues, model.Async, model.Async, model.FlatMapValues,
 	model.SelectKey, model.SelectKey, model.Map, model.FlatMap, model.Repartition, model.InOrder, model.Distinct, model.Delay, model.Retime,
@@ -159,8 +161,8 @@ var operators = []model.Op{
 	model.JoinTableWithin, model.JoinGlobal, model.JoinStreams, model.JoinStreams, model.JoinTables, model.JoinTables, model.JoinForeign,
 }
 
-// program adds operators to some sources, and then writes all results to topics. Each program uses only some of the operators,
-// so that these meet each other more often.
+// program creates sources, adds operators and writes all results to topics. Each program uses only a subset of the
+// operators, so that they interact more often.
 func (g *generator) program() {
 	for range pick(g, 1, 1, 2, 2, 3) {
 		g.add(model.From)
@@ -213,7 +215,8 @@ func (g *generator) push(s model.Step) int {
 	return len(g.p) - 1
 }
 
-// existing returns a step of a kind, most often a recent one, or -1.
+// existing returns a random existing step of one of the given kinds, favoring recent steps. It returns -1 if there is
+// none.
 func (g *generator) existing(kinds ...kind) int {
 	var found []int
 	for id, s := range shapes(g.p) {
@@ -245,7 +248,7 @@ func (g *generator) stream() int {
 	return id
 }
 
-// keyed returns a stream whose records are in the partitions of their keys.
+// keyed returns a stream that is partitioned by key.
 func (g *generator) keyed() int {
 	id := g.stream()
 	if g.oneIn(5) {

@@ -25,7 +25,7 @@ func except(ids, others []int) []int {
 
 func overlap(a, b []int) bool { return len(except(a, b)) < len(a) }
 
-// reach returns some steps and all that next leads to from them, in sorted order.
+// reach returns the given steps and every step reachable from them through next, in sorted order.
 func reach(next func(int) []int, first ...int) (ids []int) {
 	for queue := slices.Clone(first); len(queue) > 0; queue = queue[1:] {
 		if !slices.Contains(ids, queue[0]) {
@@ -106,7 +106,7 @@ func (g graph) sharesStore(id int) bool {
 	return g.steps[id].Shares > 0 || (id > 0 && slices.ContainsFunc(g.steps, func(s model.Step) bool { return s.Shares == id }))
 }
 
-// isTable is false for final windows, which count as a stream.
+// isTable reports whether a step produces a table. Final window results count as a stream.
 func (g graph) isTable(id int) bool {
 	return g.shapes[id].kind == aTable || (g.shapes[id].kind == aWindowedTable && !g.shapes[id].windows.OnClose)
 }
@@ -116,7 +116,8 @@ func (g graph) isDerived(id int) bool {
 	return g.is(id, model.Regroup, model.JoinForeign) && g.isTable(g.inputs(id)[0])
 }
 
-// canBeFilled is false for a total over windows, because it includes those that have expired.
+// canBeFilled reports whether a step can be backfilled from its input tables. A total over windows can't, because it
+// includes expired windows.
 func (g graph) canBeFilled(id int) bool {
 	return g.isDerived(id) && g.shapes[g.inputs(id)[0]].kind == aTable
 }
@@ -124,7 +125,7 @@ func (g graph) canBeFilled(id int) bool {
 // keepsAllWindows reports whether a step of an editable program has a long Retention.
 func (g graph) keepsAllWindows(id int) bool { return g.steps[id].Windows.Kind != "" && id%5 == 0 }
 
-// isTableOutput also holds for Stream().To, which is how the DSL defines a table's To.
+// isTableOutput reports whether a step writes a table to a topic, either directly or through Stream().To.
 func (g graph) isTableOutput(id int) bool {
 	if !g.is(id, model.To) {
 		return false
@@ -133,7 +134,7 @@ func (g graph) isTableOutput(id int) bool {
 	return g.isTable(from) || (g.is(from, model.Updates) && g.shapes[g.inputs(from)[0]].kind == aTable)
 }
 
-// path returns the steps upstream of one, up to and including the nearest ones with state.
+// path returns the steps upstream of id, up to and including the nearest stateful steps.
 func (g graph) path(id int) []int {
 	return reach(func(from int) []int {
 		if g.hasState(from) {
@@ -182,7 +183,7 @@ func (g graph) keys(ids ...int) (origins []string) {
 	return slices.Compact(origins)
 }
 
-// versions returns the version numbers of some steps. No two steps of a life get the same number.
+// versions returns the given steps' version numbers, which are unique throughout a life cycle test.
 func (g graph) versions(ids []int) (numbers []int) {
 	for _, id := range ids {
 		if number := g.steps[id].How.Version; number > 0 {

@@ -10,12 +10,12 @@ import (
 	"github.com/leatlog/leat/internal/testenv/model"
 )
 
-// History has the deploys that an app has gone through since its last reset.
+// History records the deploys since an app's last reset.
 type History struct {
 	Deploys []model.Deploy
-	// startedLate has the all-time stores that lack their earlier records.
+	// startedLate lists the unwindowed stores that are missing their earlier records.
 	startedLate []int
-	// onlyRows has the outputs of Stream().To that have received a correction, so that only their final rows are defined.
+	// onlyRows lists the Stream().To outputs that have received a correction. Only their final rows are defined.
 	onlyRows []int
 }
 
@@ -42,7 +42,8 @@ func (c Case) IsRepeatedBy(next Case, facts Facts) bool {
 	return isComplete && isSame(c.Program) && !slices.ContainsFunc(c.Deploys, func(d model.Deploy) bool { return !isSame(d.From) })
 }
 
-// outputShape returns the shape of what a To has written in all programs, or false if none of them has had it.
+// outputShape returns the shape of a To step's output across all deployed programs, or false if none of them had that
+// step.
 func (c Case) outputShape(id int) (from shape, found bool) {
 	inOrder := !c.Overtakes
 	for _, d := range append(slices.Clip(c.Deploys), model.Deploy{From: c.Program}) {
@@ -51,7 +52,7 @@ func (c Case) outputShape(id int) (from shape, found bool) {
 			found = true
 			inOrder = inOrder && from.inOrder
 		}
-		for step := range d.Actions { // the pairs that an outer join owes come in no particular order
+		for step := range d.Actions { // an outer join emits its outstanding pairs in no particular order
 			inOrder = inOrder && (d.From[step].Op != model.JoinStreams || !d.From[step].Left)
 		}
 	}
@@ -62,7 +63,8 @@ func (c Case) outputShape(id int) (from shape, found bool) {
 	return from, found
 }
 
-// CompareLife is [Case.Compare] for a case with a history. Final windows count as a stream, so none may be repeated.
+// CompareLife checks the output of an app that has been through deploys against the model. Final window results count
+// as a stream, so none may be repeated.
 func (c Case) CompareLife(read func(step int) []plan.Record) error {
 	outcome := model.RunDeploys(c.Deploys, c.Program, c.Events())
 	most := c.mostResults()
@@ -105,7 +107,7 @@ func (c Case) mostResults() [][]model.Record {
 	return model.RunDeploys(deploys, c.Program, c.Events()).Emitted
 }
 
-// isPartOf reports whether a list has some records in the same order.
+// isPartOf reports whether records is a subsequence of list.
 func isPartOf(records, list []model.Record) bool {
 	for _, r := range list {
 		if len(records) > 0 && records[0] == r {

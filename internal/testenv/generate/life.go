@@ -17,22 +17,23 @@ import (
 	"github.com/leatlog/leat/topology/sink/sinktest"
 )
 
-// This file and feed.go have what an app needs that lives longer than one run, see stream/internal/lives.
+// This file and feed.go support life cycle tests, in which an app outlives a single run. See stream/internal/lives.
 
-// Life has the parts of a [Case] that only such an app has.
+// Life holds the parts of a [Case] that only life cycle tests use.
 type Life struct {
-	// Sinks keeps the targets of the sinks from one build to the next. Without it, each build has new ones.
+	// Sinks, if set, preserves sink targets across builds. Otherwise each build creates new targets.
 	Sinks Sinks
-	// Migrations is the number of migrations of each store and repartition whose values are strings.
+	// Migrations is how many migrations to declare on each store and repartition that has string values.
 	Migrations int
-	// Spread puts a Repartition behind each source.
+	// Spread adds a Repartition after each source.
 	Spread bool
-	// Overtakes is set if the records of a key are in two partitions of an input, so that a stream can have them in another order.
+	// Overtakes is set if one key's records span two input partitions, so they may be reordered.
 	Overtakes bool
 	// Former makes Build leave out the steps that a deploy adds, see deploy.go. Deployed is the plan that has added them.
 	Former   bool
 	Deployed *deploy.Manifest
-	// Editable is set if the program has room for edits. Dropped has the names of removed stores that it gives up, by step.
+	// Editable is set if the program has spare step indexes for edits. Dropped holds the names of the stores that it
+	// declares as dropped, by step.
 	Editable bool
 	Dropped  map[int][]string
 	History
@@ -43,13 +44,13 @@ type Life struct {
 	events []model.Event
 }
 
-// Needs is a set of things that the steps of a life need of its case.
+// Needs is a set of requirements that a life cycle test places on its case.
 type Needs uint8
 
 const (
 	// Growth asks for topics that all have the same small number of partitions, and that can get a Repartition.
 	Growth Needs = 1 << iota
-	// Grace asks for a result of [Case.OtherGraces].
+	// Grace asks for a case for which [Case.OtherGraces] returns at least one program.
 	Grace
 	// Changes asks for a program that an [Editor] can change, and whose topics all have the same number of partitions.
 	Changes
@@ -57,7 +58,7 @@ const (
 	ShortWindows
 )
 
-// ForLife is [ForCluster] for an app with sinks. Most such cases have state.
+// ForLife returns a case for a life cycle test on a real cluster. It may include sinks, and is usually stateful.
 func ForLife(seed uint64, needs Needs) Case {
 	adapt := func(c Case) Case {
 		c.Program = slices.Clone(c.Program)
@@ -143,8 +144,8 @@ func (c Case) known() []certainty {
 	return certain
 }
 
-// OtherGraces returns the programs in which one step has another grace, and which have the same results. The model has no deploys, but
-// it then also describes a run that changes from one of them to the other.
+// OtherGraces returns variants of the program in which one step has a different grace period but the results are
+// unchanged. A single model run then also describes an app that switches between the variants.
 func (c Case) OtherGraces() (programs []model.Program) {
 	emitted := model.Run(c.Program, c.Events())
 	for id, s := range c.Program {
@@ -177,7 +178,7 @@ func (c Case) turnsMatterBehind(first int) bool {
 	return false
 }
 
-// Listing returns the program and its input for people, with the options of [Life].
+// Listing formats the program, its input and its [Life] options for debugging.
 func (c Case) Listing() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "the program, with %d partitions and %d migrations, spread: %t\n", c.Partitions, c.Migrations, c.Spread)
@@ -206,10 +207,10 @@ func (c Case) Changes(next Case) string {
 	return b.String()
 }
 
-// Sinks has the targets of the sinks by their steps.
+// Sinks maps step indexes to sink targets.
 type Sinks map[int]interface{ Stored() []Stored }
 
-// Stored is a record of an output, with the place that it had in the topic of that output or sink.
+// Stored is an output record together with its partition.
 type Stored struct {
 	plan.Record
 	Partition int32
@@ -267,7 +268,8 @@ func targetOf[K, V any](s *step, key topology.Serde[K], value topology.Serde[V])
 	return t
 }
 
-// migrations returns the options for [Life.Migrations], from a version on. They keep each value, so only its tag changes.
+// migrations returns the options for [Life.Migrations], starting at version first. They change only a value's version
+// tag.
 func (s *step) migrations(first int) (list []topology.SerdeOption) {
 	switch s.Op {
 	case model.Distinct, model.Regroup, model.Top, model.TopBy, model.JoinForeign:
@@ -284,8 +286,8 @@ func (s *step) migrations(first int) (list []topology.SerdeOption) {
 	return list
 }
 
-// CompareSoFar is [Case.Compare] for a run that has not finished. It returns an error if a stream has a record that the model lacks, or
-// has it too often. The intermediate updates of tables are not defined.
+// CompareSoFar checks the output of an unfinished run. It returns an error if a stream has a record that the model
+// doesn't, or has it too many times. Tables aren't checked, because their intermediate updates are undefined.
 func (c Case) CompareSoFar(read func(step int) []plan.Record) error {
 	emitted := c.mostResults()
 	for id := range c.Program {

@@ -84,10 +84,12 @@ func (c Case) runWithRebuild(serving *plan.Physical) error {
 	return nil
 }
 
-// correctsUpdates reports whether a deploy may have added records to an output of a table's updates, although no function
-// has changed. Only the final rows count then. The output receives all rows again if a step after the table has a new
-// version. A row with a time-to-live may have expired in only one of the two stores that are compared. And First and Last
-// store a tie-breaker that counts writes to topics, of which a rebuild has fewer.
+// correctsUpdates reports whether a deploy may have added records to a table's update stream even though no function
+// changed. If so, only the final rows are compared. There are three causes:
+//
+//   - A step downstream of the table has a new version, so the output receives all rows again.
+//   - A row with a time-to-live has expired in only one of the old and rebuilt stores.
+//   - First and Last store a tie-breaker that counts topic writes, and a rebuild makes fewer writes.
 func (c Case) correctsUpdates(to int) bool {
 	if c.Raises == 0 || c.Deployed == nil || c.Program[c.Program[to].In[0]].Op != model.Updates {
 		return false

@@ -34,8 +34,8 @@ func (g *generator) addRollUps(seed uint64) {
 	}
 }
 
-// rolledUpFrom returns the step on whose table a step calls RollUp. If the shrinker has removed or changed that step, there is
-// none, and the aggregation is written out in full.
+// rolledUpFrom returns the step whose table step id rolls up. If the shrinker has removed or changed that step, it
+// returns false, and the aggregation is built without RollUp.
 func rolledUpFrom(p model.Program, id int) (shorter int, found bool) {
 	s := p[id]
 	if !s.How.RollUp {

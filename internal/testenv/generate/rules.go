@@ -10,17 +10,18 @@ import (
 // This file and rules_*.go predict what a deploy does, by the rules in docs/guides/change.md and docs/reference/changes.md.
 // They look only at the model's programs, and must never use package deploy or a compiled plan.
 
-// Facts describe the cluster at a deploy. The lists of numbers have steps.
+// Facts describes the cluster at the time of a deploy. The []int fields hold step indexes.
 type Facts struct {
-	// At is the time of the last turn that the previous program processes.
+	// At is the time up to which the previous program processes its input.
 	At int64
-	// Processed is the app's input until then. Written also has what a reset has skipped, and Retained is what is left of that.
+	// Processed is the input that the app has consumed by At. Written also includes records skipped by a reset. Retained
+	// is the part of Written that is still in the topics.
 	Processed, Written, Retained   []model.Event
 	Truncated, Compacted, Rescaled []int
 	DeadLetters                    []int
 }
 
-// Reason is a kind of refusal. Its value is a part of the message.
+// Reason is a reason for refusing a deploy. Its value is a substring of the error message.
 type Reason string
 
 // The reasons.
@@ -37,13 +38,14 @@ const (
 type Prediction struct {
 	// Next is the case after the deploy.
 	Next Case
-	// Actions lacks the stores that are kept, dropped or refused.
+	// Actions holds the action for each store, omitting stores that are kept, dropped or refused.
 	Actions map[int]model.Action
-	// Requeued has the queues that return. If they were empty, keeping them is the same as starting them.
+	// Requeued lists the queues that the deploy re-adds. For an empty queue, keeping it and starting afresh are
+	// equivalent.
 	Requeued []int
-	// Refusals has the steps that each reason applies to.
+	// Refusals maps each reason to the steps that it applies to.
 	Refusals map[Reason][]int
-	// Survives names the loss of input despite which a store is rebuilt exactly, or is "".
+	// Survives names the kind of input loss that didn't prevent an exact rebuild, or is "".
 	Survives string
 	// Exempt says why the model can't predict this deploy, or is "". docs/contributing/generator.md must list each reason.
 	Exempt string
@@ -103,7 +105,8 @@ func (o *oracle) existed(id int) bool {
 	return o.old.has(id) || slices.ContainsFunc(o.running.Deploys, func(d model.Deploy) bool { return d.From[id].Op != model.Absent })
 }
 
-// chooses reports whether a step makes a choice that applies to a store. A choice expires with its version number.
+// chooses reports whether step id requests the given handling of past records for a store. The request applies only
+// in the deploy that raises the step's version.
 func (o *oracle) chooses(id int, past model.Past, store int) bool {
 	how := o.new.steps[id].How
 	isRaised := how.Version > o.old.steps[id].How.Version && !slices.Contains(o.old.versions(o.old.all(o.old.has)), how.Version)
@@ -183,7 +186,7 @@ func (o *oracle) isOutdated(id int) bool {
 	return o.hasOtherInputs(id) || o.hasOtherWindows(id) || was.Fold != now.Fold || was.Left != now.Left || !slices.Equal(before, after)
 }
 
-// isCrossed reports whether a table has lost functions on one side and gained some on the other.
+// isCrossed reports whether functions appear to have moved across a table, from upstream to downstream or vice versa.
 func (o *oracle) isCrossed(id int) bool {
 	before := func(g graph) int {
 		return len(where(g.upstream(id), func(from int) bool { return !g.is(from, model.From, model.Peek, model.Distinct) && !g.isQueue(from) }))

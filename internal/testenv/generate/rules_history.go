@@ -69,8 +69,8 @@ func (o *oracle) lacksWindows(g graph, id int) bool {
 	return false
 }
 
-// replayed returns the input whose results the rebuilt stores must hold. Retention mustn't show in them unless the
-// program has asked for that.
+// replayed returns the input that the rebuilt stores must reflect. Records lost to retention still count, unless the
+// program uses FromRetained.
 func (o *oracle) replayed() []model.Event {
 	needsAll := reach(o.new.inputs, where(o.new.all(o.isRebuilt), o.new.isWindowed)...)
 	accepts := reach(o.new.inputs, where(o.new.all(o.isRebuilt), o.usesRetained)...)

@@ -6,7 +6,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/model"
 )
 
-// The exemptions that several rules have.
+// Exemptions shared by several rules.
 const (
 	nearTruncation = "windows near the start of a truncated topic"
 	otherWindows   = "other windows upstream of a store"
@@ -77,8 +77,8 @@ func (o *oracle) sharesWay(from, output int) bool {
 	})
 }
 
-// checkOpenWindows refuses an existing output of sessions that are rebuilt after a change upstream, and one that the
-// results which an outer join owes can't reach.
+// checkOpenWindows refuses to keep an existing output in two cases: it receives sessions that are rebuilt after an
+// upstream change, or an outer join's outstanding results can't reach it.
 func (o *oracle) checkOpenWindows(output int) {
 	if !o.old.has(output) {
 		return

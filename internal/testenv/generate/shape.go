@@ -6,8 +6,9 @@ import (
 	"github.com/leatlog/leat/internal/testenv/model"
 )
 
-// This file says which programs are valid: those that have the right types, follow the rules in the documentation of the
-// operators, and use none of the exceptions from the model. The generator and the shrinker propose anything, and keep what is valid.
+// This file defines which programs are valid. A valid program is well typed, follows the operators' documented rules,
+// and avoids the features whose results the model leaves undefined. The generator and the shrinker propose arbitrary
+// programs and keep the valid ones.
 
 // kind is the type of the result of a step.
 type kind uint8
@@ -26,7 +27,8 @@ type placement uint8
 
 const (
 	anywhere placement = iota
-	// declared records are not, but their source has said so. The compiler moves them for operators that work by key.
+	// declared means that the records aren't partitioned by key, but their source declares that. The compiler
+	// repartitions them for keyed operators.
 	declared
 	byKey
 )
@@ -41,10 +43,11 @@ type shape struct {
 	extra int32
 	// inOrder is set if the records of a key must reach a topic in the order of the model.
 	inOrder bool
-	// ends is set if a source that feeds it reaches the last time of the input.
+	// ends is set if one of the step's sources continues until the end of the input.
 	ends bool
-	// unfinished is set if it has timers, or is behind some, whose sources stop early. These get only as far as other sources pull them, so
-	// the results are known only where a lookup finds them, or a window or a join of streams that gets records until the end.
+	// unfinished is set if this step or an upstream step has timers whose sources stop early. Those timers advance only
+	// as far as other sources pull them. Their results are therefore defined only when read by a lookup, or by a window
+	// or stream join that receives records until the end.
 	unfinished            bool
 	windows               model.Windows
 	versioned, suppressed bool
@@ -95,13 +98,15 @@ func shapes(p model.Program) []shape {
 	return all
 }
 
-// isPlainlyMerged reports whether an aggregation reads the group of a Merge. Its time then pulls all that is in front of it.
+// isPlainlyMerged reports whether an aggregation directly groups the output of a Merge. Its time then pulls all
+// upstream steps along.
 func isPlainlyMerged(p model.Program, s *model.Step) bool {
 	group := &p[s.In[0]]
 	return len(s.In) == 1 && (group.Op == model.GroupBy || group.Op == model.GroupByKey) && p[group.In[0]].Op == model.Merge
 }
 
-// mayRead keeps the exceptions that a program asks for by name away from results that the model defines.
+// mayRead reports whether s may read from a step. It keeps opt-outs such as LoadFirst and AnyOrder from affecting
+// results that the model defines.
 func mayRead(p model.Program, s *model.Step, port int, from *model.Step) bool {
 	switch {
 	case from.LoadFirst:
@@ -121,13 +126,13 @@ func isLoadedFirst(p model.Program, s *model.Step) bool {
 
 func hasAnyOrder(_ model.Program, s *model.Step) bool { return s.How.AnyOrder && !s.Windows.OnClose }
 
-// derivesTable reports whether the rows of a step depend only on the present rows of its tables. It must end with the right
-// ones in whatever order those got their updates.
+// derivesTable reports whether a step's rows depend only on the current rows of its input tables. Such a step must
+// converge regardless of update order.
 func derivesTable(s *model.Step) bool {
 	return slices.Contains([]model.Op{model.JoinTables, model.JoinForeign, model.Regroup, model.FilterTable, model.MapTable}, s.Op)
 }
 
-// isOrDerives reports whether a step is of a kind, or is a table that is derived from such a step.
+// isOrDerives reports whether a step satisfies the predicate kind, or is a table derived from a step that does.
 func isOrDerives(p model.Program, s *model.Step, kind func(model.Program, *model.Step) bool) bool {
 	return kind(p, s) || (derivesTable(s) && slices.ContainsFunc(s.In, func(in int) bool { return isOrDerives(p, &p[in], kind) }))
 }
@@ -182,7 +187,7 @@ func shapeOf(p model.Program, s *model.Step, in []shape) (out shape, ok bool) {
 	return out, false
 }
 
-// together reports whether the records of a key from all inputs meet in one task.
+// together reports whether the inputs are co-partitioned.
 func together(in []shape, least placement) bool {
 	return !slices.ContainsFunc(in, func(s shape) bool { return s.placement < least || s.extra != in[0].extra })
 }
@@ -191,7 +196,7 @@ func all(in []shape, k kind) bool {
 	return !slices.ContainsFunc(in, func(s shape) bool { return s.kind != k })
 }
 
-// moved returns the shape behind a repartition.
+// moved returns the shape downstream of a repartition.
 func (s shape) moved(step *model.Step) shape {
 	s.placement = byKey
 	s.rekeyed = false

@@ -12,11 +12,11 @@ import (
 	"github.com/leatlog/leat/internal/testenv/model"
 )
 
-// Shrink returns a case that fails too, and in which no single step, option or record can be left out.
+// Shrink returns a minimal failing case, from which no single step, option or record can be removed.
 func (c Case) Shrink() Case { return c.shrink(func(c Case) bool { return Failed(c.Check()) }) }
 
 func (c Case) shrink(fails func(Case) bool) Case {
-	// try keeps a change if the case still fails. Any change gives a seed another course, so it tries some more.
+	// try keeps a change if the case still fails. Any change perturbs the random schedule, so try uses several seeds.
 	try := func(next Case) bool {
 		for i := range uint64(4) {
 			if fails(next) {
@@ -33,7 +33,7 @@ func (c Case) shrink(fails func(Case) bool) Case {
 	for changed := true; changed; {
 		changed = false
 		for _, changes := range []func(Case) iter.Seq[Case]{Case.calmer, Case.fewerSteps, Case.fewerRecords, Case.fewerOptions} {
-			// After a success it goes on at the same place in the changes of the new case.
+			// After a successful change, resume at the same index in the new case's list of changes.
 			for done, again := 0, true; again; {
 				at := 0
 				again = false
@@ -55,7 +55,7 @@ func (c Case) shrink(fails func(Case) bool) Case {
 	return c
 }
 
-// edits yields the copies of a case that differ from it after one of the edits.
+// edits applies each edit to a copy of the case, and yields the copies that changed.
 func (c Case) edits(yield func(Case) bool, edits ...func(*Case)) bool {
 	for _, edit := range edits {
 		next := c
@@ -86,7 +86,7 @@ func (c Case) calmer() iter.Seq[Case] {
 	}
 }
 
-// fewerSteps leaves out an output, or lets the readers of a step read something earlier.
+// fewerSteps yields cases with an output removed or a step bypassed.
 func (c Case) fewerSteps() iter.Seq[Case] {
 	return func(yield func(Case) bool) {
 		smaller := func(edit func(p model.Program)) bool {
@@ -229,7 +229,7 @@ func (c Case) fewerOptions() iter.Seq[Case] {
 				}
 			}
 		}
-		c.edits(yield, func(c *Case) { // the times begin at about 1000, with windows in the same places
+		c.edits(yield, func(c *Case) { // shift times down to about 1000, preserving window alignment
 			const period = 600
 			if len(c.Input) > 0 && c.Input[0].Time > 1e9 {
 				shift := (c.Input[0].Time/period - 2) * period
@@ -277,7 +277,7 @@ func (c Case) GoTest(name string) string {
 	return b.String() + "\t\t},\n\t})\n}\n"
 }
 
-// literal returns a struct in the syntax of Go, without its type and its zero fields.
+// literal formats a struct as a Go literal, omitting its type and zero fields.
 func literal(v reflect.Value) string {
 	var fields []string
 	for field, value := range v.Fields() {

@@ -47,10 +47,11 @@ func hasWrongDates(input []model.Event, source int) bool {
 	return slices.ContainsFunc(input, func(e model.Event) bool { return e.Source == source && HasWrongDate(e.Value) })
 }
 
-// hasUnrefutedJump reports whether a task can find a jump in event time without a following record that refutes it.
+// hasUnrefutedJump reports whether a task can see a jump in event time with no following record to refute it.
 //
-// The model runs such a record at the previous partition time. A task that merges inputs holds it until its own time
-// instead, which is right for a table that rarely changes, and counts it as out of order if others have overtaken it.
+// The model processes such a record at the previous partition time. A task that merges inputs holds the record until
+// the record's own time instead, which is right for a table that rarely changes. If other records overtake it, the
+// task counts it as out of order.
 func (c Case) hasUnrefutedJump() bool {
 	jumps := map[Place]model.Turn{}
 	for _, turn := range c.inWriteOrder() {

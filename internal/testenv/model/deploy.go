@@ -10,7 +10,7 @@ import (
 // Action is what a deploy does with a step's state.
 type Action string
 
-// The actions. For a To, Rebuild means that it asks for its history.
+// The actions. For a To step, Rebuild means that the output is backfilled.
 const (
 	Keep    Action = ""
 	Rebuild Action = "rebuild"
@@ -18,33 +18,33 @@ const (
 	Start Action = "start"
 )
 
-// Deploy replaces a program after all turns up to the time At.
+// Deploy replaces the program From, once all records up to time At have been processed.
 type Deploy struct {
 	From    Program
 	At      int64
 	Actions map[int]Action
 	// Replayed is the input from which steps are rebuilt.
 	Replayed []Event
-	// Corrected has the outputs whose rows are replaced by their table's rows.
+	// Corrected lists the outputs that are corrected to match their table's rows.
 	Corrected []int
-	// Unexpired has the steps that still store all of their windows.
+	// Unexpired lists the steps that still store all of their windows.
 	Unexpired []int
-	// Lagging gives the most results that the deploy may have. A task can be killed before it commits that empty windows
-	// have closed, so a key's last closed window can be as early as its last result.
+	// Lagging makes the model emit the largest set of results that the deploy allows. A task can be killed before
+	// committing that some empty windows have closed, so a key's last closed window can be as early as its last result.
 	Lagging bool
 }
 
 // Outcome describes an app after its last record. The slices are indexed by step.
 type Outcome struct {
-	// Emitted is like the result of [Run]. For a To, it spans all programs.
+	// Emitted holds each step's records in order. For a To step, it spans all programs.
 	Emitted [][]Record
-	// Stale has further values that an output may have for a key: a deploy doesn't correct windows that have expired.
+	// Stale holds alternative values that an output may have for a key, because a deploy doesn't correct expired windows.
 	Stale []map[string][]string
 	// Waits is set if a timer is pending, and HasRows if the step has stored a row.
 	Waits, HasRows []bool
 }
 
-// RunDeploys is [Run] for an app that has reached the program last through some deploys.
+// RunDeploys runs the input through a series of deploys. last is the final program.
 func RunDeploys(deploys []Deploy, last Program, input []Event) Outcome {
 	var programs []Program
 	for _, d := range deploys {
@@ -123,7 +123,8 @@ func (m *machine) deploy(d Deploy, next Program) {
 	}
 }
 
-// owedBy returns the results that a rebuilt node has computed in silence, although its predecessor n hadn't emitted them yet.
+// owedBy returns the results that a rebuilt node computed without emitting, and that its predecessor n hadn't emitted
+// yet either.
 func (n *node) owedBy(rebuilt *node) (owed []Record) {
 	for _, p := range rebuilt.pairs {
 		awaitsPartner := func(t *timer) bool {
@@ -162,7 +163,7 @@ func (n *node) afterLastResults(rebuilt *node, owed []Record) []Record {
 	})
 }
 
-// fill gives a node the rows of its tables, without telling its readers.
+// fill backfills a node from its input tables, without emitting anything downstream.
 func (n *node) fill() {
 	if n.windowsOfKeys().OnClose { // final results are a stream
 		return

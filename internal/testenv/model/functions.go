@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// This file has the user functions of a program. The interpreter and the real topology both call them. Their results depend on
-// all arguments and their order, so a record that is lost, repeated or out of order shows in everything that follows.
+// This file defines a program's user functions, which both the interpreter and the real topology call. Their results
+// depend on every argument and on argument order, so a lost, duplicated or reordered record affects everything
+// downstream.
 
 // Pick returns a number below n that depends on the arguments and on the step.
 func (s *Step) Pick(n int, args ...string) int {
@@ -20,7 +21,7 @@ func (s *Step) Pick(n int, args ...string) int {
 	return int(h >> 33 % uint64(n))
 }
 
-// Accepts is a predicate.
+// Accepts is the step's filter predicate.
 func (s *Step) Accepts(args ...string) bool {
 	if s.F != nil {
 		return s.F(args...) != ""
@@ -31,7 +32,8 @@ func (s *Step) Accepts(args ...string) bool {
 // FailsOn reports whether the function of the step fails for a value.
 func (s *Step) FailsOn(value string) bool { return s.Fails && s.Pick(7, value) == 0 }
 
-// Keys are the keys of generated programs. They are few, so that records meet. One is the beginning of another.
+// Keys lists the keys used by generated programs. There are only a few, so that records often share a key, and one is
+// a prefix of another.
 var Keys = []string{"a", "b", "c", "ab", "e"}
 
 // Key returns a new key.
@@ -42,7 +44,7 @@ func (s *Step) Key(args ...string) string {
 	return Keys[s.Pick(len(Keys)-s.Salt%4, args...)]
 }
 
-// Value returns a new value. It shows the arguments while they are short, which helps to read a failure.
+// Value derives a new value from args. Short arguments are spelled out, which makes failures easier to read.
 func (s *Step) Value(args ...string) string {
 	if s.F != nil {
 		return s.F(args...)
@@ -58,7 +60,7 @@ func (s *Step) Values(value string) []string {
 	return []string{s.Value(value, "0"), s.Value(value, "1")}[:min(2, s.Pick(4, value))]
 }
 
-// Number returns a small number for a value, to add up.
+// Number maps a value to a small number for use in sums.
 func (s *Step) Number(value string) int64 { return int64(s.Pick(1000, value)) - 300 }
 
 // Until returns the time for a timer or a delayed record. Some are in the past.
@@ -66,10 +68,10 @@ func (s *Step) Until(value string, time int64) int64 {
 	return max(0, time+s.Span*int64(s.Pick(4, value)-1))
 }
 
-// Text returns a number as a value.
+// Text formats an integer as a record value.
 func Text(n int64) string { return strconv.FormatInt(n, 10) }
 
-// Decimal is Text for a floating-point number.
+// Decimal formats a float as a record value.
 func Decimal(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
 
 // Parse returns the number in a value, or 0 if it is null.
@@ -86,7 +88,7 @@ func Name(key string, w Window) string {
 	return key + "@" + Text(w.Start) + "/" + Text(w.End)
 }
 
-// Processor is what the processor of a generated program can do for the key of the current record or timer.
+// Processor is the API available to a generated processor. It is scoped to the current record's or timer's key.
 type Processor interface {
 	// Get and Put use the store. "" stands for no value.
 	Get() string
@@ -99,7 +101,7 @@ type Processor interface {
 	When(timers int) int64
 }
 
-// OnRecord is the function of a Process for a record with a key, from its first or second stream.
+// OnRecord is a Process step's callback for keyed records. port is the index of the input stream.
 func (s *Step) OnRecord(p Processor, port int, value string, time int64) {
 	if value == "" {
 		p.Put("")
@@ -122,7 +124,7 @@ func (s *Step) OnRecord(p Processor, port int, value string, time int64) {
 	p.Forward(s.Pick(3, value)/2, state)
 }
 
-// OnTimer is the function of the timers of a Process. Some timers set one more.
+// OnTimer is a Process step's timer callback. It sometimes sets a follow-up timer.
 func (s *Step) OnTimer(p Processor, value string, time int64) {
 	state := s.Value(p.Get(), "timer", value)
 	p.Put(state)

@@ -16,7 +16,7 @@ func (n *node) joined(a, b string) string {
 	return ""
 }
 
-// joinTable looks up the row that the table has at this moment. Updates of the table have no result.
+// joinTable joins a record with the table's current row. Table updates produce no output.
 func (n *node) joinTable(port int, r Record) {
 	if port == 1 || r.Value == "" {
 		return
@@ -30,7 +30,7 @@ func (n *node) joinTable(port int, r Record) {
 	}
 }
 
-// joinTableWithin lets the records of a key wait in a queue while the first of them finds no row.
+// joinTableWithin queues each key's records for as long as the first one has no matching row.
 func (n *node) joinTableWithin() func(int, Record) {
 	type waiting struct {
 		Record
@@ -71,8 +71,8 @@ func (n *node) joinTableWithin() func(int, Record) {
 	}
 }
 
-// joinStreams joins each record with the earlier ones of the other stream that are close in event time, in the order of their
-// times. If the join keeps records without a partner, it emits them when any further partner would be late.
+// joinStreams joins each record with the other stream's earlier records within the join window, in event time order.
+// Left and outer joins emit an unmatched record once any possible match would be late.
 func (n *node) joinStreams() func(int, Record) {
 	type kept struct {
 		Record
@@ -118,7 +118,8 @@ func (n *node) joinStreams() func(int, Record) {
 	}
 }
 
-// joinTables has no rows. It joins each update with the present row of the other table. Without a result, it passes on a removal.
+// joinTables joins each update with the other table's current row, and emits a tombstone if there is no result. It
+// stores nothing itself.
 func (n *node) joinTables() func(int, Record) {
 	n.lookup = func(key string, _ int64) string {
 		return n.joined(n.in[0].lookup(key, latest), n.in[1].lookup(key, latest))
@@ -133,8 +134,8 @@ func (n *node) joinTables() func(int, Record) {
 	}
 }
 
-// joinForeign keeps the rows of the first table and its results. An update of the first table changes one result. An update of the
-// second changes those of the rows that refer to it, in the order of their keys.
+// joinForeign stores the first table's rows and the join results. An update to the first table changes one result. An
+// update to the second changes the result of every row that refers to it, in key order.
 func (n *node) joinForeign() func(int, Record) {
 	write := n.store()
 	rows := map[string]string{}

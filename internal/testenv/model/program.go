@@ -1,10 +1,11 @@
-// Package model is the definition of the DSL: an interpreter that gives the results which every run of a topology must give.
+// Package model is a reference interpreter for the DSL. It defines the results that every run of a topology must
+// produce.
 //
-// It has one thread, maps and slices. It knows nothing of tasks, commits, caches or watermarks, and shares no code with the
-// operators. Read program.go for what a program is, run.go for time and order, and the other files for the operators. Package
-// generate compares the engine with it.
+// The interpreter is single-threaded and uses plain maps and slices. It has no tasks, commits, caches or watermarks,
+// and shares no code with the real operators. program.go defines programs, run.go defines time and ordering, and the
+// other files define the operators. Package generate tests the engine against this model.
 //
-// Keys and values are strings, and all times are milliseconds.
+// Keys and values are strings, and all times are in milliseconds.
 package model
 
 // Program is a topology as plain data. Its steps are in the order in which the program calls the operators.
@@ -13,17 +14,17 @@ type Program []Step
 // Op is an operator. Methods of the DSL that differ only in the signature of their function are one Op.
 type Op string
 
-// The operators. Unless a comment says otherwise, one reads a stream and has the name of its method.
+// The operators. Unless noted otherwise, each reads a stream and is named after its DSL method.
 const (
-	// Absent is the place of a step that only an earlier or later program has.
+	// Absent is a placeholder for a step that exists only in an earlier or later program.
 	Absent Op = ""
 	From   Op = "From"
 	// Global is the table of a whole topic.
 	Global Op = "Global"
 	// To writes a stream or a table to a topic.
 	To Op = "To"
-	// Side is the second output of its input: the other records of a Branch or a Process, the late ones of an Aggregate, or the
-	// unmatched ones of JoinTableWithin.
+	// Side reads its input step's second output: the second stream of a Branch or Process, an Aggregate's late records,
+	// or JoinTableWithin's unmatched records.
 	Side Op = "Side"
 
 	Filter        Op = "Filter"
@@ -40,7 +41,7 @@ const (
 	InOrder       Op = "InOrder"
 	Distinct      Op = "Distinct"
 	Delay         Op = "Delay"
-	// Cut writes a stream to a topic, from which a second app with the rest of the program reads it. That must change nothing.
+	// Cut splits the program into two apps connected by a topic. It must not affect the results.
 	Cut Op = "Cut"
 	// Retime is a processor without state that adds Span to the event time.
 	Retime Op = "Retime"
@@ -49,12 +50,14 @@ const (
 
 	GroupBy    Op = "GroupBy"
 	GroupByKey Op = "GroupByKey"
-	// Aggregate reads a group, or two of them as Cogroup does, or a table with windows as Rewindow does. See also [Step.RollUp].
+	// Aggregate reads one grouped stream, two grouped streams (Cogroup), or a windowed table (Rewindow). See also
+	// [Step.RollUp].
 	Aggregate Op = "Aggregate"
 
 	ToTable          Op = "ToTable"
 	ToVersionedTable Op = "ToVersionedTable"
-	// These read a table. Updates is its method Stream, and Regroup is GroupBy with an aggregation of the groups.
+	// These operators read a table. Updates corresponds to Table.Stream, and Regroup groups a table's rows and aggregates
+	// them.
 	Updates     Op = "Updates"
 	FilterTable Op = "FilterTable"
 	MapTable    Op = "MapTable"
@@ -76,40 +79,40 @@ const (
 // Step is an operator with its parameters.
 type Step struct {
 	Op Op
-	// In has the indexes of the steps that it reads.
+	// In holds the indexes of the step's inputs.
 	In []int
-	// Salt chooses its functions, see functions.go. If F is set, it stands for the functions that return a key or a value, and for
-	// predicates, which accept if it returns anything.
+	// Salt seeds the step's functions; see functions.go. F, if set, overrides the key and value functions. It also
+	// overrides predicates, where any non-empty result means true.
 	Salt int
 	F    func(args ...string) string `json:"-"`
-	// Mark is appended to the values that its function returns, so that a changed function shows in the results.
+	// Mark is appended to the step's output values, so that a changed function shows up in the results.
 	Mark string
-	// Fails makes its function fail on some records, which its policy skips.
+	// Fails makes the step's function fail on some records, which its error policy then skips.
 	Fails bool
 
-	// Span is the duration of an operator that has one: the range, wait or limit.
+	// Span is the operator's duration parameter, such as a range, wait or limit.
 	Span int64
 	// TTL is the time-to-live of its rows, or 0.
 	TTL int64
-	// Left and Outer are the kind of a join. An outer join has both.
+	// Left and Outer select the join type. An outer join sets both.
 	Left, Outer bool
-	// Before, After and Grace are the window of a join of streams. Grace is also that of Windows.
+	// Before, After and Grace define a stream join's window. Grace also applies to Windows.
 	Before, After, Grace int64
 	Fold                 Fold
 	Windows              Windows
-	// CompleteFrom is set after a start from now, or a reset over truncated input. Windows that start earlier have no results, and neither
-	// do a join's earlier unmatched records.
+	// CompleteFrom is set after a FromNow deploy, or a reset over truncated input. Earlier windows produce no results,
+	// and neither do a join's earlier unmatched records.
 	CompleteFrom int64
 	// N is the length of a ranking.
 	N int
-	// Shares is an earlier Process whose store a Process uses, or 0.
+	// Shares is the index of an earlier Process step whose store this step uses, or 0.
 	Shares int
 
-	// These are the options of From. Ahead and Jump are those of TimeGuards.
+	// Options for From. Ahead and Jump correspond to TimeGuards.
 	LoadFirst, MovesTime  bool
 	Ahead, Jump, Disorder int64
 
-	// How has the choices that must not change any result.
+	// How holds the choices that must not affect the results.
 	How How
 }
 
@@ -117,30 +120,32 @@ type Step struct {
 type How struct {
 	// Form chooses among equivalent methods and options.
 	Form int
-	// Partitions is 0 for the default number. Otherwise its topic has Partitions-1 more than the others.
+	// Partitions is 0 for the default count. Otherwise the step's topic has Partitions-1 extra partitions.
 	Partitions int32
-	// Scattered is set for a source whose records are in any partition. EventTime is set if their times are in their values.
+	// Scattered means that a source isn't partitioned by key. EventTime means that its event times are stored in the
+	// record values.
 	Scattered, EventTime bool
-	// Topic is the name of the topic of a From, a Global or a To, if not the default one. Sink is set for a To that is a ToSink.
+	// Topic overrides the topic name of a From, Global or To step. Sink makes a To step use ToSink.
 	Topic string
 	Sink  bool
-	// Source is set for a From that is a FromSource. With LoadFirst, it is a TableFromSource whose records are all in its snapshot.
+	// Source makes a From step use FromSource. With LoadFirst, it uses TableFromSource, and all its records are part of
+	// the snapshot.
 	Source bool
 	// Quiet is set for a source whose records stop early.
 	Quiet bool
 	// AnyOrder is set for an aggregation that opts out of order.
 	AnyOrder bool
-	// RollUp is set for a result of [Step.RollUp].
+	// RollUp is set on steps created by [Step.RollUp].
 	RollUp bool
-	// Added is set for a step that a deploy adds while the app runs, together with those that need it.
+	// Added means that a deploy adds this step, and the steps that depend on it, while the app runs.
 	Added bool
-	// Version and Past are those of the option Version, and History stands for WithHistory. They decide what a [Deploy] does.
+	// Version and Past correspond to the Version option, and History to WithHistory. They determine what a [Deploy] does.
 	Version int
 	Past    Past
 	History bool
 }
 
-// Past is a new version's choice about earlier records, or "" for an exact rebuild.
+// Past is how a new version treats earlier records. "" means an exact rebuild.
 type Past string
 
 // The choices.
@@ -152,7 +157,7 @@ const (
 // Fold is the kind of an aggregation.
 type Fold string
 
-// Reduce and Chain depend on the order of the records. Chain and Total are an Aggregate, and Total has a Merger.
+// The folds. Reduce and Chain depend on record order. Chain and Total use Aggregate, and Total also has a Merger.
 const (
 	Count  Fold = "Count"
 	Reduce Fold = "Reduce"
@@ -169,7 +174,7 @@ const (
 // Windows are the windows of an aggregation. The zero value stands for none.
 type Windows struct {
 	Kind WindowKind
-	// Size is also the gap of sessions and the difference of sliding windows.
+	// Size also serves as the session gap and the sliding window's time difference.
 	Size, Advance int64
 	OnClose       bool
 }
@@ -177,7 +182,8 @@ type Windows struct {
 // WindowKind is a kind of windows.
 type WindowKind string
 
-// Tumbling windows are hopping ones that advance by their size. Days, weeks and months are those of [Zone], and weeks begin on Monday.
+// The window kinds. A tumbling window is a hopping window that advances by its size. Calendar windows use [Zone], and
+// weeks start on Monday.
 const (
 	Hopping WindowKind = "Hopping"
 	Days    WindowKind = "Days"
@@ -194,12 +200,13 @@ type Window struct{ Start, End int64 }
 type Record struct {
 	// Key and Value are "" if they are null.
 	Key, Value string
-	// Window is a part of the key in a table with windows.
+	// Window is part of the key in a windowed table.
 	Window Window
 	// Time is the event time.
 	Time int64
 
-	// created is set if an operator has made the record or has held it back. That changes when it is late, see [node.reached].
+	// created is set if an operator produced or delayed the record, which affects when it counts as late. See
+	// [node.reached].
 	created bool
 }
 

@@ -9,11 +9,12 @@ import (
 // noTime is the time of a partition before a record has moved it.
 const noTime = -1
 
-// Run returns the records that each step emits, in order. A To emits what it writes. input has the records of each partition in
-// the order of their offsets.
+// Run returns the records that each step emits, in order. For a To step, these are the records it writes. input must
+// be in offset order within each partition.
 //
-// The interpreter takes one source record after the other, in the order of [Turns], and passes it through the whole program
-// before the next. A timer at T fires after the records with the time T, and before later ones. Time ends with the last record.
+// The interpreter takes source records one at a time, in the order given by [Turns], and passes each through the
+// whole program. A timer set for T fires after the records at T and before any later ones. Time stops at the last
+// record.
 func Run(p Program, input []Event) [][]Record { return RunDeploys(nil, p, input).Emitted }
 
 // Volume returns the number of records that all steps emit in a [Run]. Once that exceeds limit, Volume stops passing records
@@ -75,12 +76,13 @@ func (m *machine) run(turns []Turn) {
 type Turn struct {
 	Event
 	At int64
-	// Jumps is set if the record's time is too far ahead to count at once.
+	// Jumps is set if the record is too far ahead to advance partition time until another record confirms it.
 	Jumps bool
 }
 
-// Turns returns the input in the order in which it is processed: by the time of its partition, then tables before the streams
-// that look them up, then by source, partition and offset. Global tables and those that are loaded first come before all else.
+// Turns returns the input in processing order. Records are sorted by partition time. On ties, tables come before the
+// streams that look them up, and then source, partition and offset decide. Global tables and LoadFirst tables come
+// before everything else.
 func Turns(p Program, input []Event) []Turn {
 	type partition struct {
 		source int
@@ -100,7 +102,7 @@ func Turns(p Program, input []Event) []Turn {
 			turns[i].Jumps = clocks[of].jump == e.Time
 		}
 	}
-	// A step is deeper than those that it leads to, if one of them looks it up.
+	// A step's depth is the largest number of table lookups on any path downstream of it.
 	depth := make([]int, len(p))
 	for id, s := range slices.Backward(p) {
 		for port, in := range s.In {
@@ -116,14 +118,14 @@ func Turns(p Program, input []Event) []Turn {
 	return turns
 }
 
-// clock is the time of a source partition: the greatest event time so far, without those of wrong clocks.
+// clock tracks a source's partition time: the highest event time so far, ignoring implausible timestamps.
 type clock struct {
 	time int64
-	// jump is the event time of the previous record, if that was too far ahead to count at once.
+	// jump is the previous record's event time, if it was so far ahead that it needs confirmation.
 	jump int64
 }
 
-// read moves the clock by a record, and returns the time of its turn.
+// read advances the clock for a record, and returns the time at which the record is processed.
 func (c *clock) read(s *Step, e Event) int64 {
 	own := int64(noTime)
 	moves := !s.MovesTime || (e.Value != "" && s.Accepts(e.Value))
@@ -139,17 +141,17 @@ func (c *clock) read(s *Step, e Event) int64 {
 			own = e.Time
 		}
 	}
-	// A source that declares its disorder sorts its records by event time, as far as they are within that bound.
+	// A source with a disorder bound sorts its records by event time within that bound.
 	return max(own, c.time-s.Disorder, 0)
 }
 
-// machine is the one thread.
+// machine is the interpreter's state.
 type machine struct {
 	nodes []*node
-	// now is the time of the current turn.
+	// now is the time at which the current record or timer is being processed.
 	now    int64
 	timers []*timer
-	// skips is set during a deploy, whose records are only for some of the nodes, and by [Volume].
+	// skips, if set, selects nodes that shouldn't receive records. Deploys and [Volume] use it.
 	skips func(*node) bool
 }
 
@@ -163,7 +165,7 @@ type timer struct {
 	fire func()
 }
 
-// fireBefore fires the timers before a time, also those that they set.
+// fireBefore fires all timers due before the given time, including any that those timers set.
 func (m *machine) fireBefore(time int64) {
 	for {
 		var next *timer
@@ -189,7 +191,7 @@ func (m *machine) cancel(t *timer) {
 	}
 }
 
-// node is a step that runs.
+// node is a step's runtime state.
 type node struct {
 	*Step
 	*machine
@@ -197,11 +199,11 @@ type node struct {
 	in      []*node
 	readers []reader
 	side    *node
-	// receive gets a record from the input with the index port.
+	// receive handles a record. port is the index of the input that sent it.
 	receive func(port int, r Record)
 	// lookup returns the value that a table has for a key, or "". Only versioned tables use the time.
 	lookup func(key string, time int64) string
-	// rows has the rows of a table or of the store of a processor.
+	// rows holds a table's rows or a processor's store.
 	rows    map[string]Record
 	emitted []Record
 	// pairs has the matches of a stream join, and stale is a To's part of [Outcome.Stale].
@@ -223,7 +225,7 @@ type reader struct {
 	port int
 }
 
-// emit passes a record through everything behind the node, one reader after the other in the order of the program.
+// emit passes a record to each downstream node, depth first and in program order.
 func (n *node) emit(r Record) {
 	n.emitted = append(n.emitted, Record{Key: r.Key, Value: r.Value, Window: r.Window, Time: r.Time})
 	for _, to := range n.readers {
@@ -233,14 +235,14 @@ func (n *node) emit(r Record) {
 	}
 }
 
-// emitSide is emit for the second output.
+// emitSide passes a record to the node's second output.
 func (n *node) emitSide(r Record) {
 	if n.side != nil {
 		n.side.emit(r)
 	}
 }
 
-// set adds a timer. One in the past counts as the present.
+// set adds a timer. A time in the past is moved up to now.
 func (n *node) set(t timer) *timer {
 	t.at = max(t.at, n.now)
 	t.step = n.id
@@ -248,8 +250,9 @@ func (n *node) set(t timer) *timer {
 	return &t
 }
 
-// eventTime returns how far the input of the node is complete when the time is now. Behind sources that is now. It is earlier
-// behind an operator that can still emit older records: at 12:40, the results of hourly windows are complete up to 12:00.
+// eventTime returns the time up to which the node's input is complete. Directly after a source, that equals now. It
+// is earlier downstream of an operator that can still emit older records: at 12:40, hourly window results are
+// complete only up to 12:00.
 func (n *node) eventTime(now int64) int64 {
 	flows := n.in
 	time := now
@@ -262,7 +265,7 @@ func (n *node) eventTime(now int64) int64 {
 	return time
 }
 
-// passesOn is eventTime for the output of the node.
+// passesOn returns the time up to which the node's output is complete.
 func (n *node) passesOn(now int64) int64 {
 	switch w := n.windows(); {
 	case n.Op == Delay:
@@ -291,8 +294,9 @@ func (n *node) passesOn(now int64) int64 {
 	return n.eventTime(now)
 }
 
-// reached reports whether a record is late for something that closes at a time. A record from a source is late by the time of
-// its turn. One that an operator has created is expected to be older, so it is late only by the event time of the node.
+// reached reports whether a record is too late for a window that closes at the given time. A source record is judged
+// by the time at which it is processed. Records created by operators are expected to be older, so they are judged by
+// the node's event time.
 func (n *node) reached(r Record, closes int64) bool {
 	if r.created {
 		return n.eventTime(n.now) >= closes
@@ -300,7 +304,7 @@ func (n *node) reached(r Record, closes int64) bool {
 	return n.now >= closes
 }
 
-// closing returns the time of the timer for something that closes at an event time: the last moment before the node reaches it.
+// closing returns when to fire the timer for a window: the last moment before the node's event time reaches closes.
 func (n *node) closing(closes int64) int64 {
 	from, step := closes-1, int64(1) // the event time is never ahead of now
 	for n.eventTime(from+step) < closes {
@@ -314,7 +318,7 @@ func (n *node) closing(closes int64) int64 {
 	return from
 }
 
-// operator returns the function that gets the records of the node.
+// operator returns the function that processes the node's records.
 func (n *node) operator() func(port int, r Record) {
 	switch n.Op {
 	case Distinct:

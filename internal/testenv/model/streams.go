@@ -7,8 +7,8 @@ func (r Record) with(key, value string) Record {
 	return r
 }
 
-// stateless has the operators that look at one record at a time. Repartitions and calls change neither a record nor its place
-// in the order.
+// stateless implements the operators that handle each record independently. Repartitions and async calls don't affect
+// a record's place in the order.
 func (n *node) stateless(_ int, r Record) {
 	switch n.Op {
 	case From, To, Merge, Peek, Repartition, InOrder, Cut:
@@ -22,7 +22,7 @@ func (n *node) stateless(_ int, r Record) {
 		n.emit(r)
 	case Filter, MapValues, Async:
 		if r.Value == "" {
-			n.emit(r) // it removes a row further on
+			n.emit(r) // the tombstone may delete a row downstream
 			return
 		}
 		fallthrough
@@ -33,7 +33,7 @@ func (n *node) stateless(_ int, r Record) {
 	}
 }
 
-// transform is stateless for the operators that need a value.
+// transform implements the stateless operators that need a non-null value.
 func (n *node) transform(r Record) {
 	switch n.Op {
 	case Filter, Branch:
@@ -66,7 +66,8 @@ func (n *node) transform(r Record) {
 	}
 }
 
-// distinct drops the records of a key for a span of time after one has passed. It goes by turns, not by event times.
+// distinct passes a key's first record and drops its others for the next Span. It measures by the model's clock, not
+// by the records' event times.
 func (n *node) distinct() func(int, Record) {
 	passed := map[string]int64{}
 	return func(_ int, r Record) {
@@ -113,7 +114,7 @@ type call struct {
 
 func (c call) Get() string { return c.store.row(c.current.Key).Value }
 
-// Put gives the row the time of the current record. Like that of an aggregate, the time of a row does not go back.
+// Put stores a row with the current record's time. As with aggregates, a row's time never decreases.
 func (c call) Put(value string) {
 	row := c.current.with(c.current.Key, value)
 	if old := c.store.row(row.Key); old.Value != "" {
@@ -131,7 +132,7 @@ func (c call) Forward(output int, value string) {
 	}
 }
 
-// Set replaces the timer of the key. A timer cannot set one for its own time, because time would then never pass.
+// Set replaces the key's timer. A timer callback can't set a timer for the current time, or time would never advance.
 func (c call) Set(timers int, at int64, value string) {
 	key := c.current.Key
 	c.Cancel(timers)

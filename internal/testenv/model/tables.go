@@ -14,8 +14,8 @@ func (n *node) row(key string) Record {
 	return Record{}
 }
 
-// store makes the node a table with rows, and returns the function that writes one. A table stores a row and then tells its
-// readers. The removal of an unknown key is no update.
+// store makes the node a materialized table, and returns a function that stores a row and emits it. Deleting a
+// missing key emits nothing.
 func (n *node) store() (write func(Record)) {
 	n.lookup = func(key string, _ int64) string { return n.row(key).Value }
 	expiry := map[string]*timer{}
@@ -50,7 +50,8 @@ func (n *node) table() func(int, Record) {
 	}
 }
 
-// versionedTable keeps all records. A record that is older than the latest one of its key changes the past, and is no update.
+// versionedTable keeps every version. A record older than its key's latest version is stored, but not emitted as an
+// update.
 func (n *node) versionedTable() func(int, Record) {
 	write := n.store()
 	versions := map[string][]Record{}
@@ -74,8 +75,9 @@ func (n *node) versionedTable() func(int, Record) {
 	}
 }
 
-// computedTable has no rows. It applies its function to each update and each lookup. So it cannot know whether a row that it
-// leaves out was there before, and emits a removal. The final result of a window replaces nothing, so it needs no removal.
+// computedTable applies its function to each update and lookup, and stores nothing. It can't know whether a
+// filtered-out row existed before, so it emits a tombstone. Final window results replace nothing, so they need no
+// tombstone.
 func (n *node) computedTable() func(int, Record) {
 	n.lookup = func(key string, time int64) string { return n.computedRow(key, n.in[0].lookup(key, time)) }
 	return func(_ int, r Record) {
@@ -98,7 +100,7 @@ func (n *node) computedRow(key, value string) string {
 	return value
 }
 
-// suppress holds the first update of a key until time has advanced by the limit from its event time. Later ones replace it.
+// suppress holds a key's first update until Span after its event time. Later updates replace the held one.
 func (n *node) suppress() func(int, Record) {
 	return func(_ int, r Record) {
 		if n.Span == 0 {
@@ -118,7 +120,7 @@ func (n *node) suppress() func(int, Record) {
 	}
 }
 
-// encoded returns the bytes of the key of an update, which decide the order of keys.
+// encoded returns an update's serialized key, which determines the key order.
 func (n *node) encoded(r Record) string {
 	key := []byte(r.Key)
 	switch n.windowsOfKeys().Kind {
@@ -130,7 +132,7 @@ func (n *node) encoded(r Record) string {
 	return string(binary.BigEndian.AppendUint64(key, uint64(r.Window.Start)))
 }
 
-// fold returns the aggregate of some records, in their order. It has the greatest of their times.
+// fold aggregates records in order. The result has their latest timestamp.
 func (n *node) fold(records []Record) Record {
 	result := records[len(records)-1]
 	value := ""
@@ -167,7 +169,7 @@ func (n *node) fold(records []Record) Record {
 	return result.with(result.Key, value)
 }
 
-// marked returns a record as an aggregation takes it. The function for the second group of a Cogroup marks its values.
+// marked appends a prime to values from a Cogroup's second input, as that input's callback does.
 func marked(port int, r Record) Record {
 	if port > 0 {
 		r.Value += "'"
@@ -175,7 +177,7 @@ func marked(port int, r Record) Record {
 	return r
 }
 
-// aggregate has the aggregate of the records of each key. It begins again when a row has expired.
+// aggregate aggregates each key's records, starting over when the key's row expires.
 func (n *node) aggregate() func(int, Record) {
 	write := n.store()
 	records := map[string][]Record{}
@@ -191,7 +193,7 @@ func (n *node) aggregate() func(int, Record) {
 	}
 }
 
-// regroup has the count or the total of the present rows of each group. A row that changes its group updates the old group first.
+// regroup counts or sums the current rows in each group. When a row changes groups, the old group is updated first.
 func (n *node) regroup() func(int, Record) {
 	write := n.store()
 	values := map[string]string{}

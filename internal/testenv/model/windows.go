@@ -12,7 +12,8 @@ import (
 // Zone is the time zone of calendar windows.
 var Zone, _ = time.LoadLocation("Europe/Berlin")
 
-// containing returns the hopping or calendar windows that contain a time, by their starts. None starts before 1970.
+// containing returns the hopping or calendar windows that contain a time, ordered by start. No window starts before
+// 1970.
 func (w Windows) containing(at int64) (windows []Window) {
 	if w.Kind == Hopping {
 		for start := at - at%w.Advance; start >= 0 && start+w.Size > at; start -= w.Advance {
@@ -36,7 +37,7 @@ func (w Windows) containing(at int64) (windows []Window) {
 	return []Window{{max(0, start.UnixMilli()), start.AddDate(0, months, days).UnixMilli()}}
 }
 
-// windowsOfKeys returns the windows in the keys of the table that the node reads.
+// windowsOfKeys returns the window definition of the node's input table.
 func (n *node) windowsOfKeys() Windows {
 	switch in := n.in[0]; in.Op {
 	case FilterTable, MapTable, MapRows, Suppress:
@@ -73,7 +74,7 @@ func (s *Step) RollUp(w Windows, grace int64) Step {
 type windowed struct {
 	*node
 	Windows
-	// open has the records of each key and window, in the order of their arrival. all has those of each key.
+	// open holds the records per key and window, in arrival order. all holds the records per key.
 	open map[string]map[Window][]Record
 	all  map[string][]Record
 }
@@ -125,8 +126,8 @@ func (a *windowed) closes(w Window) int64 {
 	return w.End + a.Grace
 }
 
-// late reports whether all windows of a record have closed. Sessions and sliding windows depend on other records, so for them a
-// record is late if it is more than the grace out of order.
+// late reports whether all of a record's windows have closed. Session and sliding windows depend on other records, so
+// there a record is late if it is out of order by more than the grace period.
 func (a *windowed) late(r Record) bool {
 	if a.Kind == Session || a.Kind == Sliding {
 		return a.reached(r, r.Time+a.Grace+1)
@@ -157,7 +158,7 @@ func (a *windowed) emitWindow(key string, w Window) {
 		result := a.fold(records)
 		a.emit(Record{Key: key, Window: w, Value: result.Value, Time: result.Time, created: true})
 	default:
-		// The greatest values come first, and of equal ones the least key.
+		// Sort by value in descending order, and break ties by key.
 		slices.SortFunc(records, func(x, y Record) int { return cmp.Or(Compare(y.Value, x.Value), cmp.Compare(x.Key, y.Key)) })
 		var entries []string
 		for _, r := range records[:min(a.N, len(records))] {
@@ -167,12 +168,12 @@ func (a *windowed) emitWindow(key string, w Window) {
 	}
 }
 
-// Compare is the order of the values in a ranking. It is that of numbers for counts.
+// Compare orders values in a ranking. For counts, this is numeric order.
 func Compare(a, b string) int { return cmp.Or(len(a)-len(b), cmp.Compare(a, b)) }
 
 func byStart(a, b Window) int { return cmp.Compare(a.Start, b.Start) }
 
-// addToSession joins a record with the sessions that are at most the gap away. Sessions whose bounds change are removed first.
+// addToSession merges a record with all sessions within the gap. Sessions whose bounds change are removed first.
 func (a *windowed) addToSession(key string, r Record) {
 	var near []Window
 	joined := Window{r.Time, r.Time}
@@ -200,8 +201,8 @@ func (a *windowed) addToSession(key string, r Record) {
 	a.update(key, joined, append(records, r))
 }
 
-// addToSliding updates the sliding windows of a key. One window ends with each record, and one begins just behind it if that
-// has any records.
+// addToSliding updates a key's sliding windows. Each record defines one window that ends at it, and one that starts
+// just after it, unless that window would be empty.
 func (a *windowed) addToSliding(key string, r Record) {
 	a.all[key] = append(a.all[key], r)
 	var starts []int64

@@ -1,4 +1,5 @@
-// Package moving gives the tests of the examples the commands of docs/guides/savepoints.md for a move, and a cluster to move to.
+// Package moving helps the examples test moving an app to another cluster. It extracts the commands from
+// docs/guides/savepoints.md, and starts the destination cluster.
 package moving
 
 import (

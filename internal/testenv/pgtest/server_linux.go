@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
-// Server is a PostgreSQL that listens on a socket in its directory.
+// Server is a PostgreSQL server that listens on a Unix socket in its directory.
 type Server struct {
 	Dir, URL string
 	bin      string
@@ -36,7 +36,8 @@ func New(t testing.TB) *Server {
 	return s
 }
 
-// NewPublisher is like [New] for a server whose changes other programs can follow at a free address.
+// NewPublisher starts a server with logical replication enabled, listening on the given TCP address. Like [New], it
+// may skip the test.
 func NewPublisher(t testing.TB, address string) *Server {
 	host, port, err := net.SplitHostPort(address)
 	must(t, err)
@@ -69,7 +70,7 @@ func (s *Server) Replica(t testing.TB) *Server {
 	r.prepare(t)
 	t.Cleanup(r.Remove)
 	r.run(t, "pg_basebackup", "-D", r.Dir, "-d", s.URL, "--write-recovery-conf", "--checkpoint=fast", "--no-sync")
-	must(t, os.Remove(filepath.Join(r.Dir, ".s.PGSQL.5432.lock"))) // a copy of that of s
+	must(t, os.Remove(filepath.Join(r.Dir, ".s.PGSQL.5432.lock"))) // copied from the primary
 	r.Start(t)
 	return r
 }
@@ -80,7 +81,7 @@ func (s *Server) prepare(t testing.TB) {
 	if err != nil || len(found) == 0 {
 		t.Skip("PostgreSQL is not installed: apt-get install postgresql")
 	}
-	s.Dir, err = os.MkdirTemp("/tmp", "leat-postgres-") // another user must reach it
+	s.Dir, err = os.MkdirTemp("/tmp", "leat-postgres-") // must be accessible to the postgres user
 	must(t, err)
 	s.bin = filepath.Dir(found[0])
 	s.URL = "user=postgres dbname=postgres port=5432 host=" + s.Dir
@@ -100,7 +101,7 @@ func (s *Server) run(t testing.TB, name string, arguments ...string) {
 	}
 }
 
-// Command returns a command for a program of PostgreSQL.
+// Command returns a command that runs one of PostgreSQL's programs.
 func (s *Server) Command(name string, arguments ...string) *exec.Cmd {
 	cmd := exec.Command(filepath.Join(s.bin, name), arguments...)
 	cmd.Dir = s.Dir
@@ -109,8 +110,8 @@ func (s *Server) Command(name string, arguments ...string) *exec.Cmd {
 	return cmd
 }
 
-// Start waits until the server answers. Without synchronous_commit, a kill loses transactions that were acknowledged, as
-// a failover does.
+// Start starts the server and waits until it answers. synchronous_commit is off, so killing the server loses
+// acknowledged transactions, as a failover would.
 func (s *Server) Start(t testing.TB) {
 	launch := func() {
 		cmd := s.Command("postgres", "-D", s.Dir, "-k", s.Dir, "-h", "", "--fsync=off", "--synchronous_commit=off", "--dynamic_shared_memory_type=mmap")

@@ -20,12 +20,12 @@ import (
 // Process is a program that a test starts again and again. Its methods are not safe for concurrent use.
 type Process struct {
 	Name string
-	// Log is the file that gets the output of the program.
+	// Log is the file that receives the program's output.
 	Log string
 	// Command returns the command to start.
 	Command func() *exec.Cmd
 
-	cmd   *exec.Cmd // nil if the process does not run
+	cmd   *exec.Cmd // nil if the process isn't running
 	ended chan struct{}
 }
 
@@ -59,7 +59,7 @@ func (p *Process) Ended() <-chan struct{} { return p.ended }
 // State returns how the last process ended.
 func (p *Process) State() *os.ProcessState { return p.cmd.ProcessState }
 
-// Signal sends a signal if the process runs.
+// Signal sends a signal if the process is running.
 func (p *Process) Signal(s syscall.Signal) {
 	if p.cmd != nil {
 		_ = p.cmd.Process.Signal(s) // it may have ended just now
@@ -125,7 +125,7 @@ func (p *Process) LastWords() string {
 	return string(text[bytes.LastIndexByte(text, '\n')+1:])
 }
 
-// MakeDisk mounts a disk of size bytes on dir. The disk is in memory.
+// MakeDisk mounts an in-memory file system of size bytes on dir.
 func MakeDisk(dir string, size int) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
@@ -139,8 +139,8 @@ func MakeDisk(dir string, size int) error {
 // RemoveDisk unmounts a disk.
 func RemoveDisk(dir string) error { return syscall.Unmount(dir, syscall.MNT_DETACH) }
 
-// FillDisk fills the disk of dir until left bytes are free. It writes up to 200 MB/s, because these disks are small and
-// programs that share a disk need time to notice. Call free to release the space.
+// FillDisk fills dir's disk until only the given number of bytes is free. It writes at most 200 MB/s, so that
+// programs sharing the small disk have time to notice. Call free to release the space.
 func FillDisk(dir string, left int) (free func() error, err error) {
 	name := filepath.Join(dir, "ballast")
 	f, err := os.Create(name)
@@ -164,8 +164,8 @@ func FillDisk(dir string, left int) (free func() error, err error) {
 	return func() error { return errors.Join(f.Close(), os.Remove(name)) }, nil
 }
 
-// Schedule yields random elements of list, with a count from 0, until the time is over. Each element appears once
-// before any of them is repeated.
+// Schedule yields random elements of list, numbered from 0, until duration has passed. Every element appears once
+// before any is repeated.
 func Schedule[T any](random *rand.Rand, duration time.Duration, list []T) iter.Seq2[int, T] {
 	end := time.Now().Add(duration)
 	list = slices.Clone(list)

@@ -31,8 +31,8 @@ func Size[T any](quick, full T) T {
 	return quick
 }
 
-// Checks is like [Size] for the number of cases that rapid.Check tries, unless -rapid.checks chooses another number than
-// its default. The number applies to all later tests of the package, so call Checks before t.Parallel.
+// Checks sets how many cases rapid.Check tries: full if slow tests are enabled, and otherwise quick. An explicit
+// -rapid.checks flag takes precedence. The setting is global to the package, so call Checks before t.Parallel.
 func Checks(t testing.TB, quick, full int) {
 	t.Helper()
 	checks := flag.Lookup("rapid.checks")

@@ -21,8 +21,8 @@ const (
 	Durable
 )
 
-// Metamorphic does random operations to an engine and a model and compares
-// every answer. open returns a fresh backend and a function that removes it.
+// Metamorphic applies random operations to both an engine and a model, and compares every result. open returns a
+// fresh backend and a function that removes it.
 func Metamorphic(open func(t *rapid.T) (state.Backend, func()), durability Durability) func(*rapid.T) {
 	return func(t *rapid.T) {
 		backend, remove := open(t)

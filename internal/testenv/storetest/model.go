@@ -10,10 +10,10 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// Model is a store as a map.
+// Model is a reference store, implemented as a map.
 type Model map[string]string
 
-// Apply does to the model what b does to an engine.
+// Apply applies a batch to the model.
 func (m Model) Apply(b *state.Batch) {
 	for i := range b.Len() {
 		switch op, key, value := b.Entry(i); op {
@@ -52,8 +52,8 @@ func Scan(r state.Reader, from, to []byte, reverse bool) ([]string, error) {
 	return entries, err
 }
 
-// Difference says how the reader differs from the model, "" when it does not. It
-// reads everything by Scan, both ways, and every key by Get.
+// Difference describes how r differs from the model, or returns "" if they match. It scans in both directions and
+// looks up every key.
 func Difference(r state.Reader, m Model) (string, error) {
 	for _, reverse := range []bool{false, true} {
 		got, err := Scan(r, nil, nil, reverse)

@@ -1,5 +1,5 @@
-// Package storetest has what the tests of stores share: a model of a store that is too simple to be wrong, and a
-// random test that compares an engine with the model.
+// Package storetest provides shared test helpers for stores: a model that is too simple to be wrong, and a randomized
+// test that compares an engine with it.
 package storetest
 
 import (
