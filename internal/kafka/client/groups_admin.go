@@ -27,7 +27,7 @@ type GroupDescription struct {
 	// Protocol is the assignor.
 	Protocol    string
 	Coordinator int32
-	// Members are ordered by id.
+	// Members are ordered by ID.
 	Members []GroupMember
 }
 

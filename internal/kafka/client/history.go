@@ -73,7 +73,7 @@ func (m *metadataCache) cached(name string) *Topic {
 	return m.topics[name]
 }
 
-// ID returns the id of the topic, or zero if the brokers have no topic ids.
+// ID returns the topic ID, or zero if the brokers don't support topic IDs.
 func (t *ProducerTopic) ID() [16]byte {
 	t.producer.mu.Lock()
 	defer t.producer.mu.Unlock()

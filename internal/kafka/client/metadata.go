@@ -16,7 +16,7 @@ import (
 // Topic is the metadata of a topic.
 type Topic struct {
 	Name string
-	// ID is zero if the brokers have no topic ids.
+	// ID is zero if the brokers don't support topic IDs.
 	ID [16]byte
 	// Internal topics belong to the cluster.
 	Internal bool
@@ -90,7 +90,7 @@ func (c *Client) Partitions(ctx context.Context, names ...string) (all []Partiti
 	return all, nil
 }
 
-// ClusterID returns the id of the cluster, or "" if it has none.
+// ClusterID returns the cluster's ID, or "" if it has none.
 func (c *Client) ClusterID(ctx context.Context) (id string, err error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{}
@@ -203,7 +203,7 @@ func topicOf(rt *kmsg.MetadataResponseTopic) *Topic {
 	return t
 }
 
-// outdated returns the name of a topic for which another broker has returned a newer id, or "".
+// outdated returns the name of a topic for which another broker has reported a newer ID, or "".
 func (m *metadataCache) outdated(topics map[string]*Topic) string {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -272,7 +272,7 @@ func (m *metadataCache) name(topic string, id [16]byte) string {
 	return m.names[id]
 }
 
-// idOf returns the id of a topic, or zero if the brokers have none.
+// idOf returns a topic's ID, or zero if the brokers don't support topic IDs.
 func (c *Client) idOf(ctx context.Context, name string) ([16]byte, error) {
 	t, ok := c.metadata.topic(name)
 	if !ok {

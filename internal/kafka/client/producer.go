@@ -121,7 +121,7 @@ type producerBatch struct {
 	retried  bool // an earlier attempt may have put it into the log
 }
 
-// NewProducer returns a producer with a new producer id. It waits until the cluster assigns one.
+// NewProducer returns a new producer. It waits until the cluster has assigned a producer ID.
 func (c *Client) NewProducer(ctx context.Context, cfg ProducerConfig) (*Producer, error) {
 	if cfg.BatchBytes <= 0 {
 		cfg.BatchBytes = 512 << 10

@@ -147,7 +147,7 @@ func (c *FeatureChange) apply(a *applier) error {
 
 func (a *applier) lookup(id UUID) (*Topic, bool) { return a.next.byID.get(hashID(id), id) }
 
-// put stores t under its name and its id in the next image.
+// put adds t to the next image, indexed by name and by ID.
 func (a *applier) put(t *Topic) {
 	a.editTopics()
 	a.names.set(hashName(t.Name), t.Name, t)

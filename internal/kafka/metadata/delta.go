@@ -13,7 +13,7 @@ type Delta struct {
 	TopicsRemoved     []*Topic         // in their last state
 	PartitionsChanged []PartitionDelta // new and changed partitions, including those of created topics
 	TopicConfigs      []*Topic         // existing topics whose Config changed, in their new state
-	// BrokersChanged are the ids of brokers that were registered, fenced, unfenced or removed.
+	// BrokersChanged lists the brokers that were registered, fenced, unfenced or removed.
 	BrokersChanged []int32
 	// BrokerConfigsChanged are the ids of brokers whose dynamic configuration changed; -1 stands
 	// for the default of all brokers.

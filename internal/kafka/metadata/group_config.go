@@ -130,7 +130,7 @@ func (i *Image) GroupTimes(id string, defaults GroupTimes) GroupTimes {
 // ConfiguredGroupCount returns the number of groups that have a configuration.
 func (i *Image) ConfiguredGroupCount() int { return i.groupConfigs.count }
 
-// ConfiguredGroups returns the ids of the groups that have a configuration, sorted.
+// ConfiguredGroups returns the sorted IDs of the groups that have a configuration.
 func (i *Image) ConfiguredGroups() []string {
 	var ids []string
 	for _, part := range i.groupConfigs.part {

@@ -127,7 +127,7 @@ func (i *Image) Offset() int64 { return i.offset }
 // Epoch returns the leader epoch of the last applied entry.
 func (i *Image) Epoch() int32 { return i.epoch }
 
-// ClusterID returns the id of the cluster in Kafka's text form, or "" if it has none yet.
+// ClusterID returns the cluster ID in Kafka's text form, or "" if it hasn't been assigned yet.
 func (i *Image) ClusterID() string { return i.clusterID }
 
 // Controller returns the node that last became the active controller, and its epoch; -1 and -1 if
@@ -144,7 +144,7 @@ func (i *Image) TopicCount() int { return i.byName.count }
 
 func (i *Image) PartitionCount() int { return i.partitions }
 
-// Brokers returns all registered brokers, including fenced ones, sorted by id.
+// Brokers returns all registered brokers, including fenced ones, sorted by ID.
 func (i *Image) Brokers() []Broker { return i.brokers }
 
 func (i *Image) Broker(id int32) (*Broker, bool) {

@@ -10,7 +10,7 @@ import (
 // URL-safe base64.
 type UUID [16]byte
 
-// IsZero reports whether there is no id.
+// IsZero reports whether the UUID is unset.
 func (u UUID) IsZero() bool { return u == UUID{} }
 
 func (u UUID) String() string { return base64.RawURLEncoding.EncodeToString(u[:]) }

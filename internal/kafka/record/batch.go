@@ -250,10 +250,10 @@ func (b Batch) BaseTimestamp() int64 { return int64(binary.BigEndian.Uint64(b[ba
 // MaxTimestamp returns the largest timestamp of the records in milliseconds.
 func (b Batch) MaxTimestamp() int64 { return int64(binary.BigEndian.Uint64(b[maxTimestampAt:])) }
 
-// ProducerID returns the idempotent producer's id, or NoProducerID.
+// ProducerID returns the idempotent producer's ID, or NoProducerID.
 func (b Batch) ProducerID() int64 { return int64(binary.BigEndian.Uint64(b[producerIDAt:])) }
 
-// ProducerEpoch returns the epoch of the producer id, or NoProducerEpoch.
+// ProducerEpoch returns the producer's epoch, or NoProducerEpoch.
 func (b Batch) ProducerEpoch() int16 { return int16(binary.BigEndian.Uint16(b[producerEpochAt:])) }
 
 // BaseSequence returns the first record's sequence number, or NoSequence.

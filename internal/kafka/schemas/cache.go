@@ -117,7 +117,7 @@ func (c *Cache[K, V]) Put(key K, value V) {
 	c.bytes += value.Size()
 }
 
-// add adds an entry. If the cache is full, it removes the errors first, so that records with random ids do not displace schemas.
+// add adds an entry. A full cache evicts errors first, so that records with random IDs don't displace schemas.
 func (c *Cache[K, V]) add(key K, e *entry[V]) {
 	if len(c.entries) >= maxEntries {
 		maps.DeleteFunc(c.entries, func(_ K, e *entry[V]) bool { return e.err != nil })

@@ -175,7 +175,7 @@ func Ask[T any](c *Client, request func(*sr.Client) (T, error)) (result T, err e
 	return result, err
 }
 
-// isEmpty reports whether an answer lacks the schema or the id that was asked for.
+// isEmpty reports whether a response lacks the requested schema or ID.
 func isEmpty(answer any) bool {
 	switch answer := answer.(type) {
 	case sr.Schema:

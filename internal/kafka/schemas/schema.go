@@ -24,7 +24,7 @@ const maxReferences, maxText = 500, 4 << 20
 
 // Errors caused by a record's data. Both wrap serde.ErrFormat.
 var (
-	// ErrNoSchema means that the data has no schema id, or one that the registry does not know.
+	// ErrNoSchema means that the data has no schema ID, or one that the registry doesn't know.
 	ErrNoSchema = fmt.Errorf("%w: no schema", serde.ErrFormat)
 	// ErrInvalid means that a schema cannot be used.
 	ErrInvalid = fmt.Errorf("%w: invalid schema", serde.ErrFormat)
@@ -89,7 +89,7 @@ type id [17]byte
 // wire encodes and decodes Confluent's schema ID prefix.
 var wire sr.ConfluentHeader
 
-// Prefix returns the prefix for a schema id.
+// Prefix returns the record prefix for a schema ID.
 func Prefix(id int) []byte {
 	prefix, _ := wire.AppendEncode(nil, id, nil) // never fails
 	return prefix
