@@ -21,13 +21,13 @@ type batchEntry struct {
 // Op is the kind of a write in a [Batch].
 type Op uint8
 
-// The operations.
+// The operations that a [Batch] can contain.
 const (
 	// OpPut sets the key to the value.
 	OpPut Op = iota
 	// OpDelete removes the key.
 	OpDelete
-	// OpDeleteBefore removes every key below the key.
+	// OpDeleteBefore removes all keys that sort before the given key.
 	OpDeleteBefore
 )
 

@@ -9,19 +9,20 @@ import (
 // Kind is the layout of a store's keys.
 type Kind uint8
 
-// The shapes.
+// The kinds of store.
 const (
 	// KeyValue stores map a key to its latest value.
 	KeyValue Kind = iota
-	// Window stores map the start of a window and a key to a value. Windows expire after their retention.
+	// Window stores are keyed by window start and record key. Windows expire after the retention period.
 	Window
-	// Session stores map the end and start of a session and a key to a value. Sessions expire after their retention.
+	// Session stores are keyed by session end, session start and record key. Sessions expire after the retention period.
 	Session
 	// Versioned stores map a key and a time to the value that the key had from then on. The operator removes versions older
 	// than the retention.
 	Versioned
-	// Events stores map a key and a version to an event of that key. Their rows never change and never expire. The changelog is
-	// a topic of events that other programs can read: each record has the plain key, and a JSON object with a field "version".
+	// Events stores map an entity key and a version to an event. Rows never change or expire. The changelog is the
+	// entity's public events topic, in which the record key is the entity key, and the value is a JSON object with a
+	// "version" field.
 	Events
 )
 
@@ -45,11 +46,11 @@ func (k Kind) String() string {
 // Expires reports whether stores of this kind remove old keys. Such keys begin with a time.
 func (k Kind) Expires() bool { return k == Window || k == Session }
 
-// MaxNameLength is the maximum length of a store's name. It leaves room for the rest of the changelog's name, of which
-// Kafka allows 249 bytes.
+// MaxNameLength is the maximum length of a store name. The name becomes part of the changelog topic's name, which
+// Kafka limits to 249 bytes.
 const MaxNameLength = 160
 
-// ErrSpec is the error of an invalid [Spec].
+// ErrSpec is returned for an invalid [Spec].
 var ErrSpec = errors.New("state: store specification is not valid")
 
 // Spec describes a store of a topology. Each task has one instance of it.
@@ -59,15 +60,15 @@ type Spec struct {
 	// Rebuild is set by the app if a deploy has recomputed the store. The changelog topic is then
 	// <app>-rebuild-<Rebuild>-<Name>-changelog.
 	Rebuild string
-	// Topic is the changelog of a permanent store, or "". Such a store has facts that cannot be computed again, so a reset of
-	// the app keeps it.
+	// Topic names the changelog of a permanent store, and is empty for other stores. A permanent store holds data that
+	// can't be recomputed, so it survives an app reset.
 	Topic string
-	// Kind decides how keys begin, and whether old ones expire.
+	// Kind determines the key layout, and whether old keys expire.
 	Kind Kind
 	// WindowSize is the length of a window. Only window stores have it.
 	WindowSize time.Duration
-	// Retention is how long the store keeps a window after its start, a session after its end, and an old version of a key.
-	// Key-value stores have none.
+	// Retention is how long the store keeps windows (measured from their start), sessions (measured from their end) or
+	// old versions. It must be zero for key-value stores.
 	Retention time.Duration
 	// InMemory stores are restored from their changelog at every start.
 	InMemory bool
@@ -85,7 +86,7 @@ func (s Spec) Validate() error {
 	}
 	switch {
 	case s.Name == "":
-		complain("it has no name: give the operator that keeps it one")
+		complain("it has no name: name the operator that owns the store")
 	case s.Name == "." || s.Name == "..":
 		complain("this name is not allowed: it would name a directory of the file system")
 	case len(s.Name) > MaxNameLength:

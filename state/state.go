@@ -1,6 +1,6 @@
-// Package state defines what a program implements to keep the state of an app in a store of its own: a [Backend], which
-// opens an [Engine] for each store of each task. Engines store bytes, ordered by key. Set stream.Config.Stores to use
-// a backend, and test it with package state/statetest.
+// Package state defines the interfaces for plugging in your own state storage. A [Backend] opens one [Engine] per
+// store and task. An engine is an ordered key-value store of byte slices. To use a backend, set stream.Config.Stores.
+// To test it, use package state/statetest.
 package state
 
 import (
@@ -8,33 +8,34 @@ import (
 	"errors"
 )
 
-// LogID identifies a changelog topic. A topic that was deleted and created again has the same name and another id.
+// LogID identifies a changelog topic. A topic that is deleted and recreated keeps its name, but has a new LogID.
 type LogID struct {
-	// Cluster is the id of the cluster, "" if it is not known.
+	// Cluster is the cluster ID, or "" if unknown.
 	Cluster string
-	// Topic is the id of the topic. It is zero if it is not known, for example because the brokers have no topic ids.
+	// Topic is the topic ID. It is zero if unknown, for example because the brokers don't support topic IDs.
 	Topic [16]byte
 }
 
-// Matches reports whether two ids can belong to the same log. An unknown part matches every value.
+// Matches reports whether two IDs could refer to the same log. An unknown field matches any value.
 func (id LogID) Matches(other LogID) bool {
 	clusterMatches := id.Cluster == "" || other.Cluster == "" || id.Cluster == other.Cluster
 	topicMatches := id.Topic == [16]byte{} || other.Topic == [16]byte{} || id.Topic == other.Topic
 	return clusterMatches && topicMatches
 }
 
-// Position is a place in a store's changelog partition.
+// Position records how much of its changelog partition a store has applied.
 type Position struct {
-	// Log is the changelog in which Offset counts. The offset means nothing in another log of the same name.
+	// Log identifies the changelog that Offset refers to. The offset is meaningless in a recreated topic.
 	Log LogID
 	// Offset is the next changelog offset to restore. The store has all changes before it.
 	Offset int64
 	// LeaderEpoch is the leader epoch of the last record applied, -1 if it is not known.
 	LeaderEpoch int32
-	// AsOf is a time, in ms since the epoch, at which the log ended at Offset. It is 0 if no such time is known. All later
-	// records, deletions included, were written after it.
+	// AsOf is a time, in Unix milliseconds, at which Offset was the end of the log, or 0 if unknown. All records from
+	// Offset onward, including tombstones, were written after this time.
 	AsOf int64
-	// Last is the last record applied, or zero. A log that was restored from a backup has the same id, but can have another record there.
+	// Last identifies the last record applied, if any. It helps detect a log that was restored from a backup, which keeps
+	// its ID but may hold a different record at that offset.
 	Last RecordID
 }
 
@@ -45,7 +46,7 @@ type RecordID struct {
 	Fingerprint uint64
 }
 
-// Errors callers branch on.
+// Errors returned by backends and engines. Test for them with errors.Is.
 var (
 	// ErrClosed is returned if a store is used after Close.
 	ErrClosed = errors.New("state: store is closed")
@@ -70,23 +71,24 @@ type Reader interface {
 	Scan(from, to []byte, reverse bool, fn func(key, value []byte) bool) error
 }
 
-// Engine is the store of one task. It has committed state only. One goroutine calls the methods that write, while
-// others may call Get and Scan for interactive queries. It must accept keys and values of any length, because their
-// changelog records are already committed when it gets them.
+// Engine is one task's instance of a store. It holds only committed state. A single goroutine calls the write
+// methods, while other goroutines may call Get and Scan to serve queries. An engine must accept keys and values of
+// any length, because they have already been committed to the changelog.
 type Engine interface {
 	Reader
 	// Apply writes a committed batch. Readers see it when Apply returns. It need not be durable before Checkpoint.
 	Apply(*Batch) error
-	// Load writes a batch during a restore. Keys can come in any order and more than once; the last value counts. The engine
-	// may collect the writes to sort them: until Checkpoint, reads may fail with [ErrRestoring].
+	// Load writes a batch during a restore. Keys may arrive in any order and may repeat, in which case the last value
+	// wins. The engine may buffer the writes in order to sort them, so reads may fail with [ErrRestoring] until the next
+	// Checkpoint.
 	Load(*Batch) error
 	// FinishLoad does the work that Load has put off, which can take minutes. If ctx ends first, it returns an error, and the
 	// engine must be closed. The app calls it before the Checkpoint that ends a restore, but Checkpoint must work without it.
 	FinishLoad(ctx context.Context) error
-	// Checkpoint makes all writes durable, and then records that they reach position.
+	// Checkpoint makes all writes durable, and then records the changelog position that they correspond to.
 	Checkpoint(Position) error
-	// Position returns the last recorded checkpoint, also after a crash. It returns false if there is none, and the app restores
-	// the store from the beginning.
+	// Position returns the position of the last checkpoint, even after a crash. If there is no checkpoint, it returns
+	// false, and the app restores the store from the beginning.
 	Position() (Position, bool)
 	// Clear removes all keys and the position. Only the goroutine that writes calls it.
 	Clear() error
@@ -98,8 +100,8 @@ type Engine interface {
 
 // Backend opens engines. It is safe for concurrent use.
 type Backend interface {
-	// Open opens the store of a task, "<sub-topology>_<partition>". If its files are damaged, Open logs that and returns an
-	// empty engine without a position.
+	// Open opens a task's store. task has the form "<sub-topology>_<partition>". If the store's files are damaged, Open
+	// logs the problem and returns an empty engine without a position.
 	Open(ctx context.Context, task string, spec Spec) (Engine, error)
 	// Close closes the backend; every engine must be closed first.
 	Close() error

@@ -19,21 +19,20 @@ import (
 
 // Config configures a [Backend]. Dir is required.
 type Config struct {
-	// Dir is the directory for the stores of one process of an app. It is created if it is missing.
+	// Dir is the directory that holds this process's stores. It is created if it doesn't exist.
 	Dir string
 	// Logger logs a warning for every store that must be rebuilt, and Badger's messages at debug
 	// level. Default: no logging.
 	Logger zerolog.Logger
-	// MemoryBytes limits the memory of all stores together: their write buffers, their open databases and
-	// the writing of new ones. A store that exceeds its buffer needs about 3 MiB or more. If there are too
-	// many of those, the backend exceeds the limit and logs a warning. Default 512 MiB.
+	// MemoryBytes limits the total memory of all stores, including write buffers, open databases and spills in progress.
+	// Each store that outgrows its buffer needs at least about 3 MiB. If there are too many such stores, the backend
+	// exceeds the limit and logs a warning. Default: 512 MiB.
 	MemoryBytes int64
-	// ReserveBytes is the disk space that must stay free. If other programs use it, all stores are
-	// closed, and their methods return state.ErrNoSpace (see [Backend.Room]). Default 256 MiB, or a
-	// tenth of the disk if that is less.
+	// ReserveBytes is the disk space that must stay free. If free space drops below it, all stores are closed, and their
+	// methods return state.ErrNoSpace (see [Backend.Room]). Default: 256 MiB, or a tenth of the disk if that is less.
 	ReserveBytes int64
 
-	// diskSpace returns the free space and the size of the file system of a path. Tests replace it.
+	// diskSpace returns the free and total space of the file system that contains path. Tests replace it.
 	diskSpace func(path string) (free, size int64, err error)
 	// bufferBytes lets tests set the budget of the write buffers.
 	bufferBytes int64
@@ -75,11 +74,11 @@ type Backend struct {
 
 	buffered  atomic.Int64 // size of the write buffers
 	databases atomic.Int64 // memory of the open databases
-	warned    atomic.Bool  // about the memory
-	written   atomic.Bool  // since the last check of watch
+	warned    atomic.Bool  // the over-budget warning has been logged
+	written   atomic.Bool  // a store was written since the last free space check
 	full      atomic.Pointer[error]
 
-	// spills and merges have an element for each writer of a run.
+	// spills and merges are semaphores that limit how many runs are written concurrently.
 	spills, merges chan struct{}
 
 	stop, watched chan struct{} // stop ends watch, which then closes watched
@@ -169,7 +168,7 @@ func (b *Backend) Open(ctx context.Context, task string, spec state.Spec) (state
 	e.writing.Lock()
 	defer e.writing.Unlock()
 	if !e.ended {
-		_ = e.trim() // the saved buffer can exceed the budget; the next write reports an error if it lasts
+		_ = e.trim() // the loaded buffer may exceed the budget; the next write reports a persistent error
 	}
 	return e, nil
 }
@@ -188,8 +187,8 @@ func (b *Backend) register(id string) error {
 	return nil
 }
 
-// opened allows the backend to suspend e and to shrink its buffer. It fails if the disk became full in
-// the meantime.
+// opened registers e, so that the backend can suspend it or shrink its buffer. It fails if the disk filled up while e
+// was being opened.
 func (b *Backend) opened(id string, e *engine) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -7,7 +7,8 @@ import (
 	"github.com/leatlog/leat/internal/state/rowtable"
 )
 
-// This file divides Config.MemoryBytes. The package comment gives the rules.
+// This file divides Config.MemoryBytes among buffers, open runs and run writers. See the package comment for the
+// rules.
 
 // bufferBudget returns the memory that is left for the write buffers.
 func (b *Backend) bufferBudget() int64 {
@@ -17,7 +18,7 @@ func (b *Backend) bufferBudget() int64 {
 	return max(b.config.MemoryBytes/4*3-b.databases.Load(), b.config.MemoryBytes/8)
 }
 
-// memoryOfRun returns the memory of an open run with this number of files. Most of it are Badger's goroutines and channels.
+// memoryOfRun estimates the memory used by an open run. Badger's goroutines and channels account for most of it.
 func memoryOfRun(files int) int64 { return 192<<10 + int64(files)*(2<<10) }
 
 // hasManyRuns reports whether the open runs take too much memory from the write buffers.
@@ -26,9 +27,9 @@ func (b *Backend) hasManyRuns() bool { return b.databases.Load() > b.config.Memo
 // tableBytes returns the size of Badger's tables.
 func (b *Backend) tableBytes() int64 { return min(max(b.config.MemoryBytes/128, 512<<10), 4<<20) }
 
-// writers returns the number of spills and of merges that may run at the same time. They get a sixth of the memory. Badger
-// builds a table in a buffer of more than twice its size, and its index in one of 3 MiB. A writer fills one table while another
-// goes to the disk.
+// writers returns how many spills and merges may run concurrently within a sixth of the memory budget. Each writer
+// fills one table while the previous table is being flushed. Badger needs a buffer of more than twice the table size
+// for each table, plus 3 MiB for the index.
 func (b *Backend) writers() (spills, merges int) {
 	n := int(b.config.MemoryBytes / 6 / (5*b.tableBytes() + 3<<20))
 	merges = max(1, n/3)
@@ -44,13 +45,13 @@ func (b *Backend) spillRows() int64 {
 // overBudget reports whether a write buffer must shrink.
 func (b *Backend) overBudget() bool { return b.buffered.Load() > b.bufferBudget() }
 
-// candidate is a store with the size of its write buffer.
+// candidate is a store whose write buffer could be spilled. size is the buffer's size in bytes.
 type candidate struct {
 	*engine
 	size int64
 }
 
-// largeStores returns the open stores whose buffers are large enough to be spilled, the one with the largest first.
+// largeStores returns the open stores whose buffers are worth spilling, largest buffer first.
 func (b *Backend) largeStores() (large []candidate) {
 	worthIt := min(smallestSpill, cmp.Or(b.config.bufferBytes, b.config.MemoryBytes)/8)
 	b.mu.Lock()
@@ -83,9 +84,9 @@ func (e *engine) trim() error {
 	return nil
 }
 
-// shrinkLargest shrinks one of the largest write buffers, and reports whether it could. That is often the
-// buffer of another store, because an idle store would never give up its memory by itself. It does not
-// wait for a store that is being written, which trims the buffers after its own write.
+// shrinkLargest shrinks one of the largest write buffers, and reports whether it succeeded. It considers all stores,
+// because an idle store would never release memory on its own. It skips other stores that are being written, since
+// their writers will call trim afterwards.
 func (e *engine) shrinkLargest() (bool, error) {
 	large := e.backend.largeStores()
 	if len(large) == 0 {
@@ -99,7 +100,7 @@ func (e *engine) shrinkLargest() (bool, error) {
 		case c.engine == e:
 			return true, e.shrink()
 		case c.writing.TryLock():
-			// An error concerns the other store, whose next write reports it if it lasts.
+			// Ignore the other store's error. If the problem persists, that store's next write will report it.
 			shrunk := !c.ended && c.failed == nil && c.shrink() == nil
 			c.writing.Unlock()
 			if shrunk {
@@ -119,9 +120,9 @@ func (b *Backend) warnOfMemory() {
 		Msg("the stores of this process need more memory than their budget: raise MemoryBytes or run more processes")
 }
 
-// addDatabase counts the memory of a run that was opened.
+// addDatabase charges a newly opened run's memory to the budget.
 func (b *Backend) addDatabase(memory int64) {
-	if b.databases.Add(memory) > b.config.MemoryBytes/8*5 { // the buffers cannot give up more
+	if b.databases.Add(memory) > b.config.MemoryBytes/8*5 { // the buffers are already at their minimum share
 		b.warnOfMemory()
 	}
 }

@@ -10,17 +10,16 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// This file manages the write buffer of an engine, which the package comment describes. All methods need
-// engine.writing.
+// This file manages an engine's write buffer; see the package comment. All methods require engine.writing to be held.
 
 const (
 	// compactStep is the number of segments that are compacted at a time, 1 MiB.
 	compactStep = 32
-	// smallestSpill is the size below which a buffer is not worth the files, the syncs and the memory of a run.
+	// smallestSpill is the minimum buffer size that justifies the overhead of a new run.
 	smallestSpill = 1 << 20
-	// The task waits for a spill. These limits keep that to about half a second.
+	// A spill blocks the task. These limits keep the pause to about half a second.
 	largestSpill, largestSpillRows = 128 << 20, 1 << 20
-	// minGarbage is the garbage that is never worth a compaction.
+	// minGarbage is the amount of garbage, in bytes, below which compaction isn't worthwhile.
 	minGarbage = 32 << 10
 )
 
@@ -89,8 +88,8 @@ func (e *engine) shrink() error {
 	return e.spill()
 }
 
-// compact shrinks a buffer that is half garbage. It works in proportion to the bytes that were just written, so that no
-// commit has to wait long.
+// compact reclaims space while more than half of the buffer is garbage. To keep commits fast, the work is
+// proportional to the number of bytes just written.
 func (e *engine) compact(written int) {
 	for work := 4 * written; work > 0 && e.buffer.Garbage() > minGarbage+e.buffer.Bytes()/2; {
 		e.compactOldest()
@@ -106,7 +105,7 @@ func (e *engine) compactOldest() {
 	e.count()
 }
 
-// spill moves the buffer to a new run, or its oldest rows if it is very large.
+// spill moves the buffered rows to a new run. If the buffer is very large, it moves only the oldest rows.
 func (e *engine) spill() error {
 	if err := e.awaitMerges(); err != nil {
 		return err
@@ -131,11 +130,12 @@ func (e *engine) spill() error {
 	return nil
 }
 
-// writeOldest writes the rows of the oldest segments to a new run, except for the metadata rows that it returns.
+// writeOldest writes the rows in the oldest segments to a new run. Metadata rows are returned instead of being
+// written.
 //
-// The operator of a store that expires keeps a few metadata rows, such as its watermark, at a negative time. Those keys come after all
-// others and never expire. In a run they would keep it from being dropped, and make it overlap with all later runs. So they stay
-// in the buffer, unless they are so large that the spill would free little memory.
+// Window and session operators store a few metadata rows, such as the watermark, under a negative timestamp. These
+// keys sort last and never expire. A run that contained them could never be dropped, and would overlap all later
+// runs. So metadata rows stay in the buffer, unless they are so large that the spill would free little memory.
 func (e *engine) writeOldest(segments int) (created []run, metadata []row, err error) {
 	e.backend.spills <- struct{}{}
 	defer func() { <-e.backend.spills }()
@@ -167,9 +167,9 @@ func (e *engine) writeOldest(segments int) (created []run, metadata []row, err e
 	return created, metadata, err
 }
 
-// spillInsteadOfSaving empties the buffer before a checkpoint if it has overflowed since the last one. Its rows would
-// probably be spilled before the next one in any case, and saving them first would write them twice. A very large
-// buffer is saved nevertheless, because the task would have to wait for too long.
+// spillInsteadOfSaving spills the whole buffer before a checkpoint, if the buffer has overflowed since the previous
+// checkpoint. The rows would probably be spilled soon anyway, so saving them first would write them twice. A very
+// large buffer is left to be saved, because spilling it would block the task for too long.
 func (e *engine) spillInsteadOfSaving() error {
 	overflowed := e.overflowed
 	e.overflowed = false
@@ -184,9 +184,10 @@ func (e *engine) spillInsteadOfSaving() error {
 	return nil
 }
 
-// saveBuffer writes the segments that the last checkpoint does not have. It returns what the next one must describe.
+// saveBuffer writes the segments added since the last checkpoint, and returns the buffer description for the next
+// checkpoint.
 func (e *engine) saveBuffer() (savedBuffer, error) {
-	if err := e.roomFor(e.saved.unsaved(e.buffer) / 2); err != nil { // they are written once and not twice
+	if err := e.roomFor(e.saved.unsaved(e.buffer) / 2); err != nil { // roomFor doubles the size, but saving writes only once
 		return e.saved, err
 	}
 	saved, err := e.saved.extend(e.dir, e.buffer)

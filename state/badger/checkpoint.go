@@ -30,15 +30,15 @@ type checkpoint struct {
 	runs     []runInfo // the oldest first
 }
 
-// fileSum describes a file: crc is the checksum of its first size bytes. The files of the
-// buffer may have grown since.
+// fileSum records the checksum of a file's first size bytes. A buffer file may have grown since the checksum was
+// taken.
 type fileSum struct {
 	name string
 	size int64
 	crc  uint32
 }
 
-// compare returns how the beginning of a file differs from its checksum, or nil.
+// compare returns a descriptive error if got's size or checksum differs from want's.
 func (want fileSum) compare(got fileSum) error {
 	switch {
 	case got.size != want.size:
@@ -50,7 +50,7 @@ func (want fileSum) compare(got fileSum) error {
 	return nil
 }
 
-// checkpointMagic ends with the version of the format. A store with another version is restored from its changelog.
+// checkpointMagic's last byte is the format version. A store with a different version is restored from its changelog.
 const checkpointMagic = "LEATCKP\x06"
 
 const (
@@ -117,7 +117,7 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	body := b[:len(b)-4]
 	sum := binary.BigEndian.Uint32(b[len(b)-4:])
 	if got := crc32.Checksum(body, castagnoli); got != sum {
-		return bad("its checksum is %08x, it says %08x", got, sum)
+		return bad("its checksum is %08x, expected %08x", got, sum)
 	}
 	d := &decoder{rest: body[len(checkpointMagic):]}
 	c := &checkpoint{kind: state.Kind(d.number(1))}
@@ -152,7 +152,7 @@ func (d *decoder) fail(format string, arguments ...any) {
 
 func (d *decoder) bytes(n uint64) (b []byte) {
 	if n > uint64(len(d.rest)) {
-		d.fail("it is cut")
+		d.fail("it is truncated")
 		return nil
 	}
 	b = d.rest[:n:n]
@@ -193,8 +193,8 @@ func (d *decoder) sums() (files []fileSum) {
 	return files
 }
 
-// readCheckpoint reads the checkpoint of the store in dir. Errors: fs.ErrNotExist, and
-// errCheckpoint if it is damaged.
+// readCheckpoint reads the checkpoint in dir. It returns fs.ErrNotExist if there is none, and errCheckpoint if the
+// file is damaged.
 func readCheckpoint(dir string) (*checkpoint, error) {
 	path := filepath.Join(dir, checkpointName)
 	info, err := os.Stat(path)

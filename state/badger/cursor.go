@@ -9,11 +9,11 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-// cursor reads the pages of a run. A new iterator of Badger is expensive, because it visits every table. The run never
-// changes, so its database keeps a few cursors for the next readers.
+// cursor reads a run's pages. Creating a Badger iterator is expensive, because it visits every table. Runs are
+// immutable, so each run keeps a few idle cursors for reuse.
 type cursor struct {
 	database *database
-	// forward finds pages. backward exists only while a reverse scan is beyond its first page.
+	// forward serves seeks and forward scans. backward is created only when a reverse scan moves past its first page.
 	forward, backward *badger.Iterator
 	// These describe the current page.
 	key, page []byte
@@ -55,8 +55,8 @@ func (c *cursor) close() {
 	}
 }
 
-// seek reads the page of a key, which must not be after the last key of the run. It returns the position of the first row
-// that is not before the key, and whether it has that key.
+// seek loads the page that would contain key. It returns the index of the first row at or after key, and whether that
+// row is an exact match. key must not exceed the run's last key.
 func (c *cursor) seek(key []byte) (at int, found bool, err error) {
 	c.key = appendSearchKey(c.key[:0], key)
 	err = c.read(c.forward, func() { c.forward.Seek(c.key) })
@@ -100,7 +100,8 @@ func (c *cursor) adjacentPage(reverse bool) (err error) {
 
 var errMissingPage = errors.New("a page is missing")
 
-// read moves an iterator and reads the page there. Badger panics on some damage, which becomes an error here.
+// read calls move and loads the page at the iterator's new position. Badger panics on some kinds of corruption, so
+// read converts panics to errors.
 func (c *cursor) read(it *badger.Iterator, move func()) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -120,7 +121,8 @@ func (c *cursor) read(it *badger.Iterator, move func()) (err error) {
 	return err
 }
 
-// get appends the value of a key to dst, if the newest run that has the key does not delete it.
+// get searches the runs from newest to oldest, and appends key's value to dst. found is false if the key is absent or
+// deleted.
 func get(runs []run, dst, key []byte) (_ []byte, found bool, err error) {
 	k := hashKey(key)
 	for i := len(runs) - 1; i >= 0; i-- {

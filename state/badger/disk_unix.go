@@ -24,12 +24,12 @@ const locksDirectory = true
 
 func lockFile(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) }
 
-// unlockFile must precede closing the file. A child process that is starting at that moment has a copy of its descriptor,
-// which would keep the lock.
+// unlockFile must be called before closing f. Closing alone isn't enough, because a child process that is just
+// starting holds a copy of the descriptor, which would keep the lock alive.
 func unlockFile(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_UN) }
 
-// isResourceError reports whether an error is caused by a lack of files, memory or disk space. It
-// also compares texts, because Badger does not wrap all errors.
+// isResourceError reports whether err was caused by running out of file descriptors, memory or disk space. It also
+// matches on the message, because Badger doesn't wrap all errors.
 func isResourceError(err error) bool {
 	for _, number := range []syscall.Errno{unix.EMFILE, unix.ENFILE, unix.ENOMEM, unix.ENOSPC, unix.EDQUOT} {
 		if errors.Is(err, number) || strings.Contains(err.Error(), number.Error()) {

@@ -18,8 +18,9 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// engine is one store. One goroutine calls Apply, Load, Checkpoint and Close. Any goroutine may
-// call Get and Scan. The backend calls suspend, and the writer of another store may call shrink.
+// engine implements state.Engine for one store. A single goroutine calls Apply, Load, Checkpoint and Close, while any
+// goroutine may call Get and Scan. In addition, the backend may call suspend, and another store's writer may call
+// shrink.
 type engine struct {
 	backend *Backend
 	dir     string
@@ -28,26 +29,26 @@ type engine struct {
 	release func()
 
 	writing    sync.Mutex  // held during writes; guards the fields of this block
-	recorded   []run       // of the last checkpoint
-	saved      savedBuffer // of the last checkpoint
-	lastRun    uint64      // the greatest number of a run
-	merge      *merge      // the current one, or nil
+	recorded   []run       // the runs in the last checkpoint
+	saved      savedBuffer // the buffer files in the last checkpoint
+	lastRun    uint64      // the highest run number so far
+	merge      *merge      // the merge in progress, or nil
 	overflowed bool        // rows were spilled for lack of memory since the last checkpoint
 	loading    bool        // a restore is under way
-	failed     error       // why no more writes are possible
+	failed     error       // once set, all writes fail with this error
 	ended      bool        // the store was closed or suspended
 
-	buffered atomic.Int64 // size of the buffer as it counts in Backend.buffered
+	buffered atomic.Int64 // this buffer's contribution to Backend.buffered
 	scans    atomic.Int64 // since the last checkpoint
 
-	// view lets readers see the buffer and the snapshot of the same moment. Changes of the buffer
-	// need both writing and view.
+	// view gives readers a consistent view of the buffer and the snapshot. To modify the buffer, hold both the writing
+	// and view locks.
 	view   sync.RWMutex
 	buffer *rowtable.Table
 
 	mu         sync.Mutex // guards the fields below
 	idle       *sync.Cond // signals that a snapshot was released
-	snapshot   *snapshot  // nil during Clear and after the end; changes need writing too
+	snapshot   *snapshot  // nil during Clear and once closed; also hold writing to change it
 	readers    int        // number of snapshots in use, including old ones
 	closed     bool
 	full       error // set if the store was suspended because of a full disk
@@ -104,7 +105,7 @@ func (e *engine) openChecked(ctx context.Context) error {
 	if c.kind != e.spec.Kind {
 		return fmt.Errorf("the checkpoint belongs to a %v store, but this is a %v store", c.kind, e.spec.Kind)
 	}
-	// Other runs have only rows that the restore writes again, or that the listed ones have too.
+	// Unlisted runs are safe to remove. Their rows are either in listed runs or will be restored from the changelog.
 	if err := removeOtherRuns(e.dir, c.runs); err != nil {
 		return err
 	}
@@ -129,13 +130,15 @@ func (e *engine) openChecked(ctx context.Context) error {
 	return nil
 }
 
-// cannotOpen reports whether an error says nothing about the files.
+// cannotOpen reports whether err was caused by the environment, such as missing permissions, rather than by damaged
+// files.
 func cannotOpen(err error) bool {
 	return errors.Is(err, os.ErrPermission) || errors.Is(err, state.ErrNoSpace) || isResourceError(err) ||
 		strings.Contains(err.Error(), "Cannot acquire directory lock")
 }
 
-// unload ends all reads and the merge, empties the buffer, and closes the runs. Only those of the checkpoint stay on disk.
+// unload stops any merge, waits for readers, empties the buffer and closes the runs. Runs that aren't in the
+// checkpoint are deleted.
 func (e *engine) unload() {
 	e.stopMerge()
 	e.publishNone()
@@ -176,7 +179,7 @@ func (e *engine) fail(what string, err error) error {
 	return e.failed
 }
 
-// failUnlessFull is fail for a step that can be repeated when the disk has room again.
+// failUnlessFull wraps err and marks the store as failed, unless err is state.ErrNoSpace, which can be retried.
 func (e *engine) failUnlessFull(what string, err error) error {
 	if errors.Is(err, state.ErrNoSpace) {
 		return fmt.Errorf("badger: %s: %w", what, err)
@@ -187,7 +190,7 @@ func (e *engine) failUnlessFull(what string, err error) error {
 // Apply implements state.Engine. Readers see all writes of the batch or none.
 func (e *engine) Apply(b *state.Batch) error { return e.apply(b, false) }
 
-// Load implements state.Engine. It is Apply, except that it puts off merges until the next checkpoint.
+// Load implements state.Engine. It works like Apply, but defers most merges until the next checkpoint.
 func (e *engine) Load(b *state.Batch) error { return e.apply(b, true) }
 
 // FinishLoad implements state.Engine. There is nothing to wait for, because merges run in the background.
@@ -209,7 +212,7 @@ func (e *engine) apply(b *state.Batch, loading bool) error {
 	if err := e.trim(); err != nil {
 		return err
 	}
-	if e.spec.NoChangelog && !loading { // nothing would write the batch again after a crash
+	if e.spec.NoChangelog && !loading { // no changelog could restore the batch after a crash
 		return e.recordAgain()
 	}
 	return nil
@@ -261,7 +264,7 @@ func (e *engine) record(p state.Position) error {
 	return nil
 }
 
-// recordAgain adds the writes since the last checkpoint to it, without changing its position.
+// recordAgain rewrites the last checkpoint to include the latest writes, but keeps its changelog position.
 func (e *engine) recordAgain() error {
 	first, next := e.buffer.Segments()
 	unchanged := first == e.saved.first && next == e.saved.next && reflect.DeepEqual(infosOf(e.snapshot.runs), infosOf(e.recorded))
@@ -361,8 +364,7 @@ func (e *engine) end() {
 	e.unload()
 }
 
-// suspend closes the store because the disk is full. All methods except Close return the reason
-// from now on.
+// suspend closes the store because the disk is full. From then on, reads and writes fail with the given error.
 func (e *engine) suspend(full error) {
 	e.writing.Lock()
 	defer e.writing.Unlock()

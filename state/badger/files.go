@@ -30,7 +30,7 @@ func sumRun(dir string) (sums []fileSum, err error) {
 	}
 	buffer := make([]byte, 64<<10)
 	for _, entry := range entries {
-		synced := strings.HasSuffix(entry.Name(), tableSuffix) // by Badger
+		synced := strings.HasSuffix(entry.Name(), tableSuffix) // Badger syncs its own tables
 		sum, err := sumFile(filepath.Join(dir, entry.Name()), !synced, buffer)
 		if err != nil {
 			return nil, err
@@ -55,7 +55,8 @@ func sumFile(path string, sync bool, buffer []byte) (fileSum, error) {
 	return fileSum{name: filepath.Base(path), size: n, crc: hash.Sum32()}, err
 }
 
-// verifyRun returns how the files of a run differ from their checksums, or nil. It reads all of them, so it gives up when ctx ends.
+// verifyRun returns an error if any of a run's files doesn't match its checksum. It reads every file in full, and
+// stops early if ctx is done.
 func verifyRun(ctx context.Context, store string, m runInfo) error {
 	buffer := make([]byte, 64<<10)
 	for _, want := range m.files {

@@ -10,19 +10,20 @@ import (
 	"github.com/dgraph-io/ristretto/v2/z"
 )
 
-// filter is a Bloom filter of the keys of a run. It is a list of little-endian words of 64 bits, and a key sets six bits
-// in one of them. So a lookup waits for main memory only once. About one in 250 keys that a run does not have passes.
+// filter is a Bloom filter over a run's keys. It is an array of little-endian 64-bit words. Each key sets six bits in
+// a single word, so a lookup costs at most one cache miss. The false positive rate is about 1 in 250.
 //
-// The filter is a mapped file. Like Badger's tables, it belongs to the page cache and not to the budget.
+// The filter is a memory-mapped file. Like Badger's tables, it lives in the page cache and doesn't count against the
+// memory budget.
 type filter []byte
 
 const (
 	filterName = "filter"
-	// filterKeys is the number of keys for each word.
+	// filterKeys is the average number of keys per 64-bit filter word.
 	filterKeys = 4
 )
 
-// hashedKey is a key with the hash for the filters, so that it is computed once for all runs.
+// hashedKey pairs a key with its Bloom filter hash, so that a lookup in several runs hashes the key only once.
 type hashedKey struct {
 	key  []byte
 	hash uint64
@@ -30,7 +31,7 @@ type hashedKey struct {
 
 func hashKey(key []byte) hashedKey { return hashedKey{key, xxhash.Sum64(key)} }
 
-// locate returns the word of a hash, and its bits there.
+// locate returns the filter word for hash, and the bits to set or test in that word.
 func (f filter) locate(hash uint64) (word []byte, mask uint64) {
 	n, _ := bits.Mul64(hash, uint64(len(f)/8)) // uses the high bits
 	for range 6 {
@@ -57,7 +58,7 @@ func createFilter(path string, keys int64) (*z.MmapFile, error) {
 		return nil, err
 	}
 	size := 8 * (keys/filterKeys + 1)
-	// Some file systems cannot allocate blocks in advance. There, only the checks of the free space protect the process.
+	// Some file systems don't support preallocation. On those, we rely on the free space checks to avoid SIGBUS.
 	if err := allocate(f, size); err != nil && isResourceError(err) {
 		return nil, errors.Join(err, f.Close())
 	}

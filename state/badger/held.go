@@ -6,9 +6,8 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// Held returns the position of the checkpoint of a task's store without opening the store. It
-// returns false if there is no valid checkpoint. Opening the store may still find that its files
-// differ from the checkpoint.
+// Held returns a store's checkpointed position without opening the store, or false if there is no valid checkpoint.
+// It doesn't verify the store's files, so Open may still find them damaged.
 func (b *Backend) Held(task, store string) (state.Position, bool) {
 	c, err := readCheckpoint(filepath.Join(b.config.Dir, task, store))
 	if err != nil {

@@ -9,20 +9,22 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// This file merges runs. The package comment gives the reasons for the rules. All methods of the engine need
-// engine.writing, except runMerge.
+// This file merges runs; see the package comment for the policy. All engine methods except runMerge require
+// engine.writing to be held.
 
 const (
-	// A merge has at least lookupFanIn runs that overlap, or scanFanIn if each of them is expensive.
+	// lookupFanIn is the number of overlapping runs that triggers a merge. scanFanIn applies instead if the store is
+	// scanned often or open runs use too much memory.
 	lookupFanIn, scanFanIn = 16, 4
-	// anyFanIn is the number of runs that are merged even if they do not overlap, or during a restore.
+	// anyFanIn is the number of runs that triggers a merge even if they don't overlap or a restore is in progress.
 	anyFanIn = 48
 	// maxRuns is the number of runs at which writes wait for a merge.
 	maxRuns = 2 * anyFanIn
 )
 
-// chooseMerge returns the position from which on all runs should be merged, or -1. The oldest run is first. A run is
-// rewritten only together with as many newer rows, or if half of its rows may be deleted. A restore does not do the latter.
+// chooseMerge returns an index i such that runs[i:] should be merged, or -1 if no merge is due. runs is ordered
+// oldest first. A run is rewritten if the newer runs together have at least as many rows. Except during a restore, it
+// is also rewritten if the newer runs may have deleted half of its rows.
 func chooseMerge(runs []run, fanIn int) int {
 	if len(runs) < 2 {
 		return -1
@@ -30,7 +32,7 @@ func chooseMerge(runs []run, fanIn int) int {
 	newest := &runs[len(runs)-1].runInfo
 	overlapping := slices.IndexFunc(runs, func(r run) bool { return r.overlaps(newest) })
 	chosen := -1
-	var rows, deletions int64 // of the runs after i
+	var rows, deletions int64 // totals for runs[i+1:]
 	for i := len(runs) - 1; i >= 0; i-- {
 		count := len(runs) - i
 		enough := count >= anyFanIn || (count >= fanIn && i >= overlapping)
@@ -44,8 +46,8 @@ func chooseMerge(runs []run, fanIn int) int {
 	return chosen
 }
 
-// merge is a merge in the background. It only creates a run. The goroutine that holds engine.writing puts that in the place
-// of the inputs.
+// merge tracks a background merge. Merging only creates the new run. finishMerge later swaps it in for the inputs,
+// while holding engine.writing.
 type merge struct {
 	inputs []run
 	floor  []byte // the greatest bound of DeleteBefore since the merge began
@@ -55,7 +57,7 @@ type merge struct {
 	err    error
 }
 
-// startMerge begins a merge if one is due and the store has none.
+// startMerge starts a merge if one is due and none is in progress.
 func (e *engine) startMerge() {
 	fanIn := lookupFanIn
 	switch {
@@ -78,7 +80,7 @@ func (e *engine) startMerge() {
 		m.result, m.err = e.runMerge(ctx, m.inputs, source)
 		release(runs)
 		close(m.done)
-		if e.writing.TryLock() { // the store may be idle; otherwise its next write or checkpoint does this
+		if e.writing.TryLock() { // if the store is busy, its next write or checkpoint installs the result
 			defer e.writing.Unlock()
 			e.pollMerge()
 		}
@@ -93,8 +95,8 @@ func (e *engine) runMerge(ctx context.Context, inputs []run, source runSource) (
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	// The result is often much smaller than the inputs, and most needed when the disk is nearly full. So the merge begins if the
-	// largest input would fit, and gives up before it gets to the reserve.
+	// Merging matters most when the disk is nearly full, and the result is often much smaller than the inputs. So start
+	// as long as the largest input would fit, and abort if free space approaches the reserve.
 	var largest int64
 	for _, r := range inputs {
 		source.rows += r.rows
@@ -114,7 +116,8 @@ func (e *engine) runMerge(ctx context.Context, inputs []run, source runSource) (
 	return e.createRun(ctx, source)
 }
 
-// pollMerge finishes a merge that is done. If it has failed, the next write reports that, unless the disk was full.
+// pollMerge installs the result of a completed merge, without blocking. If the merge ran out of disk space, pollMerge
+// logs a warning. Any other error fails the next write.
 func (e *engine) pollMerge() {
 	if e.merge == nil {
 		return
@@ -160,11 +163,11 @@ func (e *engine) stopMerge() {
 	}
 }
 
-// awaitMerges waits until the store may have another run.
+// awaitMerges blocks until merges have reduced the store to fewer than maxRuns runs.
 func (e *engine) awaitMerges() error {
 	for len(e.snapshot.runs) >= maxRuns {
-		e.log.Warn().Msg("writes to a store wait until its files are merged: raise MemoryBytes or use a faster disk if this lasts")
-		e.startMerge() // one is due, or each of the older runs would be as large as all after it together
+		e.log.Warn().Msg("writes to a store are blocked until its files are merged: if this persists, raise MemoryBytes or use a faster disk")
+		e.startMerge() // with this many runs, a merge is always due
 		if err := e.finishMerge(); err != nil {
 			return err
 		}

@@ -203,7 +203,7 @@ func TestWritesWaitForSlowMerges(t *testing.T) {
 	await.True(t, "the write has begun", func() bool { value, _, _ := e.Get(nil, []byte("a")); return string(value) == "last" })
 	resume()
 	must(t, <-applied)
-	if runs := settle(t, e); len(runs) >= lookupFanIn || !strings.Contains(log.String(), "wait until its files are merged") {
+	if runs := settle(t, e); len(runs) >= lookupFanIn || !strings.Contains(log.String(), "blocked until its files are merged") {
 		t.Errorf("%d runs, and the log is %q", len(runs), log)
 	}
 	storetest.MustEqual(t, e, storetest.Model{"a": "last"})

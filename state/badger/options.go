@@ -6,12 +6,14 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// databaseOptions returns Badger's options for a run. Only the stream writer writes to it, so it has no compactors, and its
-// memtable stays empty. Blocks and indexes are neither compressed nor cached: they are mapped, and the page cache has them.
+// databaseOptions returns the Badger options for a run. Runs are written only by the stream writer, so they need no
+// compactors, and the memtable stays empty. Compression and Badger's caches are disabled in favor of the OS page
+// cache.
 func databaseOptions(dir string, log zerolog.Logger) badger.Options {
 	o := badger.DefaultOptions(dir)
 	o.Logger = badgerLogger{log}
-	// The lock of the backend covers all stores. Badger's own can outlive its database, see unlockFile.
+	// The backend's lock already covers all stores. Badger's own lock can linger after its database is closed; see
+	// unlockFile.
 	o.BypassLockGuard = locksDirectory
 	o.MetricsEnabled = false
 	o.DetectConflicts = false
@@ -20,7 +22,7 @@ func databaseOptions(dir string, log zerolog.Logger) badger.Options {
 	o.Compression = options.None
 	o.BlockCacheSize = 0
 	o.IndexCacheSize = 0
-	o.BloomFalsePositive = 0 // its filters would have the keys of pages, and not those of rows
+	o.BloomFalsePositive = 0 // Badger's filters would index page keys, not row keys
 	// Larger pages go to a value log. Badger requires a memtable of seven times this size.
 	o.ValueThreshold = 64 << 10
 	o.MemTableSize = 8 * o.ValueThreshold
@@ -28,7 +30,8 @@ func databaseOptions(dir string, log zerolog.Logger) badger.Options {
 	return o
 }
 
-// badgerLogger logs Badger's messages. Its info messages do not matter to the operators of an app.
+// badgerLogger adapts zerolog for Badger. It demotes Badger's info messages to debug level, because users don't need
+// them.
 type badgerLogger struct{ log zerolog.Logger }
 
 func (l badgerLogger) Errorf(format string, arguments ...any) {

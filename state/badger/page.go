@@ -7,33 +7,33 @@ import (
 	"hash/crc32"
 )
 
-// Badger needs about a microsecond and several allocations for each key that it writes, whatever the size of the value. So a
-// key of Badger has a page of adjacent rows:
+// Writing a key to Badger costs about a microsecond and several allocations, regardless of the value's size. To
+// amortize this cost, each Badger entry holds a page of adjacent rows:
 //
-//	key:   | pagePrefix (1) | key of the last row |
-//	value: | number of the page in its run (uvarint) | row | row | ... | CRC-32C of the key and all before (4, big-endian) |
+//	key:   | pagePrefix (1) | last row's key |
+//	value: | page number (uvarint) | row | row | ... | CRC-32C of the key and the preceding bytes (4, big-endian) |
 //	row:   | key length (uvarint) | value length + 1, or 0 for a deletion (uvarint) | key | value |
 //
-// The page of a row is the first one whose key is not less than that of the row. Badger skips what it cannot read without
-// an error, and the numbers of the pages reveal that.
+// A row belongs to the first page whose key is greater than or equal to the row's key. Badger silently skips
+// unreadable data, so pages are numbered to expose gaps.
 //
-// Badger limits its keys to 65,000 bytes, but those of rows have no limit. So a long key is cut, and the number of the page
-// keeps the pages with the same beginning apart and in order:
+// Badger limits keys to 65,000 bytes, but row keys are unlimited. Longer keys are truncated, and the page number is
+// appended to keep page keys unique and ordered:
 //
-//	key:   | pagePrefix (1) | key of the last row (cutKeyBytes) | number of the page (8, big-endian) |
+//	key:   | pagePrefix (1) | last row's key (cutKeyBytes) | page number (8, big-endian) |
 //
-// A search for such a key finds the first page with its beginning, and reads on from there. That is slow only if many keys
-// share their first cutKeyBytes.
+// A lookup of such a key seeks to the first page with the same prefix, and scans forward. This is slow only if many
+// keys share their first cutKeyBytes bytes.
 const (
-	// pagePrefix is needed because Badger has no empty key, and hides those that begin with "!badger!".
+	// pagePrefix starts every page key, because Badger rejects empty keys and hides keys that start with "!badger!".
 	pagePrefix = 1
 	// pageBytes is the size at which a page is full. Larger pages are cheaper to write, and more expensive to read.
 	pageBytes = 768
-	// cutKeyBytes is Badger's limit, without the prefix and the number of a page.
+	// cutKeyBytes is Badger's key size limit, minus room for the prefix and the page number.
 	cutKeyBytes = 65000 - 1 - 8
 )
 
-// appendSearchKey appends the least key that the page of a row can have.
+// appendSearchKey appends the Badger key to seek to when looking for the page that contains key.
 func appendSearchKey(dst, key []byte) []byte {
 	return append(append(dst, pagePrefix), key[:min(len(key), cutKeyBytes)]...)
 }
@@ -47,7 +47,7 @@ func appendPageKey(dst, last []byte, number uint64) []byte {
 	return binary.BigEndian.AppendUint64(dst, number)
 }
 
-// row is the latest write of a key in a run.
+// row is a key-value pair or a deletion marker in a run.
 type row struct {
 	key, value []byte
 	deleted    bool
@@ -67,9 +67,10 @@ func pageChecksum(key, page []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, page)
 }
 
-var errPage = errors.New("a page is cut")
+var errPage = errors.New("a page is truncated")
 
-// decodePage verifies a page, and appends its rows to an empty list. They refer to the page, and there is at least one.
+// decodePage verifies a page's checksum and decodes it into rows, which must be empty. The rows alias the page's
+// memory. A valid page has at least one row.
 func decodePage(rows []row, key, page []byte) (_ []row, number uint64, err error) {
 	end := len(page) - crc32.Size
 	if end < 0 {

@@ -8,11 +8,11 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// snapshot is the list of runs between two changes.
+// snapshot is an immutable, reference-counted list of a store's runs.
 type snapshot struct {
 	runs []run // the oldest first; the list never changes
-	// holders counts the readers, plus one for the engine if this is the latest snapshot. The last
-	// one releases the runs. Guarded by engine.mu.
+	// holders counts the readers, plus one for the engine if this is the latest snapshot. The runs are released when the
+	// count drops to zero. Guarded by engine.mu.
 	holders int
 }
 
@@ -106,7 +106,7 @@ func (e *engine) Get(dst, key []byte) ([]byte, bool, error) {
 	return dst, found, nil
 }
 
-// Scan implements state.Reader. It sees the state at its beginning.
+// Scan implements state.Reader. It doesn't see writes made after it starts.
 func (e *engine) Scan(from, to []byte, reverse bool, fn func(key, value []byte) bool) error {
 	e.orderForScans()
 	e.view.RLock()
@@ -127,11 +127,12 @@ func (e *engine) Scan(from, to []byte, reverse bool, fn func(key, value []byte) 
 	}, reverse, fn)
 }
 
-// freeScans is the number of scans between two checkpoints that leave the buffer as it is. A task makes
-// a few when it starts.
+// freeScans is how many scans may run between checkpoints before the buffer starts keeping its keys sorted. It allows
+// for the few scans that a task does at startup.
 const freeScans = 8
 
-// orderForScans sorts the buffer of a store that is scanned often. Until then, each scan reads all of it.
+// orderForScans counts a scan, and sorts the buffer once scans become frequent. Scanning an unsorted buffer has to
+// visit every row.
 func (e *engine) orderForScans() {
 	if e.scans.Add(1) <= freeScans || !e.writing.TryLock() {
 		return
@@ -145,7 +146,7 @@ func (e *engine) orderForScans() {
 	}
 }
 
-// damaged makes the next open start with an empty store.
+// damaged logs corruption and removes the checkpoint, so that the store will be rebuilt when it is next opened.
 func (e *engine) damaged(reason error) error {
 	if err := removeCheckpoint(e.dir); err != nil {
 		reason = errors.Join(reason, fmt.Errorf("remove the checkpoint: %w", err))

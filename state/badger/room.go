@@ -11,8 +11,8 @@ import (
 // why this is necessary.
 
 const (
-	// busyInterval and quietInterval are the intervals of the checks of the free space: while stores are
-	// written, and after a second without writes. A check takes 2 µs.
+	// Free space is checked every busyInterval while stores are being written, and every quietInterval after a second
+	// without writes. A check takes 2 µs.
 	busyInterval  = 5 * time.Millisecond
 	quietInterval = 100 * time.Millisecond
 )
@@ -61,7 +61,7 @@ func (b *Backend) checkSpace() {
 	defer b.mu.Unlock()
 	switch full := b.full.Load() != nil; {
 	case !full && free < b.config.ReserveBytes:
-		b.enough = b.config.ReserveBytes * 3 / 2 // so that the stores do not reach the reserve again at once
+		b.enough = b.config.ReserveBytes * 3 / 2 // leave a margin to avoid flapping
 		reason := fmt.Errorf("%w: %s has %d MiB free, less than the reserve of %d MiB: remove unrelated files or use a larger disk: %d MiB are enough to go on",
 			state.ErrNoSpace, b.config.Dir, free>>20, b.config.ReserveBytes>>20, b.enough>>20)
 		b.full.Store(&reason)

@@ -24,7 +24,7 @@ type run struct {
 // runInfo describes a run in a checkpoint.
 type runInfo struct {
 	number uint64 // names the directory
-	// rows counts all rows that were written, and deletions those of them that are deletions.
+	// rows is the run's total row count, including deletions. deletions counts only the deletion markers.
 	rows, deletions int64
 	// The keys of the run are in [first, last]. DeleteBefore raises first, and so hides the rows before it.
 	first, last []byte
@@ -82,17 +82,17 @@ func withoutKeysBefore(runs []run, bound []byte) (rest []run) {
 	return rest
 }
 
-// database is the open files of a run. It is safe for concurrent use.
+// database holds a run's open files. It is safe for concurrent use.
 type database struct {
 	owner  *engine
 	dir    string
 	db     *badger.DB
 	txn    *badger.Txn
 	filter *z.MmapFile
-	memory int64 // as it counts in Backend.databases
+	memory int64 // this run's contribution to Backend.databases
 
-	// users counts the snapshots, the checkpoint and the merge that have the run. The last one closes the database, and
-	// removes its files unless listed is set, which means that the checkpoint on disk may need them.
+	// users counts the references from snapshots, the checkpoint and merges. When it drops to zero, the database is
+	// closed. The files are deleted too, unless listed is set because the on-disk checkpoint may refer to them.
 	users  atomic.Int32
 	listed atomic.Bool
 
@@ -136,7 +136,7 @@ func (d *database) close() error {
 	return errors.Join(d.db.Close(), d.filter.Close(-1))
 }
 
-// retain adds a user to each of the runs, and returns them.
+// retain increments each run's reference count, and returns runs.
 func retain(runs []run) []run {
 	for _, r := range runs {
 		r.users.Add(1)
@@ -144,7 +144,7 @@ func retain(runs []run) []run {
 	return runs
 }
 
-// release undoes retain.
+// release decrements each run's reference count, and closes the runs that are no longer in use.
 func release(runs []run) {
 	for _, r := range runs {
 		if r.users.Add(-1) > 0 {
@@ -157,7 +157,7 @@ func release(runs []run) {
 		}
 		if err != nil {
 			r.owner.log.Warn().Err(err).Str("directory", r.dir).
-				Msg("cannot close or remove files of a store: no data is lost, and the next start removes those that are not needed")
+				Msg("could not close or remove a store's files: no data was lost, and unused files will be removed at the next start")
 		}
 	}
 }

@@ -16,14 +16,14 @@ import (
 	"github.com/leatlog/leat/internal/state/rowtable"
 )
 
-// savedBuffer describes a write buffer on disk. Its segments are in files that only grow. A file has
-// the number of its first segment as its name, and is a list of
+// savedBuffer describes a write buffer's on-disk copy. The segments are stored in append-only files, each named after
+// its first segment's number. A file is a sequence of
 //
 //	| length (4, big-endian) | segment |
 //
-// The checkpoint has the length and the checksum of each file, so a later append does not invalidate it.
+// The checkpoint records each file's length along with its checksum, so later appends don't invalidate the checkpoint.
 type savedBuffer struct {
-	// The buffer has the segments from first up to, but not including, next. The first file can have older ones too.
+	// The buffer consists of the segments in [first, next). The first file may also contain obsolete segments.
 	first, next uint64
 	files       []fileSum // sorted by name
 }
@@ -36,15 +36,15 @@ const (
 
 func bufferFileName(first uint64) string { return fmt.Sprintf("%020d%s", first, bufferExt) }
 
-// firstSegment returns the number of the first segment in a file. A name that bufferFileName did not
-// return leads to missing segments, which load reports.
+// firstSegment parses the number of a file's first segment from its name. A malformed name shows up later, when load
+// reports missing segments.
 func firstSegment(f fileSum) uint64 {
 	n, _ := strconv.ParseUint(strings.TrimSuffix(f.name, bufferExt), 10, 64)
 	return n
 }
 
-// extend writes the segments of the buffer that s lacks to dir, syncs them, and returns the description
-// of the whole buffer. s stays valid, also after an error.
+// extend writes and syncs the buffer segments that aren't in s yet, and returns an updated description. s remains
+// valid, even after an error.
 func (s savedBuffer) extend(dir string, buffer *rowtable.Table) (savedBuffer, error) {
 	buffer.Seal()
 	first, next := buffer.Segments()
@@ -53,7 +53,7 @@ func (s savedBuffer) extend(dir string, buffer *rowtable.Table) (savedBuffer, er
 		files = files[1:]
 	}
 	for n := max(first, s.next); n < next; {
-		// A file that has unneeded segments must not grow, or those of a small store would stay for long.
+		// Don't append to a file that contains obsolete segments. Otherwise a small store would rarely get to delete the file.
 		if last := len(files) - 1; last < 0 || files[last].size >= largestBufferFile || firstSegment(files[last]) < first {
 			files = append(files, fileSum{name: bufferFileName(n)})
 		}
@@ -70,8 +70,8 @@ func (s savedBuffer) firstFileIsObsolete(files []fileSum, first uint64) bool {
 	return (len(files) > 1 && firstSegment(files[1]) <= first) || (len(files) == 1 && s.next <= first)
 }
 
-// appendSegments writes the segments from number n on after the bytes that sum covers, until next or until the file is
-// full. It extends sum and returns the number of the first segment that remains.
+// appendSegments appends the segments in [n, next) to the file that sum describes, stopping early if the file fills
+// up. It updates sum, and returns the number of the first unwritten segment.
 func appendSegments(dir string, sum *fileSum, buffer *rowtable.Table, n, next uint64) (_ uint64, err error) {
 	f, err := os.OpenFile(filepath.Join(dir, sum.name), os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -95,7 +95,7 @@ func appendSegments(dir string, sum *fileSum, buffer *rowtable.Table, n, next ui
 	return n, f.Sync()
 }
 
-// unsaved returns the size of the segments of the buffer that s lacks.
+// unsaved returns the total size of the buffer segments that haven't been saved yet.
 func (s savedBuffer) unsaved(buffer *rowtable.Table) (size int64) {
 	first, next := buffer.Segments()
 	for n := max(first, s.next); n < next; n++ {
@@ -114,12 +114,12 @@ func (s savedBuffer) load(dir string, buffer *rowtable.Table) error {
 		}
 		for n := firstSegment(f); len(content) > 0; n++ {
 			if len(content) < 4 || uint64(binary.BigEndian.Uint32(content)) > uint64(len(content)-4) {
-				return fmt.Errorf("%s: segment %d is cut", f.name, n)
+				return fmt.Errorf("%s: segment %d is truncated", f.name, n)
 			}
 			segment := content[4:][:binary.BigEndian.Uint32(content)]
 			content = content[4+len(segment):]
 			if _, next := buffer.Segments(); n != next {
-				continue // it is older than the buffer, or one before it is missing
+				continue // the segment is obsolete, or an earlier segment is missing
 			}
 			if err := buffer.Restore(segment); err != nil {
 				return fmt.Errorf("%s: segment %d: %w", f.name, n, err)
@@ -132,7 +132,7 @@ func (s savedBuffer) load(dir string, buffer *rowtable.Table) error {
 	return nil
 }
 
-// readVerified returns the part of a file that its checksum covers, if that is unchanged.
+// readVerified returns the first want.size bytes of a file, and an error if they don't match the checksum.
 func readVerified(dir string, want fileSum) ([]byte, error) {
 	content, err := os.ReadFile(filepath.Join(dir, want.name))
 	if err != nil {
@@ -142,8 +142,8 @@ func readVerified(dir string, want fileSum) ([]byte, error) {
 	return content, want.compare(fileSum{size: int64(len(content)), crc: crc32.Checksum(content, castagnoli)})
 }
 
-// removeOthers deletes the buffer files in dir that s does not list. The checkpoint with s must be on
-// disk, because the one before it may need them.
+// removeOthers deletes the buffer files in dir that s doesn't list. The previous checkpoint may need those files, so
+// call it only after the new checkpoint is on disk.
 func (s savedBuffer) removeOthers(dir string) error {
 	entries, err := os.ReadDir(dir)
 	for _, entry := range entries {

@@ -2,7 +2,7 @@ package badger
 
 import "bytes"
 
-// scanner reads several runs as one. It is a heap of the runs that have rows left, with the next row on top.
+// scanner merges several runs into one sorted sequence, using a heap ordered by each run's next row.
 type scanner struct {
 	from, to []byte
 	reverse  bool
@@ -112,7 +112,7 @@ func (s *scanner) advance(r *runScan) (more bool, err error) {
 	return s.to == nil || bytes.Compare(r.key, s.to) < 0, nil
 }
 
-// before reports whether a is ahead of b in the scan. Of two rows with one key, the newer one is.
+// before reports whether a precedes b in scan order. For equal keys, the newer run comes first.
 func (s *scanner) before(a, b *runScan) bool {
 	if order := bytes.Compare(a.key, b.key); order != 0 {
 		return order < 0 != s.reverse

@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	// version is Badger's version of every key.
+	// version is the Badger version number used for all keys.
 	version = 1
-	// chunkBytes is the size of the pages that are passed to the stream writer at once.
+	// chunkBytes is how many bytes of pages are batched into one write to the stream writer.
 	chunkBytes = 128 << 10
 	// tablePatience is how long a writer waits for Badger to write a table.
 	tablePatience = 5 * time.Second
@@ -32,16 +32,16 @@ type runSource struct {
 	number uint64
 	// rows and bytes are upper bounds.
 	rows, bytes int64
-	// keepFree is the disk space that the run must leave.
+	// keepFree is the disk space that must remain free while the run is written.
 	keepFree int64
-	// older are all runs before the new one. A deletion is left out if none of them has its key.
+	// older lists all runs that precede the new run. A deletion marker is dropped if no older run can contain its key.
 	older []run
 	// each calls visit for each row in the order of the keys, until it returns false.
 	each func(visit func(row) bool) error
 }
 
-// createRun writes a run, syncs it and opens it. The result is empty if there are no rows, and otherwise the caller must
-// release it. After an error, nothing remains of the run. Any goroutine may call createRun.
+// createRun writes, syncs and opens a new run, which the caller must release. It returns no run if there are no rows
+// to write. On error, it removes any partial files. It may be called from any goroutine.
 func (e *engine) createRun(ctx context.Context, s runSource) ([]run, error) {
 	w := &runWriter{ctx: ctx, engine: e, source: s, dir: runDir(e.dir, s.number), info: runInfo{number: s.number}}
 	var failed error
@@ -75,9 +75,9 @@ func (e *engine) createRun(ctx context.Context, s runSource) ([]run, error) {
 
 // runWriter writes rows to a new database with Badger's stream writer, which builds the tables directly.
 //
-// Left to itself, the stream writer builds up to 16 tables in memory while they wait for the disk, and panics if one cannot
-// be written. So each table is a stream of its own here. Ending a stream returns errors, and lets the writer wait for the disk
-// and check the free space before the next table.
+// By default, the stream writer queues up to 16 tables in memory, and panics if it can't write one. So runWriter uses
+// a separate stream for each table. Ending a stream reports errors instead of panicking, and gives us a chance to
+// wait for the disk and check the free space.
 type runWriter struct {
 	ctx    context.Context
 	engine *engine
@@ -91,7 +91,7 @@ type runWriter struct {
 	stream *badger.StreamWriter
 	chunk  *z.Buffer
 
-	kv        pb.KV  // has the last page that was passed on, and the number of the current table as its stream id
+	kv        pb.KV  // the last finished page; StreamId is the current table's number
 	page      []byte // empty if there is no current page
 	pages     uint64
 	table     int64 // size of the current table, 0 if there is none
@@ -112,7 +112,7 @@ func (w *runWriter) open() (err error) {
 		return err
 	}
 	options := databaseOptions(w.dir, w.engine.log)
-	options.BaseTableSize = w.fullTable + w.fullTable/8 + 2*options.ValueThreshold // so that Badger never ends a table
+	options.BaseTableSize = w.fullTable + w.fullTable/8 + 2*options.ValueThreshold // large enough that Badger never splits a table
 	db, err := badger.OpenManaged(options)
 	if err != nil {
 		return err
@@ -123,7 +123,7 @@ func (w *runWriter) open() (err error) {
 	return w.stream.PrepareIncremental()
 }
 
-// add adds a row, whose key must be greater than all before.
+// add appends a row. Keys must be strictly increasing.
 func (w *runWriter) add(r row) error {
 	if w.info.rows == 0 {
 		w.info.first = bytes.Clone(r.key)
@@ -147,7 +147,7 @@ func (w *runWriter) add(r row) error {
 	return w.endPage()
 }
 
-// endPage passes the current page on.
+// endPage finishes the current page and queues it for the stream writer.
 func (w *runWriter) endPage() error {
 	if w.table == 0 {
 		if err := w.beginTable(); err != nil {
@@ -158,7 +158,7 @@ func (w *runWriter) endPage() error {
 	w.kv.Value = binary.BigEndian.AppendUint32(w.page, pageChecksum(w.kv.Key, w.page))
 	w.kv.Version = version
 	badger.KVToBuffer(&w.kv, w.chunk)
-	const overhead = 48 // of an entry in a table, whose key can also be in the index
+	const overhead = 48 // per table entry; the key counts twice because the index may repeat it
 	w.table += int64(2*len(w.kv.Key) + len(w.kv.Value) + overhead)
 	w.page = w.kv.Value[:0]
 	w.pages++
@@ -171,10 +171,10 @@ func (w *runWriter) endPage() error {
 	return nil
 }
 
-// beginTable waits until at most one table is being written, and checks that the disk has room for another.
+// beginTable waits until at most one table is being flushed, and checks that the disk has room for another.
 //
-// Badger does not tell when it has written a table, nor that it has failed to. So the wait has a limit, and a later call of the
-// stream writer returns the error.
+// Badger doesn't signal when a flush finishes or fails, so beginTable polls with a timeout. If the flush failed, a
+// later call to the stream writer will return the error.
 func (w *runWriter) beginTable() error {
 	for begin := time.Now(); countTables(w.db) < int(w.kv.StreamId)-1 && time.Since(begin) < tablePatience; {
 		time.Sleep(time.Millisecond)
@@ -182,7 +182,7 @@ func (w *runWriter) beginTable() error {
 	w.kv.StreamId++
 	size := w.fullTable + int64(len(w.page))
 	b := w.engine.backend
-	return cmp.Or(w.ctx.Err(), b.Room(), w.engine.roomFor(size), b.checkRoom(2*size+w.source.keepFree)) // the table before may be unwritten
+	return cmp.Or(w.ctx.Err(), b.Room(), w.engine.roomFor(size), b.checkRoom(2*size+w.source.keepFree)) // allow for an unflushed table
 }
 
 // endTable makes Badger write the current table in the background.
@@ -213,7 +213,7 @@ func (w *runWriter) finish() error {
 	return w.stream.Flush()
 }
 
-// close closes the files, also after an error.
+// close closes the run's files. It must be called even after an error.
 func (w *runWriter) close() (err error) {
 	if w.db != nil {
 		err = w.endTable() // Badger never frees the memory of an unfinished table

@@ -1,10 +1,8 @@
-// Package memory keeps state stores in memory, sorted by key. It is the engine of stores that a
-// topology declares InMemory. Their content is lost when they are closed, and restored from the
-// changelog. Tests compare the Badger engine with it.
+// Package memory implements in-memory state stores. An app uses it for the stores that a topology declares InMemory.
+// A store's contents are lost when it is closed, and must be restored from the changelog.
 //
-// An engine is a B-tree that copies on write. Apply changes the writer's tree and then publishes a
-// clone, which shares its nodes and never changes. So readers take no lock, and Scan sees one state
-// of the store.
+// Each store is a copy-on-write B-tree. Apply modifies a private tree and then publishes an immutable clone, so
+// readers need no locks and Scan sees a consistent snapshot.
 package memory
 
 import (
@@ -70,9 +68,9 @@ type engine struct {
 
 var _ state.Engine = (*engine)(nil)
 
-// tree is one state of the store.
+// tree is a snapshot of the store's contents.
 type tree struct {
-	// rows never changes. Only Apply uses next, which is a clone of it.
+	// rows is immutable and shared with readers. next is the clone that the next Apply will modify.
 	rows, next *btree.BTreeG[row]
 	// bytes is the size of all keys and values.
 	bytes int64
@@ -86,7 +84,8 @@ func newTree() *tree {
 	return &tree{rows: next.Clone(), next: next}
 }
 
-// row is a key whose spare capacity is its value. That keeps the nodes small.
+// row packs a key and a value into one slice, to keep tree nodes small. The value lies between the slice's length and
+// its capacity.
 type row struct{ key []byte }
 
 func newRow(key, value []byte) row {
@@ -110,7 +109,7 @@ func (e *engine) Get(dst, key []byte) ([]byte, bool, error) {
 	return dst, false, nil
 }
 
-// Scan implements state.Reader. It sees the state at its beginning.
+// Scan implements state.Reader. It doesn't see writes made after it starts.
 func (e *engine) Scan(from, to []byte, reverse bool, fn func(key, value []byte) bool) error {
 	t := e.tree.Load()
 	if t == nil {

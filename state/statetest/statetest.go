@@ -1,4 +1,4 @@
-// Package statetest tests stores that a program plugs in with stream.Config.Stores.
+// Package statetest is a conformance test suite for implementations of [state.Backend].
 package statetest
 
 import (
@@ -17,8 +17,8 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// Run checks that a backend does what an app relies on. open returns an empty backend and closes it when the
-// test ends.
+// Run checks that a backend behaves as an app requires. open must return an empty backend, and arrange for it to be
+// closed when the test ends.
 func Run(t *testing.T, open func(t *testing.T) state.Backend) {
 	for _, c := range []struct {
 		name string
@@ -138,7 +138,7 @@ func deletesBefore(t *testing.T, b state.Backend) {
 		mustApply(t, e, m, batch)
 		storetest.MustEqual(t, e, m)
 	}
-	// A late write below what has expired is a write like any other.
+	// DeleteBefore must not hide later writes below its bound.
 	late := &state.Batch{}
 	late.Put(statekey.WindowKey(nil, 1000, []byte("late")), []byte("v"))
 	mustApply(t, e, m, late)
@@ -149,8 +149,8 @@ func deletesBefore(t *testing.T, b state.Backend) {
 	storetest.MustEqual(t, e, storetest.Model{})
 }
 
-// keepsSessions does what a session aggregation does: sessions grow and merge, which
-// moves their rows, are scanned by their ends, and are forgotten by them.
+// keepsSessions mimics a session aggregation. Rows move as sessions grow and merge, and are scanned and expired by
+// end time.
 func keepsSessions(t *testing.T, b state.Backend) {
 	e := storetest.OpenTask(t, b, "0_0", state.Spec{Name: "sessions", Kind: state.Session, Retention: 100e6})
 	m := storetest.Model{}
@@ -186,8 +186,8 @@ func keepsSessions(t *testing.T, b state.Backend) {
 	storetest.MustEqual(t, e, m)
 }
 
-// keepsVersions does what a versioned table does: versions of keys come in any order, are
-// found by the time at which they counted, and are removed one by one.
+// keepsVersions mimics a versioned table. Versions arrive in any order, are looked up as of a given time, and are
+// deleted individually.
 func keepsVersions(t *testing.T, b state.Backend) {
 	e := storetest.OpenTask(t, b, "0_0", state.Spec{Name: "versions", Kind: state.Versioned, Retention: 100e6})
 	m := storetest.Model{}
@@ -231,7 +231,7 @@ func keepsVersions(t *testing.T, b state.Backend) {
 		next, found, err := statekey.VersionAfter(e, []byte("a"), c.after)
 		wrongVersion := found && next != c.next
 		if err != nil || found != (c.next >= 0) || wrongVersion {
-			t.Errorf("behind %d comes %d, %v, %v, want %d", c.after, next, found, err, c.next)
+			t.Errorf("version after %d = %d, %v, %v, want %d", c.after, next, found, err, c.next)
 		}
 	}
 	batch.Reset()

@@ -1,11 +1,12 @@
-// Package awslogin logs in to Amazon MSK with IAM. It is a package of its own because it links the AWS SDK, which most programs
-// do not need.
+// Package awslogin provides IAM authentication for Amazon MSK. It is a separate package so that other programs don't
+// have to link the AWS SDK.
 //
-// Import it to use a client.properties file with sasl.mechanism=AWS_MSK_IAM, in stream.LoadProperties or in package program:
+// Import it to enable sasl.mechanism=AWS_MSK_IAM in the client.properties files that stream.LoadProperties and
+// package program read:
 //
 //	import _ "github.com/leatlog/leat/stream/awslogin"
 //
-// Without such a file, set stream.Config.SASL to the result of [Mechanism].
+// If you don't use a properties file, set stream.Config.SASL to the result of [Mechanism].
 package awslogin
 
 import (
@@ -21,18 +22,18 @@ import (
 
 func init() { properties.AWSLogin = Mechanism }
 
-// Mechanism returns the mechanism AWS_MSK_IAM with the credentials that the AWS command line would use. profile names a profile of
-// the AWS configuration, and "" is the default one. The error is about that configuration: the credentials are retrieved at
-// each login. MSK also requires TLS.
+// Mechanism returns the AWS_MSK_IAM SASL mechanism, using the same credentials as the AWS CLI. An empty profile
+// selects the default profile. Credentials are retrieved at each login, so Mechanism itself fails only if the AWS
+// configuration can't be loaded. MSK also requires TLS.
 func Mechanism(ctx context.Context, profile string) (sasl.Mechanism, error) {
 	loaded, err := config.LoadDefaultConfig(ctx, config.WithSharedConfigProfile(profile))
 	if err != nil {
-		return nil, fmt.Errorf("credentials of AWS: %w", err)
+		return nil, fmt.Errorf("load the AWS configuration: %w", err)
 	}
 	return aws.ManagedStreamingIAM(func(ctx context.Context) (aws.Auth, error) {
 		c, err := loaded.Credentials.Retrieve(ctx)
 		if err != nil {
-			return aws.Auth{}, fmt.Errorf("credentials of AWS: %w", err)
+			return aws.Auth{}, fmt.Errorf("retrieve AWS credentials: %w", err)
 		}
 		return aws.Auth{AccessKey: c.AccessKeyID, SecretKey: c.SecretAccessKey, SessionToken: c.SessionToken}, nil
 	}), nil

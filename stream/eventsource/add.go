@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Add makes a topology run entities. Entities that send commands to each other or react to each other's events must be in the same call.
-// Only one app may run an entity, in as many processes as you like.
+// Add adds entities to a topology. Entities that send commands to each other, or react to each other's events, must
+// be passed to the same call. Only one app may run a given entity, though that app can have any number of processes.
 //
 //	t := topology.New()
 //	eventsource.Add(t, accounts, transfers)
@@ -41,7 +41,7 @@ type operator struct {
 	def       *definition
 	snapshots *topology.KeyValueStore[string, *snapshot]
 	outcomes  *encoded.Store
-	// decided has the outcomes of the commands of streams, for ever.
+	// decided permanently stores the outcomes of commands that streams have sent.
 	decided *encoded.Store
 	// pending is the store of the [agent].
 	pending       *encoded.Store
@@ -97,10 +97,10 @@ func (op *operator) addTo(t *topology.Topology) {
 	for _, to := range op.peers {
 		p.Outputs = append(p.Outputs, to.output)
 	}
-	// A caller must not be able to stop the entity with a record that its source refuses. But whatever the policy of the topology is, no part of
-	// a decision may be skipped.
+	// Skip records that the source rejects, so that a caller can't stop the entity with a bad record. The outputs always
+	// use Fail, regardless of the topology's error policy, because a decision must never be partly applied.
 	skip, fail := topology.OnError(topology.Skip()), topology.OnError(topology.Fail())
-	// Entities send messages to each other, and take them in the order of their offsets.
+	// Entities send messages to each other, and process them in offset order.
 	processed := t.From(d.messagesTopic(), skip, topology.Feedback()).Process(p, topology.Named(d.name), topology.AnyOrder())
 	processed.Output(op.replies).To(d.repliesTopic(), fail)
 	for _, to := range op.peers {
@@ -108,7 +108,7 @@ func (op *operator) addTo(t *topology.Topology) {
 	}
 }
 
-// peer returns the output to an entity, or nil.
+// peer returns the output that sends messages to the named entity, or nil if there is none.
 func (op *operator) peer(name string) *topology.Output[string, message] {
 	for _, p := range op.peers {
 		if p.def.name == name {

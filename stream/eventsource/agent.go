@@ -15,9 +15,11 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// agent does the work of a task that no record asks for: timeouts, parked messages and calls. It implements [plan.Agent].
+// agent does a task's background work: it fires timeouts, retries parked messages and makes calls. It implements
+// [plan.Agent].
 //
-// All of that is in one permanent store. Its keys are text with tabs between the parts, which no name can contain:
+// All pending work is kept in one permanent store. The store's keys are tab-separated strings (names can't contain
+// tabs):
 //
 //	timeout  key   name             a pendingRow
 //	parked   key   number           a pendingRow
@@ -26,35 +28,37 @@ import (
 //	attempt  type  time  key  id    an index of the calls
 //	epoch                           an entityinfo.Epoch
 //
-// Suppose that a seat is held until 12:00, the cluster stores its payment at 11:59, and the app is down until 12:05. By the clock of
-// the app, the seat would expire before the payment is read. So the only clock of an entity is the time at which the cluster has appended
-// each message, and a timeout fires before the first message that was appended at or after its deadline.
+// Suppose that a seat is held until 12:00, the cluster stores the payment at 11:59, and the app is down until 12:05.
+// By the app's clock, the hold would expire before the payment is read. An entity therefore measures time only by its
+// messages' append times. A timeout fires just before the first message that was appended at or after the deadline.
 //
-// If no message comes, the task writes one to its own partition, a tick. The clock of the app only says when that is worth a try. When
-// the tick comes back, everything before it has been read, including transactions that were open. The rejected alternative is to compare
-// the end of the partition with the clock of the app. That would depend on two clocks, and a replay could not repeat it.
+// If no message arrives, the task advances time by writing an empty message, called a tick, to its own partition. The
+// app's clock only determines when to send the tick. By the time the task reads the tick back, it has read every
+// earlier message, including messages in transactions that were still open. We could instead check the app's clock on
+// reaching the end of the partition, but the result would depend on two clocks, and a replay couldn't reproduce it.
 type agent struct {
 	*operator
 	c     *topology.ProcessorContext
 	ctx   plan.AgentContext
 	store plan.Store
-	// tracer is nil unless the app continues traces.
+	// tracer is nil unless tracing is enabled.
 	tracer plan.Tracer
 
 	due     index
 	overdue overdue
-	// tickID is the id of the tick that is on its way, or "". It was sent at the wall time tickedAt.
+	// tickID identifies the tick in flight, if any. tickedAt is the wall time at which that tick was sent.
 	tickID   string
 	tickedAt int64
-	// lead is a low estimate of how far the clock of the cluster is ahead of that of the app.
+	// lead is a conservative estimate of how many milliseconds the cluster's clock is ahead of the app's clock.
 	lead int64
 
-	// epoch is the epoch of the valid snapshots, or 0 before enterEpoch.
+	// epoch is the current snapshot epoch. Snapshots from other epochs are stale. It is 0 until enterEpoch runs.
 	epoch int64
 
 	parking
 	calling
-	// unloadable has the errors of keys whose state cannot be computed. Only another program can change that.
+	// unloadable caches the error for each key whose state can't be computed. Retrying won't help until new code is
+	// deployed.
 	unloadable map[string]error
 	decisions  entityinfo.Decisions
 }
@@ -62,7 +66,7 @@ type agent struct {
 // pendingRow is a timeout, a parked message or a call.
 type pendingRow struct {
 	Message message `json:"message"`
-	// Due is when a timeout fires, or the time of the next attempt of a call.
+	// Due is when the timeout will fire, or when the call will next be attempted.
 	Due time.Time `json:"due,omitzero"`
 	// Deadline is a timeout's original Due, and is only set if late steps have postponed the timeout. See steps.go.
 	Deadline time.Time `json:"deadline,omitzero"`
@@ -73,7 +77,7 @@ type pendingRow struct {
 	Ticks       []message `json:"ticks,omitempty"`
 	TickAfterMS int64     `json:"tick_after_ms,omitempty"`
 	Ticked      bool      `json:"ticked,omitempty"`
-	// Since is when a parked message has arrived, or when the first failed attempt of a call began.
+	// Since is when the parked message arrived, or when the call's first failed attempt began.
 	Since    time.Time `json:"since,omitzero"`
 	Attempts int       `json:"attempts,omitempty"`
 	Error    string    `json:"error,omitempty"`
@@ -81,7 +85,7 @@ type pendingRow struct {
 
 func pendingTopic(entity string) string { return entity + "-pending" }
 
-// pendingStore returns the store of the agent.
+// pendingStore declares the store for timeouts, calls and parked messages.
 func (op *operator) pendingStore() *encoded.Store {
 	name := pendingTopic(op.def.name)
 	waits := false
@@ -105,7 +109,7 @@ func (op *operator) newAgent(c *topology.ProcessorContext, ctx plan.AgentContext
 
 func rowKey(parts ...string) string { return strings.Join(parts, "\t") }
 
-// sortable returns a number as a text that sorts like it.
+// sortable pads n with zeros, so that string order matches numeric order.
 func sortable(n int64) string { return fmt.Sprintf("%016d", n) }
 
 // get returns a row, or nil.
@@ -135,7 +139,8 @@ func (a *agent) put(key string, row any) error {
 
 func (a *agent) delete(key string) error { return a.store.Delete([]byte(key), a.ctx.WallTime()) }
 
-// each calls f for the rows whose keys begin with some parts, in order. f gets the parts of the key, and must not change the store.
+// each calls f, in key order, for every row under prefix. f receives the row key split at its tabs, and must not
+// modify the store.
 func (a *agent) each(prefix string, f func(parts []string, row *pendingRow)) (err error) {
 	scanErr := a.store.Scan([]byte(prefix+"\t"), []byte(prefix+"\n"), false, func(key, encoded []byte) bool {
 		row := &pendingRow{}
@@ -150,7 +155,7 @@ func (a *agent) each(prefix string, f func(parts []string, row *pendingRow)) (er
 	return err
 }
 
-// Approach fires a timeout that is due, or else tries a parked message again.
+// Approach fires one timeout that is due by timestamp. If none is due, it retries a parked message.
 func (a *agent) Approach(timestamp int64) (worked bool, err error) {
 	a.lead = max(a.lead, timestamp-a.ctx.WallTime())
 	switch first, err := a.due.first(a); {
@@ -162,7 +167,8 @@ func (a *agent) Approach(timestamp int64) (worked bool, err error) {
 	return a.retryParked(timestamp)
 }
 
-// Punctuate advances the calls, and sends a tick. A replay finds the results of both in its input.
+// Punctuate starts and finishes calls, and sends a tick if one is needed. It does nothing during a replay, because
+// the recorded input already contains the call results and ticks.
 func (a *agent) Punctuate() (worked bool, err error) {
 	if a.ctx.Replaying() {
 		return false, nil
@@ -177,10 +183,10 @@ func (a *agent) Punctuate() (worked bool, err error) {
 	return false, cmp.Or(a.tickForSlowCalls(), a.tick())
 }
 
-// tickAgain is the time after which a task sends another tick although the last one has not come back.
+// tickAgain is how long a task waits to read its tick back before sending another.
 const tickAgain = time.Minute
 
-// tick sends a tick if something is probably due, and otherwise asks for a punctuation at that time.
+// tick sends a tick if the next timeout or retry appears to be due. Otherwise it schedules a wake-up for the due time.
 func (a *agent) tick() error {
 	next, err := a.due.first(a)
 	if a.retryAt < next.due {
@@ -202,7 +208,8 @@ func (a *agent) tick() error {
 	return a.send(a.def.name, next.key, message{Kind: kindTick, ID: a.tickID}) // any key of the partition would do
 }
 
-// ticked notes that a tick has come back. If it was too early, the clock of the app is ahead, and the next one waits longer.
+// ticked records that the tick in flight has been read back, and updates the clock skew estimate. If the app's clock
+// turns out to be fast, the next tick will be sent later.
 func (a *agent) ticked(id string, appended time.Time) {
 	if id == a.tickID {
 		a.tickID = ""

@@ -7,19 +7,20 @@ import (
 	"net/http"
 )
 
-// Await waits until the state of a key is one that reached accepts, and returns it with its version. Use it to wait for the end of a saga:
+// Await blocks until reached returns true for the key's state, and returns that state and its version. Use it to wait
+// for a saga to finish:
 //
 //	order, _, err := orders.Await(ctx, "order-7", func(o Order) bool { return o.Status == "sold" || o.Status == "refunded" })
 //
-// reached gets the current state, and then the state after each further event, so it also sees one that lasts only for a moment. It must not
-// change or keep the state. Await does not poll, and continues across restarts of the app.
+// reached is called with the current state and again after each new event, so it never misses a short-lived state. It
+// must not modify or retain the state. Await does not poll, and keeps waiting if the app restarts.
 //
-// If ctx ends first, the error wraps that of ctx, and the results are the last state that Await has seen.
+// If ctx is done first, Await returns the last state it saw and an error that wraps ctx.Err().
 func (c *Client[S]) Await(ctx context.Context, key string, reached func(S) bool) (state S, version int64, err error) {
 	return c.await(ctx, ctx, key, reached)
 }
 
-// await reads the state within ctx, and then waits for events until patience ends.
+// await takes two contexts: ctx limits the initial read of the state, and patience limits the wait for new events.
 func (c *Client[S]) await(ctx, patience context.Context, key string, reached func(S) bool) (state S, version int64, err error) {
 	if state, version, err = c.State(ctx, key); err != nil || reached(state) {
 		return state, version, err
@@ -29,10 +30,10 @@ func (c *Client[S]) await(ctx, patience context.Context, key string, reached fun
 	return as[S](s.State), s.Version, err
 }
 
-// errNotReached marks the error of an Await that has read the state, and then run out of time.
+// errNotReached means that Await read the state successfully, but timed out waiting for the condition.
 var errNotReached = errors.New("the state was not reached")
 
-// await applies the further events of a key to a snapshot until reached reports true.
+// await applies the key's new events to s until reached returns true.
 func (c *connection) await(ctx context.Context, key string, s *snapshot, reached func() bool) error {
 	for e, err := range c.events(ctx, key, s.Version, (*reading).follow) {
 		if err == nil {
@@ -42,16 +43,17 @@ func (c *connection) await(ctx context.Context, key string, s *snapshot, reached
 			*s = snapshot{}
 			return err
 		}
-		if e.Part == e.Parts && reached() { // the key never had the state between two parts
+		if e.Part == e.Parts && reached() { // skip the intermediate states within a split event
 			return nil
 		}
 	}
 	return fmt.Errorf("eventsource: %s, key %q: %w by version %d: %w", c.def.name, key, errNotReached, s.Version, ctx.Err())
 }
 
-// AwaitHandler returns a [Client.StateHandler] that first waits as [Client.Await] does, for up to 30 seconds. If the state is not reached by then,
-// the status is 202 with the current state, or 404 for a key without events. The caller can then ask again. Once the server
-// shuts down, the handler waits for at most three more seconds.
+// AwaitHandler returns a long-polling handler. It waits up to 30 seconds for reached to return true, and then
+// responds like [Client.StateHandler]. On a timeout, it responds with status 202 and the current state, or with 404
+// if the key has no events, and the caller can ask again. Once the server starts shutting down, the handler waits at
+// most three more seconds.
 func (c *Client[S]) AwaitHandler(reached func(S) bool) http.Handler {
 	return stateHandler(func(ctx context.Context, r *http.Request) (any, int64, error) {
 		patience, cancel := c.conn.shutdowns.limit(ctx, awaitAtShutdown)

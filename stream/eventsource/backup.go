@@ -2,28 +2,31 @@ package eventsource
 
 import "errors"
 
-// The function for an event may change the state in place, so after a panic that state is useless. Computing it from all events again would let
-// one bad command, sent in a loop, cost seconds each time. Copying the state before each decision would slow down all others. So a snapshot
-// keeps an encoded copy of itself that is at most backupEvents behind.
+// backupEvents is the number of events after which a snapshot refreshes its encoded backup copy.
+//
+// An event handler may modify the state in place, so the state can't be trusted after a panic. Without a backup, we
+// would have to reapply all of the key's events, and a bad command sent in a loop could cost seconds each time.
+// Copying the state before every decision would slow down the good commands instead.
 const backupEvents = 256
 
 // maxUnloadable limits [agent.unloadable].
 const maxUnloadable = 1024
 
-// backUp renews the copy of a snapshot if that is necessary.
+// backUp refreshes the snapshot's backup if it is at least backupEvents events out of date.
 func (h *handling) backUp(s *snapshot) {
 	if s.Version-s.backupVersion < backupEvents {
 		return
 	}
-	if encoded, err := h.snapshotSerde.Append(nil, s); err == nil { // the store reports an error
+	if encoded, err := h.snapshotSerde.Append(nil, s); err == nil { // encoding errors surface when the snapshot is stored
 		s.backup = encoded
 		s.backupVersion = s.Version
 	}
 }
 
-// restore replaces a snapshot that a failed decision may have changed. The key keeps one, so that the console can show its state.
+// restore rebuilds a snapshot from its backup, because a failed decision may have corrupted it. Deleting the snapshot
+// would be simpler, but the console needs it to show the key's state.
 func (h *handling) restore(spoiled *snapshot) error {
-	s, err := h.snapshotSerde.Decode(spoiled.backup) // without a copy it is the empty one
+	s, err := h.snapshotSerde.Decode(spoiled.backup) // a nil backup decodes to the empty snapshot
 	if err == nil {
 		s.epoch = h.epoch
 		s.backup = spoiled.backup
@@ -36,7 +39,8 @@ func (h *handling) restore(spoiled *snapshot) error {
 	return errors.Join(err, h.snapshots.Delete(h.c, h.key))
 }
 
-// loadOnce is [handling.load], but does not read the events of a key again that have failed before.
+// loadOnce returns the key's current state. It caches failures, so that a broken history isn't reread for every
+// message.
 func (h *handling) loadOnce() (*snapshot, error) {
 	if err := h.unloadable[h.key]; err != nil {
 		return nil, err

@@ -12,17 +12,20 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// calling is the part of an [agent] that makes calls.
+// calling is the part of an [agent] that calls external systems.
 //
-// A decision only writes a row for its call. The call begins when that row is committed, so it never happens for a decision that a crash
-// undoes, and whichever task has the row repeats it. One transaction deletes the row and writes the result to the topic of the commands. So
-// there is one result, it has its place among commands and timeouts, and a replay finds it there.
+// A decision only writes a row that describes the call. The call starts once the row is committed, so a decision that
+// is rolled back never causes a call. Whichever task owns the row retries the call until it ends. A single
+// transaction then deletes the row and writes the result to the commands topic. Each call therefore has exactly one
+// result, which is ordered relative to commands and timeouts and is visible to replays.
 type calling struct {
 	lanes []*lane
-	// uncommitted has the calls that are hidden until the task has more commits than askedAt.
+	// uncommitted lists the calls that can't start until the next commit, that is, until the task's commit count exceeds
+	// askedAt.
 	uncommitted []queuedCall
 	askedAt     int64
-	// attempts are in flight or wait for a slot. Those in returned have ended.
+	// attempts are running or waiting for a slot. returned lists the finished attempts whose results haven't been handled
+	// yet.
 	attempts []*attempt
 	returned []*attempt
 
@@ -30,13 +33,14 @@ type calling struct {
 	whyFailing          string
 }
 
-// lane has the calls of one type, so that a system which hangs does not delay the calls to others.
+// lane queues the calls of one type. Separate lanes keep an unresponsive service from delaying calls to other
+// services.
 type lane struct {
 	index
 	name    string
 	handler *handler // nil if this program has no such call
 	running int
-	// abandoned counts the functions that still run although their context has ended.
+	// abandoned counts the call functions that are still running even though their context is done.
 	abandoned atomic.Int64
 }
 
@@ -47,9 +51,9 @@ type queuedCall struct {
 
 const (
 	firstCallPause, longestCallPause = 250 * time.Millisecond, 30 * time.Second
-	// failingAttempts is the number of failed attempts from which a call is a problem.
+	// failingAttempts is the number of failed attempts after which a call is reported as failing.
 	failingAttempts = 3
-	// maxAbandoned limits the goroutines of a lane whose function ignores its context.
+	// maxAbandoned limits how many goroutines a lane can leak if the call function ignores its context.
 	maxAbandoned = 1000
 )
 
@@ -71,7 +75,8 @@ func (a *agent) lane(name string) *lane {
 	return a.lanes[at]
 }
 
-// limits returns the settings of the calls. Those without a function fail until a program has one, or an operator discards them.
+// limits returns the lane's timeouts and concurrency. If this program has no handler for the call type, the calls
+// keep failing until a handler is deployed or someone discards them.
 func (l *lane) limits() *callType {
 	if l.handler == nil {
 		return &callType{attemptTimeout: time.Second, giveUpAfter: never, concurrency: 1}
@@ -98,12 +103,12 @@ func (a *agent) removeCall(key string, row *pendingRow) error {
 	return cmp.Or(a.delete(callKey(key, row.Message.ID)), a.lane(row.Message.Type).remove(a, row.entry(key)))
 }
 
-// entry returns the entry of a call in its lane.
+// entry returns the call's entry in its lane's index.
 func (row *pendingRow) entry(key string) entry {
 	return entry{row.Due.UnixMilli(), key, row.Message.ID}
 }
 
-// askForCall stores the call of a decision.
+// askForCall stores a call that a decision requested. The call won't start until the decision is committed.
 func (h *handling) askForCall(m message) error {
 	h.showCommitted()
 	row := &pendingRow{Message: m, Due: h.c.WallTime()}
@@ -126,7 +131,7 @@ func (a *agent) showCommitted() {
 	}
 }
 
-// advanceCalls ends or begins one attempt, and reports whether there was one.
+// advanceCalls finishes or starts at most one attempt, and reports whether it did.
 func (a *agent) advanceCalls() (worked bool, err error) {
 	if len(a.returned) > 0 {
 		done := a.returned[0]
@@ -139,7 +144,7 @@ func (a *agent) advanceCalls() (worked bool, err error) {
 		case err != nil:
 			return false, err
 		case next.due == never, l.running >= l.limits().concurrency:
-		case next.due > a.ctx.WallTime() && next.due <= a.ctx.WallTime()+2*longestCallPause.Milliseconds(): // later ones are from a wrong clock
+		case next.due > a.ctx.WallTime() && next.due <= a.ctx.WallTime()+2*longestCallPause.Milliseconds(): // a later due time implies a wrong clock
 			a.ctx.WakeAt(next.due)
 		default:
 			return true, a.beginAttempt(l, next)
@@ -148,7 +153,7 @@ func (a *agent) advanceCalls() (worked bool, err error) {
 	return false, nil
 }
 
-// attempt is one attempt of a call. It implements [plan.LastingWork].
+// attempt is a single try at making a call. It implements [plan.LastingWork].
 type attempt struct {
 	agent *agent
 	lane  *lane
@@ -157,15 +162,15 @@ type attempt struct {
 	// began is when the attempt asked for its slot.
 	began time.Time
 	slot  *plan.CallSlot
-	// discarded keeps the attempt from running if an operator gives the call up while it waits for its slot.
+	// discarded prevents the attempt from running if the call is discarded while waiting for a slot.
 	discarded atomic.Bool
 	// ticked is set once tickForSlowCalls has handled the attempt.
 	ticked bool
-	// answer is nil after a failure. understood is set if the function has been called.
+	// answer is nil if the attempt failed. understood is set if the attempt got as far as invoking the user's function.
 	answer     *reply
 	failure    error
 	understood bool
-	// metadata is that of the call, with the span of this attempt.
+	// metadata is the call's metadata, with the trace context pointing to this attempt's span.
 	metadata Metadata
 }
 
@@ -177,7 +182,7 @@ func (a *agent) beginAttempt(l *lane, e entry) error {
 	now := a.c.WallTime()
 	limits := l.limits()
 	timeout := min(limits.attemptTimeout, limits.giveUpAfter)
-	if left := limits.giveUpAfter - max(0, now.Sub(cmp.Or(row.Since, now))); left > 0 { // otherwise the app was stopped, and tries once more
+	if left := limits.giveUpAfter - max(0, now.Sub(cmp.Or(row.Since, now))); left > 0 { // after downtime, allow one last full attempt
 		timeout = min(timeout, left)
 	}
 	l.hide(e)
@@ -192,7 +197,7 @@ func (a *agent) beginAttempt(l *lane, e entry) error {
 // startedAt returns when the attempt got its slot.
 func (x *attempt) startedAt() time.Time { return x.began.Add(x.slot.Waited()) }
 
-// Run implements [plan.Work]. It returns at the time limit, also if the function of the user does not.
+// Run implements [plan.Work]. It returns when ctx is done, even if the user's function is still running.
 func (x *attempt) Run(ctx context.Context) error {
 	if x.discarded.Load() {
 		return nil
@@ -208,7 +213,7 @@ func (x *attempt) run(ctx context.Context) error {
 	l := x.lane
 	m := &x.row.Message
 	if l.handler == nil {
-		return fmt.Errorf("this program has no function for the call %q: deploy one that has", m.Type)
+		return fmt.Errorf("this program has no function for the call %q: deploy a version that registers it", m.Type)
 	}
 	data, err := l.handler.decode(m.Data)
 	if err != nil {
@@ -219,7 +224,7 @@ func (x *attempt) run(ctx context.Context) error {
 		return fmt.Errorf("%d earlier attempts still run: make the function return when its context ends", maxAbandoned)
 	}
 	var answer *reply
-	var ended atomic.Bool // by whichever is first, the function or the context
+	var ended atomic.Bool // set when the function returns or ctx is done, whichever happens first
 	done := make(chan error, 1)
 	go func() {
 		var err error
@@ -234,7 +239,7 @@ func (x *attempt) run(ctx context.Context) error {
 	case <-ctx.Done():
 		if !ended.Swap(true) {
 			l.abandoned.Add(1)
-			return fmt.Errorf("it has not returned in time: %w", ctx.Err())
+			return fmt.Errorf("the call did not return in time: %w", ctx.Err())
 		}
 		err = <-done
 	}
@@ -284,22 +289,22 @@ func (a *agent) endAttempt(x *attempt) error {
 	next.Attempts++
 	next.Error = shorten(fmt.Sprintf("call %s %q for key %q: attempt %d: %v", m.Type, m.ID, x.key, next.Attempts, x.failure))
 	pause := min(firstCallPause<<min(row.Attempts, 10), longestCallPause)
-	pause -= pause / 1024 * time.Duration(crc32.ChecksumIEEE([]byte(m.ID))%256) // calls that have failed together are not repeated together
+	pause -= pause / 1024 * time.Duration(crc32.ChecksumIEEE([]byte(m.ID))%256) // jitter spreads out the retries
 	if x.understood {
 		next.Since = cmp.Or(row.Since, x.startedAt())
 		left := x.lane.limits().giveUpAfter - max(0, now.Sub(next.Since))
 		if left <= time.Millisecond {
-			a.ctx.Warn(a.def.name, fmt.Errorf("a call is given up: %s", next.Error))
+			a.ctx.Warn(a.def.name, fmt.Errorf("giving up on a call: %s", next.Error))
 			return a.endCall(x.key, row, &reply{Error: refuse(codeUnknown, "it was given up after attempt %d: %v", next.Attempts, x.failure)})
 		}
 		pause = min(pause, max(left/2, firstCallPause), left)
 	}
-	a.ctx.Warn(a.def.name, fmt.Errorf("a call has failed and is repeated in %v: %s", pause.Round(time.Millisecond), next.Error))
+	a.ctx.Warn(a.def.name, fmt.Errorf("a call failed and will be retried in %v: %s", pause.Round(time.Millisecond), next.Error))
 	next.Due = now.Add(pause).Truncate(time.Millisecond)
 	return cmp.Or(a.removeCall(x.key, row), a.addCall(x.key, &next))
 }
 
-// endCall replaces a call by its result.
+// endCall deletes the call's row and sends the result to the entity.
 func (a *agent) endCall(key string, row *pendingRow, answer *reply) error {
 	m := row.Message
 	m.Kind = kindResult
@@ -310,7 +315,7 @@ func (a *agent) endCall(key string, row *pendingRow, answer *reply) error {
 	return cmp.Or(a.removeCall(key, row), a.send(a.def.name, key, m), a.sendCallTicks(key, row))
 }
 
-// discardCall gives up the call that the message names, and reports whether the key has it.
+// discardCall abandons the call with the current message's ID, and reports whether the key had such a call.
 func (h *handling) discardCall() (found bool, err error) {
 	row, err := h.get(callKey(h.key, h.message.ID))
 	if err != nil || row == nil {

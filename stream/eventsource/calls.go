@@ -11,11 +11,11 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Request is the argument of a function that calls another system, see [Entity.Call].
+// Request describes one attempt to call an external system. See [Entity.Call].
 type Request[C any] struct {
-	// ID is the same in all attempts of this call, and differs from that of any other call. Pass it on as the idempotency key.
+	// ID uniquely identifies the call, and stays the same across attempts. Use it as the idempotency key.
 	ID string
-	// Key is the key of the entity that has asked for the call.
+	// Key is the entity key whose decision requested the call.
 	Key string
 	// Attempt counts from 1. After a crash, an attempt is repeated with the same number.
 	Attempt int
@@ -23,23 +23,24 @@ type Request[C any] struct {
 	Data C
 }
 
-// Result is what became of a call.
+// Result is the final outcome of a call to an external system. See [Entity.Call].
 type Result[C, R any] struct {
 	// ID and Call are the ID and the Data of the [Request].
 	ID   string
 	Call C
-	// Value is what the function has returned, if Err is nil.
+	// Value is the call function's return value. It is only meaningful if Err is nil.
 	Value R
-	// Err is a [*Rejection] if the function has returned an error of [Reject]. It is an [ErrUnknownOutcome] if the call was given up.
-	// The other system may have done its work nevertheless, so undo that or ask for it, with the ID.
+	// Err is a [*Rejection] if the call function returned an error wrapped by [Reject], or an [ErrUnknownOutcome] if Leat
+	// gave up on the call. In the latter case the external system may still have done the work, so use ID to check on it
+	// or undo it.
 	Err error
 }
 
-// Called stands for a call of [Decision.Call] in a test.
+// Called describes an expected call to [Decision.Call], for use with [Scenario.Then].
 type Called struct{ Call any }
 
-// Reject marks the error of a call as its final answer, such as a card that was declined. The call is not repeated, and its [Result] has a
-// [*Rejection], in which errors.Is and errors.As find err. Reject returns nil for nil.
+// Reject marks a call function's error as permanent, for example when a card is declined. The call won't be retried.
+// Its [Result] will contain a [*Rejection] that matches err with errors.Is and errors.As. Reject(nil) returns nil.
 func Reject(err error) error {
 	if err == nil {
 		return nil
@@ -51,7 +52,7 @@ type finalError struct{ error }
 
 func (e finalError) Unwrap() error { return e.error }
 
-// callType is the part of a [handler] of results that makes the calls.
+// callType holds the function and the settings for one type of call.
 type callType struct {
 	value  dataType
 	run    func(context.Context, Request[any]) (any, error)
@@ -61,17 +62,17 @@ type callType struct {
 	concurrency                 int
 }
 
-// CallOption is an option of [Entity.Call]: [AttemptTimeout], [GiveUpAfter] or [ConcurrentCalls].
+// CallOption configures [Entity.Call]. See [AttemptTimeout], [GiveUpAfter] and [ConcurrentCalls].
 type CallOption func(*callType)
 
 const defaultGiveUpAfter = time.Hour
 
-// AttemptTimeout sets the time after which an attempt has failed and its context ends, 30 seconds by default. [GiveUpAfter] ends an
-// attempt too, so for more than an hour you have to raise that option as well.
+// AttemptTimeout sets how long an attempt may run before it fails and its context is canceled. The default is 30
+// seconds. [GiveUpAfter] also cuts attempts short, so raise that option too if an attempt needs more than an hour.
 func AttemptTimeout(d time.Duration) CallOption { return func(c *callType) { c.attemptTimeout = d } }
 
-// GiveUpAfter sets for how long a call is repeated, an hour by default. The time counts from its first attempt. For a call that must
-// succeed in the end, such as a refund, use [topology.Unlimited].
+// GiveUpAfter sets how long a call is retried, measured from its first attempt. The default is one hour. For a call
+// that must eventually succeed, such as a refund, use [topology.Unlimited].
 func GiveUpAfter(d time.Duration) CallOption { return func(c *callType) { c.giveUpAfter = d } }
 
 // ConcurrentCalls sets how many calls of this type a process makes at the same time, 64 by default. All partitions in the process share
@@ -79,15 +80,17 @@ func GiveUpAfter(d time.Duration) CallOption { return func(c *callType) { c.give
 // during the pause between its attempts.
 func ConcurrentCalls(n int) CallOption { return func(c *callType) { c.concurrency = n } }
 
-// Call lets the entity call another system, with [Decision.Call] and a value of type C.
+// Call registers a call to an external system. A decision requests the call by passing a C to [Decision.Call].
 //
-// call runs on a goroutine of its own, after the decision is committed, and at least once. It may use the network, and must return when its
-// context ends. That has the metadata of the command, see [MetadataOf].
+// The call function runs at least once, on its own goroutine, after the decision is committed. It may use the
+// network, and must return when its context is done. The context carries the command's metadata; see [MetadataOf].
 //
-// After an error or a panic it runs again, with pauses that grow from a quarter of a second to 30 seconds, until it succeeds,
-// returns an error of [Reject], or the time of [GiveUpAfter] is over. Commands for the key continue meanwhile, and so do its other calls.
+// If call returns an error or panics, it is retried with a backoff that grows from 250 milliseconds to 30 seconds.
+// Retries stop when it succeeds, when it returns an error wrapped by [Reject], or when [GiveUpAfter] expires. The
+// key's commands and other calls proceed in the meantime.
 //
-// decide gets the result, exactly once. R is stored as JSON, of up to 512 KiB. A rebuild, a reset, a replay and [Given] call nothing.
+// decide receives the result exactly once. R is stored as JSON, and is limited to 512 KiB. Rebuilds, resets, replays
+// and [Given] never make calls.
 func (e *Entity[S]) Call[C, R any](call func(context.Context, Request[C]) (R, error), decide func(S, *Decision, Result[C, R]) error, options ...CallOption) *Entity[S] {
 	e.def.addCall(e.def.handle(kindResult, nil, reflect.TypeFor[C](), call != nil && decide != nil, untyped(decide)), &callType{
 		value: dataType{name: "the result of the call", goType: reflect.TypeFor[R]()},
@@ -115,11 +118,12 @@ func (d *definition) addCall(h *handler, c *callType, options []CallOption) {
 		d.mistake("the call %s is given up after %v, so its AttemptTimeout of %v has no effect: raise GiveUpAfter", h.name, c.giveUpAfter, c.attemptTimeout)
 	}
 	if err := serde.CheckJSON(c.value.goType); err != nil {
-		d.mistake("JSON cannot keep the result of %s: %v", h.name, err)
+		d.mistake("the result of %s can't be stored as JSON: %v", h.name, err)
 	}
 }
 
-// Call asks for a call to another system, with the function that [Entity.Call] has for the type of the value. The value has up to 256 KiB as JSON.
+// Call requests a call to an external system. The value's type must be registered with [Entity.Call], and its JSON
+// encoding is limited to 256 KiB.
 func (d *Decision) Call(call any) {
 	h := d.def.handler(kindResult, "", reflect.TypeOf(call))
 	if h == nil {
@@ -133,20 +137,20 @@ func (d *Decision) Call(call any) {
 	d.add(effect{value: Called{call}, message: message{Kind: kindCall, ID: d.nextID(), Cause: d.CommandID, Type: h.name, Data: data}}, err)
 }
 
-// resultOf returns the argument of the handler for a message with a result. call is the decoded data of the message.
+// resultOf converts a result message to the [Result] that is passed to the user's handler. call is the decoded m.Data.
 func (c *callType) resultOf(m *message, call any) (any, error) {
 	value, err := c.value.decode(m.Outcome.Value)
 	return c.result(Result[any, any]{m.Cause, call, value, m.Outcome.Error.err()}), err
 }
 
-// invoke runs the user's function. It returns the final answer, or the error of an attempt that can be repeated.
+// invoke runs the user's call function. It returns either the call's final answer or a retryable error.
 func (c *callType) invoke(ctx context.Context, r Request[any]) (_ *reply, err error) {
 	defer recoverTo(&err)
 	value, err := c.run(ctx, r)
 	if _, final := errors.AsType[finalError](err); final {
 		return &reply{Error: reject(err)}, nil
 	} else if err != nil {
-		return nil, errors.New(err.Error()) // here, because the methods of the error can panic
+		return nil, errors.New(err.Error()) // err.Error may panic, so call it while we can recover
 	}
 	encoded, err := marshal(value)
 	if len(encoded) > maxDecisionBytes {

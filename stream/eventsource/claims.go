@@ -2,44 +2,46 @@ package eventsource
 
 import "errors"
 
-// NewClaims returns an entity that keeps values unique, such as user names. A decision concerns one key, so a user cannot look at the names of
-// all others. Instead the value is a key of this entity, and whichever [Claim] arrives first gets it:
+// NewClaims returns an entity that enforces the uniqueness of values such as user names. A decision sees only one
+// key's state, so it can't check whether another user already has a name. Instead, each name becomes a key of the
+// claims entity, and the first [Claim] to arrive wins:
 //
 //	var names = eventsource.NewClaims("names")
 //	var users = eventsource.New[User]("users").Outcome(names, User.Claimed).Sends[eventsource.Release](names) // and so on
 //
 //	d.Send(c.Name, eventsource.Claim{For: d.Key})
 //
-// Keys are never erased. For a personal value such as an email address, use the key from personal.Vault.SealUnique. To keep several kinds of
-// values in one entity, give their keys a prefix.
+// Keys can't be erased, so for personal data such as an email address, claim the key returned by
+// personal.Vault.SealUnique. To keep several kinds of values in one entity, prefix their keys.
 func NewClaims(name string, options ...Option) *Entity[Holder] {
 	return New[Holder](name, options...).Command(Holder.claim).Command(Holder.release).
 		Event(func(_ Holder, e Claimed) Holder { return Holder{e.For} }).
 		Event(func(Holder, Released) Holder { return Holder{} })
 }
 
-// Holder is the state of a value in an entity of [NewClaims].
+// Holder records who has claimed a value. It is the state type of the entity that [NewClaims] returns.
 type Holder struct {
-	// Key is the one for which the value is claimed, or "" if it is free.
+	// Key identifies the value's owner. It is empty if the value is unclaimed.
 	Key string `json:"key"`
 }
 
-// Claim is the command that claims a value for a key. It is rejected with [ErrTaken] if another key has the value. If that key has it already,
-// nothing happens.
+// Claim is a command that reserves a value for the key in For. It is rejected with [ErrTaken] if a different key
+// holds the value. Claiming a value again for its current holder does nothing.
 type Claim struct {
 	For string `json:"for"`
 }
 
-// Release is the command that frees a value. Nothing happens unless it is claimed for that key, so a late Release cannot take it from the next holder.
+// Release is a command that frees a value. It does nothing unless For is the current holder, so a delayed Release
+// can't take the value away from its next holder.
 type Release Claim
 
-// Claimed is the event of a [Claim].
+// Claimed is the event recorded when a value is claimed.
 type Claimed Claim
 
-// Released is the event of a [Release].
+// Released is the event recorded when a value is released.
 type Released Claim
 
-// ErrTaken is the rejection of a [Claim]. It does not name the holder.
+// ErrTaken means that a [Claim] was rejected because another key holds the value. It does not reveal the holder.
 var ErrTaken = errors.New("the value is taken")
 
 func (h Holder) claim(d *Decision, c Claim) error {

@@ -12,67 +12,78 @@ import (
 	"github.com/leatlog/leat/stream"
 )
 
-// Client sends commands to an entity, and reads its states and events. It needs only a connection to the cluster, so it also works in a
-// process that does not run the topology. It is safe for concurrent use. Keep one for each entity.
+// Client sends commands to an entity, and reads its states and events. It only needs a connection to the cluster, so
+// it also works in processes that don't run the topology. A Client is safe for concurrent use. Create one per entity
+// and reuse it.
 //
-// Its methods wait until the entity answers or their context ends, also while no process runs the app. Give the context a deadline.
+// Its methods block until the entity replies or the context is done, even if the app isn't running, so always set a
+// deadline.
 //
-// Every read includes all commands that were acknowledged before it began, by any client. For that it is queued with the commands
-// of the key, and costs about as much as one. Serve frequent reads from a projection.
+// A read reflects every command that was acknowledged to any client before the read began. To guarantee this, reads
+// are queued with the key's commands, and cost about as much as a command. Serve frequent reads from a projection
+// instead.
 type Client[S any] struct{ conn *connection }
 
-// Client returns a client with the connection settings of config, which needs no AppID. It connects at its first use.
+// Client returns a client that uses config's connection settings. AppID is not required. The client connects on first
+// use.
 //
-// If the client can reach the app's query ports, it gets its replies from there, which is faster than their topic. It uses
-// the credentials in config.Query. Set config.Query.Listen to "off" if the client must connect only to the cluster.
+// If the client can reach the app's query ports, it receives replies directly, which is faster than reading the
+// replies topic. It authenticates with the credentials in config.Query. Set config.Query.Listen to "off" if the
+// client must connect only to the cluster.
 //
-// app is the app that runs the entity in this process, or nil. With it, the client reads long histories from the stores of the app and does
-// not need to copy them through the topic of the replies.
+// If this process runs the entity, pass its app, so that the client can read long histories from the app's stores
+// rather than through the replies topic. Otherwise pass nil.
 func (e *Entity[S]) Client(config stream.Config, app *stream.App) *Client[S] {
 	return &Client[S]{newConnection(e.def, config, app)}
 }
 
-// Close closes the connections. Calls that still wait end with an error, which is an [ErrUnknownOutcome] for commands.
+// Close closes the client's connections. Pending requests fail; commands in flight fail with [ErrUnknownOutcome].
 func (c *Client[S]) Close() { c.conn.close() }
 
-// SendOption is an option of [Client.Send]: [ID], [Expect], [Cause] or [Meta].
+// SendOption configures [Client.Send]. See [ID], [Expect], [Cause] and [Meta].
 type SendOption func(*Command)
 
-// ID sets the id of a command, which is random by default. If the key gets the same command with the same id again, within the time of
-// [Remember], nothing happens and the caller gets the first outcome, also if that was an error. Another command with that id is an
-// [ErrIDReused]. Different keys do not see each other's ids. An id has up to 512 bytes.
+// ID sets the command's ID, which makes retries safe. The default is a random ID.
+//
+// If a key receives the same command with the same ID again within the [Remember] period, the command has no further
+// effect. The caller receives the original outcome, even if it was an error. Using the ID for a different command
+// fails with [ErrIDReused]. IDs are scoped to a key, and are limited to 512 bytes.
 func ID(id string) SendOption { return func(c *Command) { c.ID = id } }
 
-// Expect makes a command fail with [ErrConflict] unless the key has this version. 0 means that it has no events.
+// Expect makes a command fail with [ErrConflict] unless the key is at the given version. A key without events is at
+// version 0.
 func Expect(version int64) SendOption { return func(c *Command) { c.Expect = &version } }
 
-// Cause sets a text of up to 512 bytes that the events of the command keep, such as the id of a request or a user.
+// Cause sets [Event.Cause] in the command's events, for example to a request ID or a user ID. The limit is 512 bytes.
 func Cause(cause string) SendOption { return func(c *Command) { c.Cause = cause } }
 
 // Reply is the result of a command.
 type Reply struct {
-	// ID is the id of the command. It is also set with an error, so that the command can be sent again.
+	// ID is the command's ID. It is set even if Send fails, so that you can retry the command.
 	ID string `json:"id"`
-	// Version is the version of the key after the command. It is also set with a [*Rejection] and with [ErrConflict].
+	// Version is the key's version after the command. It is also set if Send returns a [*Rejection] or [ErrConflict].
 	Version int64 `json:"version"`
-	// Events are those that the command has caused.
+	// Events lists the events that the command recorded.
 	Events []Event `json:"events"`
 	// EventsErr is set, and Events is nil, if the command has succeeded but its events can't be read. During a
 	// deploy, that is an [ErrNotUnderstood] if a newer process has recorded a new type or field. Check it if you use Events.
 	EventsErr error `json:"-"`
-	// Position is behind these events in their topic. A query of a projection can wait for it.
+	// Position is a point in the events topic after the command's events. To read your own writes, make a projection
+	// query wait for this position.
 	Position stream.Position `json:"position"`
 
 	// stored has the encoded events if EventsErr is set.
 	stored []json.RawMessage
 }
 
-// Send sends a command to a key, and returns when its events are committed. A key is UTF-8 without control characters, of up to 512
-// bytes. A command has up to 256 KiB as JSON.
+// Send sends a command to a key, and returns once the resulting events are committed. The key must be at most 512
+// bytes of UTF-8, without control characters. The command's JSON encoding is limited to 256 KiB.
 //
-// If the key's owner doesn't understand the command, as during a deploy, Send repeats it with the same ID until ctx ends.
+// During a deploy, the process that owns the key may not understand the command yet. Send then retries with the same
+// ID until ctx is done.
 //
-// The error is a [*Rejection] if the entity has rejected the command. See [ErrUnknownOutcome] for the others.
+// If the entity rejects the command, the error is a [*Rejection]. The other errors are listed with
+// [ErrUnknownOutcome].
 func (c *Client[S]) Send(ctx context.Context, key string, command any, options ...SendOption) (Reply, error) {
 	return c.conn.send(ctx, key, command, options)
 }
@@ -111,35 +122,42 @@ func (c *connection) send(ctx context.Context, key string, data any, options []S
 	return result, nil
 }
 
-// State returns the state of a key and its version. A key without events has the zero value and version 0. If the program that owns the key
-// has a state with other fields, as during a deploy, the client computes the state from the events.
+// State returns a key's current state and version. For a key without events, it returns the zero value and version 0.
+// If the process that owns the key uses a state type with different fields, as can happen during a deploy, the client
+// computes the state from the events.
 func (c *Client[S]) State(ctx context.Context, key string) (state S, version int64, err error) {
 	s, version, err := c.conn.stateOf(ctx, key)
 	return as[S](s), version, err
 }
 
-// StateAt returns the state that a key had at a version, and that version. If the key has not reached it, the result is the latest
-// state. The client computes it from the events.
+// StateAt computes a key's state at the given version from its events, and returns the state and its version. If the
+// key hasn't reached that version yet, StateAt returns the latest state.
 func (c *Client[S]) StateAt(ctx context.Context, key string, version int64) (S, int64, error) {
 	s, err := c.conn.fold(ctx, key, func(e Event) bool { return e.Version <= version })
 	return as[S](s.State), s.Version, err
 }
 
-// StateAsOf is [Client.StateAt] for the events that were recorded up to a time.
+// StateAsOf computes a key's state from the events recorded at or before the given time, and returns the state and
+// its version.
 func (c *Client[S]) StateAsOf(ctx context.Context, key string, at time.Time) (S, int64, error) {
 	s, err := c.conn.fold(ctx, key, func(e Event) bool { return !e.Time.After(at) })
 	return as[S](s.State), s.Version, err
 }
 
-// History yields the events of a key after a version, in order. With 0 it yields all of them. It reads only the events of this key. An
-// error ends the loop, such as [ErrNotUnderstood] at an event that this program doesn't know. To resume later, pass the
-// last complete version: see [Event.Part].
+// History yields, in order, the key's events whose version is greater than after. Pass 0 for all events. It doesn't
+// scan other keys' events.
+//
+// Iteration stops at the first error, such as [ErrNotUnderstood] for an event that this program can't decode. To
+// resume later, pass the last complete version; see [Event.Part].
 func (c *Client[S]) History(ctx context.Context, key string, after int64) iter.Seq2[Event, error] {
 	return c.conn.events(ctx, key, after, (*reading).history)
 }
 
-// Follow is [Client.History] that continues with new events, each once and in order, until ctx ends. That is not an error. While any loop
-// follows a key, the client reads the new events of all keys, once for all loops.
+// Follow yields the key's events whose version is greater than after, and then waits for new events. Each event is
+// yielded once, in order. When ctx is done, iteration stops without an error.
+//
+// While any Follow loop is running, the client consumes the new events of all keys. Concurrent loops share that
+// consumer.
 func (c *Client[S]) Follow(ctx context.Context, key string, after int64) iter.Seq2[Event, error] {
 	return c.conn.events(ctx, key, after, (*reading).follow)
 }
@@ -153,7 +171,7 @@ func (c *connection) events(ctx context.Context, key string, after int64, read f
 	}
 }
 
-// fold computes a state from the first events of a key.
+// fold computes a key's state by applying its events until wanted returns false.
 func (c *connection) fold(ctx context.Context, key string, wanted func(Event) bool) (s snapshot, err error) {
 	for e, err := range c.events(ctx, key, 0, (*reading).history) {
 		if err == nil && !wanted(e) {

@@ -22,15 +22,15 @@ import (
 
 var errClosed = errors.New("the client is closed")
 
-// connection is a [Client] without its type parameter. replies.go explains how it gets its replies.
+// connection is the non-generic implementation of [Client]. See replies.go for how replies are delivered.
 type connection struct {
 	def *definition
 	app *stream.App
 	log zerolog.Logger
-	// err is a mistake in the configuration or the entity. If it is set, the fields below are not.
+	// err is set if the configuration or the entity definition is invalid. The fields below are then unset.
 	err error
 
-	ctx     context.Context // ends with close
+	ctx     context.Context // canceled by close
 	cancel  context.CancelCauseFunc
 	running sync.WaitGroup
 	kafka   *client.Client
@@ -39,7 +39,8 @@ type connection struct {
 	encoding topology.Serde[message]
 	replies  *hub[answer]
 	live     *hub[[]byte]
-	// owners has the streams from the keys' owners. The client opens streams only if listens is set.
+	// owners manages the direct reply streams from the processes that own the keys. Streams are opened only if listens is
+	// set.
 	owners  *replies.Client
 	listens bool
 	// warnOfEvents logs the first [Reply.EventsErr].
@@ -100,7 +101,7 @@ func (c *connection) close() {
 	c.kafka.Close()
 }
 
-// read sends a read.
+// read requests a key's state or events from its owner, and waits for the reply.
 func (c *connection) read(ctx context.Context, key string, m message) (reply, error) {
 	if err := checkName("key", key); err != nil {
 		return reply{}, fmt.Errorf("%w: %w", ErrInvalid, err)

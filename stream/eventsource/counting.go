@@ -9,9 +9,10 @@ import (
 // count counts the current message for the metrics and the console. why is nil if it was accepted.
 func (h *handling) count(why *refusal) { h.countMessage(h.message, why) }
 
-// countMessage is count for any message.
+// countMessage counts m for the metrics and the console.
 //
-// Callers choose the type of a command, and must not be able to create any number of series. So a type without a function counts as "unknown".
+// Types without a handler are counted as "unknown". Otherwise callers could create unlimited metric series by
+// inventing command types.
 func (h *handling) countMessage(m *message, why *refusal) {
 	r := route{kind: m.Kind, name: m.Type}
 	switch m.Kind {

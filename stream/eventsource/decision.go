@@ -12,45 +12,47 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// Decision collects what a function decides about one command. If the function returns nil, all of it takes effect together and exactly
-// once. Otherwise nothing does. A Decision is valid only during the call.
+// Decision collects the effects of handling one command: events, outgoing commands, calls and timeouts. If the
+// handler returns nil, they take effect atomically and exactly once. Otherwise they are all discarded. A Decision is
+// valid only until the handler returns.
 //
-// A mistake, such as an event of a type that was not added, makes the command fail with [ErrFailed]. So does a decision whose events,
-// commands and timeouts have more than 512 KiB as JSON.
+// Misuse, such as recording an unregistered event type, makes the command fail with [ErrFailed]. The command also
+// fails if its effects exceed 512 KiB of JSON.
 type Decision struct {
-	// Key is the key of the entity, and Version the number of its events before this decision.
+	// Key is the entity key being handled. Version is the number of events that the key had before this decision.
 	Key     string
 	Version int64
-	// Time is the time of the decision, which its events get: when the cluster has stored the command, or the deadline of a timeout. So
-	// an outage of the app does not change it. For a parked message it is the time of this attempt.
+	// Time is the timestamp for the decision's events. It is the time at which the cluster stored the command or, for a
+	// timeout, the deadline, so app downtime doesn't affect it. For a parked message, it is the time of the current retry.
 	Time time.Time
-	// CommandID is the id of the command.
+	// CommandID is the ID of the command being handled.
 	CommandID string
-	// Sender is the key of the entity that has sent the command or recorded the event, or "" for a caller and a timeout.
+	// Sender is the entity key that sent the command or recorded the event. It is empty for timeouts and for commands
+	// from clients.
 	Sender string
 
 	def     *definition
 	cause   string
-	version int64 // with the recorded events
+	version int64 // including the events recorded so far
 	effects []effect
 	size    int
 	mistake error
 	refusal *refusal // set after a rejection
 
 	metadata Metadata
-	refused  error // what is to be reported, such as the outcome of a command of Entity.Sends
+	refused  error // a refusal to report, such as a rejected Entity.Sends command
 }
 
-// effect is a call of a method of [Decision].
+// effect is one action that a [Decision] requests, such as recording an event or setting a timeout.
 type effect struct {
-	// value is an [Event], or what stands for the call in a test, such as a [Sent].
+	// value describes the effect, for example as an [Event], a [Sent] or a [Timer].
 	value any
-	// encoded is set for an event, and message for the others.
+	// Events use encoded. All other effects use message.
 	encoded []byte
 	message message
 }
 
-// Sent stands for a call of [Decision.Send] in a test.
+// Sent describes an expected call to [Decision.Send], for use with [Scenario.Then].
 type Sent struct {
 	Key     string
 	Command any
@@ -73,7 +75,8 @@ type Cancelled struct {
 	Name string
 }
 
-// Record records events. It returns an error only after a mistake, so that a function can end with
+// Record adds events to the decision. It fails only on misuse, such as an unregistered event type, so a handler can
+// end with
 //
 //	return d.Record(Withdrawn{c.Amount})
 func (d *Decision) Record(events ...any) error {
@@ -89,7 +92,7 @@ func (d *Decision) Record(events ...any) error {
 		e.Metadata = d.metadata
 		e.Replaces = d.def.predecessorsOf(t.name)
 		encoded, encodeErr := json.Marshal((*eventFields)(&e))
-		// The state gets the event as it will be read later, so that a rebuild cannot come to another result.
+		// Round-trip the event through JSON before applying it, so that a rebuild will compute the same state.
 		var decodeErr error
 		e.Data, decodeErr = t.decode(raw)
 		d.add(effect{value: e, encoded: encoded}, cmp.Or(err, encodeErr, decodeErr))
@@ -97,9 +100,11 @@ func (d *Decision) Record(events ...any) error {
 	return d.mistake
 }
 
-// Send sends a command to a key of the entity that [Entity.Outcome] or [Entity.Sends] names for its type. Commands for the same key arrive in order.
+// Send sends a command to a key of the entity that was registered for the command's type with [Entity.Outcome] or
+// [Entity.Sends]. Commands for the same key arrive in order.
 //
-// If the key is not valid or the command is too large, the outcome is an [ErrInvalid]. Keys often come from callers, who must not be able to stop a saga.
+// If the key is invalid or the command is too large, the decision still succeeds, and the command's outcome is
+// [ErrInvalid]. This keeps bad user input from blocking a saga.
 func (d *Decision) Send(key string, command any) {
 	target := d.def.targets[reflect.TypeOf(command)]
 	if target == nil {
@@ -118,20 +123,23 @@ func (d *Decision) Send(key string, command any) {
 	d.add(effect{value: Sent{key, command}, message: m}, err)
 }
 
-// After sets a timeout: when the time has passed, the function of [Entity.Timeout] gets the value. That happens after all commands which the
-// cluster has stored before the deadline, and before all others, even if the app was stopped meanwhile. The timeout has the name of its type,
-// and replaces an earlier one with that name. See also [Decision.AfterNamed].
+// After schedules a timeout for [Decision.Time] plus wait. At that deadline, the value is passed to the handler
+// registered with [Entity.Timeout]. The timeout is handled after all commands that the cluster stored before the
+// deadline, and before all later commands, even if the app was down at the time.
 //
-// The deadline is wait after [Decision.Time]. If the decision also takes steps, the timeout fires no earlier than half of wait after they
-// have run, so an outage or a backlog can't make a saga time out before it has started. A step is a command, a call, or an event for a saga
-// that can answer. The timeout's own decision still has the deadline as its time, unless the key has later events. A timeout that sets
-// itself again never waits for steps.
+// The timeout is named after its type, and replaces any pending timeout with that name. To schedule several timeouts
+// of one type, use [Decision.AfterNamed].
+//
+// An outage or a backlog shouldn't make a saga time out before it has started. So if the same decision also takes
+// steps, the timeout fires no earlier than wait/2 after those steps have run. A step is a command, a call, or an
+// event delivered to a saga that can respond. A postponed timeout still sees the original deadline as Decision.Time,
+// unless the key has later events. A timeout that reschedules itself is never postponed.
 func (d *Decision) After(wait time.Duration, timeout any) {
 	m, err := d.timeout(timeout)
 	d.add(effect{value: Timer{After: max(0, wait), Timeout: timeout}, message: m}, err)
 }
 
-// Cancel removes the timeout that [Decision.After] has set for the type T, if the key has one.
+// Cancel cancels the key's timeout of type T, if [Decision.After] has scheduled one.
 func (d *Decision) Cancel[T any]() {
 	var timeout T
 	m, err := d.timeout(timeout)
@@ -147,7 +155,8 @@ func (d *Decision) timeout(value any) (message, error) {
 	return message{Kind: kindTimeout, ID: d.nextID(), Cause: d.CommandID, Type: h.name, Name: h.name, Data: data}, err
 }
 
-// nextID returns the id for the next effect. It contains the time, because the id of this command can be used again after it is forgotten.
+// nextID derives the ID of the next effect. The hash includes the time, because a command ID can be reused once its
+// outcome has expired.
 func (d *Decision) nextID() string {
 	return ownID(d.def.name, d.Key, d.CommandID, strconv.FormatInt(d.Time.UnixMilli(), 10), strconv.Itoa(len(d.effects)))
 }
@@ -166,13 +175,13 @@ func (d *Decision) add(e effect, err error) {
 	}
 }
 
-// invocation is a call of a function that decides.
+// invocation pairs a decision handler with the input to pass to it.
 type invocation struct {
 	run   func(state any, d *Decision, input any) error
 	input any
 }
 
-// invocations returns the calls that make up a key's decision about a message.
+// invocations returns the handler invocations that are needed to process m. Only a split event needs more than one.
 func (d *definition) invocations(key string, m *message) ([]invocation, error) {
 	if m.Kind == kindEvent {
 		return d.reactionInvocations(key, m)
@@ -217,8 +226,8 @@ func (d *Decision) decide(s *snapshot, invocations ...invocation) (rejection, fa
 	return rejection, failure
 }
 
-// invoke runs an invocation, and applies the recorded events to the snapshot. After a rejection the snapshot is unchanged. After a failure it
-// must not be used any more.
+// invoke runs a handler, and applies the events it records to s. A rejection leaves s unchanged. After a failure, s
+// may be corrupt and must not be used.
 func (d *Decision) invoke(next invocation, s *snapshot) (rejection, failure error) {
 	d.Version = s.Version
 	d.version = s.Version
@@ -234,7 +243,7 @@ func (d *Decision) invoke(next invocation, s *snapshot) (rejection, failure erro
 		return nil, d.mistake
 	}
 	if rejection != nil {
-		d.refusal = reject(rejection) // here, because the methods of the error can panic
+		d.refusal = reject(rejection) // the error's methods may panic, so call them while we can recover
 		return rejection, nil
 	}
 	for _, effect := range d.effects[earlier:] {

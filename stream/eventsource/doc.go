@@ -1,7 +1,8 @@
-// Package eventsource runs event-sourced entities: commands with replies, the history of each key, rebuilds and sagas. It
-// works on every Kafka cluster. docs/guides/event-sourcing.md introduces it.
+// Package eventsource runs event-sourced entities, with request-reply commands, per-key histories, rebuilds and
+// sagas. It works on any Kafka cluster. See docs/guides/event-sourcing.md for an introduction.
 //
-// An entity has a type of state. Plain functions decide about its commands, and say how its events change the state:
+// An entity consists of a state type and plain functions. Command handlers decide which events to record, and event
+// handlers apply those events to the state:
 //
 //	var accounts = eventsource.New[Account]("accounts").
 //		Command(Account.Withdraw).
@@ -16,31 +17,31 @@
 //
 //	func (a Account) Withdrawn(e Withdrawn) Account { a.Balance -= e.Amount; return a }
 //
-// [Add] adds entities to a topology. A [Client] sends commands from any process, and reads states and events. [Given] tests
-// the functions without a cluster.
+// [Add] adds entities to a topology. A [Client] sends commands from any process, and reads states and events. [Given]
+// tests the handlers without a cluster.
 //
 // # How it works
 //
-// Kafka cannot append a record on the condition that a key has a certain version. So callers do not append events. They append
-// commands, and the one task that owns the partition of a key decides about them one after the other. It writes the events,
-// the reply, the commands of a saga and the offset of the command in one transaction. A task that has lost its partition
-// cannot commit, so each version of a key is written once. If the caller can reach the task's query port, the reply
-// skips its topic, and is sent straight to the caller once the transaction has committed.
+// Kafka has no conditional append, so callers can't safely write events themselves. They write commands instead, and
+// the task that owns the key's partition handles the commands one at a time. The task commits the events, the reply,
+// any outgoing commands and the command's offset in one transaction. A task that has lost its partition can't commit,
+// so each version of a key is written only once. If the caller can reach the task's query port, the reply bypasses
+// the replies topic and is sent directly after the commit.
 //
-// An entity named "accounts" has these topics:
+// An entity named "accounts" uses these topics:
 //
-//	accounts-commands   what callers and sagas ask for
-//	accounts-events     the events, for ever
-//	accounts-catalog    the app that may write the events, and the types that they can have
-//	accounts-replies    the outcomes for callers who wait, for an hour
-//	accounts-outcomes   the outcomes by the ids of the commands, see [Remember]
-//	accounts-decided    the same for the commands of streams, for ever
+//	accounts-commands   requests from callers and sagas
+//	accounts-events     the events, kept forever
+//	accounts-catalog    the app that may write events, and the known types
+//	accounts-replies    replies to waiting callers, kept for an hour
+//	accounts-outcomes   recent outcomes by command ID; see [Remember]
+//	accounts-decided    outcomes of commands sent by streams, kept forever
 //	accounts-pending    timeouts, calls and parked messages
 //
-// The topic of the events is also the changelog of a store that is ordered by key and version. That store is the index which
-// Kafka lacks, and since it is restored from the events themselves, the two cannot disagree. The rejected alternative is a
-// store with a changelog of its own. It would write each event twice, and leave open which copy is right.
+// The events topic doubles as the changelog of a store that indexes the events by key and version. Each event is
+// therefore written to the cluster only once, and the index can't disagree with the topic.
 //
-// The state of a key is only a cache. It is used if the same version of the program has computed it and it fits the events.
-// Otherwise the task computes it again when it needs it. So a rebuild has no steps that a crash could interrupt.
+// A key's stored state is only a cache. It is used if it matches the events and was computed by the same version of
+// the entity. Otherwise the task recomputes the state on demand, so there is no separate rebuild step for a crash to
+// interrupt.
 package eventsource

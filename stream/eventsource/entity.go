@@ -13,18 +13,19 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Entity defines a kind of event-sourced things, such as accounts. Each of them has a key, a sequence of events, and a state of
-// type S that results from these. The state before the first event is the zero value.
+// Entity defines a kind of event-sourced object, such as an account. Each instance has a key, a sequence of events,
+// and a state of type S that is computed from the events. The initial state is the zero value.
 //
-// The methods that add functions return the entity, so that they can be chained. Call them before you use it. From then on it is
-// safe for concurrent use. [topology.Topology.Build] reports mistakes in the definition.
+// The methods that register handlers return the entity, so they can be chained. Register all handlers before using
+// the entity. After that, it is safe for concurrent use. [topology.Topology.Build] reports mistakes in the definition.
 //
-// Commands, events and the state are stored as JSON. A command or event is recognized by the name of its Go type. To rename a type,
-// or to tell two types with the same name apart, give it a method:
+// Commands, events and the state are stored as JSON. Commands and events are identified by their Go type names. To
+// rename a type, or to distinguish two types with the same name, give it a StoredName method:
 //
 //	func (MoneyDeposited) StoredName() string { return "Deposited" }
 //
-// The functions must not use clocks, randomness or I/O, because they run again after a crash. [Decision] has the time.
+// Handlers may run again after a crash, so they must not use clocks, randomness or I/O. Use [Decision.Time] for the
+// current time.
 type Entity[S any] struct{ def *definition }
 
 // AnyEntity is an [Entity] with any type of state.
@@ -32,8 +33,8 @@ type AnyEntity interface{ definition() *definition }
 
 func (e *Entity[S]) definition() *definition { return e.def }
 
-// definition is an [Entity] without its type parameter. States, commands and events are kept in interfaces here, so that programs do
-// not compile this code again for each of their types.
+// definition is the non-generic implementation of [Entity]. It holds states, commands and events as interface values,
+// so that its code is compiled once rather than for each user type.
 type definition struct {
 	name       string
 	state      reflect.Type
@@ -42,67 +43,75 @@ type definition struct {
 	partitions int32
 	maxParked  int
 	formerApp  string
-	// wantedPartitions is 0 if partitions is only the default.
+	// wantedPartitions is the count set with the Partitions option, or 0 if the option wasn't used.
 	wantedPartitions int32
 
 	events   map[string]*eventType // by stored name
 	handlers map[route]*handler
-	// upgradedFrom has, for each type of events, the types with an upgrade to it.
+	// upgradedFrom maps each event type to the older types that are upgraded directly to it.
 	upgradedFrom map[string][]string
-	// targets are the entities that get the commands of Decision.Send.
+	// targets maps each command type that Decision.Send accepts to the receiving entity.
 	targets   map[reflect.Type]*definition
 	reactions []reaction
 	history   *encoded.Store
 	mistakes  []string
-	// expected has the arguments of Entity.Expect, by the stored name of the type.
+	// expected holds the expectations passed to Entity.Expect, keyed by stored type name.
 	expected map[string][]topology.Expectation
 
 	stateShape uint32 // see shapeOf
 	strictness map[reflect.Type]*strictness
 }
 
-// eventType is a type of events. It has either evolve or upgrades.
+// eventType is a registered event type. Current types set evolve, and retired types set upgrades.
 type eventType struct {
 	dataType
 	evolve   func(state any, e Event) any
 	upgrades []upgrade
 }
 
-// route selects the handler of a message. other is the name of the entity that has recorded an event or decided about a command.
+// route is the lookup key for a message's handler. For events and outcomes, other names the entity that sent the
+// message.
 type route struct {
 	kind        kind
 	other, name string
 }
 
-// handler is a function that makes a decision.
+// handler wraps a user function that makes a [Decision] in response to one type of message.
 type handler struct {
 	dataType
 	other *definition
 	run   func(state any, d *Decision, input any) error
-	// outcome converts the argument of a handler of outcomes.
+	// outcome converts an untyped Outcome to the Outcome[C] that the user's function expects. Only outcome handlers set
+	// it.
 	outcome func(Outcome[any]) any
-	// call is set in a handler of results, whose dataType is that of the call.
+	// call is set only in handlers for call results. dataType then describes the call's request.
 	call *callType
 }
 
-// reaction selects events of an entity for a saga.
+// reaction subscribes a saga to one event type of the source entity. key chooses the saga key that receives each
+// event.
 type reaction struct {
 	source *definition
 	name   string
 	key    func(Event) string
 }
 
-// Option is an option of [New].
+// Option configures an entity. Pass options to [New].
 type Option func(*definition)
 
-// Version sets the version of the functions that compute the state, 1 by default. Raise it when you change what an event does to
-// the state. Each state is then computed again from its events, when it is next used. No command is decided again, and no event
-// is written. A change to the fields of the state, a new upgrade and a removed field of an event have the same effect without a new version.
+// Version sets the version of the entity's event handlers. The default is 1. Raise it when you change how an event
+// affects the state. Each key's state will then be recomputed from its events on next use. No commands are rerun, and
+// no events are written.
+//
+// You don't need to raise the version when you change the state's fields, add an upgrade, or remove a field from an
+// event. Leat detects those changes itself.
 func Version(n int) Option { return func(d *definition) { d.version = n } }
 
-// Remember sets for how long a command that is sent again with the same id returns its first outcome, 24 hours by default. Later
-// it may count as a new command. An outcome takes about 150 bytes of state, for up to twice this time. Those of commands that were written
-// to [Entity.Commands] are kept for ever, like the events.
+// Remember sets how long commands are deduplicated by ID. The default is 24 hours. Within this period, a retry
+// returns the original outcome. A later retry may be treated as a new command.
+//
+// Each outcome takes about 150 bytes of state, and is kept for up to twice the period. The outcomes of commands
+// written to [Entity.Commands] are kept forever.
 func Remember(period time.Duration) Option { return func(d *definition) { d.remember = period } }
 
 // Partitions sets the entity's partition count, which limits how many workers can share its keys. Without the option,
@@ -117,11 +126,12 @@ func Partitions(n int32) Option {
 	}
 }
 
-// FormerApp lets this app take the entity over from the app with that id. The app does not start while that one runs. Without this
-// option, it does not start at all with an entity that another app has run, because both would record events with the same versions.
+// FormerApp lets this app take over the entity from the app with the given ID, which must be stopped first. Without
+// this option, an app refuses to start with an entity that another app has run, because the two apps could record
+// conflicting events.
 func FormerApp(id string) Option { return func(d *definition) { d.formerApp = id } }
 
-// New returns an entity without commands and events. The names of its topics begin with name.
+// New returns an entity with no handlers yet. name is used as the prefix of the entity's topic names.
 func New[S any](name string, options ...Option) *Entity[S] {
 	return &Entity[S]{newDefinition(name, reflect.TypeFor[S](), options)}
 }
@@ -140,10 +150,10 @@ func newDefinition(name string, stateType reflect.Type, options []Option) *defin
 		option(d)
 	}
 	if d.remember < time.Millisecond {
-		d.mistake("Remember has %v: it must be positive, and at least 1ms", d.remember)
+		d.mistake("Remember is %v: it must be positive, and at least 1ms", d.remember)
 	}
 	if err := serde.CheckJSON(stateType); err != nil {
-		d.mistake("JSON cannot keep its state: %v", err)
+		d.mistake("its state can't be stored as JSON: %v", err)
 	}
 	if field := shape.Omitted(stateType, "json()"); field != "" {
 		d.mistake(`the field %s of its state has the tag json:"-", so it would be empty after a restart: remove the tag, `+
@@ -156,17 +166,19 @@ func (d *definition) mistake(format string, arguments ...any) {
 	d.mistakes = append(d.mistakes, fmt.Sprintf(format, arguments...))
 }
 
-// Command adds the function that decides about commands of type C. It gets the state of the key, which it must not change, and calls
-// [Decision.Record] for what happens.
+// Command registers the handler for commands of type C. The handler receives the key's current state, which it must
+// not modify, and calls [Decision.Record] to record events.
 //
-// To reject the command, it returns an error. Nothing of the decision takes effect then, and the caller gets a [*Rejection].
+// To reject the command, return an error. The whole decision is then discarded, and the caller receives a
+// [*Rejection].
 func (e *Entity[S]) Command[C any](decide func(S, *Decision, C) error) *Entity[S] {
 	e.def.handle(kindCommand, nil, reflect.TypeFor[C](), decide != nil, untyped(decide))
 	return e
 }
 
-// Event adds the function that returns the state after an event of type E. It cannot fail, because the event has already happened. It
-// may change the state that it gets and return that. To see the event's time or metadata, take a [Recorded].
+// Event registers the handler that applies events of type E to the state. The handler can't fail, because the event
+// has already happened. It may modify the state in place and return it. To see the event's time or metadata, accept a
+// [Recorded].
 func (e *Entity[S]) Event[E any](evolve func(S, E) S) *Entity[S] {
 	data, argument := eventParameter(reflect.TypeFor[E]())
 	t := e.def.addEvent(data, evolve != nil)
@@ -174,32 +186,33 @@ func (e *Entity[S]) Event[E any](evolve func(S, E) S) *Entity[S] {
 	return e
 }
 
-// Timeout adds the function that runs when a timeout of type T is due, see [Decision.After]. Callers cannot send a T.
+// Timeout registers the handler for timeouts of type T; see [Decision.After]. Clients can't send a T.
 //
-// No caller waits for this function, nor for those of [Entity.Outcome], [Entity.React] and [Entity.Call]. So their errors are not rejections.
-// After an error or a panic the key is parked, see [ErrParked]. To do nothing, return nil.
+// No caller is waiting for this handler, so an error is not a rejection. If the handler returns an error or panics,
+// the key is parked; see [ErrParked]. To ignore the timeout, return nil. The same rules apply to the handlers passed
+// to [Entity.Outcome], [Entity.React] and [Entity.Call].
 func (e *Entity[S]) Timeout[T any](decide func(S, *Decision, T) error) *Entity[S] {
 	e.def.handle(kindTimeout, nil, reflect.TypeFor[T](), decide != nil, untyped(decide))
 	return e
 }
 
-// Outcome is what became of a command that a saga has sent.
+// Outcome is the result of a command that a saga sent with [Decision.Send].
 type Outcome[C any] struct {
 	// Key and Command are the arguments of [Decision.Send].
 	Key     string
 	Command C
-	// Version is the version of that key after the command, and Events are the events that the command has caused.
+	// Version is the target key's version after the command, and Events lists the events that the command recorded.
 	Version int64
 	Events  []Event
 	// Err is nil if the command was accepted. Otherwise it is a [*Rejection], an [ErrFailed] or an [ErrInvalid].
 	Err error
 }
 
-// Outcome lets the entity send commands of type C to the entity target with [Decision.Send]. decide gets the outcome of each of
-// them, exactly once. Both entities must be passed to the same call of [Add].
+// Outcome lets the entity send commands of type C to target with [Decision.Send]. decide receives each command's
+// outcome exactly once. Both entities must be passed to the same [Add] call.
 func (e *Entity[S]) Outcome[C any](target AnyEntity, decide func(S, *Decision, Outcome[C]) error) *Entity[S] {
 	h := e.def.handle(kindOutcome, target.definition(), reflect.TypeFor[C](), decide != nil, untyped(decide))
-	h.strictness = h.other.strictnessOf(h.goType) // the outcome repeats the command, whose removed fields the target declares
+	h.strictness = h.other.strictnessOf(h.goType) // the outcome includes the command, so use the target's Removed fields
 	h.outcome = func(o Outcome[any]) any { return Outcome[C]{o.Key, o.Command.(C), o.Version, o.Events, o.Err} }
 	if other := e.def.targets[h.goType]; other != nil && other != h.other {
 		e.def.mistake("it sends %s to both %s and %s: use two types of commands", h.name, other.name, h.other.name)
@@ -208,11 +221,13 @@ func (e *Entity[S]) Outcome[C any](target AnyEntity, decide func(S, *Decision, O
 	return e
 }
 
-// React makes the entity decide about each event of type E that the entity source records from now on, exactly once. keyOf gets the key of
-// the event, and returns the key of this entity that reacts, or "" for none. Both entities must be passed to the same call of [Add].
-// To see the event's time or metadata, let both functions take a [Recorded].
+// React subscribes the entity to the events of type E that source records from now on. keyOf receives each event and
+// its key, and returns the key in this entity that should react, or "" to ignore the event. decide then handles the
+// event exactly once. To see the event's time or metadata, make both functions accept a [Recorded]. Both entities
+// must be passed to the same [Add] call.
 //
-// If keyOf returns an invalid key, the command of a waiting caller fails. After any other cause, the reaction is left out and reported.
+// If keyOf returns an invalid key and a client is waiting for the command that recorded the event, the command fails.
+// If no client is waiting, the reaction is skipped and reported.
 func (e *Entity[S]) React[E any](source AnyEntity, keyOf func(key string, event E) string, decide func(S, *Decision, E) error) *Entity[S] {
 	data, argument := eventParameter(reflect.TypeFor[E]())
 	run := func(state any, d *Decision, event any) error {
@@ -228,7 +243,7 @@ func untyped[S, X any](f func(S, *Decision, X) error) func(any, *Decision, any) 
 	return func(state any, d *Decision, input any) error { return f(as[S](state), d, input.(X)) }
 }
 
-// as returns the state in an interface. nil is the zero value.
+// as converts state to an S. It returns the zero value if state is nil.
 func as[S any](state any) S {
 	s, _ := state.(S)
 	return s
@@ -261,7 +276,7 @@ func (d *definition) checkNew(t dataType, given, taken bool) {
 	}
 }
 
-// check returns the mistakes of the definition, including those that show only when it is complete.
+// check returns all mistakes in the definition. Call it after all handlers are registered.
 func (d *definition) check() []string {
 	mistakes := slices.Concat(d.checkRemoved(), d.mistakes, d.checkUpgrades())
 	for r, h := range d.handlers {
@@ -279,7 +294,7 @@ func (d *definition) check() []string {
 	return mistakes
 }
 
-// event returns the events of a Go type, or nil.
+// event returns the event type registered for t, or nil.
 func (d *definition) event(t reflect.Type) *eventType {
 	if e := d.events[storedName(t)]; e != nil && e.goType == t {
 		return e

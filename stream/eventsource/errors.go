@@ -10,38 +10,42 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// Errors of [Client.Send] besides a [*Rejection]. Only after ErrUnknownOutcome may this call have changed something.
+// Errors that [Client.Send] can return, in addition to [*Rejection]. All except ErrUnknownOutcome guarantee that the
+// call changed nothing.
 var (
-	// ErrUnknownOutcome means that the call has ended before the reply arrived, for example at the deadline of its context. The
-	// command may have been decided, or may be decided later. To find out, send it again with the same [ID].
+	// ErrUnknownOutcome means that the call ended before the reply arrived, for example because its context expired. The
+	// command may have taken effect, or may still do so. To find out, resend it with the same [ID].
 	ErrUnknownOutcome = errors.New("the outcome is unknown")
-	// ErrConflict means that the key has another version than the one in [Expect].
-	ErrConflict = errors.New("the key has another version")
-	// ErrIDReused means that the key has had another command with the same [ID].
+	// ErrConflict means that the key's version differs from the version passed to [Expect].
+	ErrConflict = errors.New("the key is at a different version")
+	// ErrIDReused means that the key has already received a different command with the same [ID].
 	ErrIDReused = errors.New("the id belongs to another command")
-	// ErrInvalid means that the command was not sent, because its type, key, id or size is not valid.
+	// ErrInvalid means that the command was not sent because its type, key, ID or size is invalid.
 	ErrInvalid = errors.New("invalid command")
-	// ErrExpired means that the command reached the entity so late that it cannot tell whether it has seen the id before. See [Remember].
-	// If the command was a retry, check the key's history before you send it again.
+	// ErrExpired means that the command is too old for the entity to tell whether it is a duplicate. See [Remember]. If
+	// the command was a retry, check the key's history before you resend it.
 	ErrExpired = errors.New("the command has expired")
-	// ErrFailed means that the entity could not decide, for example because a function has panicked. The app reports the cause in its
-	// log and its console.
+	// ErrFailed means that the entity could not process the command, for example because a handler panicked. The cause
+	// appears in the app's log and in the console.
 	ErrFailed = errors.New("the entity has failed")
-	// ErrParked means that the key takes no commands for now, because a message has failed for which no caller waits: a timeout, an outcome,
-	// the result of a call, or a command of a saga or stream. That message and later ones are parked in order, and tried again at each start
-	// of the app and after pauses of up to a minute. Other keys continue. Send the command again later, with the same [ID].
+	// ErrParked means that the key is temporarily refusing commands. Resend the command later with the same [ID].
+	//
+	// A key is parked when it fails to process a message that no caller can retry: a timeout, an outcome, a call result,
+	// or a command from a saga or a stream. The failed message and all later such messages for the key are set aside in
+	// order. They are retried whenever the app starts, and with a backoff of up to a minute. Other keys are unaffected.
 	// See [Client.Parked] and [Client.Discard].
 	ErrParked = errors.New("the key is parked")
 )
 
-// Rejection is the error with which an entity has rejected a command. It has crossed the network, but errors.Is and errors.As still find
-// the innermost error that the function has returned:
+// Rejection is the error returned when a command handler rejects a command. Although the handler's error has crossed
+// the network, errors.Is and errors.As can still match the innermost error in its chain:
 //
 //	if short, ok := errors.AsType[InsufficientFunds](err); ok { ... }
 //
-// As recognizes the name of the type, and fills the fields that JSON keeps. Is compares the type and the text.
+// errors.As matches by type name, and fills in the fields that survive JSON encoding. errors.Is compares the type
+// name and the message.
 type Rejection struct {
-	// Reason is the text of the error.
+	// Reason is the handler's error message.
 	Reason string
 
 	innermost innermost
@@ -68,7 +72,8 @@ func (r *Rejection) As(target any) bool {
 	return r.innermost.Type != "" && errorName(t) == r.innermost.Type && json.Unmarshal(r.innermost.Data, target) == nil
 }
 
-// errorName returns the stored name of a type of errors, or "" if JSON has nothing to keep of it, as for those of errors.New.
+// errorName returns an error type's stored name. It returns "" for types that have no data to encode, such as the
+// errors created by errors.New.
 func errorName(t reflect.Type) string {
 	if t.Kind() == reflect.Pointer {
 		t = t.Elem()
@@ -79,16 +84,16 @@ func errorName(t reflect.Type) string {
 	return storedName(t)
 }
 
-// refusal is an error in a reply.
+// refusal is the wire format of an error in a reply.
 type refusal struct {
 	Code   string `json:"code"`
 	Reason string `json:"reason"`
-	// Field is set with codeNotUnderstood if the command has a field of this name that the owner doesn't know.
+	// Field names the command field that the key's owner didn't recognize. It is only used with codeNotUnderstood.
 	Field string `json:"field,omitempty"`
 	innermost
 }
 
-// The codes of refusals.
+// Values of refusal.Code.
 const (
 	codeRejected = "rejected"
 	codeConflict = "conflict"
@@ -117,13 +122,13 @@ func refuse(code, format string, arguments ...any) *refusal {
 	return &refusal{Code: code, Reason: shorten(fmt.Sprintf(format, arguments...))}
 }
 
-// reject returns the refusal for an error of a function that decides.
+// reject converts a handler's error to a refusal.
 func reject(err error) *refusal {
 	r := refuse(codeRejected, "%s", err)
 	for errors.Unwrap(err) != nil {
 		err = errors.Unwrap(err)
 	}
-	if passedOn, ok := err.(*Rejection); ok { // by a saga
+	if passedOn, ok := err.(*Rejection); ok { // a saga is passing on a rejection that it received
 		r.innermost = passedOn.innermost
 		return r
 	}
@@ -148,7 +153,7 @@ func (r *refusal) err() error {
 	return fmt.Errorf("%w: %s", errorOfCode[r.Code], r.Reason)
 }
 
-// recoverTo turns the panic of a user's function into an error. It must be deferred.
+// recoverTo converts a panic in user code to an error. It must be deferred.
 func recoverTo(err *error) {
 	if value := recover(); value != nil {
 		*err = plan.Recovered(value)

@@ -9,15 +9,15 @@ import (
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 )
 
-// Event is something that has happened to one key of an entity. In the topic of the events, the key of the record is that key, and the
-// value is the JSON of this struct:
+// Event records something that happened to one key of an entity. In the events topic, the record key is the entity
+// key, and the record value is this struct as JSON:
 //
 //	{"version":3,"key":"ann","type":"Deposited","time":"2026-05-04T09:30:00.25Z","command":"5f0c…","data":{"Amount":10}}
 type Event struct {
-	// Version counts the events of the key, from 1 and without gaps.
+	// Version numbers the key's events consecutively, starting at 1.
 	Version int64  `json:"version"`
 	Key     string `json:"key"`
-	// Type is the stored name of the type of Data.
+	// Type is the stored name of Data's type.
 	Type string `json:"type"`
 	// Part and Parts are 0 unless [Entity.Upgrade] has split the stored event. Its parts then have the same Version, and
 	// Part counts them from 1 to Parts. So a version is complete when Part equals Parts.
@@ -25,14 +25,15 @@ type Event struct {
 	Parts int `json:"parts,omitzero"`
 	// Replaces names the previous types that are upgraded to Type. See [Entity.EventsOf] for why readers need them.
 	Replaces []string `json:"replaces,omitempty"`
-	// Time is when the event was recorded, in whole milliseconds. It never goes back within a key.
+	// Time is when the event was recorded, to the millisecond. It never decreases within a key.
 	Time time.Time `json:"time"`
-	// Command is the id of the command that has caused the event.
+	// Command is the ID of the command that caused the event.
 	Command string `json:"command"`
-	// Cause is the [Cause] of that command. If a saga has sent it, this is the id of the command to which the saga has responded.
+	// Cause is the value of the command's [Cause] option. If a saga sent the command, Cause is the ID of the message that
+	// the saga was handling.
 	Cause string `json:"cause,omitempty"`
-	// Metadata is that of the command of a caller with which it all began. In an app with a tracer, its trace context
-	// is that of the decision, see [Event.Trace].
+	// Metadata is inherited from the client command that ultimately caused the event. If tracing is enabled, the trace
+	// context refers to the decision's span; see [Event.Trace].
 	Metadata Metadata `json:"metadata,omitempty"`
 	// Data is a value of one of the types that were added with [Entity.Event], after any upgrades. An event with an unknown
 	// type or field never reaches your code: see [ErrNotUnderstood].
@@ -42,7 +43,8 @@ type Event struct {
 // eventFields is an [Event] without its methods.
 type eventFields Event
 
-// MarshalJSON implements json.Marshaler. It also calls those methods of Data and its fields that have a pointer receiver.
+// MarshalJSON implements json.Marshaler. It uses the marshal methods of Data and its fields even if they have pointer
+// receivers.
 func (e Event) MarshalJSON() ([]byte, error) {
 	data, err := marshal(e.Data)
 	if err != nil {
@@ -52,7 +54,7 @@ func (e Event) MarshalJSON() ([]byte, error) {
 	return json.Marshal((*eventFields)(&e))
 }
 
-// eventFormat is the name of the serde of events.
+// eventFormat is the event serde's name.
 const eventFormat = entityinfo.EventFormat
 
 func appendJSON(dst []byte, value any) ([]byte, error) {
@@ -64,7 +66,7 @@ func appendJSON(dst []byte, value any) ([]byte, error) {
 func decodeEnvelope(src []byte) (e Event, data json.RawMessage, err error) {
 	e.Data = &data
 	if err = jsonv2.Unmarshal(src, &e, strictly); err != nil {
-		_ = json.Unmarshal(src, &e) // for the version and the key
+		_ = json.Unmarshal(src, &e) // recover the version and key for the error message
 		err = e.explain(unclearError{err})
 	}
 	e.Data = nil
@@ -96,7 +98,7 @@ func (d *definition) decodeEvents(encoded []json.RawMessage) (events []Event, er
 	return events, nil
 }
 
-// decodeData completes an envelope with its data, and returns the event's parts after all upgrades.
+// decodeData decodes data into the envelope e and applies all upgrades, which may split the event into several parts.
 func (d *definition) decodeData(e Event, data json.RawMessage) (parts []Event, err error) {
 	t := d.events[e.Type]
 	if t == nil {

@@ -14,21 +14,22 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Events returns the topic with the events of all keys. Read it like any other topic, in the same app or in another
-// one. Nothing else may write to it.
+// Events returns the topic that contains all of the entity's events. You can read it like any other topic, from any
+// app, but only the entity may write to it.
 //
-// If a task reads an event with a type or a field that this program doesn't know, it waits there until a newer version
-// takes it over, whatever its error policy is. The process keeps running, and reports a failing task. Readers outside
-// a topology get an [ErrNotUnderstood].
+// If a task reads an event with a type or field that this program doesn't know, the task stops at that event until a
+// newer version takes over, regardless of the error policy. The process keeps running, and reports a failing task.
+// Readers outside a topology receive [ErrNotUnderstood].
 func (e *Entity[S]) Events() topology.Topic[string, Event] { return e.def.eventsTopic(e.def.reader()) }
 
-// EventsOf is [Entity.Events] for a reader that wants only some types. Pass a value of each:
+// EventsOf returns the events topic, filtered to the given types. Pass a value of each type:
 //
 //	t.From(accounts.EventsOf(Deposited{}, Withdrawn{}))
 //
-// The reader passes over all other types, including those that later programs add. But if a later program upgrades
-// Deposited to a new type and records that instead, passing over it would lose deposits. Such an event names Deposited
-// in [Event.Replaces], so the reader waits for a newer version, as it does for an unknown field in a selected type.
+// The reader skips all other types, including types added in the future, with one exception. Suppose that a later
+// version upgrades Deposited to a new type and records that type instead. Skipping the new events would lose
+// deposits. These events list Deposited in [Event.Replaces], so the reader stops and waits for a newer version. It
+// also waits if a selected type has an unknown field.
 func (e *Entity[S]) EventsOf(event any, more ...any) topology.Topic[string, Event] {
 	r := e.def.reader()
 	r.selected = map[string]bool{}
@@ -50,12 +51,13 @@ func (d *definition) eventsTopic(r *eventReader) topology.Topic[string, Event] {
 	return topology.NewTopic[string, Event](d.name+"-events", serde.String, r, topology.Partitions(d.partitions), topology.Retention(topology.Unlimited))
 }
 
-// eventReader is the serde of the topic of events.
+// eventReader is the serde for the events topic.
 type eventReader struct {
 	def *definition
-	// selected has the wanted types and those that are upgraded to them. It is nil if all types are wanted.
+	// selected contains the types passed to EventsOf, and the older types that are upgraded to them. nil selects all
+	// types.
 	selected map[string]bool
-	// mistakes are those that make decoding impossible.
+	// mistakes lists the definition errors that make decoding impossible.
 	mistakes []string
 }
 
@@ -77,8 +79,9 @@ func (r *eventReader) Check() error {
 	return errors.New(strings.Join(mistakes, "; "))
 }
 
-// Unpacked returns a serde whose name changes once an upgrade splits a type, because a row has room for only one
-// event. A deploy then drains the internal topics and rebuilds the stores that may hold events of that type.
+// Unpacked returns the serde for decoded events in stores and internal topics. A row there holds exactly one event,
+// so it becomes unreadable if a new upgrade splits its type. The serde's name therefore lists the split types. When
+// the name changes, a deploy drains the internal topics and rebuilds the stores.
 func (r *eventReader) Unpacked() serde.Serde[Event] {
 	name := eventFormat
 	if split := r.def.splitTypes(); len(split) > 0 {

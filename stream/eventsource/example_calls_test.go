@@ -13,7 +13,7 @@ import (
 
 var errDeclined = errors.New("the card was declined")
 
-// chargeCard stands for the client of a payment service.
+// chargeCard stands in for a payment service client.
 func chargeCard(_ context.Context, _, card string) (Receipt, error) {
 	if card != "4242" {
 		return Receipt{}, errDeclined

@@ -48,7 +48,7 @@ func Example() {
 	// 1 Deposited {10}
 }
 
-// run runs a topology on a broker of its own, until f has returned. A real program calls program.Main.
+// run runs a topology on a temporary broker until f returns. A real program would call program.Main.
 func run(t *topology.Topology, f func(context.Context, *program.Running) error) {
 	dir, err := os.MkdirTemp("", "bank")
 	if err != nil {
@@ -67,7 +67,7 @@ func run(t *topology.Topology, f func(context.Context, *program.Running) error) 
 	}
 }
 
-// printer stands for a *testing.T.
+// printer stands in for a *testing.T.
 type printer struct{}
 
 func (printer) Helper()                                {}

@@ -8,16 +8,16 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// Expect declares how the entity's commands, calls or timeouts of type M end in a healthy app. The app alerts while an
-// expectation isn't met:
+// Expect declares what is normal for the entity's commands, calls or timeouts of type M. The app raises an alert
+// while an expectation isn't met:
 //
 //	orders.Expect[Pay](topology.PassedAtLeast(0.8))
 //
-// A command passes if it is accepted, a call if it succeeds, and a timeout if it is cancelled before it fires. Retries of a
-// command don't count. [topology.PassedAtLeast] limits the share that passes. [topology.RecordsEvery] limits the time
-// without any message of the type, whether it passes or not.
+// [topology.PassedAtLeast] sets the minimum fraction that must pass. A command passes if it is accepted, a call if it
+// succeeds, and a timeout if it is cancelled before it fires. Command retries don't count. [topology.RecordsEvery]
+// sets the longest acceptable gap between messages of the type, whether or not they pass.
 //
-// Call Expect before [Add]. Build returns an error for other expectations, and if the entity has no function for M.
+// Call Expect before [Add]. Build fails if you pass any other expectation, or if the entity has no handler for M.
 func (e *Entity[S]) Expect[M any](expectations ...topology.Expectation) *Entity[S] {
 	if e.def.expected == nil {
 		e.def.expected = map[string][]topology.Expectation{}

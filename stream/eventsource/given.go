@@ -17,7 +17,8 @@ type T interface {
 	Fatalf(format string, arguments ...any)
 }
 
-// Scenario is a test of one key of an entity. It runs the functions of the entity as an app does, but without a cluster.
+// Scenario is a given-when-then test for one key of an entity. It runs the entity's handlers as an app would, but
+// without a cluster.
 type Scenario[S any] struct {
 	t        T
 	def      *definition
@@ -30,14 +31,15 @@ type Scenario[S any] struct {
 	rejection error
 }
 
-// Given begins a test with a key that has had these events. They may be of types that [Entity.Upgrade] converts. To give an event
-// a time or metadata, wrap it in a [Recorded]. Otherwise it has the previous event's time, and the first has the zero time.
+// Given starts a test with a key whose history consists of the given events. These may include old types that
+// [Entity.Upgrade] converts. To set an event's time or metadata, wrap it in a [Recorded]. By default, an event
+// inherits the previous event's time, and the first event has the zero time.
 //
 //	eventsource.Given(t, accounts, Deposited{10}).When(Withdraw{4}).Then(Withdrawn{4})
 //	eventsource.Given(t, accounts, Deposited{10}).When(Withdraw{30}).ThenRejected(InsufficientFunds{Balance: 10})
 //
-// The test fails at the first difference. After Then it can continue with the next When. To test how entities work together, use package
-// streamtest with [Entity.Commands] and [Entity.Events].
+// The test stops at the first mismatch. You can chain another When after Then. To test how entities work together,
+// use package streamtest with [Entity.Commands] and [Entity.Events].
 func Given[S any](t T, entity *Entity[S], events ...any) *Scenario[S] {
 	t.Helper()
 	s := &Scenario[S]{t: t, def: entity.def, key: "key", time: time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)}
@@ -59,7 +61,7 @@ func Given[S any](t T, entity *Entity[S], events ...any) *Scenario[S] {
 	return s
 }
 
-// eventOf returns the event for some data or a [Recorded]. at is the default for its time.
+// eventOf builds an Event from a plain value or a [Recorded]. The event's time defaults to at.
 func (s *Scenario[S]) eventOf(value any, at time.Time) Event {
 	e := Event{Data: value}
 	if r, ok := value.(anyRecorded); ok {
@@ -94,8 +96,9 @@ func (s *Scenario[S]) At(at time.Time) *Scenario[S] {
 	return s
 }
 
-// When decides about a command, a timeout, an [Outcome], a [Result], or an event to which the entity reacts. The test fails if the function for it
-// changes the state. An event can be wrapped in a [Recorded].
+// When runs the handler for input, which can be a command, a timeout, an [Outcome], a [Result], or an event that the
+// entity reacts to. An event may be wrapped in a [Recorded]. The test fails if the handler modifies the state
+// directly.
 func (s *Scenario[S]) When(input any) *Scenario[S] {
 	s.t.Helper()
 	h, k := s.def.handlerOf(input)
@@ -124,7 +127,7 @@ func (s *Scenario[S]) When(input any) *Scenario[S] {
 	}
 	for _, effect := range d.effects {
 		if _, ok := effect.value.(Event); ok {
-			copies, _ := s.def.decodeEvent(effect.encoded) // Record has decoded it before, but the state may have changed that copy
+			copies, _ := s.def.decodeEvent(effect.encoded) // decode a fresh copy, since an event handler may have modified the first
 			effect.value = copies[0].Data
 		}
 		s.effects = append(s.effects, effect.value)
@@ -132,22 +135,24 @@ func (s *Scenario[S]) When(input any) *Scenario[S] {
 	return s
 }
 
-// watched returns a handler for which it is a mistake to change the state. An app does not check that, because it would have to encode the
-// state twice for each command. It would use the changed state until it next computes it from the events.
+// watched wraps h so that the decision fails if the handler modifies the state. Only tests check this, because it
+// means encoding the state twice per command. In a running app, the modification would persist until the state was
+// next recomputed from the events.
 func (h handler) watched() *handler {
 	run := h.run
 	h.run = func(state any, d *Decision, input any) error {
-		before, _ := marshal(state) // a state that cannot be encoded is equal to itself
+		before, _ := marshal(state) // a state that can't be encoded counts as unchanged
 		err := run(state, d, input)
 		if after, _ := marshal(state); d.mistake == nil && !bytes.Equal(before, after) {
-			d.mistake = fmt.Errorf("the function has changed the state from %s to %s: record an event, and change the state in the function for that", before, after)
+			d.mistake = fmt.Errorf("the function has changed the state from %s to %s: record an event instead, and change the state in the event's handler", before, after)
 		}
 		return err
 	}
 	return &h
 }
 
-// handlerOf returns the handler that takes a value as its argument, or nil. A command comes before other uses of the same type.
+// handlerOf returns the handler that accepts input's type, or nil. If several handlers match, the command handler
+// wins.
 func (d *definition) handlerOf(input any) (found *handler, k kind) {
 	for r, h := range d.handlers {
 		if event, ok := input.(anyRecorded); ok && r.kind == kindEvent && event.dataType() == h.goType {
@@ -174,7 +179,7 @@ func (s *Scenario[S]) Then(effects ...any) *Scenario[S] {
 	if s.rejection != nil {
 		s.t.Fatalf("the command was rejected: %v\nwant: %s", s.rejection, describe(effects...))
 	} else if got, want := describe(s.effects...), describe(effects...); got != want {
-		s.t.Fatalf("the decision has other effects\n got: %s\nwant: %s", got, want)
+		s.t.Fatalf("the decision has unexpected effects\n got: %s\nwant: %s", got, want)
 	}
 	return s
 }
@@ -185,7 +190,7 @@ func (s *Scenario[S]) ThenRejected(want error) *Scenario[S] {
 	if s.rejection == nil {
 		s.t.Fatalf("the command was accepted: %s\nwant the rejection: %v", describe(s.effects...), want)
 	} else if got, wanted := reject(s.rejection), reject(want); !reflect.DeepEqual(got.innermost, wanted.innermost) && !errors.Is(s.rejection, want) {
-		s.t.Fatalf("the command has another rejection\n got: %s%s %s\nwant: %s%s %s", got.Type, got.Data, got.Reason, wanted.Type, wanted.Data, wanted.Reason)
+		s.t.Fatalf("the command was rejected with an unexpected error\n got: %s%s %s\nwant: %s%s %s", got.Type, got.Data, got.Reason, wanted.Type, wanted.Data, wanted.Reason)
 	}
 	return s
 }
@@ -193,7 +198,7 @@ func (s *Scenario[S]) ThenRejected(want error) *Scenario[S] {
 // State returns the state after all events so far.
 func (s *Scenario[S]) State() S { return as[S](s.snapshot.State) }
 
-// describe returns values with their types.
+// describe formats values, including their type names, for comparisons and failure messages.
 func describe(values ...any) string {
 	if len(values) == 0 {
 		return "nothing"
@@ -214,7 +219,7 @@ func describe(values ...any) string {
 				texts = append(texts, fmt.Sprintf("cancel %T", v.Timeout))
 			}
 		default:
-			encoded, _ := marshal(v) // the decision has encoded what it contains
+			encoded, _ := marshal(v) // the decision has already encoded its effects successfully
 			texts = append(texts, fmt.Sprintf("%T%s", v, encoded))
 		}
 	}

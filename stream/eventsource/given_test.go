@@ -39,7 +39,7 @@ func TestGivenFindsDifferences(t *testing.T) {
 		`Deposited{"Amount":4}`:    func(s scenario) { s.When(Withdraw{4}).Then(Deposited{4}) },
 		"the command was rejected": func(s scenario) { s.When(Withdraw{40}).Then() },
 		"the command was accepted": func(s scenario) { s.When(Withdraw{4}).ThenRejected(errAmount) },
-		"another rejection":        func(s scenario) { s.When(Withdraw{40}).ThenRejected(InsufficientFunds{9}) },
+		"an unexpected error":      func(s scenario) { s.When(Withdraw{40}).ThenRejected(InsufficientFunds{9}) },
 		"no function":              func(s scenario) { s.When(Approve{}) },
 		"panic: a bug":             func(s scenario) { s.When(Misbehave{"panic"}) },
 	} {

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/shape"
 )
 
-// planned describes the entity for the plan of an app. Package catalog compares that with what is stored.
+// planned describes the entity for the app's plan. Package catalog checks this description against the stored catalog.
 func (d *definition) planned() entityinfo.Entity {
 	e := entityinfo.Entity{Name: d.name, FormerApp: d.formerApp, Model: newSnapshotSerde(d).model, Partitions: d.wantedPartitions, Code: code{d}}
 	add := func(kind, from string, t dataType) {
@@ -68,8 +68,9 @@ func (c code) CheckValues(event []byte) error {
 	return compareValues(parse(e.Data), parse(again), "")
 }
 
-// compareValues returns an error if a value in stored JSON is another one after it was read. A field that is left out then is empty or was
-// removed on purpose, which is a difference only for a null.
+// compareValues returns an error if decoding and re-encoding changed any value in the stored JSON. A field that is
+// missing from read was either empty or deliberately removed, so it counts as changed only if the stored value was
+// null.
 func compareValues(stored, read any, path string) error {
 	switch stored := stored.(type) {
 	case map[string]any:
@@ -110,7 +111,7 @@ func compareValues(stored, read any, path string) error {
 func (c code) CheckMessage(encoded []byte) error {
 	var m message
 	if json.Unmarshal(encoded, &m) != nil || m.lacksOutcome() {
-		return nil // no program understands it, and the entity skips it
+		return nil // no version could decode the message, and the entity will skip it
 	}
 	if h := c.def.handlers[route{kind: kindResult, name: m.Type}]; h != nil && m.Kind == kindCall {
 		_, err := h.decode(m.Data)
@@ -135,7 +136,7 @@ func (c code) Normalize(event []byte) (n entityinfo.EncodedEvent, err error) {
 		return n, err
 	}
 	if e.Version < 1 || e.Time.UnixMilli() <= 0 {
-		return n, errors.New("the event needs a version from 1 on, and a time after 1970")
+		return n, errors.New("the event needs a version of at least 1, and a time after 1970")
 	}
 	if e.Part != 0 || e.Parts != 0 {
 		return n, errors.New("it is only a part of a stored event: import the result of --export-events")

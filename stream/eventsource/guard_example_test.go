@@ -26,7 +26,7 @@ func ExampleEntity_Removed() {
 	// <nil> only a newer version of this program can read the record: event 1 of key "1001": decode Opened: it has the unknown field "Name"
 }
 
-// This copies the events of an entity to another cluster.
+// This example copies an entity's events to another cluster.
 func ExampleEntity_Import() {
 	ctx := context.Background()
 	accounts := newAccounts(Account.Deposited)

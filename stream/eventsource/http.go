@@ -17,23 +17,26 @@ import (
 )
 
 const (
-	// requestTimeout limits how long a handler waits for the entity, and for its client to take a write.
+	// requestTimeout limits how long a handler waits for the entity's reply, and how long a write to the HTTP client may
+	// block.
 	requestTimeout = 30 * time.Second
-	// heartbeat is the time between comments in a quiet stream of events. They keep proxies from closing it.
+	// heartbeat is how often an idle event stream sends a comment line, which keeps proxies from closing the connection.
 	heartbeat = 15 * time.Second
 )
 
-// Handler returns a handler that sends the JSON in the body of a request as a command of type C. See [Client.Serve] for the rest.
+// Handler returns an HTTP handler that decodes the JSON request body as a C and sends it as a command. See
+// [Client.Serve] for the headers and the response.
 //
 //	mux.Handle("POST /accounts/{key}/deposit", accounts.Handler[Deposit]())
 //
-// None of the handlers checks who asks. Wrap them in your own authorization.
+// This package's handlers perform no access control, so wrap them in your own authorization middleware.
 func (c *Client[S]) Handler[C any]() http.Handler {
 	return c.HandlerFor(func(_ context.Context, _ string, command C) (any, error) { return command, nil })
 }
 
-// HandlerFor is [Client.Handler] for a command that is not simply the body of the request. f gets the key and the body, and returns the command.
-// This is the place to seal personal data. An error of f is answered as [WriteError] does, so wrap [ErrInvalid] if the request is at fault.
+// HandlerFor is like [Client.Handler], but calls f to build the command from the key and the decoded request body.
+// Use f to seal personal data, for example. Errors from f are passed to [WriteError], so wrap [ErrInvalid] if the
+// request is at fault.
 //
 // For a retry to be recognized, f must return the same command for the same request.
 func (c *Client[S]) HandlerFor[Body any](f func(ctx context.Context, key string, body Body) (command any, err error)) http.Handler {
@@ -45,8 +48,8 @@ func (c *Client[S]) HandlerFor[Body any](f func(ctx context.Context, key string,
 	})
 }
 
-// ReadBody decodes the JSON in the body of a request, and reports whether it is valid. If not, it has answered with the status 400. Unknown
-// fields are not valid. An empty body leaves the value as it is.
+// ReadBody decodes a JSON request body into value, and reports whether it succeeded. If the body is invalid or has
+// unknown fields, ReadBody responds with status 400. An empty body leaves value unchanged.
 func ReadBody(w http.ResponseWriter, r *http.Request, value any) bool {
 	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxCommandBytes))
 	d.DisallowUnknownFields()
@@ -62,11 +65,13 @@ func ReadBody(w http.ResponseWriter, r *http.Request, value any) bool {
 	return err == io.EOF
 }
 
-// Serve sends a command to the key in the path value "key" of a request, and answers with the [Reply] as JSON, or as [WriteError] does. It
-// waits for up to 30 seconds.
+// Serve sends a command to the key r.PathValue("key"), and waits up to 30 seconds for the [Reply], which it writes as
+// JSON. Errors are written with [WriteError]. Serve supports these headers:
 //
-// The header Idempotency-Key is the [ID] of the command, and the response always has it. The ETag of the response is the new version. If-Match
-// with such an ETag is [Expect], and "If-None-Match: *" is Expect(0). The headers traceparent, tracestate and X-Correlation-Id become [Metadata].
+//   - Idempotency-Key sets the command's [ID]. The response includes the ID even if the request didn't.
+//   - The response's ETag is the key's new version.
+//   - If-Match with such an ETag acts as [Expect], and "If-None-Match: *" acts as Expect(0).
+//   - traceparent, tracestate and X-Correlation-Id are copied to the [Metadata].
 func (c *Client[S]) Serve(w http.ResponseWriter, r *http.Request, command any) {
 	c.conn.serve(w, r, func(context.Context, string) (any, error) { return command, nil })
 }
@@ -96,7 +101,7 @@ func (c *connection) serve(w http.ResponseWriter, r *http.Request, commandFor fu
 		WriteError(w, err)
 		return
 	}
-	if reply.EventsErr != nil { // the caller may well understand them
+	if reply.EventsErr != nil { // pass on the raw events, which the HTTP client may understand
 		writeJSON(w, http.StatusOK, struct {
 			Reply
 			Events []json.RawMessage `json:"events"`
@@ -109,7 +114,8 @@ func (c *connection) serve(w http.ResponseWriter, r *http.Request, commandFor fu
 
 func etag(version int64) string { return `"` + strconv.FormatInt(version, 10) + `"` }
 
-// optionsOf returns the options in the headers of a request. A condition that it cannot check is an error, and is never ignored.
+// optionsOf converts request headers to send options. It returns an error for an unsupported precondition rather than
+// ignoring it.
 func optionsOf(h http.Header) (options []SendOption, err error) {
 	if id := h.Get("Idempotency-Key"); id != "" {
 		options = append(options, ID(strings.Trim(id, `"`)))
@@ -127,19 +133,20 @@ func optionsOf(h http.Header) (options []SendOption, err error) {
 	return nil, fmt.Errorf(`%w: use If-Match with one version, such as "3", or If-None-Match: *`, ErrInvalid)
 }
 
-// WriteError answers with the status for an error of a [Client], and JSON such as {"code":"rejected","reason":"..."}. For a rejection with a type,
-// that also has "type" and "data".
+// WriteError writes the HTTP response for an error returned by a [Client]. The body is JSON, such as
+// {"code":"rejected","reason":"..."}. A rejection with a custom error type also includes "type" and "data". The
+// statuses and codes are:
 //
 //	400  invalid          ErrInvalid and stream.ErrInvalidPosition
 //	409  id-reused        ErrIDReused
 //	410  erased           personal.ErrErased
 //	412  conflict         ErrConflict
 //	422  rejected         a Rejection
-//	500  failed           ErrFailed and ErrExpired; the reason is only in the log of the app
-//	503  not-understood   ErrNotUnderstood; the deploy has outlasted the request
-//	503  parked           ErrParked; repeat the request later
+//	500  failed           ErrFailed and ErrExpired; the reason appears only in the app's log
+//	503  not-understood   ErrNotUnderstood; the request timed out during a deploy
+//	503  parked           ErrParked; retry later
 //	503  unavailable      any other error; nothing has changed
-//	504  unknown-outcome  ErrUnknownOutcome; repeat the request with the Idempotency-Key of the response
+//	504  unknown-outcome  ErrUnknownOutcome; retry with the response's Idempotency-Key
 func WriteError(w http.ResponseWriter, err error) {
 	code := http.StatusServiceUnavailable
 	body := refusal{Code: "unavailable", Reason: err.Error()}
@@ -163,13 +170,13 @@ func WriteError(w http.ResponseWriter, err error) {
 		body.Code = codeConflict
 	case errors.Is(err, ErrParked):
 		body.Code = codeParked
-		body.Reason = "the key takes no commands for now: see the log of the app"
+		body.Reason = "the key is temporarily refusing commands: see the app's log"
 	case errors.Is(err, ErrNotUnderstood):
 		body.Code = codeNotUnderstood
 	case errors.Is(err, ErrFailed), errors.Is(err, ErrExpired):
 		code = http.StatusInternalServerError
 		body.Code = codeFailed
-		body.Reason = "the request has failed: see the log of the app"
+		body.Reason = "the request failed: see the app's log"
 	case errors.Is(err, ErrUnknownOutcome):
 		code = http.StatusGatewayTimeout
 		body.Code = codeUnknown
@@ -185,17 +192,18 @@ func writeJSON(w http.ResponseWriter, code int, value any) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_, _ = w.Write(append(body, '\n')) // the client has gone
+	_, _ = w.Write(append(body, '\n')) // fails only if the client has disconnected
 }
 
-// StateHandler returns a handler that answers with the state of the key in the path value "key", as JSON. The ETag is its version. The status is 404
-// for a key without events. The parameter version=3 or time=2026-05-04T09:30:00Z asks for an earlier state.
+// StateHandler returns an HTTP handler that serves the state of the key r.PathValue("key") as JSON, with the version
+// as the ETag. It responds with 404 if the key has no events. To request an earlier state, add a query parameter such
+// as version=3 or time=2026-05-04T09:30:00Z.
 func (c *Client[S]) StateHandler() http.Handler {
 	return c.ViewHandler(func(_ context.Context, state S) (any, error) { return state, nil })
 }
 
-// ViewHandler is a [Client.StateHandler] that answers with what view makes of the state. This is the place to leave fields out, and to open
-// personal data. An error of view is answered as [WriteError] does.
+// ViewHandler is like [Client.StateHandler], but passes the state through view before serving it. Use view to hide
+// fields or to decrypt personal data. Errors from view are passed to [WriteError].
 func (c *Client[S]) ViewHandler(view func(context.Context, S) (any, error)) http.Handler {
 	return stateHandler(func(ctx context.Context, r *http.Request) (any, int64, error) {
 		state, version, err := c.stateFor(ctx, r)
@@ -244,13 +252,14 @@ func (c *Client[S]) stateFor(ctx context.Context, r *http.Request) (state S, ver
 	return state, 0, fmt.Errorf("%w: use either version=3 or time=2026-05-04T09:30:00Z", ErrInvalid)
 }
 
-// EventsHandler returns a handler that follows the key in the path value "key", as server-sent events. The data of each is an [Event] as JSON, and
-// its id is the version. The stream begins after the version in the header Last-Event-ID, which browsers send when they reconnect, or else after that
-// in the parameter after. Without both it begins with the first event.
+// EventsHandler returns an HTTP handler that streams the events of the key r.PathValue("key") as server-sent events.
+// Each message's data is an [Event] as JSON, and its ID is the event's version.
 //
-// If an upgrade splits version 7 into three parts, their ids are 6.1, 6.2 and 7, so a stream can also resume between them.
+// By default, the stream starts with the first event. To start after a given version, use the "after" query
+// parameter. The Last-Event-ID header, which browsers send when they reconnect, takes precedence. If an upgrade
+// splits version 7 into three parts, their IDs are 6.1, 6.2 and 7, so a stream can also resume between parts.
 //
-// When the server shuts down, the stream ends after a complete event, and a browser reconnects to another process.
+// When the server shuts down, the stream ends after a complete event, and a browser will reconnect to another process.
 func (c *Client[S]) EventsHandler() http.Handler { return http.HandlerFunc(c.conn.serveEvents) }
 
 func (c *connection) serveEvents(w http.ResponseWriter, r *http.Request) {

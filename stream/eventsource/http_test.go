@@ -48,7 +48,7 @@ func TestHandlers(t *testing.T) {
 		{"POST /ann/withdraw", "", `{"Amount":31}`, 422, "", `"type":"InsufficientFunds","data":{"Balance":30}`},
 		{"POST /ann/withdraw", "", `{"Amuont":1}`, 400, "", "Amuont"},
 		{"POST /ann/withdraw", "", ten + ten, 400, "", "more than one"},
-		{"POST /ann/misbehave", "", `{"How":"panic"}`, 500, "", "see the log"},
+		{"POST /ann/misbehave", "", `{"How":"panic"}`, 500, "", "see the app's log"},
 		{"GET /ann", "", "", 200, `"3"`, `"Balance":30`},
 		{"GET /ann?version=2", "", "", 200, `"2"`, `"Balance":20`},
 		{"GET /ann?time=2000-01-01T00:00:00Z", "", "", 404, "", "not-found"},

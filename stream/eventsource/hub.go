@@ -15,27 +15,27 @@ import (
 	"github.com/leatlog/leat/stream/internal/tail"
 )
 
-// A hub reads the new records of a topic once, for any number of subscribers. It begins to read at the first subscription, and again at the
-// first one after an error. It is safe for concurrent use.
+// A hub tails a topic and fans its new records out to subscribers. It starts reading at the first subscription. After
+// an error, the next subscription restarts it. It is safe for concurrent use.
 type hub[T any] struct {
 	conn  *connection
 	topic string
-	// take gets the records, and calls publish.
+	// take is called with each batch of records, and should pass the relevant values to publish.
 	take   func([]plan.Record)
 	buffer int
-	// stopsIdle ends the reading with the last subscription.
+	// stopsIdle makes the hub stop reading when its last subscription is canceled.
 	stopsIdle bool
-	// choose is optional, and returns hubRun.partitions.
+	// choose, if set, selects the partitions to read.
 	choose func(context.Context) ([]int32, error)
 
 	mu          sync.Mutex
-	run         *hubRun // nil unless it reads
+	run         *hubRun // nil while not reading
 	subscribers map[string][]*subscription[T]
 }
 
-// hubRun is one time of reading.
+// hubRun is the state of a hub's reader goroutine. Each restart creates a new hubRun.
 type hubRun struct {
-	opened chan struct{} // closed when it knows where to begin
+	opened chan struct{} // closed once the start offsets are known
 	ctx    context.Context
 	stop   context.CancelCauseFunc
 	// partitions are the partitions to read, or nil for all. The field is set before opened is closed.
@@ -53,7 +53,8 @@ func newHub[T any](c *connection, topic string, buffer int, take func([]plan.Rec
 	return &hub[T]{conn: c, topic: topic, take: take, buffer: buffer, subscribers: map[string][]*subscription[T]{}}
 }
 
-// subscribe returns a subscription that gets the values for a name from all records that are committed from now on.
+// subscribe subscribes to the values published under name. The subscription covers every record committed after
+// subscribe returns.
 func (h *hub[T]) subscribe(ctx context.Context, name string) (*subscription[T], error) {
 	h.mu.Lock()
 	if h.conn.ctx.Err() != nil {
@@ -82,7 +83,8 @@ func (h *hub[T]) subscribe(ctx context.Context, name string) (*subscription[T], 
 	}
 }
 
-// close waits for a subscribe that has not seen the end of the connection. After it, the hub starts no goroutine.
+// close synchronizes with any subscribe call that started before the connection was canceled. Once close returns, the
+// hub will start no more goroutines.
 func (h *hub[T]) close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -112,8 +114,9 @@ func (h *hub[T]) read(run *hubRun) error {
 // topicPoll is how often a hub looks for a topic that its app has yet to create.
 const topicPoll = 250 * time.Millisecond
 
-// open opens the topic at its end. A process that waits for a cutover already gets requests for its new entities, but
-// creates their event topics only when it takes over.
+// open starts tailing the topic, and waits if the local app may be about to create it. That happens before a cutover:
+// the new process already receives requests for its new entities, but only creates their event topics when it takes
+// over.
 func (h *hub[T]) open(run *hubRun) (_ *tail.Tail, err error) {
 	ctx := run.ctx
 	if h.choose != nil {

@@ -7,20 +7,21 @@ import (
 	"strings"
 )
 
-// never is the time of the next entry if there is none.
+// never is the due time reported for an empty index.
 const never = math.MaxInt64
 
-// index orders timeouts or calls by their times. There can be more than fit into memory, so its entries are rows of the store of the agent,
-// and memory has only the first few.
+// index orders timeouts or calls by due time. There may be too many to fit in memory, so the entries are rows in the
+// agent's store, and only the earliest are cached.
 type index struct {
 	prefix string
-	// head has the keys of all rows before bound, in order, except those that are hidden.
+	// head caches, in order, the row keys that are less than bound and not hidden.
 	head   []string
 	bound  string
 	hidden map[string]bool
 }
 
-// entry is an entry of an index: the time in milliseconds, the key of the entity, and the name of a timeout or the id of a call.
+// entry is an item in an index. due is in Unix milliseconds, key is the entity key, and name is a timeout's name or a
+// call's ID.
 type entry struct {
 	due       int64
 	key, name string
@@ -38,7 +39,7 @@ func (x *index) keyOf(e entry) string { return rowKey(x.prefix, sortable(e.due),
 func (x *index) first(a *agent) (entry, error) {
 	if len(x.head) == 0 && x.bound != "" {
 		from := x.bound
-		x.bound = "" // the head has all rows
+		x.bound = "" // an empty bound means that head covers all rows
 		err := a.store.Scan([]byte(from), []byte(x.prefix+"\n"), false, func(key, _ []byte) bool {
 			if len(x.head) == headEntries {
 				x.bound = string(key)

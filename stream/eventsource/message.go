@@ -14,13 +14,14 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Limits in bytes. An outcome for a saga has both a command and its events, and must fit into a topic with Kafka's default limit of 1 MiB.
+// Size limits in bytes. The outcome message sent to a saga contains both the command and its events, so together they
+// must fit within Kafka's default 1 MiB record limit.
 const (
 	maxCommandBytes  = 256 << 10
 	maxDecisionBytes = 512 << 10
 )
 
-// kind says why a message was sent.
+// kind distinguishes commands from the other messages that an entity handles.
 type kind string
 
 const (
@@ -28,36 +29,37 @@ const (
 	kindRead    kind = "read"
 	kindEvent   kind = "event"
 	kindOutcome kind = "outcome"
-	kindResult  kind = "result"  // of a call
+	kindResult  kind = "result"  // a call's result
 	kindTick    kind = "tick"    // see [agent]
-	kindDiscard kind = "discard" // its id is that of a parked message or a call
-	// These are only in the store of the agent.
+	kindDiscard kind = "discard" // discards the parked message or call with the same ID
+	// These kinds appear only in the agent's store, never in the commands topic.
 	kindTimeout kind = "timeout"
 	kindCall    kind = "call"
 )
 
-// message is a record of the topic of commands. Programs in other languages write and read this format, so docs/reference/event-sourcing.md
-// describes it.
+// message is a record value in the commands topic. Clients in other languages depend on this format, which is
+// documented in docs/reference/event-sourcing.md.
 type message struct {
 	Kind  kind   `json:"kind,omitempty"`
 	ID    string `json:"id,omitempty"`
 	Cause string `json:"cause,omitempty"`
 	// Metadata is shared between messages, and never changed in place.
 	Metadata Metadata `json:"metadata,omitempty"`
-	// Type and Data are a command, an event, a timeout or a call. In an outcome they are the command, and in a result the call.
+	// Type and Data describe the command, event, timeout or call. Outcome and result messages repeat the original command
+	// or call here.
 	Type   string          `json:"type,omitempty"`
 	Data   json.RawMessage `json:"data,omitempty"`
 	Expect *int64          `json:"expect,omitempty"`
 	// Entity and Key name the sender if it is an entity.
 	Entity string `json:"entity,omitempty"`
 	Key    string `json:"key,omitempty"`
-	// Origin is set in an event.
+	// Origin is set only in event messages.
 	Origin *origin `json:"origin,omitempty"`
-	// Name is that of a timeout.
+	// Name is the timeout's name.
 	Name string `json:"name,omitempty"`
-	// Outcome is set in an outcome and a result.
+	// Outcome is set only in outcome and result messages.
 	Outcome *reply `json:"outcome,omitempty"`
-	// A read asks for the state if State is set, and for a page of events if From, the first version, is.
+	// In a read message, State requests the key's state, and From requests a page of events starting at that version.
 	State bool  `json:"state,omitempty"`
 	From  int64 `json:"from,omitempty"`
 	// Unknown has the fields that this program does not know.
@@ -68,7 +70,8 @@ type message struct {
 	Digest [sha256.Size]byte `json:"-"`
 }
 
-// messageSerde decodes every record, so that the sender of one with a mistake such as "expect":"3" gets a reply that says so.
+// messageSerde never fails to decode. It sets message.Malformed instead, so that the sender of a bad record, such as
+// one with "expect":"3", receives an error reply.
 type messageSerde struct{ topology.Serde[message] }
 
 func (s messageSerde) Decode(src []byte) (message, error) {
@@ -81,29 +84,30 @@ func (s messageSerde) Decode(src []byte) (message, error) {
 		ID, Type string
 		Data     json.RawMessage
 	}
-	_ = json.Unmarshal(src, &legible) // it sets the fields that it can
+	_ = json.Unmarshal(src, &legible) // salvage whichever fields are readable
 	return message{
 		ID: legible.ID, Type: legible.Type, Data: legible.Data, Digest: sha256.Sum256(src),
 		Malformed: fmt.Errorf("the record is not a command: %w", err),
 	}, nil
 }
 
-// reply is a record of the topic of replies.
+// reply is a record value in the replies topic.
 type reply struct {
 	ID string `json:"id,omitempty"`
-	// Partition is that of the key in the topics of commands and events.
+	// Partition is the key's partition in the commands and events topics.
 	Partition int32             `json:"partition"`
 	Version   int64             `json:"version"`
 	Events    []json.RawMessage `json:"events,omitempty"`
 	State     json.RawMessage   `json:"state,omitempty"`
 	Error     *refusal          `json:"error,omitempty"`
-	// EventsError replaces Events if the owner can't repeat a successful command's events.
+	// EventsError is set instead of Events if a successful command is retried and its events can't be read back.
 	EventsError string `json:"eventsError,omitempty"`
-	// Withheld is set if the ID has an outcome that the owner can't match to the command. See [handling.withholdOutcome].
+	// Withheld is set if the ID already has an outcome, but the owner can't tell whether this is the same command. See
+	// [handling.withholdOutcome].
 	Withheld bool `json:"withheld,omitempty"`
 	// Value is the result of a call.
 	Value json.RawMessage `json:"value,omitempty"`
-	// Shape is the result of shapeOf for the type of State.
+	// Shape is a checksum of the state type's fields. See shapeOf.
 	Shape uint32 `json:"shape,omitempty"`
 }
 
@@ -148,7 +152,7 @@ func (m *message) check(key string) error {
 	return cmp.Or(checkName("key", key), checkName("id", m.ID), checkName("cause", cmp.Or(m.Cause, "none")), m.Metadata.check())
 }
 
-// route returns the route of the function for a message.
+// route returns the lookup key for m's handler.
 func (m *message) route() route {
 	r := route{kind: m.Kind, name: m.Type}
 	if m.Kind == kindEvent || m.Kind == kindOutcome {
@@ -157,13 +161,13 @@ func (m *message) route() route {
 	return r
 }
 
-// ownIDPrefix begins the ids of timeouts and of the messages between entities. These can be computed from events. A caller who used one
-// first would make the entity take the real message for a duplicate.
+// ownIDPrefix is reserved for the IDs of timeouts and of messages between entities. Those IDs are predictable. If a
+// caller could use one first, the entity would mistake the real message for a duplicate.
 const ownIDPrefix = "leat:"
 
 func ownID(parts ...string) string { return ownIDPrefix + digest(parts...) }
 
-// fingerprint is equal for messages that ask for the same with the same bytes.
+// fingerprint hashes the message's kind, type, expected version and raw data.
 func (m *message) fingerprint() string {
 	expect := "any"
 	if m.Expect != nil {
@@ -172,7 +176,7 @@ func (m *message) fingerprint() string {
 	return digest(string(m.Kind), m.Type, expect, string(m.Data))
 }
 
-// digest returns a short, unique text for a list of texts.
+// digest returns a short, collision-resistant hash of parts.
 func digest(parts ...string) string {
 	all := make([]byte, 0, 256)
 	for _, part := range parts {
@@ -182,20 +186,23 @@ func digest(parts ...string) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:15])
 }
 
-// Command is a record of [Entity.Commands].
+// Command is a record value in the [Entity.Commands] topic.
 type Command struct {
-	// ID, Cause and Expect are those of the options with these names. ID is required.
+	// ID, Cause and Expect work like the [SendOption] functions with the same names. ID is required.
 	ID, Cause string
 	Expect    *int64
-	// Metadata is optional. To continue the correlation of an event, pass that of the event.
+	// Metadata is optional. To correlate the command with an event, pass the event's Metadata.
 	Metadata Metadata
 	// Data is a value of one of the types that were added with [Entity.Command].
 	Data any
 }
 
-// Commands returns the topic of the commands, for writing to it without waiting for replies: from a stream, or in a test with package
-// streamtest. The cluster replaces the timestamps of the records, so their age does not matter. If such a command fails, its key is parked,
-// and if it is refused, [Client.Refused] lists it. Records that are not commands are read with a nil Data.
+// Commands returns the entity's commands topic. Write to it to send commands without waiting for replies, either from
+// a stream or in a test with package streamtest. The cluster overwrites the record timestamps, so old records are
+// fine.
+//
+// If such a command fails, its key is parked. If the command is refused, it appears in [Client.Refused]. When you
+// read the topic, Data is nil for records that aren't commands.
 func (e *Entity[S]) Commands() topology.Topic[string, Command] {
 	return topology.NewTopic[string, Command](e.def.name+"-commands", serde.String, commandSerde{e.def}, e.def.commandsOptions()...)
 }
@@ -222,7 +229,7 @@ func (s commandSerde) Decode(src []byte) (c Command, err error) {
 	return c, err
 }
 
-// encodeCommand returns the message for the command of a caller.
+// encodeCommand converts a client's command to a message, and validates it.
 func (d *definition) encodeCommand(key string, c Command) (message, error) {
 	m, err := d.commandMessage(c)
 	if err != nil {

@@ -13,15 +13,16 @@ import (
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 )
 
-// Metadata describes where a command comes from, such as its user and its trace context. Every event that the command causes keeps it, also
-// those that come later and in other entities, through the commands, reactions, timeouts and calls of sagas.
+// Metadata describes a command's origin, such as the user and the trace context. It is stored with every event that
+// the command causes, directly or through a saga's commands, reactions, timeouts and calls.
 //
-// It has up to 32 entries with 4 KiB in all, besides the [Correlation]. Names and values are UTF-8. A retry may have other metadata than its
-// original, and the events keep that of the attempt which was decided. Events are never changed, so identify a user by an id and not by a name.
+// Metadata is limited to 32 entries and 4 KiB in total, not counting [Correlation]. Names and values must be UTF-8. A
+// retry may carry different metadata; the events keep the metadata of the attempt that took effect. Events are
+// immutable, so identify users by ID rather than by name.
 type Metadata map[string]string
 
-// Correlation is the name of the entry of [Metadata] that connects all events which result from one request. A command without it gets a value that
-// is computed from its entity, key and id. The value has up to 512 bytes.
+// Correlation is the [Metadata] entry that links all events caused by one request. If a command doesn't set it, a
+// value is derived from the entity name, key and command ID. The value is limited to 512 bytes.
 const Correlation = "correlation"
 
 const (
@@ -29,15 +30,15 @@ const (
 	maxMetadataBytes   = 4 << 10
 )
 
-// Meta sets an entry of the [Metadata] of a command. It replaces one with the same name from [WithMetadata].
+// Meta sets an entry in the command's [Metadata], overriding any value set with [WithMetadata].
 func Meta(name, value string) SendOption {
 	return func(c *Command) { c.Metadata = c.Metadata.with(name, value) }
 }
 
 type metadataKeyOfContext struct{}
 
-// WithMetadata returns a context with an entry of [Metadata] for all commands that are sent with it. Use it in the middleware that
-// authenticates a request:
+// WithMetadata returns a context that adds a [Metadata] entry to every command sent with it. It is typically used in
+// authentication middleware:
 //
 //	next.ServeHTTP(w, r.WithContext(eventsource.WithMetadata(r.Context(), "user", user)))
 func WithMetadata(ctx context.Context, name, value string) context.Context {
@@ -54,7 +55,7 @@ func contextWith(ctx context.Context, m Metadata) context.Context {
 	return context.WithValue(ctx, metadataKeyOfContext{}, m)
 }
 
-// Metadata returns an entry of the [Metadata] that the events of the decision get, or "".
+// Metadata returns the named entry of the decision's [Metadata], or "" if it isn't set.
 func (d *Decision) Metadata(name string) string { return d.metadata[name] }
 
 // with returns a copy with one more entry.
@@ -65,7 +66,7 @@ func (m Metadata) with(name, value string) Metadata {
 	return result
 }
 
-// size returns the bytes of all names and values.
+// size returns the total length of all names and values.
 func (m Metadata) size() (n int) {
 	for name, value := range m {
 		n += len(name) + len(value)
@@ -97,17 +98,20 @@ func (m Metadata) check() error {
 	return nil
 }
 
-// correlate gives a message its default correlation. Ids belong to their key, so the id alone would connect unrelated commands.
+// correlate sets a default correlation ID if m has none. Command IDs are only unique within a key, so the default
+// also depends on the entity and the key.
 func (m *message) correlate(entity, key string) {
 	if m.Kind != kindRead && m.Metadata[Correlation] == "" {
 		m.Metadata = m.Metadata.with(Correlation, entityinfo.DefaultCorrelation(entity, key, m.ID))
 	}
 }
 
-// metadataHeaders are the headers of a request that become metadata. The user is not among them, because any client could claim to be another.
+// metadataHeaders maps request headers to metadata entries. There is deliberately no header for the user, because
+// clients could forge it.
 var metadataHeaders = map[string]string{"X-Correlation-Id": Correlation, "Traceparent": "traceparent", "Tracestate": "tracestate"}
 
-// requestContext returns the context of a request, with the metadata from its headers. Entries that a middleware has set stay.
+// requestContext returns r's context with metadata from the request headers. Entries set by middleware take
+// precedence.
 func requestContext(r *http.Request) context.Context {
 	m := MetadataOf(r.Context())
 	for header, name := range metadataHeaders {

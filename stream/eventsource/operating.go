@@ -16,18 +16,18 @@ import (
 	"github.com/leatlog/leat/stream/internal/tail"
 )
 
-// StoredMessage is a message that an entity keeps for an operator, because something has gone wrong with it.
+// StoredMessage describes a parked message, a failing call or a refused command, so that you can investigate it.
 type StoredMessage struct {
 	Key string `json:"key"`
 	ID  string `json:"id"`
 	// Kind is "command", "event", "outcome", "timeout", "call" or "result".
 	Kind string `json:"kind"`
-	// Type is the stored name of the type of Data.
+	// Type is the stored name of Data's type.
 	Type string          `json:"type"`
 	Data json.RawMessage `json:"data,omitempty"`
-	// Since is when it was parked or refused, or when the first failed attempt of a call began.
+	// Since is when the message was parked or refused, or when the call's first failed attempt began.
 	Since time.Time `json:"since,omitzero"`
-	// Error is empty for a parked message that has only waited behind another one.
+	// Error is the reason for the failure. It is empty for a message that is only queued behind another parked message.
 	Error string `json:"error,omitempty"`
 }
 
@@ -35,26 +35,27 @@ func storedMessage(key string, m *message, since time.Time, reason string) Store
 	return StoredMessage{key, m.ID, string(cmp.Or(m.Kind, "command")), m.Type, m.Data, since, reason}
 }
 
-// Parked returns the parked messages of all keys, in their order. See [ErrParked]. It reads the topic <entity>-pending, so it also works
-// while the app is stopped.
+// Parked returns all parked messages, ordered by key and then by arrival. See [ErrParked]. It reads the
+// <entity>-pending topic, so it works even while the app is stopped.
 func (c *Client[S]) Parked(ctx context.Context) ([]StoredMessage, error) {
 	return c.conn.pending(ctx, "parked")
 }
 
-// FailingCalls is [Client.Parked] for the calls that wait for another attempt.
+// FailingCalls returns the calls that have failed at least once and will be retried. It works even while the app is
+// stopped.
 func (c *Client[S]) FailingCalls(ctx context.Context) ([]StoredMessage, error) {
 	calls, err := c.conn.pending(ctx, "call")
 	return slices.DeleteFunc(calls, func(m StoredMessage) bool { return m.Error == "" }), err
 }
 
-// Refused returns the commands that were written to [Entity.Commands] and refused, oldest first. They are kept for the time of [Remember],
-// in the topic <entity>-outcomes.
+// Refused returns the refused commands that were written to [Entity.Commands], oldest first. They are kept in the
+// <entity>-outcomes topic for the [Remember] period.
 func (c *Client[S]) Refused(ctx context.Context) ([]StoredMessage, error) { return c.conn.refused(ctx) }
 
-// Discard gives up a parked message or a call of a key, for good. The key continues with its next message. A saga that has sent the message
-// gets an [ErrFailed] as the outcome, and the result of a call is an [ErrUnknownOutcome].
+// Discard permanently drops a key's parked message or pending call, so that the key can move on. If a saga sent the
+// message, the saga receives [ErrFailed] as the outcome. A discarded call's result is [ErrUnknownOutcome].
 //
-// The app must run. The error is an [ErrInvalid] if the key has nothing with this id.
+// The app must be running. Discard returns [ErrInvalid] if the key has no parked message or call with this ID.
 func (c *Client[S]) Discard(ctx context.Context, key, id string) error {
 	m := message{Kind: kindDiscard, ID: id}
 	if err := m.check(key); err != nil {
@@ -101,7 +102,7 @@ func (c *connection) refused(ctx context.Context) (list []StoredMessage, err err
 	return list, err
 }
 
-// readAll passes the records that a topic has now to a function.
+// readAll calls each for every record that is currently in the topic.
 func (c *connection) readAll(ctx context.Context, topic string, each func(*plan.Record) error) error {
 	if c.err != nil {
 		return c.err

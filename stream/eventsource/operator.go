@@ -19,32 +19,32 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// handling is the work on one message. It first does everything that can fail because of the message, and only then writes. Errors of the
-// writes stop the task.
+// handling holds the state for processing one message. All steps that a bad message could cause to fail run before
+// the first write. An error during the writes stops the task.
 type handling struct {
 	*agent
 	key     string
 	message *message
-	// call is the value of [worker.CallHeader], or nil. replyTo has the other headers that the reply repeats.
+	// call is the message's [worker.CallHeader] value, or nil. replyTo holds the other headers to echo in the reply.
 	call    []byte
 	replyTo []topology.Header
 	// resent is set if the message is a caller's command with resentHeader.
 	resent bool
-	// now is the time at which the cluster has appended the message, the deadline of a timeout, or the time at which a parked message is tried.
+	// now is the decision time: a message's append time, a timeout's deadline, or a parked message's retry time.
 	now      time.Time
 	history  plan.Store
 	remember outcomes
 
-	// repeat sets these. first is what is remembered of the id, or nil.
+	// These fields are set by the repeat method. first is the outcome already stored for the message's ID, or nil.
 	fingerprint string
 	first       *outcome
-	// version is that of the key after attempt.
+	// version is the key's version after the attempt method has run.
 	version int64
 }
 
 func (a *agent) begin(key string, m *message, now time.Time) (h *handling, err error) {
 	m.correlate(a.def.name, key)
-	if m.Kind == kindEvent && m.Origin == nil { // an earlier release has stored the message
+	if m.Kind == kindEvent && m.Origin == nil { // the message was written by an earlier release
 		m.Origin = &origin{Time: now}
 	}
 	if err := a.enterEpoch(); err != nil {
@@ -59,10 +59,11 @@ func (a *agent) begin(key string, m *message, now time.Time) (h *handling, err e
 	if err == nil {
 		h.remember, err = openOutcomes(a.c, store, h.history)
 	}
-	return h, a.c.Fail(err) // it is not the fault of the message, so no policy may skip it
+	return h, a.c.Fail(err) // the message isn't at fault, so bypass the error policy
 }
 
-// process handles a record of the topic of commands. The agent has done what comes before it.
+// process handles one record from the commands topic. The agent has already run the timeouts and retries that were
+// due before it.
 func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[string, message]) error {
 	a := op.pending.Agent(c).(*agent)
 	if r.Value.Kind == kindTick {
@@ -83,7 +84,7 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 	}
 	h.adoptTrace(r.Headers)
 	switch p := client.PartitionOf([]byte(h.key), c.Tasks()); {
-	case p != c.Task().Partition: // two tasks must never decide for the same key, and a copy would lose its place among the timeouts
+	case p != c.Task().Partition: // only the key's owner may decide, and forwarding would reorder the message and the timeouts
 		return h.dismissMisplaced(p)
 	case h.message.Kind == kindRead:
 		return h.read()
@@ -101,7 +102,7 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 // dismissMisplaced answers a message whose key belongs in another partition.
 func (h *handling) dismissMisplaced(want int32) error {
 	code := codeFailed
-	if isSealed(h.call) && h.retriedByCaller() { // a seal doesn't cover the partition, so the key's owner may have the same record
+	if isSealed(h.call) && h.retriedByCaller() { // this may be a copy of a record that did reach the right partition
 		code = codeUnknown
 	}
 	return h.dismiss(code, fmt.Errorf("it is in partition %d, but its key belongs in %d: use the partitioner murmur2, "+
@@ -110,7 +111,7 @@ func (h *handling) dismissMisplaced(want int32) error {
 		h.c.Task().Partition, want))
 }
 
-// noteCaller reads the headers that say who waits for the reply.
+// noteCaller saves the headers that route the reply to the waiting caller.
 func (h *handling) noteCaller(r *topology.Record[string, message]) {
 	if call := r.Header(worker.CallHeader); len(call) <= maxNameBytes {
 		h.call = call
@@ -124,7 +125,7 @@ func (h *handling) noteCaller(r *topology.Record[string, message]) {
 	h.resent = resent && h.retriedByCaller()
 }
 
-// expire handles a message that is older than the outcomes that are remembered.
+// expire handles a message that is too old to deduplicate, because its outcome may have been forgotten.
 func (h *handling) expire() error {
 	if h.ctx.Replaying() {
 		return nil
@@ -149,15 +150,16 @@ func (h *handling) explain(err error) error {
 	return fmt.Errorf("%s %q for key %.100q: %w", strings.TrimSpace(fmt.Sprintf("%s %.100s", cmp.Or(m.Kind, "command"), m.Type)), shorten(m.ID), h.key, err)
 }
 
-// report shows that the message could not be handled, in the log, a metric and the console.
+// report records a failure to handle the message in the log, the metrics and the console.
 func (h *handling) report(err error) { h.c.Drop(h.explain(err)) }
 
-// dismiss answers a message without looking at it any further. [Client.Refused] lists it if it comes from a stream.
+// dismiss replies with an error without running a handler. If a stream sent the message, it is also stored for
+// [Client.Refused].
 func (h *handling) dismiss(code string, err error) error {
 	why := refuse(code, "%s", err)
 	h.report(err)
 	h.count(why)
-	if h.fromStream() { // its key and its id can be anything, so its trace has others
+	if h.fromStream() { // the key and ID may be invalid, so store the refusal under a derived ID
 		m := message{ID: shorten(h.message.ID), Type: shorten(h.message.Type)}
 		if len(h.message.Data) <= maxCommandBytes {
 			m.Data = h.message.Data
@@ -189,7 +191,8 @@ func (h *handling) answerCaller(r reply) error {
 	return h.replies.ForwardRecord(h.c, record)
 }
 
-// take handles a message when it arrives: it repeats its first outcome, decides about it, or parks it.
+// take handles a newly arrived message. A duplicate is answered with the original outcome. Any other message is
+// decided, refused or parked.
 func (h *handling) take() error {
 	if done, err := h.repeat(); done || err != nil {
 		return err
@@ -239,13 +242,15 @@ func (h *handling) repeat() (done bool, err error) {
 	return false, nil // the attempt will fail, which parks the message
 }
 
-// isRetry reports whether the message is the one that its ID's outcome belongs to. An import knows only the ID, so any
-// command counts as a retry. The spelling matters if another version of the command's type has computed the fingerprint.
+// isRetry reports whether the message is the same command that produced the stored outcome. An imported outcome has
+// no fingerprint, so it matches any command. The raw JSON is compared as well, in case the stored fingerprint was
+// computed with a different version of the command type.
 func (h *handling) isRetry() bool {
 	return h.first.Imported || h.first.Fingerprint == h.fingerprint || h.message.spellsOut(h.first.Fingerprint)
 }
 
-// refuseIfUndecidable checks a command that has no outcome yet, and answers its caller if it can't get one now.
+// refuseIfUndecidable replies with an error if a command has no stored outcome and can't safely be decided now. done
+// reports whether it replied.
 func (h *handling) refuseIfUndecidable(notUnderstood error) (done bool, err error) {
 	if h.resent && h.first == nil {
 		return true, h.dismiss(codeUnknown, errors.New("its reply was lost, and its outcome isn't remembered: check the key's history"))
@@ -281,9 +286,9 @@ func (h *handling) repeatOutcome() error {
 // refuseReusedID answers a command whose ID belongs to a different command.
 func (h *handling) refuseReusedID() error {
 	id := h.message.ID
-	r := reply{Error: refuse(codeReused, "key %q has had another command with the id %q: give each command its own id", h.key, id)}
+	r := reply{Error: refuse(codeReused, "key %q has already received a different command with ID %q: give each command its own ID", h.key, id)}
 	h.count(r.Error)
-	if h.fromStream() { // its trace needs a row of its own
+	if h.fromStream() { // store the refusal under a derived ID, to preserve the original outcome
 		if err := h.rememberOutcome(ownID(id, h.fingerprint), r); err != nil {
 			return err
 		}
@@ -291,7 +296,7 @@ func (h *handling) refuseReusedID() error {
 	return h.answerCaller(r)
 }
 
-// attempt decides about the message and writes the results. After a failure nothing has changed.
+// attempt runs the message's handler and writes the effects. If failure is non-nil, the message has had no effect.
 func (h *handling) attempt() (failure, err error) {
 	if m := h.message; m.Kind == kindCommand && m.Entity != "" && h.peer(m.Entity) == nil {
 		return unclear("it comes from %.100q, and this program cannot answer that entity: deploy one that has both", m.Entity), nil
@@ -311,7 +316,7 @@ func (h *handling) attempt() (failure, err error) {
 	return nil, h.conclude(r, effects)
 }
 
-// conclude writes the effects of a decision, remembers its outcome, and passes that to the sender of the message.
+// conclude writes a decision's effects, stores the outcome, and sends the outcome to the message's sender.
 func (h *handling) conclude(r reply, effects []effect) error {
 	m := h.message
 	h.count(r.Error)
@@ -328,7 +333,7 @@ func (h *handling) conclude(r reply, effects []effect) error {
 	if err := h.awaitSteps(effects); err != nil {
 		return err
 	}
-	if h.first == nil || h.first.Unclear != nil { // otherwise an operator has discarded another command with the same id
+	if h.first == nil || h.first.Unclear != nil { // a discarded command that reused an ID must not overwrite its outcome
 		if err := h.rememberOutcome(m.ID, r); err != nil {
 			return err
 		}
@@ -341,7 +346,8 @@ func (h *handling) conclude(r reply, effects []effect) error {
 	})
 }
 
-// rememberOutcome remembers an outcome under an id. No one reads the reply for a stream, so its refused commands are reported and kept.
+// rememberOutcome stores an outcome under id. Streams don't read replies, so if a stream's command was refused,
+// rememberOutcome also reports the refusal and stores the command.
 func (h *handling) rememberOutcome(id string, r reply) error {
 	first := outcome{Fingerprint: h.fingerprint, Version: r.Version, Events: int64(len(r.Events)), Error: r.Error}
 	if h.fromStream() && id == h.message.ID {
@@ -356,7 +362,7 @@ func (h *handling) rememberOutcome(id string, r reply) error {
 	return h.remember.add(h.key, id, first)
 }
 
-// decide runs the user's functions and updates the snapshot. The reply lacks its events.
+// decide runs the user's handlers and updates the snapshot. The reply's Events are filled in later, by write.
 func (h *handling) decide() (r reply, effects []effect, err error) {
 	m := h.message
 	s, err := h.loadOnce()
@@ -395,7 +401,7 @@ func (h *handling) decide() (r reply, effects []effect, err error) {
 	return r, d.effects, nil
 }
 
-// delivery is the value of an effect that passes an event to a saga.
+// delivery describes the effect of sending an event to a saga that reacts to it.
 type delivery struct{ entity, key string }
 
 // addReactions adds the messages for the sagas that react to the events of a decision.
@@ -408,7 +414,7 @@ func (h *handling) addReactions(d *Decision) (err error) {
 				if !ok || reaction.source != h.def || reaction.name != e.Type {
 					continue
 				}
-				copies, err := h.def.decodeEvent(recorded.encoded) // the state may share memory with the first copy, and have changed it
+				copies, err := h.def.decodeEvent(recorded.encoded) // decode a fresh copy, since an event handler may have modified the first
 				if err != nil {
 					return err
 				}
@@ -417,10 +423,11 @@ func (h *handling) addReactions(d *Decision) (err error) {
 				if key == "" {
 					continue
 				}
-				// After a repair of the events, another one can have the same version.
+				// Include the command ID, because a version can be reused after the events topic has been repaired.
 				id := ownID(h.def.name, e.Key, strconv.FormatInt(e.Version, 10), e.Command)
 				m, err := h.def.eventMessage(id, e)
-				// Keys often come from callers, who must not be able to stop a saga. If one is waiting, its command fails.
+				// Keys often come from user input, so an invalid key must not block a saga. Fail the command only if a client is
+				// waiting for the reply.
 				if invalid := m.check(key); err == nil && invalid != nil && !h.retriedByCaller() {
 					d.refused = errors.Join(d.refused, fmt.Errorf("%s does not get the event %s: %w", saga.def.name, e.Type, invalid))
 					continue
@@ -468,17 +475,17 @@ func (h *handling) load() (*snapshot, error) {
 	if err = s.catchUp(h.def, h.history, h.key); err == nil && s.Version > stored.Version {
 		err = h.snapshots.Put(h.c, h.key, s)
 	}
-	if err != nil && s.Version > stored.Version { // otherwise it stays, as the proof that events are missing
+	if err != nil && s.Version > stored.Version { // keep an unmodified snapshot, as evidence that events are missing
 		err = errors.Join(err, h.snapshots.Delete(h.c, h.key))
 	}
 	s.current = err == nil
 	return s, err
 }
 
-// pageBytes is the size after which the answer to a read ends.
+// pageBytes is a soft limit on the size of the events in one reply to a read.
 const pageBytes = 128 << 10
 
-// read answers with the version of the key, and with its state or some events.
+// read replies with the key's version and, if requested, its state or a page of events.
 func (h *handling) read() error {
 	s, err := h.loadOnce()
 	if err = cmp.Or(h.message.checkEnvelope(), err); err != nil {
@@ -490,7 +497,7 @@ func (h *handling) read() error {
 		r.Shape = h.def.stateShape
 		r.State, err = marshal(s.State)
 		if len(r.State) > maxDecisionBytes {
-			err = fmt.Errorf("the state has %d bytes, but a reply can have %d: use StateAt or a projection", len(r.State), maxDecisionBytes)
+			err = fmt.Errorf("the state has %d bytes, but replies are limited to %d: use StateAt or a projection", len(r.State), maxDecisionBytes)
 		}
 	case m.From > 0:
 		r.Events, err = h.events(m.From, s.Version, pageBytes)
@@ -510,12 +517,13 @@ func checkPage(events []json.RawMessage) error {
 	const limit = 900 << 10
 	encoded, err := json.Marshal(events)
 	if len(encoded) > limit {
-		return fmt.Errorf("the next events have %d bytes, but a reply can have %d: read them with a client that has the app", len(encoded), limit)
+		return fmt.Errorf("the next events have %d bytes, but replies are limited to %d: pass the app to Entity.Client to read them", len(encoded), limit)
 	}
 	return err
 }
 
-// events returns the events from one version to another, or the first ones if they have more than limit bytes.
+// events returns the key's events with versions in [from, to]. It stops early once their total size reaches limit
+// bytes.
 func (h *handling) events(from, to int64, limit int) (events []json.RawMessage, err error) {
 	for version := from; version <= to && limit > 0; version++ {
 		encoded, found, err := h.history.Get(nil, eventKey(h.key, version))

@@ -14,29 +14,29 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// outcomes remembers what became of the recent commands of a partition.
+// outcomes deduplicates commands by remembering the results of a partition's recent commands.
 //
-// A command reaches an entity twice if its caller retries, and also if the topic is read again: Kafka deletes the offsets of an app that
-// was stopped for a week, and people move offsets by hand. Deciding again would book a deposit twice. So nothing here depends on offsets.
-// The invariant is:
+// A command arrives twice if its caller retries, or if the topic is reread. Rereading does happen: Kafka deletes the
+// offsets of an app that has been stopped for a week, and people reset offsets by hand. Deduplication therefore can't
+// rely on offsets. The invariant is:
 //
-//	A command is decided only if its outcome would still be remembered had it been decided before.
+//	A command is decided only if it is recent enough that an earlier outcome would still be stored.
 //
-// Outcomes are kept in two generations, which are windows of the store. A generation is named after the timestamp of the command that has
-// begun it. The first command that is later by a whole period begins the next one, and the oldest is then dropped as a whole:
+// Outcomes are kept in two generations, each of which is a window in the store. A generation is identified by its
+// first command's timestamp. When a command arrives a full Remember period after that timestamp, a new generation
+// starts and the oldest generation is dropped:
 //
 //	       forgotten       |     previous     |     current
-//	-----------------------+------------------+---------------> timestamps of commands
+//	-----------------------+------------------+---------------> command timestamps
 //	       refused         |          looked up in both
 //
-// A generation has only commands that are older than the start of the next one. So every forgotten command is older than the start of the
-// previous generation, and such commands are refused as expired. A retry has a later timestamp than its original, so it moves the outcome
-// to the current generation.
+// Every forgotten command is thus older than the start of the previous generation, and commands that old are refused
+// as expired. A retry has a later timestamp than the original, so it copies the outcome to the current generation.
 //
-// The timestamps are those that the cluster has given the records. So a backlog is decided however long the app was stopped, and the clocks
-// of senders do not matter.
+// The timestamps are the cluster's append times. A backlog is therefore processed no matter how long the app was
+// down, and senders' clocks are irrelevant.
 //
-// The rejected alternative is a table with a time-to-live. It would need an index row and two tombstones for each command.
+// We don't use a table with a time-to-live, because it would cost an index row and two tombstones per command.
 type outcomes struct {
 	store             plan.Store
 	previous, current int64
@@ -44,7 +44,7 @@ type outcomes struct {
 	now int64
 }
 
-// outcome is a row of the store. The events are in the history.
+// outcome is a command's stored result. It only counts the events, which can be read from the history store.
 type outcome struct {
 	Fingerprint string   `json:"command"`
 	Version     int64    `json:"version"`
@@ -52,7 +52,7 @@ type outcome struct {
 	Error       *refusal `json:"error,omitempty"`
 	// Imported is set if an import has derived the row from events. Events don't hold their command, so there is no fingerprint.
 	Imported bool `json:"imported,omitempty"`
-	// Unclear is set in place of the other fields if the command was refused only for now, and so has no outcome yet.
+	// Unclear is set instead of the other fields if the command was temporarily refused and has no final outcome yet.
 	Unclear *unclearRecord `json:"unclear,omitempty"`
 	// Refused is set with Error if the command came from a stream.
 	Refused *refusedCommand `json:"refused,omitempty"`
@@ -64,7 +64,8 @@ type refusedCommand struct {
 	Message message   `json:"message"`
 }
 
-// outcomesStore returns the store. Its windows have no real size, because the period may change with a deploy.
+// outcomesStore declares the store for recent outcomes. Its window size and retention are placeholders, because a
+// deploy may change the Remember period.
 func outcomesStore(entity string) *encoded.Store {
 	name := entity + "-outcomes"
 	return encoded.NewStore(state.Spec{
@@ -72,15 +73,15 @@ func outcomesStore(entity string) *encoded.Store {
 	})
 }
 
-// decidedStore returns the store with the outcomes of the commands of streams. A stream sends all its commands again when its app is reset
-// or gets another id, which can be years later. So these are never forgotten. They are in the outcomes too.
-// An import adds the commands of its events, whoever sent them.
+// decidedStore declares the store for outcomes that never expire. A stream resends all of its commands when its app
+// is reset or renamed, possibly years later, so their outcomes are stored here as well as in the outcomes store. An
+// import also adds the command ID of every imported event.
 func decidedStore(entity string) *encoded.Store {
 	name := entity + "-decided"
 	return encoded.NewStore(state.Spec{Name: name, Topic: name, KeyFormat: "string", ValueFormat: "json(outcome)"})
 }
 
-// findOutcome returns what is remembered of the id of the message, or nil.
+// findOutcome returns the outcome stored for the message's ID, or nil.
 func (h *handling) findOutcome() (*outcome, error) {
 	first, err := h.remember.find(h.key, h.message.ID)
 	decided := first != nil && first.Unclear == nil
@@ -105,7 +106,7 @@ func (h *handling) findOutcome() (*outcome, error) {
 	return first, nil
 }
 
-// keepOutcome remembers the outcome of the command of a stream for ever.
+// keepOutcome permanently stores the outcome of a command sent by a stream.
 func (h *handling) keepOutcome(first outcome) error {
 	store, err := h.decided.In(h.c)
 	if err != nil {
@@ -115,7 +116,7 @@ func (h *handling) keepOutcome(first outcome) error {
 	return cmp.Or(err, store.Put([]byte(rowKey(h.key, h.message.ID)), row, h.remember.now))
 }
 
-// metadataKey is the key of the row with the two generations, 8 bytes each.
+// metadataKey identifies the row that holds the two generations' start times, 8 bytes each.
 var metadataKey = statekey.WindowKey(nil, -1, nil)
 
 // openOutcomes reads the metadata row, or creates it.
@@ -126,10 +127,11 @@ func openOutcomes(c *topology.ProcessorContext, store plan.Store, history state.
 		return o, err
 	}
 	if !found || len(row) < 16 {
-		// Any events were imported, or their outcomes are lost. The commands that have caused them are not later than they are.
+		// If events exist without a metadata row, they were imported or their outcomes were lost. A command is never newer
+		// than its events, so treat all commands up to the newest event as expired.
 		err := history.Scan(nil, nil, false, func(_, encoded []byte) bool {
 			var e struct{ Time time.Time }
-			_ = json.Unmarshal(encoded, &e) // the key of a bad event reports it
+			_ = json.Unmarshal(encoded, &e) // a bad event is reported when its key is loaded
 			o.previous = max(o.previous, e.Time.UnixMilli()+1)
 			return true
 		})
@@ -150,10 +152,10 @@ func (o *outcomes) writeMetadata() error {
 	return o.store.Put(metadataKey, row, o.previous)
 }
 
-// expired reports whether the outcome of a command that was stored at this time may be forgotten.
+// expired reports whether a command appended at the given time is so old that its outcome may have been dropped.
 func (o *outcomes) expired(sent time.Time) bool { return sent.UnixMilli() < o.previous }
 
-// advance begins a new generation if a command is late enough.
+// advance starts a new generation once the current generation spans the remember period.
 func (o *outcomes) advance(sent time.Time, remember time.Duration) error {
 	if sent.UnixMilli()-o.current < remember.Milliseconds() {
 		return nil

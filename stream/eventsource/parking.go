@@ -12,36 +12,41 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// MaxParked sets how many keys each partition of the entity may park, 100,000 by default, because each needs some memory. When a partition has
-// that many, it stops at the next key that it would have to park, and loses nothing. It continues after a deploy that fixes the cause or raises
-// the limit. The messages of a parked key are only in the store, and do not count. So one busy key never stops the others.
+// MaxParked limits the number of parked keys per partition, because each parked key uses some memory. The default is
+// 100,000. A partition that would exceed the limit stops, without losing data, until you deploy a fix or raise the
+// limit.
+//
+// The number of parked messages per key is unlimited, so a single busy key can't stop a partition.
 func MaxParked(keys int) Option {
 	return func(d *definition) {
 		d.maxParked = keys
 		if keys < 1 {
-			d.mistake("MaxParked has %d: use at least 1", keys)
+			d.mistake("MaxParked is %d: use at least 1", keys)
 		}
 	}
 }
 
-// parking is the part of an [agent] that knows the parked keys.
+// parking is the part of an [agent] that tracks parked keys.
 //
-// If the function for the outcome of a payment fails, skipping the message would lose money, and stopping the task would stop all other keys.
-// So the message is parked: it moves to the store, and later messages of its key queue behind it. A caller can retry, and gets an error instead.
+// Suppose that the handler for a payment's outcome fails. Skipping the message would lose money, and stopping the
+// task would block all other keys. So the message is parked: it moves to the store, and the key's later messages
+// queue behind it. Clients can retry, so their commands are refused rather than queued.
 //
-// The functions are pure, so it usually takes another program to get further. A new task therefore tries all keys before its first
-// message. Pauses are kept only in memory, and count by the timestamps of the messages.
+// Handlers are deterministic, so a retry usually succeeds only after a deploy. A new task therefore retries all
+// parked keys before handling its first message. Backoff times are kept only in memory, and are measured by message
+// timestamps.
 type parking struct {
 	parked         map[string]*parkedKey
 	parkedMessages int
-	// retryAt is the earliest time at which a key is tried again, and retryKey is a parked key. round has the keys that are being tried.
+	// retryAt is the earliest scheduled retry, and retryKey is the key it was scheduled for. round lists the keys being
+	// retried now.
 	retryAt  int64
 	retryKey string
 	round    []string
 }
 
 type parkedKey struct {
-	// The numbers of its rows are from first to before next. Discarded messages leave gaps.
+	// The key's parked messages have sequence numbers in [first, next). Discarded messages leave gaps.
 	first, next int64
 	messages    int
 	retryAt     int64
@@ -69,7 +74,7 @@ func (a *agent) openParking() error {
 	})
 }
 
-// retryBy sets the time at which a key is tried again.
+// retryBy schedules a parked key's next retry.
 func (a *agent) retryBy(key string, at int64) {
 	a.parked[key].retryAt = at
 	if at < a.retryAt {
@@ -82,9 +87,8 @@ func (a *agent) retryBy(key string, at int64) {
 func (h *handling) park(failure error) error {
 	k := h.parked[h.key]
 	row := &pendingRow{Message: *h.message, Since: h.now}
-	if k == nil && len(h.parked) >= h.def.maxParked && h.message.Kind != kindTimeout { // a timeout has been in the store before
-		return fmt.Errorf("%w: the partition has %d parked keys and cannot park key %q too: "+
-			"deploy a fix for the errors that `leat entity parked %s` shows, or raise MaxParked; it cannot read a request to discard before that", topology.ErrTemporary, len(h.parked), h.key, h.def.name)
+	if k == nil && len(h.parked) >= h.def.maxParked && h.message.Kind != kindTimeout { // timeouts are exempt, since they are already stored
+		return fmt.Errorf("%w: the partition has %d parked keys and cannot park key %q too: deploy a fix for the errors that `leat entity parked %s` shows, or raise MaxParked; discard requests won't be processed until then", topology.ErrTemporary, len(h.parked), h.key, h.def.name)
 	}
 	if k == nil {
 		k = &parkedKey{}
@@ -98,12 +102,13 @@ func (h *handling) park(failure error) error {
 	return h.put(parkedRowKey(h.key, k.next-1), row)
 }
 
-// postpone reports the failure of the first message of a parked key, and returns its text. Keys that are due in the same second share a tick.
+// postpone reports a parked key's failure, schedules the next retry, and returns the error message. Retry times are
+// truncated to whole seconds, so that one tick can serve many keys.
 func (h *handling) postpone(k *parkedKey, failure error) string {
 	k.reason = shorten(h.explain(failure).Error())
 	k.pause = min(max(2*k.pause, firstParkedPause), longestParkedPause)
 	h.retryBy(h.key, h.now.Add(k.pause).Truncate(time.Second).UnixMilli())
-	h.ctx.Warn(h.def.name, fmt.Errorf("a key is parked, and continues after a deploy with a fix: %s", k.reason))
+	h.ctx.Warn(h.def.name, fmt.Errorf("a key is parked, and will resume once you deploy a fix: %s", k.reason))
 	return k.reason
 }
 
@@ -118,7 +123,7 @@ func (a *agent) unpark(key string, number int64) error {
 	return a.delete(parkedRowKey(key, number))
 }
 
-// retryParked tries one parked message again, and reports whether it has found something to do.
+// retryParked retries at most one parked message, and reports whether it did any work.
 func (a *agent) retryParked(now int64) (worked bool, err error) {
 	if len(a.round) == 0 && a.retryAt <= now {
 		a.retryAt = never
@@ -152,7 +157,7 @@ func (a *agent) retryParked(now int64) (worked bool, err error) {
 	return true, h.resume(k, row)
 }
 
-// resume decides about the first parked message of the key.
+// resume retries the key's oldest parked message.
 func (h *handling) resume(k *parkedKey, row *pendingRow) error {
 	done, err := h.isCancelled()
 	if err == nil && !done {
@@ -175,10 +180,10 @@ func (h *handling) resume(k *parkedKey, row *pendingRow) error {
 	return h.put(parkedRowKey(h.key, k.first), row)
 }
 
-// discard handles the request of an operator to give up a parked message or a call.
+// discard handles a [Client.Discard] request, which drops a parked message or a call.
 func (h *handling) discard() error {
 	found, err := h.discardCall()
-	rows := map[int64]*pendingRow{} // a stream can have sent a command twice
+	rows := map[int64]*pendingRow{} // a stream may have sent the same ID more than once
 	err = cmp.Or(err, h.each(rowKey("parked", h.key), func(parts []string, row *pendingRow) {
 		number, _ := strconv.ParseInt(parts[2], 10, 64)
 		if row.Message.ID == h.message.ID {
@@ -200,7 +205,8 @@ func (h *handling) discard() error {
 	return h.answerCaller(reply{})
 }
 
-// discardParked makes a parked message fail for good. That is its outcome, so a saga learns of it, and it does not return if it is read again.
+// discardParked fails a parked message permanently. The failure becomes the message's outcome, so a sending saga is
+// notified, and rereading the topic won't revive the message.
 func (h *handling) discardParked(number int64, m *message) error {
 	other, err := h.begin(h.key, m, h.now)
 	if err = cmp.Or(err, h.unpark(h.key, number)); err != nil {
@@ -213,7 +219,7 @@ func (h *handling) discardParked(number int64, m *message) error {
 		return err
 	}
 	r := reply{Error: refuse(codeFailed, "an operator has discarded it")}
-	if !other.fromStream() { // conclude reports those
+	if !other.fromStream() { // conclude already reports commands from streams
 		other.report(r.Error.err())
 	}
 	return other.conclude(r, nil)

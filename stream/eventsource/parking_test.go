@@ -209,5 +209,5 @@ func TestOperatorListsAndDiscards(t *testing.T) {
 		t.Errorf("the notes are %v (%v)", notes, err)
 	}
 	expect(client.Parked(c.ctx))()
-	expect(client.Refused(c.ctx))("0 must be positive", "0 another command", "1 discarded")
+	expect(client.Refused(c.ctx))("0 must be positive", "0 different command", "1 discarded")
 }

@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// place is how far a reader has read a key's events: some complete versions, and some parts of the next version.
+// place is a reader's position in a key's history: the last version that it has read completely, and the number of
+// parts it has read of the next version.
 type place struct {
 	complete int64
 	parts    int
@@ -27,7 +28,7 @@ func (p place) isAfter(other place) bool {
 	return cmp.Or(cmp.Compare(p.complete, other.complete), cmp.Compare(p.parts, other.parts)) > 0
 }
 
-// String returns the id of a server-sent event, such as "7" or "6.2".
+// String formats p as a server-sent event ID, such as "7" or "6.2".
 func (p place) String() string {
 	if p.parts == 0 {
 		return strconv.FormatInt(p.complete, 10)

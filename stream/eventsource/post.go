@@ -13,13 +13,16 @@ import (
 	"unicode"
 )
 
-// Post returns a function for [Entity.Call] that posts the value of the call to a URL as JSON, and decodes the JSON of the response. A response
-// without a body is the zero R, and for struct{} any body is ignored. client can be nil; pass one whose transport adds your credentials.
+// Post returns a call function for [Entity.Call] that posts the call's data to url as JSON, and decodes the JSON
+// response into an R. An empty response yields the zero R. If R is struct{}, the response body is ignored. A nil
+// client means http.DefaultClient; to authenticate, pass a client whose transport adds your credentials.
 //
-// The header Idempotency-Key has the ID of the [Request]. The headers traceparent, tracestate and X-Correlation-Id have its [Metadata].
+// [Request.ID] is sent in the Idempotency-Key header. The traceparent, tracestate and X-Correlation-Id headers are
+// set from the [Metadata].
 //
-// The statuses 400, 402, 410 and 422 are final, and the [Result] is then a [*Rejection] with a [StatusError]. Any other failure is repeated. That
-// includes 401, 403 and 404, which usually mean that the configuration is wrong, and 409, with which services answer while an earlier attempt runs.
+// Statuses 400, 402, 410 and 422 are final, and result in a [*Rejection] that contains a [StatusError]. All other
+// failures are retried. This includes 401, 403 and 404, which usually indicate a configuration error, and 409, which
+// services return while an earlier attempt is still running.
 func Post[C, R any](client *http.Client, url string) func(context.Context, Request[C]) (R, error) {
 	return func(ctx context.Context, r Request[C]) (result R, err error) {
 		err = post(ctx, cmp.Or(client, http.DefaultClient), url, r.ID, r.Data, &result)
@@ -50,7 +53,7 @@ func post(ctx context.Context, client *http.Client, url, id string, data, result
 	request.Header.Set("Idempotency-Key", id)
 	metadata := MetadataOf(ctx)
 	for header, name := range metadataHeaders {
-		if value := metadata[name]; value != "" && !strings.ContainsFunc(value, unicode.IsControl) { // these would fail every attempt
+		if value := metadata[name]; value != "" && !strings.ContainsFunc(value, unicode.IsControl) { // control characters would fail every attempt
 			request.Header.Set(header, value)
 		}
 	}
@@ -63,7 +66,7 @@ func post(ctx context.Context, client *http.Client, url, id string, data, result
 	body = bytes.TrimSpace(body)
 	failure := StatusError{response.StatusCode, shorten(string(body[:min(len(body), 1000)]))}
 	switch status := response.StatusCode; {
-	case response.Request.Method != http.MethodPost: // the answer to a GET says nothing about the call
+	case response.Request.Method != http.MethodPost: // a redirect turned the POST into a GET
 		return fmt.Errorf("the service has redirected the call to %s: use that URL", response.Request.URL.Redacted())
 	case status == http.StatusBadRequest, status == http.StatusPaymentRequired, status == http.StatusGone, status == http.StatusUnprocessableEntity:
 		return Reject(failure)

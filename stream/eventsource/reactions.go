@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// origin has the fields of an event for which its message has no other place.
+// origin carries the [Event] fields that have no counterpart in message.
 type origin struct {
 	Version int64     `json:"version"`
 	Time    time.Time `json:"time"`
@@ -31,11 +31,11 @@ func (m *message) envelope() Event {
 	return Event{Version: from.Version, Key: m.Key, Type: m.Type, Time: from.Time, Command: m.Cause, Cause: from.Cause, Metadata: m.Metadata}
 }
 
-// reactionInvocations returns a key's invocations for a message with an event.
+// reactionInvocations returns the handler invocations for an event message.
 //
-// Usually that is one invocation. But a deploy may have added upgrades while the message was in flight or parked. If these
-// split the event, the key decides about its own parts in order, and forwards the parts that belong to other keys.
-// A forwarded part can arrive after later events, which the source has sent directly to those keys.
+// Usually there is one. But while the message was in flight or parked, a deploy may have added upgrades that split
+// the event. The key then handles its own parts in order, and forwards the parts that belong to other keys. A
+// forwarded part can arrive after later events that the source sent directly to those keys.
 func (d *definition) reactionInvocations(key string, m *message) (invocations []invocation, err error) {
 	defer recoverTo(&err)
 	if err := m.checkEnvelope(); err != nil {
@@ -79,7 +79,7 @@ func (d *definition) reactionInvocations(key string, m *message) (invocations []
 func forwardPart(source *definition, key string, part Event) invocation {
 	return invocation{run: func(_ any, d *Decision, _ any) error {
 		m, err := source.eventMessage(ownID(d.CommandID, strconv.Itoa(part.Part)), part)
-		if invalid := m.check(key); invalid != nil { // keys often come from callers, who must not be able to stop a saga
+		if invalid := m.check(key); invalid != nil { // an invalid key from user input must not block the saga
 			d.refused = errors.Join(d.refused, fmt.Errorf("%s does not get the event %s: %w", d.def.name, part.Type, invalid))
 			return nil
 		}

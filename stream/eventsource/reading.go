@@ -12,19 +12,21 @@ import (
 	"github.com/leatlog/leat/stream/internal/query"
 )
 
-// reading yields the events of a key, each once and in order, from whichever source has the next one.
+// reading yields a key's events once each and in order. It combines events from the app's stores, read replies and
+// the events topic.
 type reading struct {
 	conn *connection
 	key  string
-	// version is that of the last event that was yielded.
+	// version is the last version yielded.
 	version int64
 	yield   func(Event) bool
 }
 
-// errEnough means that the loop of the user has ended.
+// errEnough signals that the user has broken out of the range loop.
 var errEnough = errors.New("enough events")
 
-// take yields an event if it is the next one, and reports whether it is not after that.
+// take yields the event if it is next in sequence, and ignores duplicates. inOrder is false if there is a gap before
+// the event.
 func (r *reading) take(encoded []byte) (inOrder bool, err error) {
 	if version, _ := statekey.EventVersion(encoded); version != r.version+1 {
 		return version <= r.version, nil
@@ -42,10 +44,11 @@ func (r *reading) take(encoded []byte) (inOrder bool, err error) {
 	return true, nil
 }
 
-// history yields the events that the key has now.
+// history yields the key's existing events.
 //
-// The first read finds out how many these are. With an app, they then come from its stores. Those can lag a moment behind a commit, and are
-// not available during a rebalance. Whatever they cannot provide comes from further reads.
+// An initial read request determines the key's current version. If the client has an app, it then fetches the events
+// from the app's stores. The stores can briefly lag behind a commit and are unavailable during a rebalance, so any
+// missing events are fetched with more read requests.
 func (r *reading) history(ctx context.Context) error {
 	var request message
 	if r.conn.app == nil {
@@ -69,7 +72,8 @@ func (r *reading) history(ctx context.Context) error {
 	return err
 }
 
-// query yields the events up to a version, as far as the stores of the app provide them.
+// query yields events up to version last from the app's stores. It stops early, without an error, if the stores can't
+// provide them all.
 func (r *reading) query(ctx context.Context, partition int32, last int64) error {
 	if r.conn.app == nil || r.version >= last {
 		return nil
@@ -87,10 +91,11 @@ func (r *reading) query(ctx context.Context, partition int32, last int64) error 
 	return nil
 }
 
-// followBuffer is the number of events that wait for a slow follower. It gets older ones from the history.
+// followBuffer is the number of live events buffered per follower. A follower that falls further behind catches up
+// from the history.
 const followBuffer = 64
 
-// follow yields the history and then new events. It subscribes first, so that no event is between the two.
+// follow yields the history and then new events. It subscribes before reading the history, so that no event is missed.
 func (r *reading) follow(ctx context.Context) (err error) {
 	defer func() {
 		if ctx.Err() != nil {
@@ -117,7 +122,7 @@ func (r *reading) follow(ctx context.Context) (err error) {
 	return err
 }
 
-// takeEvents passes new events to those who follow their keys.
+// takeEvents delivers each new event to its key's followers.
 func (c *connection) takeEvents(records []plan.Record) {
 	for i := range records {
 		if r := &records[i]; c.live.has(r.Key) {

@@ -25,7 +25,7 @@ type Recorded[E any] struct {
 	Data     E
 }
 
-// anyRecorded is a [Recorded] with any type of data.
+// anyRecorded is implemented by every instantiation of [Recorded].
 type anyRecorded interface {
 	dataType() reflect.Type
 	toEvent() Event

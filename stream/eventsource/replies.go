@@ -20,15 +20,18 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// Every message reaches its entity through the commands topic, which gives the message its place and its time. The reply
-// takes one of two paths. If the client has a stream from the key's owner, the owner sends the reply there as soon as
-// the commit is durable. Otherwise the reply is part of the transaction, and the client reads it from the replies topic.
+// Every message reaches its entity through the commands topic, which orders and timestamps it. The reply takes one of
+// two paths. If the client has a direct stream from the key's owner, the owner sends the reply on that stream once
+// the commit is durable. Otherwise the reply is part of the transaction, and the client reads it from the replies
+// topic.
 //
-// Suppose that the owner commits a deposit, and crashes before it has sent the reply. No later owner will read that command
-// again. So when a stream ends, or a reply is overdue, the call writes its message once more, with resentHeader.
+// Direct replies can be lost. Suppose that the owner commits a deposit and crashes before replying. No later owner
+// will read that command again. So when a stream ends or a reply is overdue, the client resends the message with
+// resentHeader.
 
-// resentHeader marks the copy of a message that is already stored. The entity decides the copy only if it remembers
-// that it refused the original for now. So a single Send never counts twice, even if the original is forgotten by then.
+// resentHeader marks a message that was resent because its reply was lost. The entity runs the handler for such a
+// copy only if it remembers temporarily refusing the original. A single Send therefore never takes effect twice, even
+// if the original's outcome has expired.
 const resentHeader = "leat.resent"
 
 // errReplyLost means that a message is stored, and that its reply may be lost.
@@ -41,8 +44,8 @@ type answer struct {
 	err error
 }
 
-// isFinal reports whether the answer holds even if a copy of its message is stored. Other answers, including
-// codeFailed, may be temporary refusals, after which the entity decides the copy.
+// isFinal reports whether the answer stands even if the message has been resent. Other answers, including codeFailed,
+// may be temporary refusals, in which case the resent copy can still succeed.
 func (a answer) isFinal() bool {
 	return a.Error == nil || a.Error.Code == codeRejected || a.Error.Code == codeConflict || a.Error.Code == codeReused
 }
@@ -69,19 +72,19 @@ func (c *connection) call(ctx context.Context, key string, m message, decided bo
 	case sent && m.Kind == kindCommand:
 		err = fmt.Errorf("%w: %w: send it again with the id %q", ErrUnknownOutcome, err, m.ID)
 	case sent:
-		err = fmt.Errorf("no answer: %w: check that the app runs", err)
+		err = fmt.Errorf("no answer: %w: check that the app is running", err)
 	}
 	return answer{}, fmt.Errorf("eventsource: %s, key %q: %w", c.def.name, key, err)
 }
 
-// exchange is one write of a message. The reply can arrive until the exchange is closed.
+// exchange is a single attempt to send a message and receive the reply. It listens for the reply until it is closed.
 type exchange struct {
 	conn    *connection
 	key     string
 	message message
 
 	replies *subscription[answer] // nil until run has subscribed
-	// sent reports whether the message may be stored.
+	// sent is set if the message may have reached the topic.
 	sent bool
 }
 
@@ -114,8 +117,8 @@ func (x *exchange) run(ctx context.Context, more []topology.Header, streamEnded 
 	return x.waitForDirectReply(ctx, streamEnded)
 }
 
-// directReplyTimeout is how long a call trusts an open stream. An owner that loses the cluster during a commit never
-// learns the result, so it neither answers nor ends the stream.
+// directReplyTimeout is how long a call waits for a direct reply before resending. An owner that is disconnected from
+// the cluster during a commit never learns the result, so it neither replies nor closes the stream.
 const directReplyTimeout = 10 * time.Second
 
 func (x *exchange) waitForDirectReply(ctx context.Context, streamEnded <-chan struct{}) (answer, error) {
@@ -197,13 +200,14 @@ func (c *connection) takeDirectReply(r worker.Reply) {
 	c.replies.publish(r.Call, a)
 }
 
-// positionSuffix marks the ID of a call that wants a position.
+// positionSuffix is appended to a call ID if the caller needs [Reply.Position].
 const positionSuffix = "+"
 
-// takeReplies passes replies from the topic to this client's calls.
+// takeReplies delivers replies from the topic to this client's waiting calls, and determines their positions.
 //
-// The task does not know at which offsets its events will be. But the cluster had them before the transaction ended, so they are below the
-// high watermark when the reply becomes visible. One lookup serves all replies of a commit.
+// A task doesn't know its events' offsets when it writes a reply. But the events were replicated before the
+// transaction committed, so once the reply is visible, the events partition's high watermark is a safe position. One
+// lookup serves all replies from a commit.
 func (c *connection) takeReplies(records []plan.Record) {
 	waiting := map[string]answer{}
 	partitions := map[client.Partition]bool{}

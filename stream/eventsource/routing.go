@@ -7,7 +7,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// routeRows tells a rescale to which of the entity's keys each row belongs.
+// routeRows declares how to find each store row's entity key, so that a rescale can move the row to the right
+// partition.
 func (op *operator) routeRows() {
 	keyFormat := serde.String.Name()
 	op.outcomes.RoutedBy(keyFormat, ownerOfOutcome)
@@ -29,13 +30,14 @@ func ownerOfEvent(row []byte) []byte {
 	return key
 }
 
-// ownerOfOutcome returns nil for the metadata row and for messages without a valid key. Every new task gets those rows.
+// ownerOfOutcome extracts the entity key from an outcome's row key. It returns nil for the metadata row and for
+// messages without a valid key. A rescale copies those rows to every new task.
 func ownerOfOutcome(row []byte) []byte {
 	_, keyAndID, _ := statekey.SplitWindowKey(row)
 	return rowKeyPart(keyAndID, 0)
 }
 
-// ownerOfPending follows the layout that [agent] describes.
+// ownerOfPending extracts the entity key from a row key in the pending store. See [agent] for the layout.
 func ownerOfPending(row []byte) []byte {
 	switch string(rowKeyPart(row, 0)) {
 	case "due":

@@ -13,7 +13,7 @@ import (
 // So a [Client] seals each call ID: the ID contains a hash of the record's key and value, and an owner repeats a sealed ID only
 // for a record with that hash. An exact copy is merely a retry. The ID's random part keeps anyone from sending the copy first.
 
-// sealPrefix begins a sealed call ID. The hash and a random text follow.
+// sealPrefix starts a sealed call ID. It is followed by the record's hash and a random string.
 const sealPrefix = "leat:"
 
 func sealOf(key string, value [sha256.Size]byte) string {

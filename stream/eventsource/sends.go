@@ -5,11 +5,12 @@ import (
 	"reflect"
 )
 
-// Sends lets the entity send commands of type C to the entity target with [Decision.Send], without a function for their outcomes. Use it for
-// commands that you expect to be accepted, such as giving a reservation back. If one is refused after all, the app reports that in its log, in a metric
-// and in the console, with both keys and the reason.
+// Sends lets the entity send commands of type C to target with [Decision.Send], without handling their outcomes. Use
+// it for commands that you expect to be accepted, such as releasing a reservation. If a command is refused anyway,
+// the app counts the refusal in a metric, and shows both keys and the reason in its log and in the console.
 //
-// A deploy can replace Sends by [Entity.Outcome] and back, also while commands are under way. Both entities must be passed to the same call of [Add].
+// A deploy can switch between Sends and [Entity.Outcome] even while commands are in flight. Both entities must be
+// passed to the same [Add] call.
 func (e *Entity[S]) Sends[C any](target AnyEntity) *Entity[S] {
 	name, command := target.definition().name, storedName(reflect.TypeFor[C]())
 	return e.Outcome(target, func(_ S, d *Decision, o Outcome[C]) error {

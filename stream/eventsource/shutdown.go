@@ -17,8 +17,8 @@ const awaitAtShutdown = 3 * time.Second
 // is ready, and safe for concurrent use.
 type shutdowns struct {
 	mu sync.Mutex
-	// begun has a context for each server, which ends when its shutdown begins. A server never forgets a shutdown hook, so
-	// requests can't register their own.
+	// begun maps each server to a context that is canceled when shutdown begins. Shutdown hooks can't be unregistered, so
+	// a hook per request would leak.
 	begun map[*http.Server]context.Context
 }
 

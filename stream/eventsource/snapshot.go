@@ -14,30 +14,33 @@ import (
 
 // snapshot is the state of a key after its first Version events.
 type snapshot struct {
-	// Model identifies the program that has computed the state: its version, the shape of the type, and how it converts old events.
+	// Model identifies the code that computed the state. It combines the entity's Version option, the state type's fields
+	// and the event upgrades.
 	Model   string `json:"model"`
 	Version int64  `json:"version"`
-	// Time is that of the last event.
+	// Time is the last applied event's time.
 	Time  time.Time `json:"time"`
 	State any       `json:"state"`
 
 	// epoch tells two deploys of the same model apart, see epoch.go.
 	epoch int64
-	// current is set if the key is known to have exactly these events. It is lost when the snapshot leaves the cache.
+	// current is set once the snapshot is known to match the key's history. It isn't stored, so it resets when the
+	// snapshot is evicted from the cache.
 	current bool
 	// backup is the encoded snapshot as of backupVersion, or nil. See [backupEvents].
 	backup        []byte
 	backupVersion int64
 }
 
-// storedSnapshot adds the epoch to a snapshot's JSON. A deploy would refuse a new exported field in snapshot itself,
-// although a snapshot without an epoch is simply computed again.
+// storedSnapshot adds the epoch to a snapshot's JSON. It is a separate type because the deploy check would refuse a
+// new exported field in snapshot. Old snapshots without an epoch are simply recomputed.
 type storedSnapshot struct {
 	snapshot
 	Epoch int64 `json:"epoch"`
 }
 
-// snapshotSerde stores snapshots. It reads those of another model as the empty snapshot, from which the state is computed again.
+// snapshotSerde encodes snapshots. A snapshot with a different Model decodes as empty, which causes the state to be
+// recomputed from the events.
 type snapshotSerde struct {
 	def   *definition
 	model string
@@ -57,7 +60,7 @@ func newSnapshotSerde(d *definition) snapshotSerde {
 	return snapshotSerde{d, model}
 }
 
-// Name is the same for all models, so that a deploy accepts the change.
+// Name doesn't depend on the model, so that changing the state type doesn't fail the deploy check.
 func (snapshotSerde) Name() string { return "json(snapshot)" }
 
 func (s snapshotSerde) Append(dst []byte, v *snapshot) ([]byte, error) {
@@ -83,7 +86,7 @@ func (s snapshotSerde) Decode(src []byte) (v *snapshot, err error) {
 	return v, nil
 }
 
-// apply adds the next event, or the next part of the last event.
+// apply advances the snapshot by one event, or by one part of a split event.
 func (s *snapshot) apply(d *definition, e Event) (err error) {
 	if e.Part <= 1 && e.Version != s.Version+1 {
 		return d.missing(e.Key, s.Version+1)

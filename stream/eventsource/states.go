@@ -12,15 +12,17 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// States returns a table with the state of each key that has events. Join it, aggregate it, query it, or write it to a database:
+// States returns a table with the current state of every key that has events. You can join it, aggregate it, query
+// it, or write it to a database:
 //
 //	orders.States("all-orders", t.From(orders.Events())).ToSink("rows", postgres.Upsert(url, "orders", toRow))
 //
-// The table is computed from events with the functions of the entity, so it works in any app, whether or not that runs the entity. events must be
-// all of [Entity.Events], from their start. A missing event stops the task under every error policy. name is the name of the store.
+// The table is computed with the entity's event handlers, so it also works in apps that don't run the entity. name is
+// the store's name. events must be the unfiltered [Entity.Events] topic, read from the beginning. A missing event
+// stops the task, regardless of the error policy.
 //
-// If you raise [Version] or change the state's fields, the next deploy will rebuild the table and the stores downstream
-// of it, while the previous program keeps running. See [topology.Version].
+// If you raise [Version] or change the state's fields, the next deploy will rebuild the table and the stores
+// downstream of it, while the previous program keeps running. See [topology.Version].
 func (e *Entity[S]) States(name string, events *topology.Stream[string, Event]) *topology.Table[string, S] {
 	return e.def.states(name, events).MapValues(func(row stateRow) S {
 		state, err := e.def.decodeState(row.State)
@@ -31,17 +33,19 @@ func (e *Entity[S]) States(name string, events *topology.Stream[string, Event]) 
 	}, topology.Named(name+"-decoded"), topology.OnError(topology.Fail()))
 }
 
-// stateRow is a row of the table of states. The state is encoded, because a function for events may change it in place, while a join or an
-// aggregation still needs the one before.
+// stateRow is a row in the [Entity.States] table. The state is kept encoded because an event handler may modify it in
+// place while a downstream join or aggregation still needs the previous value.
 type stateRow struct {
-	// Version counts the complete events in the row, and Parts the parts that it has of the next one.
+	// Version is the last event that was applied completely. Parts counts the applied parts of the next event, if that
+	// event is split.
 	Version int64           `json:"version"`
 	Parts   int             `json:"parts,omitzero"`
 	State   json.RawMessage `json:"state"`
-	// Later has the events that State lacks, because JSON cannot keep the states after them, such as a mean of no values. The entity
-	// encodes a state only now and then, so it can pass through such a one.
+	// Later holds events that aren't reflected in State yet, because the resulting state can't be encoded as JSON (it may
+	// contain NaN, for example). The entity itself doesn't encode its state after every event, so a valid history can
+	// pass through such states.
 	Later []json.RawMessage `json:"later,omitempty"`
-	// Last tells the last event from another record with its version.
+	// Last is a hash that identifies the last event. It detects a different event with the same version.
 	Last string `json:"last"`
 }
 
@@ -51,7 +55,8 @@ func (d *definition) states(name string, events *topology.Stream[string, Event])
 		topology.ValueSerde(serde.WithName(format, serde.JSON[stateRow]())), topology.OnError(topology.Fail()))
 }
 
-// advance returns a row after an event. An event that the row includes already comes again if the offsets of the app were moved back.
+// advance applies an event to a row. It skips events that the row already includes, which reappear if the app's
+// offsets are rewound.
 func (d *definition) advance(row stateRow, r *topology.Record[string, Event]) (stateRow, error) {
 	e := r.Value
 	last := digest(e.Command, strconv.FormatInt(e.Time.UnixMilli(), 10))[:8]
@@ -76,7 +81,7 @@ func (d *definition) advance(row stateRow, r *topology.Record[string, Event]) (s
 			return row, err
 		}
 	}
-	encoded, err := json.Marshal(e) // first, because the function for the event can change its data
+	encoded, err := json.Marshal(e) // encode first, because the event handler may modify the data
 	if err != nil {
 		return row, err
 	}

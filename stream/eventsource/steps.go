@@ -8,25 +8,27 @@ import (
 	"time"
 )
 
-// A saga usually takes a step, such as sending a command, and sets a timeout in case the step leads nowhere. Suppose
-// that the saga starts at 12:00 with a timeout of ten minutes, but the app is down until 12:30. By its deadline alone,
-// the timeout would fire before the step had a chance. So:
+// A saga usually takes a step, such as sending a command, and sets a timeout in case nothing comes of it. Suppose
+// that the saga starts at 12:00 with a ten-minute timeout, but the app is down until 12:30. Going by the deadline
+// alone, the timeout would fire before the step had a chance to run. So:
 //
-//	A timeout fires no earlier than half of its wait after the steps of its decision have run.
+//	A timeout fires no earlier than wait/2 after its decision's steps have run.
 //
-// The timeout above fires at 12:35. Its decision still has the time 12:10, so schedules don't drift. Counting the whole
-// wait would delay every timeout by the app's latency, while half of it changes nothing for an app that keeps up.
-// There are two exceptions: only the first maxSteps steps count, and a timeout that sets itself again never waits.
+// The timeout above fires at 12:35. Its Decision.Time is still 12:10, so schedules don't drift. Restarting the full
+// wait would delay every timeout by the app's latency, whereas half the wait makes no difference to an app that keeps
+// up. There are two exceptions: only the first maxSteps steps count, and a timeout that reschedules itself never
+// waits.
 //
-// The app's clock must not decide when a timeout fires, see [agent]. So each step is confirmed by a tick in the saga's
-// partition, and the tick's append time counts:
+// The app's clock must not determine when a timeout fires; see [agent]. Each step is therefore confirmed by a tick
+// message in the saga's partition, and the step counts as having run at the tick's append time:
 //
-//   - After a command or an event, the saga sends a tick to the same key, and that key's task returns it. The tick waits
-//     in the same backlog as the message. It also returns if the key is parked, which is a good reason to time out.
-//   - For a call, the saga sends itself the tick when the first attempt ends. A call that hangs must not disable the
-//     timeout, so the tick is sent at the latest when the attempt has run for a quarter of the wait.
+//   - After sending a command or an event, the saga sends a tick to the same key, and the receiving task echoes it.
+//     The tick waits in the same backlog as the message. It is echoed even if the key is parked, since that is a good
+//     reason to time out.
+//   - For a call, the saga sends itself the tick when the first attempt ends. A hanging call must not disable the
+//     timeout, so the tick is sent anyway once the attempt has run for wait/4.
 
-// step is either a message to an entity's key, or a call.
+// step is an action that must run before a timeout may fire: either a message to an entity key, or a call.
 type step struct {
 	Entity string `json:"entity,omitempty"`
 	Key    string `json:"key,omitempty"`
@@ -39,7 +41,7 @@ func (s step) id() string { return digest(s.Entity, s.Key, s.Call) }
 // maxSteps limits the steps that a timeout waits for, because each one costs two ticks per timeout.
 const maxSteps = 8
 
-// stepsOf returns a decision's first steps.
+// stepsOf returns up to maxSteps distinct steps from a decision's effects.
 func (h *handling) stepsOf(effects []effect) (steps []step) {
 	for _, e := range effects {
 		if s, ok := h.asStep(e); ok && len(steps) < maxSteps && !slices.Contains(steps, s) {
@@ -77,7 +79,7 @@ func (h *handling) awaitSteps(effects []effect) error {
 		return nil
 	}
 	for _, e := range effects {
-		// A recurring timeout has to keep its place among the commands while it catches up.
+		// Don't postpone a recurring timeout. It must stay in time order with the commands while the app catches up.
 		recurs := h.message.Kind == kindTimeout && h.message.Name == e.message.Name
 		if e.message.Kind != kindTimeout || recurs {
 			continue
@@ -105,7 +107,7 @@ func (row *pendingRow) awaitsSteps() bool { return row.AtLeastMS > 0 }
 
 // requestTicks arranges for a tick for each step that a timeout waits for. Repeating the request does no harm.
 func (a *agent) requestTicks(key string, timeout *pendingRow) (err error) {
-	if len(timeout.Steps) == 0 { // an earlier release has stored the row
+	if len(timeout.Steps) == 0 { // the row was written by an earlier release
 		return a.send(a.def.name, key, message{Kind: kindTick, ID: timeout.Message.ID, Name: timeout.Message.Name})
 	}
 	for _, s := range timeout.Steps {
@@ -185,16 +187,16 @@ func (a *agent) tickForSlowCalls() error {
 	return nil
 }
 
-// takeTick handles a tick that the cluster has appended at a given time.
+// takeTick handles a tick read from the commands topic. appended is the tick's append time.
 func (a *agent) takeTick(key string, tick *message, appended time.Time) error {
 	switch {
-	case tick.Name == "": // it only tells the time
+	case tick.Name == "": // a plain tick, which only advances time
 		a.ticked(tick.ID, appended)
 		return nil
-	case tick.Entity == "": // it has come back to the saga
+	case tick.Entity == "": // the tick confirms one of this saga's steps
 		return a.confirmStep(key, tick, appended)
 	}
-	// The tick has followed a saga's step to this entity, and must be returned.
+	// A saga sent this tick to learn when its preceding message was processed, so echo it back.
 	invalid := cmp.Or(checkName("key", tick.Key), checkName("id", tick.ID), checkName("name", tick.Name), checkName("cause", tick.Cause))
 	if invalid != nil || a.peer(tick.Entity) == nil { // during a deploy, the sender will ask again
 		return nil
@@ -226,12 +228,14 @@ func (a *agent) confirmStep(key string, tick *message, appended time.Time) error
 // overdue tracks the timeouts that are past their deadlines, but still wait for steps. They are hidden in the index.
 type overdue struct {
 	entries []entry
-	// checkAt is the wall time at which their ticks are requested again. The pause doubles while any of them waits.
+	// checkAt is the wall time at which to request the missing ticks again. pause doubles each time, until no timeout is
+	// overdue.
 	checkAt int64
 	pause   time.Duration
 }
 
-// holdBack sets an overdue timeout aside. Its ticks are probably on their way, but retention may have deleted them.
+// holdBack hides an overdue timeout until its steps are confirmed. The confirming ticks are probably in flight, but
+// it requests them again in case retention has deleted them.
 func (a *agent) holdBack(e entry, timeout *pendingRow) error {
 	o := &a.overdue
 	if len(o.entries) == 0 {
@@ -243,7 +247,8 @@ func (a *agent) holdBack(e entry, timeout *pendingRow) error {
 	return a.requestTicks(e.key, timeout)
 }
 
-// checkOverdue reports the timeouts that still wait, and returns them to the index, from where they reach holdBack again.
+// checkOverdue periodically warns about timeouts that are still waiting for steps. It also unhides them, so that
+// holdBack will request their ticks again.
 func (a *agent) checkOverdue() {
 	o := &a.overdue
 	if len(o.entries) == 0 || a.ctx.WallTime() < o.checkAt {

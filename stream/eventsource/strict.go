@@ -19,27 +19,29 @@ import (
 	"github.com/leatlog/leat/internal/jsonfield"
 )
 
-// encoding/json ignores fields that it does not know. After Amount was renamed to Cents, it would read every old deposit as one of 0, and
-// an old process would record a command without the field that a new one has added. So a value is accepted only if all of it has
-// arrived in the Go value, apart from the fields in [Entity.Removed].
+// encoding/json ignores unknown fields. If Amount were renamed to Cents, every old deposit would be read as 0.
+// Likewise, an old process would silently drop a command field that a new process had added. So we accept JSON only
+// if decoding loses nothing, apart from the fields declared with [Entity.Removed].
 //
-// The decoder can check that itself for most types. The code in this file names the field, and covers the types that decode themselves.
+// For most types, the decoder can check this itself. The code in this file identifies the offending field, and
+// handles types with custom JSON methods.
 
-// strictly are the rules of encoding/json, except that an unknown or repeated field is an error.
+// strictly decodes like encoding/json, but rejects unknown and duplicate fields.
 var strictly = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsonv2.RejectUnknownMembers(true), jsontext.AllowDuplicateNames(false))
 
-// strictness is what the decoder of a type knows besides the type.
+// strictness holds the per-type settings for detecting data loss during decoding.
 type strictness struct {
-	// plain is set if decoding with the options strictly notices every loss.
+	// plain is set if the JSON decoder's own checks are enough to detect any data loss for this type.
 	plain bool
-	// removed are the paths of the fields that may be left out.
+	// removed lists the field paths that may be ignored.
 	removed []string
 }
 
-// Removed declares that the command, event, timeout or call T had fields which it no longer needs. Their contents are left out when
-// a T is read. Any other field that T lacks is an error, because it may have been renamed, or added by a newer program.
+// Removed declares fields that were deliberately removed from the command, event, timeout or call type T. They are
+// ignored when a T is decoded. Any other unknown field is an error, because it may have been renamed, or added by a
+// newer program.
 //
-// A field has its name in JSON. The path of a nested one has dots, and leaves out indexes and the keys of maps:
+// Use the fields' JSON names. For a nested field, use a dotted path without slice indexes or map keys:
 //
 //	accounts.Removed[Opened]("Fax", "Addresses.Floor")
 func (e *Entity[S]) Removed[T any](fields ...string) *Entity[S] {
@@ -69,7 +71,7 @@ func (d *definition) checkRemoved() (mistakes []string) {
 	return mistakes
 }
 
-// strictnessOf returns the strictness that all uses of a type in the entity share.
+// strictnessOf returns the entity's decoding settings for t, creating them on first use.
 func (d *definition) strictnessOf(t reflect.Type) *strictness {
 	if d.strictness == nil {
 		d.strictness = map[reflect.Type]*strictness{}
@@ -108,7 +110,7 @@ func parse(data []byte) (tree any) {
 	return tree
 }
 
-// isCustom reports whether a type has methods that can use other fields than its own.
+// isCustom reports whether t has custom JSON methods, in which case its JSON fields may differ from its Go fields.
 func isCustom(t reflect.Type) bool {
 	switch reflect.Zero(reflect.PointerTo(t)).Interface().(type) {
 	case *time.Time, *json.RawMessage:
@@ -119,8 +121,8 @@ func isCustom(t reflect.Type) bool {
 	return false
 }
 
-// isPlain reports whether a type contains neither custom types, nor arrays, which drop the elements that do not fit, nor interfaces,
-// which round numbers.
+// isPlain reports whether t is free of types that can silently lose data during decoding: types with custom JSON
+// methods, arrays (which drop extra elements) and interfaces (which round large numbers).
 func isPlain(t reflect.Type, seen map[reflect.Type]bool) bool {
 	if seen[t] {
 		return true
@@ -139,7 +141,8 @@ func isPlain(t reflect.Type, seen map[reflect.Type]bool) bool {
 	return t.Kind() != reflect.Array && t.Kind() != reflect.Interface
 }
 
-// check returns an error if a type, which has decoded some JSON without an error, has no place for a part of it. path leads to that JSON.
+// check returns an error if decoding the JSON tree into a t would silently drop data. path is the tree's location in
+// the document.
 func (s *strictness) check(t reflect.Type, tree any, path string) error {
 	object, _ := tree.(map[string]any)
 	list, _ := tree.([]any)
@@ -212,8 +215,9 @@ func (e unknownFieldError) Error() string {
 // maxProbes limits how often checkCustom decodes a value again, so that a caller cannot make that take quadratic time.
 const maxProbes = 32
 
-// checkCustom is check for a type that encodes or decodes itself. Its fields are not known, so this tries them out: a field is lost if it
-// is not empty, the type does not write it again, and the value would be the same without it.
+// checkCustom detects data loss in a type with custom JSON methods. Reflection can't reveal which fields such a type
+// reads, so checkCustom experiments. A non-empty field counts as lost if it is missing after re-encoding, and
+// removing it from the input doesn't change the decoded value.
 func (s *strictness) checkCustom(t reflect.Type, whole any, path string) error {
 	decode := func() any {
 		data, _ := json.Marshal(whole) // it came from JSON

@@ -7,9 +7,9 @@ import (
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 )
 
-// AfterNamed is [Decision.After] for a key that needs several timeouts of one type, such as one for each item of a cart. It replaces only
-// the timeout with the same name, whatever its type is. A name is UTF-8 without control characters, of up to 512 bytes. After uses the name of
-// the type.
+// AfterNamed is like [Decision.After], but lets a key have several timeouts of the same type, such as one per item in
+// a cart. It replaces any pending timeout with the same name, regardless of type. The name must be at most 512 bytes
+// of UTF-8, without control characters. Timeouts scheduled with After use their type's name.
 func (d *Decision) AfterNamed(name string, wait time.Duration, timeout any) {
 	m, err := d.timeout(timeout)
 	m.Name = name
@@ -25,7 +25,7 @@ func timeoutKey(key, name string) string { return rowKey("timeout", key, name) }
 
 // setTimeout sets or replaces a timeout of the key.
 func (h *handling) setTimeout(wait time.Duration, m message) error {
-	if h.message.Kind == kindTimeout { // otherwise a timeout that sets itself again would keep the time from advancing
+	if h.message.Kind == kindTimeout { // a timeout that reschedules itself with no delay would loop forever
 		wait = max(wait, time.Millisecond)
 	}
 	due := h.now.Add(wait).Truncate(time.Millisecond)
@@ -47,7 +47,7 @@ func (h *handling) cancelTimeout(name string) error {
 	return err
 }
 
-// removeTimeout returns the timeout that it has removed, or nil.
+// removeTimeout deletes the named timeout and returns it, or nil if there was none.
 func (h *handling) removeTimeout(name string) (*pendingRow, error) {
 	row, err := h.get(timeoutKey(h.key, name))
 	if err != nil || row == nil {
@@ -56,7 +56,8 @@ func (h *handling) removeTimeout(name string) (*pendingRow, error) {
 	return row, cmp.Or(h.due.remove(h.agent, entry{row.Due.UnixMilli(), h.key, name}), h.delete(timeoutKey(h.key, name)))
 }
 
-// fire handles a timeout that is due. Its row stays until it is decided, so that a message which is parked in front of it can still cancel it.
+// fire handles a timeout that is due. The timeout's row is kept until its handler has succeeded, so that if the key
+// is parked, an earlier parked message can still cancel the timeout.
 func (a *agent) fire(e entry) error {
 	row, err := a.get(timeoutKey(e.key, e.name))
 	if err == nil && row != nil && row.awaitsSteps() {

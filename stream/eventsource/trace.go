@@ -7,14 +7,15 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// Within and between entities, a trace travels in the metadata, which reaches events, timeouts and calls anyway. Each step replaces the
-// trace context there by its own span.
+// Entities propagate trace context in the metadata, which already reaches events, timeouts and calls. Each step
+// updates the trace context to point to its own span.
 
-// Trace returns the span in which the event was decided, from its [Metadata], or the zero value. An app with a tracer continues it when it
-// reads the event.
+// Trace returns the trace context in the event's [Metadata], or the zero value if there is none. It identifies the
+// span of the decision that recorded the event. An app with a tracer continues this trace when it reads the event.
 func (e Event) Trace() report.TraceContext { return e.Metadata.trace() }
 
-// Trace implements [plan.TraceCarrier]. The command of a caller has its latest span in its headers instead, where the writer puts it.
+// Trace implements [plan.TraceCarrier]. It returns the zero value for a client's command, whose latest span is in the
+// record headers instead.
 func (m message) Trace() report.TraceContext {
 	if m.Entity == "" {
 		return report.TraceContext{}
@@ -26,8 +27,8 @@ func (m Metadata) trace() report.TraceContext {
 	return report.TraceContext{Parent: m[plan.HeaderTraceParent], State: m[plan.HeaderTraceState]}
 }
 
-// withTrace returns a copy with another trace context. It returns m if there is none, or if it does not fit: tracing must not make a
-// message invalid.
+// withTrace returns a copy of m with the given trace context. It returns m unchanged if trace is empty or would
+// exceed the metadata limits, because tracing must never make a message invalid.
 func (m Metadata) withTrace(trace report.TraceContext) Metadata {
 	if trace.Parent == "" {
 		return m
@@ -50,14 +51,14 @@ func (h *handling) adoptTrace(headers []plan.Header) {
 	}
 }
 
-// startSpan begins the span of a step for a message, if that belongs to a trace. It returns the metadata for what the step causes. It
-// can be used on any goroutine.
+// startSpan starts a span for handling m, if m is part of a trace. It returns the metadata to attach to the resulting
+// events and messages. It may be called from any goroutine.
 func (a *agent) startSpan(ctx context.Context, kind plan.StepKind, m *message) (_ context.Context, _ Metadata, end func(error)) {
 	if a.tracer == nil {
 		return ctx, m.Metadata, func(error) {}
 	}
 	step := plan.Step{Kind: kind, Parent: m.Metadata.trace(), App: a.ctx.App(), Operator: a.def.name}
-	if a.def.handlers[m.route()] != nil || kind == plan.CallStep { // a caller can send any text as a type
+	if a.def.handlers[m.route()] != nil || kind == plan.CallStep { // keep arbitrary type names from callers out of spans
 		step.Type = m.Type
 	}
 	ctx, trace, end := a.tracer.Start(ctx, step)

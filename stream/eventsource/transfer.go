@@ -13,34 +13,36 @@ import (
 	"github.com/leatlog/leat/stream/internal/eventlog"
 )
 
-// Export writes all events of the entity as JSON lines, in the form of [Event], and returns their number. The events of each key are in order.
-// It changes nothing, and the app may be running. The option --export-events of package program does the same.
+// Export writes all of the entity's events as JSON lines in the [Event] format, and returns the number of events.
+// Each key's events are in order. Export is read-only, so the app can keep running. Package program offers the same
+// function as --export-events.
 //
-// After the events, the file lists the stream commands that recorded no event, so that [Entity.Import] can restore their outcomes.
-// Pending timeouts, calls and parked messages are only counted, in the last line and in a warning. A savepoint includes them.
+// After the events, the file lists the stream commands that recorded no event, so that [Entity.Import] can restore
+// their outcomes. Pending timeouts, calls and parked messages are not exported, but are counted in the last line and
+// in a warning. Use a savepoint to preserve them.
 //
-// Stray records, which the entity ignores, are left out and logged. config needs only the settings of the connection.
+// Stray records that the entity ignores are logged and omitted. config only needs connection settings.
 func (e *Entity[S]) Export(ctx context.Context, config stream.Config, to io.Writer) (events int64, err error) {
 	return e.def.withLog(config, func(l *eventlog.Log) (int64, error) { return l.Export(ctx, to) })
 }
 
-// Import adds the events in JSON lines to the entity, and returns how many of them were new. The option --import-events of package program
-// does the same. A line needs at least these fields of [Event]:
+// Import adds events from JSON lines to the entity, and returns the number of new events. Package program offers the
+// same function as --import-events. Each line needs at least these [Event] fields:
 //
 //	{"version":1,"key":"ann","type":"Deposited","time":"2026-05-04T09:30:00Z","data":{"Amount":10}}
 //
-// It reads the lines twice, and writes nothing unless all of them are right: the entity understands each event completely, the versions of a
-// key follow each other and those that are stored, and its times neither go back nor lie in the future. An event that is stored already
-// must be the same, and is skipped. So an import that was interrupted can simply run again.
+// Import validates all lines before writing any. The entity must know each event's type and fields. Each key's
+// versions must continue its stored history without gaps, and its times must not decrease or be in the future. Events
+// that are already stored must match, and are skipped, so you can simply rerun an interrupted import.
 //
-// The entity will remember the command ID of each imported event for ever. If a stream or a caller sends that ID to the same key again,
-// the reply has the imported events, and nothing is decided.
+// The entity remembers each imported event's command ID forever. If the same key receives that ID again, no handler
+// runs, and the reply contains the imported events.
 //
-// If the exported entity had pending timeouts, calls or parked messages, an import anywhere else would lose them, and is refused. Use a
-// savepoint, or set config.AcceptLostRecords.
+// If the exported entity had pending timeouts, calls or parked messages, importing it elsewhere would lose them, so
+// Import fails. Use a savepoint instead, or set config.AcceptLostRecords.
 //
-// The app of the entity must be stopped, and does not start until the import is complete. Sagas do not react to imported events. config
-// needs only the settings of the connection, and ReplicationFactor if the topics do not exist yet.
+// The entity's app must be stopped, and won't start until the import is complete. Sagas do not react to imported
+// events. config only needs connection settings, plus ReplicationFactor if the topics don't exist yet.
 func (e *Entity[S]) Import(ctx context.Context, config stream.Config, lines io.ReadSeeker) (added int64, err error) {
 	return e.def.withLog(config, func(l *eventlog.Log) (int64, error) { return l.Import(ctx, lines) })
 }

@@ -25,7 +25,7 @@ func (d *definition) typeOf(t reflect.Type) dataType {
 	} else if t.Kind() == reflect.Interface || checkName("name", name) != nil {
 		d.mistake("%v cannot be a command or an event: use a named type, such as a struct, and not a pointer to it", t)
 	} else if err := serde.CheckJSON(t); err != nil {
-		d.mistake("JSON cannot keep %s: %v", name, err)
+		d.mistake("%s can't be stored as JSON: %v", name, err)
 	} else if field := shape.Omitted(t, "json()"); field != "" {
 		d.mistake(`the field %s of %s has the tag json:"-", so it would arrive empty: remove the tag, and fill the field with HandlerFor`, field, name)
 	}
@@ -34,7 +34,7 @@ func (d *definition) typeOf(t reflect.Type) dataType {
 
 type named interface{ StoredName() string }
 
-// storedName returns the name of a type in topics, or "" if it has none.
+// storedName returns the name that identifies t in stored records, or "" if t is unnamed.
 func storedName(t reflect.Type) string {
 	switch {
 	case t == nil || t.Name() == "":
@@ -45,7 +45,8 @@ func storedName(t reflect.Type) string {
 	return t.Name()
 }
 
-// decode decodes a value of the type. Missing data is the zero value. Data that does not fit completely is an [ErrNotUnderstood].
+// decode decodes JSON into a new value of the type. Empty data yields the zero value. If any of the data would be
+// lost, decode returns [ErrNotUnderstood].
 func (t dataType) decode(data []byte) (_ any, err error) {
 	defer recoverTo(&err)
 	value := reflect.New(t.goType)
@@ -57,8 +58,8 @@ func (t dataType) decode(data []byte) (_ any, err error) {
 	return value.Elem().Interface(), nil
 }
 
-// marshal is json.Marshal for a value of the user. It encodes through a pointer, because encoding/json otherwise ignores methods with a
-// pointer receiver, such as those of big.Int. It would then write what decode cannot read.
+// marshal encodes a user's value as JSON. It encodes through a pointer, because encoding/json would otherwise ignore
+// pointer-receiver methods, such as big.Int's, and produce JSON that can't be decoded again.
 func marshal(value any) (_ []byte, err error) {
 	defer recoverTo(&err)
 	if value != nil {
@@ -73,10 +74,10 @@ func marshal(value any) (_ []byte, err error) {
 // empty, so a state that was stored with another shape must not be used.
 func shapeOf(t reflect.Type) uint32 { return shape.Of(t, "json()").Sum() }
 
-// maxNameBytes limits keys, the ids of commands, causes and the names of types.
+// maxNameBytes limits the length of keys, command IDs, causes and type names.
 const maxNameBytes = 512
 
-// checkName returns an error unless a text can be a key or an id. These appear in JSON, in logs and in the keys of stores.
+// checkName validates a key or an ID, which must be safe to use in JSON, logs and store keys.
 func checkName(what, text string) error {
 	switch {
 	case text == "":

@@ -15,18 +15,20 @@ import (
 	"github.com/leatlog/leat/stream/internal/pause"
 )
 
-// In a rolling deploy, a new process can send a command to a key that an old one still owns. If the owner does not know its type or one
-// of its fields, or cannot read the events of the key, it decides nothing. That is not the outcome of the command: the caller sends it
-// again with the same id, and a newer owner decides it.
+// During a rolling deploy, a new process can send a command to a key that an old process still owns. If the owner
+// doesn't know the command's type or one of its fields, or can't read the key's events, it refuses the command
+// temporarily. The caller retries with the same ID until a newer owner handles the command.
 //
-// The refused record itself must never be decided, although a newer owner would understand it if the topic were read again. Its caller
-// was told that nothing has happened. So the id gets a row among the outcomes that refuses only the records up to this one.
+// The caller has been told that the refused record had no effect. That must remain true even if a newer owner rereads
+// the topic. So the owner stores a row in the outcomes store that refuses all records with this ID up to the refused
+// record's append time.
 
-// ErrNotUnderstood means that a command, an event or a state has a type or a field that the program which reads it does not know, as
-// happens during a deploy. Nothing has changed, and the command can be sent again with the same [ID]. It is also an [ErrFailed].
+// ErrNotUnderstood means that a program encountered an unknown type or field in a command, event or state, typically
+// during a deploy. Nothing has changed, and the command can be resent with the same [ID]. This error also matches
+// [ErrFailed].
 //
-// A [Client] waits for an owner that understands, and returns this error only when its context ends. It returns the error
-// at once if the client's own program can't read an event.
+// If the key's owner is the outdated program, a [Client] keeps retrying, and returns this error only when its context
+// is done. If the client itself can't decode an event, it returns the error immediately.
 var ErrNotUnderstood error = notUnderstoodError{}
 
 type notUnderstoodError struct{}
@@ -36,7 +38,7 @@ func (notUnderstoodError) Is(target error) bool { return target == ErrFailed }
 
 const codeNotUnderstood = "not-understood"
 
-// unclearError is an [ErrNotUnderstood] with the text of its cause.
+// unclearError makes an error match [ErrNotUnderstood] without changing its message.
 type unclearError struct{ error }
 
 func (e unclearError) Unwrap() []error { return []error{ErrNotUnderstood, e.error} }
@@ -56,7 +58,7 @@ func (c *connection) callUntilUnderstood(ctx context.Context, key string, m mess
 		began := time.Now()
 		a, err := c.call(ctx, key, m, decided)
 		switch {
-		case err != nil && refused != nil: // it must not wrap refused, because this attempt may still be decided
+		case err != nil && refused != nil: // don't wrap refused, because the latest attempt may still take effect
 			return a, fmt.Errorf("%w (the previous attempt was %s)", err, refused.Error())
 		case err != nil, !a.needsNewerOwner():
 			return a, err
@@ -96,7 +98,8 @@ func (d *definition) withoutZeroField(m message, name string) (data json.RawMess
 	return data, err == nil
 }
 
-// omitUnlessIn deletes a field from the objects in a tree, unless the needed tree has the field at the same place.
+// omitUnlessIn deletes the named field from every object in tree, except where the corresponding object in needed
+// also has the field.
 func omitUnlessIn(tree, needed any, name string) (omitted bool) {
 	switch tree := tree.(type) {
 	case []any:
@@ -142,7 +145,8 @@ func (d *definition) withoutZeroFields(m message) json.RawMessage {
 	return short
 }
 
-// unclearRecord describes the latest record of a command that was not understood, or whose key was parked.
+// unclearRecord identifies a command's latest attempt that was temporarily refused, because it wasn't understood or
+// the key was parked.
 type unclearRecord struct {
 	// Sent is the record's append time in Unix milliseconds.
 	Sent int64 `json:"sent"`
@@ -159,8 +163,9 @@ func (m *message) checkEnvelope() error {
 // withoutZeros are the options with which a command is encoded for its fingerprint.
 var withoutZeros = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsonv2.OmitZeroStructFields(true))
 
-// fingerprint returns a text that is equal for a message and its retries. For a command, it depends neither on the order of the fields nor
-// on those that are zero, so that a retry can cross a deploy which adds one. The error is that of a command which is not understood.
+// fingerprint returns a hash that is the same for a message and its retries. A command's hash ignores field order and
+// zero fields, so a retry still matches after a deploy adds a field. If the command isn't understood, fingerprint
+// returns a hash of the raw message along with the error.
 func (d *definition) fingerprint(m *message) (string, error) {
 	if m.Kind != kindCommand {
 		return m.fingerprint(), nil
@@ -216,7 +221,7 @@ func (h *handling) wasRefused() error {
 	return unclear("it is not later than an attempt that was refused: send it again")
 }
 
-// refuseForNow answers a caller with an error that is not the outcome of its command.
+// refuseForNow replies with a temporary error. The caller may retry the command with the same ID.
 func (h *handling) refuseForNow(why *refusal) error {
 	if row := h.first; row == nil || (row.Unclear != nil && row.Unclear.Sent < h.now.UnixMilli()) {
 		if err := h.remember.add(h.key, h.message.ID, outcome{Unclear: &unclearRecord{Sent: h.now.UnixMilli()}}); err != nil {
@@ -227,8 +232,9 @@ func (h *handling) refuseForNow(why *refusal) error {
 	return h.answerCaller(reply{Error: why})
 }
 
-// withholdOutcome answers a command that this program doesn't understand, and whose ID already has an outcome. Suppose that
-// a newer owner has decided the command before a rollback. If the caller heard that nothing has changed, it might book twice.
+// withholdOutcome replies "unknown outcome" to a command that this program doesn't understand, but whose ID already
+// has an outcome. A newer version may have accepted the command before being rolled back. If we replied that nothing
+// had changed, the caller might submit the same payment again under a new ID.
 func (h *handling) withholdOutcome(notUnderstood error) error {
 	h.report(notUnderstood)
 	h.count(&refusal{Code: codeNotUnderstood})
@@ -237,7 +243,7 @@ func (h *handling) withholdOutcome(notUnderstood error) error {
 	return h.answerCaller(reply{Error: why, Withheld: true})
 }
 
-// codeOf returns the code of the reply for a failure.
+// codeOf returns the refusal code for err.
 func codeOf(err error) string {
 	if errors.Is(err, ErrNotUnderstood) {
 		return codeNotUnderstood
@@ -245,7 +251,8 @@ func codeOf(err error) string {
 	return codeFailed
 }
 
-// stateOf returns the state of a key. If its owner has a state with other fields, the client computes its own from the events.
+// stateOf fetches a key's state from its owner. If the owner's state type has different fields, stateOf computes the
+// state from the events instead.
 func (c *connection) stateOf(ctx context.Context, key string) (state any, version int64, err error) {
 	r, err := c.read(ctx, key, message{State: true})
 	switch {

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// upgrade is a function of [Entity.Upgrade].
+// upgrade is a conversion registered with [Entity.Upgrade].
 type upgrade struct {
 	// convert returns a value of the type newer, or a slice of them if toSlice is set.
 	convert func(old Event) any
@@ -15,13 +15,13 @@ type upgrade struct {
 	toSlice bool
 }
 
-// Upgrade adds a type of events that is no longer recorded. Whenever such an event is read, f converts it, so that
-// [Entity.Event], histories, reactions and topologies only deal with the new type. The topic keeps the old event. Old
-// can be a [Recorded], and New can be the Old of another upgrade.
+// Upgrade registers an event type that is no longer recorded. Whenever such an event is read, f converts it, so event
+// handlers, histories, reactions and topologies only see the new type. The stored event doesn't change. Old can be a
+// [Recorded], and upgrades can be chained.
 //
-// To split an event, add several upgrades for the same Old, or let f return a slice such as []ItemAdded. Readers get
-// the parts in that order, all with the stored event's version, time and metadata. Each stored event must result in at
-// least one part.
+// To split an event, add several upgrades for the same Old, or let f return a slice such as []ItemAdded. Readers
+// receive the parts in that order, all with the stored event's version, time and metadata. Each stored event must
+// produce at least one part.
 func (e *Entity[S]) Upgrade[Old, New any](f func(Old) New) *Entity[S] {
 	old, argument := eventParameter(reflect.TypeFor[Old]())
 	e.def.addUpgrade(old, reflect.TypeFor[New](), f != nil, func(event Event) any { return f(argument(event).(Old)) })
@@ -65,7 +65,7 @@ func (d *definition) checkUpgrades() (mistakes []string) {
 	return mistakes
 }
 
-// predecessorsOf returns the types whose upgrades lead to a type, in any number of steps.
+// predecessorsOf returns the event types that are upgraded to the named type, directly or indirectly.
 func (d *definition) predecessorsOf(name string) []string {
 	replaced := slices.Clone(d.upgradedFrom[name])
 	for i := 0; i < len(replaced); i++ {
@@ -101,7 +101,7 @@ func (t *eventType) describeUpgrades() string {
 	return strings.Join(results, ",")
 }
 
-// upgrade returns the parts into which the upgrades convert an event. Usually there is one.
+// upgrade applies all upgrades to e. It returns a single event unless an upgrade splits e.
 func (d *definition) upgrade(e Event) (_ []Event, err error) {
 	defer recoverTo(&err)
 	parts := d.appendUpgraded(nil, e)

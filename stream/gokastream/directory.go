@@ -12,15 +12,15 @@ import (
 	"github.com/leatlog/leat/state/badger"
 )
 
-// StorageBuilder keeps goka's tables below a directory, in the stores that Leat's own apps use. Pass it to
-// goka.WithStorageBuilder or goka.WithViewStorageBuilder. One builder at a time may use the directory, and
-// a process may share its builder between all processors and views.
+// StorageBuilder stores goka's tables under dir, using Leat's storage engine. Pass the result to
+// goka.WithStorageBuilder or goka.WithViewStorageBuilder. Only one builder at a time may use the directory, but all
+// processors and views in a process can share that builder.
 //
-// After a crash, a store has what it had at its last checkpoint, at most 30 s before, and goka reads the
-// rest of the topic again. A damaged store starts empty, which is logged, and goka reads the whole topic.
+// The topic offset is checkpointed every 30 seconds. After a crash, goka rereads the topic from the last checkpoint.
+// If a store is damaged, the builder logs a warning and goka rereads the whole topic.
 //
-// Delete the directory if a topic was deleted and created again: the builder does not notice that. A
-// [Guest] does.
+// Unlike a [Guest], the builder can't detect that a topic was deleted and recreated. In that case, delete the
+// directory yourself.
 func StorageBuilder(dir string, log zerolog.Logger) storage.Builder {
 	unknown := func(context.Context, string) (state.LogID, error) { return state.LogID{}, nil }
 	d := directory{config: badger.Config{Dir: dir, Logger: log}}

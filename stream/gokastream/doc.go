@@ -1,10 +1,10 @@
-// Package gokastream helps programs that use github.com/lovoo/goka. They run on Leat's broker without changes,
-// as on Apache Kafka, and without this package. Use it for more:
+// Package gokastream provides optional integrations for programs that use github.com/lovoo/goka. Such programs
+// already run unchanged on Leat's broker, as they do on Apache Kafka. In addition:
 //
 //   - [StorageBuilder] keeps goka's tables in Leat's stores.
-//   - [Hasher] chooses the same partitions as other Kafka clients.
-//   - [Guest] runs a goka.GroupGraph inside an App, with the App's connections and stores.
+//   - [Hasher] partitions keys the same way as Leat and Kafka's Java client.
+//   - [Guest] runs a goka.GroupGraph inside an App, using the App's connection settings and stores.
 //
-// A guest is a goka processor: it has its own consumer group and its own connections, and its guarantee is always
-// at-least-once.
+// A guest is still a goka processor. It has its own consumer group and connections, and only guarantees at-least-once
+// processing.
 package gokastream

@@ -17,10 +17,9 @@ import (
 	"github.com/leatlog/leat/stream"
 )
 
-// Hasher returns the hash by which Kafka's Java client, franz-go and Leat choose the partition of a key. goka's
-// default is another one, FNV-1a. Use Hasher in every part of a goka program (goka.WithHasher,
-// goka.WithEmitterHasher, goka.WithViewHasher) or in none: a join of topics that were written with different
-// hashers misses most matches.
+// Hasher returns the partitioning hash used by Kafka's Java client, franz-go and Leat. goka defaults to FNV-1a
+// instead. Use Hasher either throughout a goka program (goka.WithHasher, goka.WithEmitterHasher, goka.WithViewHasher)
+// or not at all, because joining topics that were written with different hashers misses most matches.
 func Hasher() func() hash.Hash32 { return func() hash.Hash32 { return new(keyHash) } }
 
 type keyHash struct{ key []byte }
@@ -61,7 +60,7 @@ type Guest struct {
 
 var _ stream.Guest = (*Guest)(nil)
 
-// NewGuest returns a guest for one App. The options can replace the guest's own, because goka applies them later.
+// NewGuest returns a guest for use in a single App. The given options override the guest's defaults.
 func NewGuest(graph *goka.GroupGraph, options ...goka.ProcessorOption) *Guest {
 	return &Guest{graph: graph, options: options}
 }
@@ -102,9 +101,9 @@ func (g *Guest) Run(ctx context.Context, host stream.Host) error {
 	return nil
 }
 
-// SaramaConfig returns goka's configuration of sarama with acks=all and idempotent writes. A new group begins
-// with the oldest message, as an App does, while goka's default is the next message. dial opens connections, nil
-// uses TCP.
+// SaramaConfig returns goka's default sarama configuration, with acks=all and idempotent writes enabled. Like an App,
+// a new group starts at the oldest message, whereas goka normally starts at the end of the topic. dial opens
+// connections; if it is nil, plain TCP is used.
 func SaramaConfig(dial func(ctx context.Context, network, address string) (net.Conn, error)) *sarama.Config {
 	config := goka.DefaultConfig()
 	config.Version = sarama.V2_8_0_0 // KIP-464: replication factor -1

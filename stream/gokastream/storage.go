@@ -22,15 +22,15 @@ const (
 	// pendingBytes and pendingWrites bound the writes that wait in memory.
 	pendingBytes  = 1 << 20
 	pendingWrites = 4096
-	// checkpointInterval is the least time between two checkpoints of a storage.
+	// checkpointInterval is the minimum time between a store's periodic checkpoints.
 	checkpointInterval = 30 * time.Second
 )
 
 // openFunc is the Open method of a state.Backend.
 type openFunc func(ctx context.Context, task string, spec state.Spec) (state.Engine, error)
 
-// storageBuilder returns a builder for storages over engines. A storage starts empty if its topic is not the
-// one that filled it: identify returns the id of the topic that has a name now.
+// storageBuilder returns a goka storage builder backed by state engines. identify returns a topic's current ID. If
+// the ID has changed since a store was written, the store starts empty.
 func storageBuilder(open openFunc, identify func(ctx context.Context, topic string) (state.LogID, error)) storage.Builder {
 	return func(topic string, partition int32) (storage.Storage, error) {
 		if partition < 0 {
@@ -40,8 +40,8 @@ func storageBuilder(open openFunc, identify func(ctx context.Context, topic stri
 	}
 }
 
-// store is goka's Storage over an engine. It collects writes in memory and applies them in batches. Reads see
-// the collected writes. Safe for concurrent use.
+// store implements goka's Storage on top of a state engine. It buffers writes in memory and applies them in batches.
+// Reads see the buffered writes. It is safe for concurrent use.
 type store struct {
 	open      openFunc
 	identify  func(ctx context.Context, topic string) (state.LogID, error)
@@ -70,8 +70,8 @@ func (s *store) wrap(what string, err error) error {
 	return fmt.Errorf("gokastream: storage of %s-%d: %s: %w", s.topic, s.partition, what, err)
 }
 
-// task returns the name of the partition's directory. Names of tasks allow fewer characters than names of
-// topics.
+// task returns the task name under which the partition is stored. It escapes dots, which topic names allow but task
+// names don't.
 func (s *store) task() string {
 	return "goka_" + strings.NewReplacer("_", "__", ".", "_-").Replace(s.topic) + "_" + strconv.Itoa(int(s.partition))
 }
@@ -177,7 +177,7 @@ func (s *store) write(key string, value []byte) error {
 	return s.wrap("write", s.apply())
 }
 
-// apply writes the collected writes to the engine. After an error they stay collected.
+// apply flushes the buffered writes to the engine. On error, they remain buffered.
 func (s *store) apply() error {
 	s.batch.Reset()
 	for key, value := range s.pending {
@@ -198,8 +198,7 @@ func (s *store) apply() error {
 	return nil
 }
 
-// durable applies the collected writes and makes a checkpoint. Without an offset a checkpoint would have no
-// use.
+// durable flushes the buffered writes, and takes a checkpoint if goka has set a new offset.
 func (s *store) durable() error {
 	if err := s.apply(); err != nil {
 		return err
@@ -272,8 +271,8 @@ func (s *store) IteratorWithRange(start, limit []byte) (storage.Iterator, error)
 	return i, nil
 }
 
-// iterator runs a scan step by step. It sees the store as it was when the iterator was created, or at the last
-// Seek. Only one goroutine may use it, but the store may end it at any time.
+// iterator adapts an engine's Scan to goka's pull-style iterator. It sees the store as of its creation or its last
+// Seek. Only one goroutine may use it, but closing the store can end it at any time.
 type iterator struct {
 	store    *store
 	from, to []byte
@@ -283,13 +282,13 @@ type iterator struct {
 	next       func() ([2][]byte, bool)
 	stop       func()
 	head       [2][]byte // first pair of the scan
-	some       bool      // head is a pair
+	some       bool      // head is valid
 	ahead      bool      // head is still to be returned
 	key, value []byte
 	err        error
 }
 
-// begin starts a scan at a key. It takes the first step at once, so that the scan sees the present state.
+// begin starts a scan at from. It fetches the first row right away, so that the scan takes its snapshot now.
 func (i *iterator) begin(from []byte) {
 	engine := i.store.engine
 	i.next, i.stop = iter.Pull(func(yield func([2][]byte) bool) {

@@ -2,8 +2,9 @@ package metrics
 
 import "sync"
 
-// budget limits the bytes of the requests in progress. One host can use three quarters of it, which it needs if it is a load
-// balancer. The last quarter is only for hosts that hold little, so a host that fills the rest does not stop the others.
+// budget limits the total size of the requests in flight. A single host may use three quarters of the limit, since it
+// could be a load balancer. The last quarter is reserved for hosts with little in flight, so that one busy host can't
+// starve the others.
 type budget struct {
 	limit int
 
@@ -12,7 +13,7 @@ type budget struct {
 	byHost map[string]int
 }
 
-// take reports whether a host may hold some more bytes, and counts them if so.
+// take tries to reserve bytes for host, and reports whether it succeeded.
 func (b *budget) take(host string, bytes int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

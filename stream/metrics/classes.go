@@ -9,20 +9,20 @@ import (
 	"github.com/leatlog/leat/topology/rollup"
 )
 
-// class says what the rules do with a series.
+// class records whether a series is selected by a rollup rule, and whether that rule also passes it through.
 type class uint8
 
 const (
 	noRule class = iota
-	// selected is the class of a series that a rule selects, and of all series if the rules are not known.
+	// selected means that a rule matches the series. If the receiver has no rules, all series count as selected.
 	selected
-	// selectedAndPassing is the class of a selected series that also passes through.
+	// selectedAndPassing means that a rule matches the series and also passes it through.
 	selectedAndPassing
-	// inherited is the class of a series that a former receiver has admitted for its rules, until its next sample.
+	// inherited means that the series was selected before the rules were reloaded. Its next sample will reclassify it.
 	inherited
 )
 
-// classes finds the class of a series. It never changes.
+// classes classifies series by matching them against the rollup rules. It is immutable.
 type classes struct {
 	rules []classRule
 	// passes reports for each class whether its series pass through.

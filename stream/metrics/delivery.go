@@ -21,11 +21,11 @@ import (
 	"github.com/leatlog/leat/topology/sink"
 )
 
-// outgoing is a sample for a server.
+// outgoing is a sample waiting to be sent to a remote write server.
 type outgoing struct {
 	rollup.Sample
 	place place
-	// series is a hash of the labels with their tenant, which a request leaves out. It is set only for a target with suspects.
+	// series is a hash of the labels, including the tenant label. It is set only if the target tracks [suspects].
 	series uint64
 }
 
@@ -35,7 +35,7 @@ type place struct {
 	index  int
 }
 
-// span describes a batch of a sink.
+// span holds a sink batch's metadata, without its records.
 type span struct {
 	partition sink.Partition
 	from, to  int64
@@ -43,27 +43,29 @@ type span struct {
 	repeated  bool
 }
 
-// progress is how far this process has sent a partition.
+// progress is the delivery state that a partition keeps between batches.
 type progress struct {
 	position int64
 	// requestSamples limits the size of a request. It shrinks after a failure, which may have been a timeout.
 	requestSamples int
-	// stored has the samples after the position that the server has accepted, in a batch of several requests that has then failed.
+	// stored marks the samples that the server accepted before their batch failed, so that a retry can skip them.
 	stored map[place]bool
-	// searchedUntil grows by searchPause each time that a rejected request is halved.
+	// searchedUntil rate-limits the bisection of rejected requests. Each split advances it by searchPause.
 	searchedUntil time.Time
 	suspects      suspects
 }
 
 const (
 	minRequestSamples, maxRequestSamples = 500, 10_000
-	// A record with many samples is halved to find the rejected ones. If a sender has only such samples, that would take two requests
-	// for each, and delay all other senders for ever. So a partition can save up searchCredit, and pays searchPause for each halving.
+	// To find the bad samples in a rejected record, we bisect it. If all of a sender's samples were bad, that would take
+	// two requests per sample and starve the other senders. So each partition is limited to one split per searchPause,
+	// and can accumulate up to searchCredit of unused time for bursts.
 	searchPause, searchCredit = 200 * time.Millisecond, 2 * time.Minute
 )
 
-// badSample matches the reasons for which Prometheus answers 500 although only one sample is at fault: native histograms are turned
-// off, a histogram is invalid, or a sample is older than out_of_order_time_window. Waiting would stop all other series for ever.
+// badSample matches the errors for which Prometheus returns 500 even though a single sample is at fault: native
+// histograms are disabled, a histogram is invalid, or a sample is older than out_of_order_time_window. Retrying these
+// errors would block all other series forever.
 var badSample = regexp.MustCompile(`(?i)histogram|too old sample`)
 
 // delivery sends one batch.
@@ -72,13 +74,13 @@ type delivery struct {
 	span
 	progress
 	accepted [][]outgoing
-	// rejected is the number of samples that the server has rejected if the batch has one record. reason is the last answer.
+	// rejected counts the rejected samples in a single-record batch. reason is the server's last error.
 	rejected int
 	reason   error
 }
 
-// write sends the samples of a batch. Prometheus rejects a whole request because of one sample. The app then halves the batch until
-// the record with that sample is alone.
+// write sends a batch's samples. One bad sample makes Prometheus reject a whole request. The app then bisects the
+// batch until it has isolated the offending record.
 func (t *remoteTarget) write(ctx context.Context, b span, samples []outgoing) (err error) {
 	t.mu.Lock()
 	p, known := t.partitions[b.partition]
@@ -144,7 +146,7 @@ func (d *delivery) finish(err error) {
 		if d.stored == nil {
 			d.stored = map[place]bool{}
 		}
-		if s.place.offset < d.to { // a batch that is not from an app can lack offsets
+		if s.place.offset < d.to { // a hand-built batch may have no offsets
 			d.stored[s.place] = true
 		}
 	}
@@ -174,7 +176,7 @@ func (p *progress) fitIntoRequest(samples []outgoing) int {
 	return len(samples)
 }
 
-// send sends samples in one request, or in several if the server does not take them together.
+// send posts samples in one request. If the server rejects the request, send may retry it in halves.
 func (d *delivery) send(ctx context.Context, tenant string, samples []outgoing) error {
 	err := d.post(ctx, tenant, samples)
 	answer, answered := errors.AsType[*answerError](err)
@@ -205,7 +207,8 @@ func (d *delivery) shouldSplit(status int) bool {
 	return status == http.StatusRequestEntityTooLarge || (d.records == 1 && d.maySearch())
 }
 
-// maySearch reports whether a rejected request can be halved, and pays for that.
+// maySearch reports whether the rate limit allows another split of a rejected request. If so, it counts the split
+// against the limit.
 func (p *progress) maySearch() bool {
 	used := max(0, time.Until(p.searchedUntil))
 	if used >= searchCredit {
@@ -215,7 +218,7 @@ func (p *progress) maySearch() bool {
 	return true
 }
 
-// answerError is an answer of a server other than success.
+// answerError is an unsuccessful HTTP response from the server.
 type answerError struct {
 	server, text string
 	status       int
@@ -229,7 +232,7 @@ func (e *answerError) Error() string {
 // RetryAfter tells the app how long to wait, see sink.Target.
 func (e *answerError) RetryAfter() time.Duration { return e.wait }
 
-// blamesSamples reports whether the same request would never be accepted.
+// blamesSamples reports whether the server rejected the request's contents, in which case retrying is pointless.
 func (e *answerError) blamesSamples() bool {
 	switch e.status {
 	case http.StatusBadRequest, http.StatusConflict, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity:
@@ -267,7 +270,8 @@ func (t *remoteTarget) post(ctx context.Context, tenant string, samples []outgoi
 	return &answerError{server, strings.TrimSpace(string(body)), response.StatusCode, retryAfter(response.Header)}
 }
 
-// retryAfter returns the time in the header Retry-After, which has seconds or a date. It is not positive if there is none.
+// retryAfter parses the Retry-After header, which holds either seconds or a date. It returns 0 if the header is
+// missing.
 func retryAfter(h http.Header) time.Duration {
 	if date, err := http.ParseTime(h.Get("Retry-After")); err == nil {
 		return time.Until(date)

@@ -29,8 +29,8 @@ func sampleTypeOf(s *rollup.Sample) sampleType {
 	return floatHistogram
 }
 
-// encodeV1 returns a WriteRequest. The marshaler of easyproto would first build a tree of all fields, which takes longer than
-// receiving the samples.
+// encodeV1 encodes samples as a remote write 1.0 WriteRequest. It avoids easyproto's marshaler, which builds a tree
+// of all fields first and would cost more than receiving the samples.
 func encodeV1(samples []outgoing) []byte {
 	size := 0
 	for i := range samples {
@@ -62,7 +62,7 @@ func encodeV1(samples []outgoing) []byte {
 	return request
 }
 
-// appendField appends a string or a message whose number is below 16.
+// appendField appends a length-delimited protobuf field. The field number must be less than 16.
 func appendField[T string | []byte](dst []byte, number byte, value T) []byte {
 	return metric.AppendText(append(dst, number<<3|byte(protowire.BytesType)), value)
 }
@@ -85,7 +85,8 @@ func nativeHistogram(s *rollup.Sample) *writev2.Histogram {
 		out.NegativeCounts = nil
 		return out
 	}
-	// Prometheus 2 rejects a histogram whose buckets add up to more than its count, even by a rounding error. This is its order of adding.
+	// Prometheus 2 rejects a histogram whose buckets add up to more than its count, even by a rounding error. So add the
+	// buckets in the same order as Prometheus.
 	out.Count = &writev2.Histogram_CountFloat{CountFloat: max(h.Count, sumOf(out.NegativeCounts)+sumOf(out.PositiveCounts)+h.ZeroCount)}
 	return out
 }

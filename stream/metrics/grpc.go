@@ -10,16 +10,17 @@ import (
 	"strconv"
 )
 
-// grpc is OTLP over gRPC, see https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
+// grpc implements OTLP over gRPC. See https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
 //
-// Its only call is a POST with one message in each direction, and a status in the trailers. The library for gRPC would need a port and
-// limits of its own, and every program with a receiver would have to compile it.
+// The only RPC is a POST with one message in each direction and a status in the trailers, so we implement it
+// directly. The gRPC library would need its own port and limits, and every program with a receiver would have to
+// compile it.
 type grpc struct{ otlp }
 
 const (
 	grpcPath = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export"
 	grpcType = "application/grpc"
-	// grpcPrefix is the number of bytes before a message: one that is 1 if it is compressed, and four for its length.
+	// grpcPrefix is the size of a gRPC message header: a one-byte compression flag and a four-byte length.
 	grpcPrefix = 5
 )
 
@@ -35,7 +36,7 @@ func (grpc) name() string { return "otlp-grpc" }
 // grpcMessage returns the message in a body, and its compression.
 func grpcMessage(body []byte, h http.Header) (message []byte, encoding string, err error) {
 	if len(body) < grpcPrefix || body[0] > 1 || int64(binary.BigEndian.Uint32(body[1:])) != int64(len(body)-grpcPrefix) {
-		return nil, "", errors.New("the body is not one message of gRPC")
+		return nil, "", errors.New("the body is not a single gRPC message")
 	}
 	encoding = "identity"
 	if body[0] == 1 {
@@ -51,14 +52,14 @@ func (p grpc) written(w http.ResponseWriter, q *request) int {
 	message := p.response(q)
 	w.Header().Set("Content-Type", grpcType)
 	w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
-	_, _ = w.Write(append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...)) // the sender has left
+	_, _ = w.Write(append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...)) // the sender may be gone
 	return http.StatusOK
 }
 
-// grpcCodes has the codes of gRPC for the statuses of HTTP. Senders try again only after that for 503.
+// grpcCodes maps HTTP statuses to gRPC codes. Senders retry only on code 14 (UNAVAILABLE).
 var grpcCodes = map[int]int{http.StatusRequestEntityTooLarge: 8, http.StatusUnsupportedMediaType: 12, http.StatusServiceUnavailable: 14, http.StatusUnauthorized: 16}
 
-// failed answers with headers only, which then count as the trailers.
+// failed reports the error in a gRPC Trailers-Only response.
 func (grpc) failed(w http.ResponseWriter, status int, err error) {
 	const invalidArgument = 3
 	w.Header().Set("Content-Type", grpcType)

@@ -26,12 +26,12 @@ import (
 	"github.com/leatlog/leat/internal/security/httpguard"
 )
 
-// protocol is one way to send samples.
+// protocol is a wire protocol for receiving samples, such as remote write or OTLP.
 type protocol interface {
 	name() string
-	// decode adds the samples of the body to a request.
+	// decode parses body and adds its samples to q.
 	decode(body []byte, q *request) error
-	// written answers a request whose samples are written or refused, and returns the status.
+	// written sends the response once all samples have been written or refused. It returns the HTTP status.
 	written(w http.ResponseWriter, q *request) int
 	// failed answers with an error.
 	failed(w http.ResponseWriter, status int, err error)
@@ -46,16 +46,17 @@ type statusError struct {
 // RemoteWrite returns the handler for Prometheus remote write 1.0 and 2.0.
 func (r *Receiver) RemoteWrite() http.Handler { return r.handler(remoteWriteOf, "snappy") }
 
-// OTLP returns the handler for metrics in OTLP/HTTP, as protobuf or JSON.
+// OTLP returns the handler for OTLP/HTTP metrics, encoded as protobuf or JSON.
 //
-// Names become those that Prometheus gives them: the counter http.requests becomes http_requests_total. The attributes of a resource
-// become labels like those of a data point, and service.name and service.instance.id become job and instance. A histogram with
-// explicit bounds becomes a classic histogram. Two senders must not have the same attributes, because their series would be the same.
+// Metric names are translated as in Prometheus, so the counter http.requests becomes http_requests_total. Both
+// resource and data point attributes become labels, with service.name and service.instance.id mapped to job and
+// instance. A histogram with explicit bounds becomes a classic histogram. Each sender needs distinct attributes, or
+// its series will collide with another sender's.
 func (r *Receiver) OTLP() http.Handler { return r.handler(otlpOf, "identity") }
 
-// Handler returns a handler with [Receiver.RemoteWrite] at /api/v1/write, [Receiver.OTLP] at /v1/metrics, and OTLP over gRPC, which
-// needs a server for HTTP/2 such as [Receiver.Serve]. A program can add routes, which need the token only if it passes them through
-// [Receiver.Guard].
+// Handler returns a mux that serves [Receiver.RemoteWrite] at /api/v1/write, [Receiver.OTLP] at /v1/metrics, and OTLP
+// over gRPC. gRPC requires an HTTP/2 server, such as [Receiver.Serve]. You can add your own routes; wrap them in
+// [Receiver.Guard] if they should require the token.
 func (r *Receiver) Handler() *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.Handle("/api/v1/write", r.RemoteWrite())
@@ -70,7 +71,7 @@ func (r *Receiver) Handler() *http.ServeMux {
 	return mux
 }
 
-// Guard returns a handler that passes only requests with Config.Token on to h.
+// Guard wraps h so that requests must present Config.Token, if a token is configured.
 func (r *Receiver) Guard(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		if err := r.authorize(w, request); err != nil {
@@ -81,8 +82,8 @@ func (r *Receiver) Guard(h http.Handler) http.Handler {
 	})
 }
 
-// Serve serves a handler such as [Receiver.Handler] until ctx ends, by HTTP/1 and HTTP/2, with TLS if Config.KeyStore is set. It closes
-// the listener.
+// Serve serves h, typically [Receiver.Handler], over HTTP/1 and HTTP/2 until ctx is done. It uses TLS if
+// Config.KeyStore is set, and closes the listener before returning.
 func (r *Receiver) Serve(ctx context.Context, l net.Listener, h http.Handler) error {
 	defer l.Close()
 	if r.config.KeyStore != "" {
@@ -116,7 +117,7 @@ func (r *Receiver) Serve(ctx context.Context, l net.Listener, h http.Handler) er
 type serverLog struct{ r *Receiver }
 
 func (l serverLog) Write(line []byte) (int, error) {
-	l.r.seldom("connection").Bytes("error", bytes.TrimSpace(line)).Msg("the connection of a sender has failed")
+	l.r.seldom("connection").Bytes("error", bytes.TrimSpace(line)).Msg("a sender's connection failed")
 	return len(line), nil
 }
 
@@ -130,8 +131,8 @@ func (r *Receiver) authorize(w http.ResponseWriter, request *http.Request) error
 	return statusError{http.StatusUnauthorized, errors.New("the token is missing or wrong: send it in the header Authorization, after the word Bearer")}
 }
 
-// handler returns a handler for the protocol that choose finds for a content type. choose returns a protocol even with an error.
-// encoding is the compression of requests that name none.
+// handler returns an HTTP handler that calls choose to pick the protocol for each request. choose must return a
+// protocol even when it fails, so that the error response can be encoded. encoding is the default Content-Encoding.
 func (r *Receiver) handler(choose func(contentType string) (protocol, error), encoding string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		p, unsupported := choose(request.Header.Get("Content-Type"))
@@ -165,13 +166,14 @@ func (r *Receiver) handler(choose func(contentType string) (protocol, error), en
 	})
 }
 
-// bodies has the buffers for bodies of up to pooledBodyBytes. The budget counts only the bytes that have arrived. So a request takes its
-// other buffers, which can be much larger, only when it has its whole body.
+// bodies pools request body buffers of up to pooledBodyBytes. They are pooled separately from the much larger
+// decoding buffers, which the memory budget doesn't cover, so that a slow upload doesn't tie those up.
 var bodies = sync.Pool{New: func() any { return new([]byte) }}
 
 const pooledBodyBytes = 1 << 20
 
-// receive reads, decodes and writes a request, and answers it unless it returns an error.
+// receive reads a request, writes its samples and sends the response. If it returns an error, the caller must respond
+// instead.
 func (r *Receiver) receive(w http.ResponseWriter, request *http.Request, p protocol, encoding string) error {
 	unavailable := func(err error) error { return statusError{http.StatusServiceUnavailable, err} }
 	tenant, err := tenantOf(request)
@@ -181,7 +183,7 @@ func (r *Receiver) receive(w http.ResponseWriter, request *http.Request, p proto
 	host, _, _ := net.SplitHostPort(request.RemoteAddr) // senders without an address count as one
 	held := 0
 	defer func() { r.buffered.release(host, held) }()
-	// hold takes memory only for what has arrived, so that slow senders cannot reserve all of it.
+	// Reserve memory only as bytes arrive, so that slow senders can't exhaust the budget.
 	hold := func(bytes int) error {
 		if !r.buffered.take(host, bytes) {
 			return unavailable(errors.New("the receiver has too many requests in progress"))
@@ -251,7 +253,6 @@ func (r *Receiver) decode(ctx context.Context, p protocol, body []byte, encoding
 	return q.full()
 }
 
-// decompress returns the body without its compression.
 func (q *request) decompress(body []byte, encoding string) (plain []byte, err error) {
 	size, limit := 0, q.config.MaxRequestBytes
 	switch encoding {

@@ -9,22 +9,25 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// This file guesses where a new counter with an old start time comes from.
+// This file guesses whether a new counter series with an old start time is really new, or just relabeled.
 //
-// Many OpenTelemetry SDKs give each counter the start time of its process. Suppose that a process has run for a day, and a new series of
-// it arrives with the value 5. These may be its first five errors, for which an alert waits. Or somebody has added a label to a counter
-// whose growth has counted long ago. A rollup cannot tell, because it has only the series of one partition. A receiver sees the whole
-// request: in the first case the other series of the process go on, and in the second one those of that metric have all changed.
+// Many OpenTelemetry SDKs use the process's start time for every counter. Suppose that a process has run for a day,
+// and sends a new series with the value 5. These could be its first five errors, which should trigger an alert. Or
+// someone may have added a label to a counter whose increase was counted long ago. A rollup can't tell, because it
+// sees only one partition's series. A receiver sees the whole request: in the first case the process's other series
+// continue, while in the second case all series of that metric have changed.
 //
-// The buckets, the count and the sum of a classic histogram are separate series, but must share one verdict. Otherwise a bucket could
-// grow by more than +Inf. So they are judged by the histogram's count, and never by their own values.
+// A classic histogram's buckets, count and sum are separate series, but must share one verdict. Otherwise a bucket
+// could grow by more than the +Inf bucket. So they are all judged by the histogram's count rather than their own
+// values.
 //
-// The guess is written to the topic with the sample, so a replay decides the same.
+// The guess is stored with the sample, so a replay produces the same results.
 
-// startTolerance is how far the start times of the counters of one process usually differ, in milliseconds.
+// startTolerance is the expected spread of counter start times within one process, in milliseconds.
 const startTolerance = 4096
 
-// fewEvents limits the first value of a series that has just appeared. A larger one may be an old metric that a filter now lets through.
+// fewEvents is the limit on the initial value of a series that counts as new. A larger value suggests an old metric
+// that was previously filtered out.
 const fewEvents = 100
 
 // isHistogramPart reports whether a point is named like a series of a classic histogram or summary.
@@ -55,13 +58,15 @@ func instrumentOf(p *point) uint64 {
 	return maphash.Comparable(keySeed, instrument{p.Labels.Name(), p.Labels.Get("job"), p.Labels.Get("instance"), p.Start})
 }
 
-// sighting has the time of the first sample of an instrument, and the minute since the Unix epoch in which it was last noted.
+// sighting records an instrument's first sample time, and when it was last seen, in minutes since the Unix epoch.
 type sighting struct{ first, noted int64 }
 
-// instruments has those that have had samples lately. There are at most as many as series have had their labels written in that time.
+// instruments tracks the recently active instruments by hash. Its size is bounded by the number of series whose
+// labels were written recently.
 type instruments map[uint64]sighting
 
-// judge sets the origin of the new series of a request, and notes its instruments. The points still have their labels.
+// judge sets the origin of each new series in q, and records the instruments it sees. It must run before the points'
+// labels are stripped.
 func (seen instruments) judge(q *request) {
 	points := q.points
 	remembered := cmp.Or(q.config.Rollup.MaxDelay, metric.DefaultMaxDelay).Milliseconds()
@@ -90,13 +95,14 @@ func (seen instruments) judge(q *request) {
 			p.Origin = metric.MayHaveCounted
 		case isOfKnownProcess && p.hasFewEvents():
 			p.Origin = metric.Appeared
-		case p.isHistogramPart() && p.Time-p.Start > remembered: // each collector would judge its parts by what it has forgotten
+		case p.isHistogramPart() && p.Time-p.Start > remembered: // otherwise partitions could judge its series differently
 			p.Origin = metric.MayHaveCounted
 		}
 	}
 }
 
-// knownSenders describes the series of a request that the topic has had before. starts has their start times in units of startTolerance.
+// knownSenders summarizes the series in a request that have been written before. starts holds their start times,
+// divided by startTolerance.
 type knownSenders struct {
 	instruments map[uint64]bool
 	starts      map[int64]bool
@@ -113,7 +119,8 @@ func findKnownSenders(points []point) *knownSenders {
 	return known
 }
 
-// sweep removes the instruments that have ended: their series would have repeated their labels by now. minute counts from the Unix epoch.
+// sweep removes the instruments that haven't been seen for so long that they must be inactive. minute is the current
+// time in minutes since the Unix epoch.
 func (seen instruments) sweep(minute int64) {
 	maps.DeleteFunc(seen, func(_ uint64, s sighting) bool { return minute-s.noted > 2*seriesMinutes })
 }

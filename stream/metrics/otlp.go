@@ -42,7 +42,7 @@ func (p otlp) written(w http.ResponseWriter, q *request) int {
 	return http.StatusOK
 }
 
-// response returns the encoded answer to a request whose samples are written or refused.
+// response encodes the OTLP response for q. Refused samples are reported as a partial success.
 func (p otlp) response(q *request) []byte {
 	var response collectorpb.ExportMetricsServiceResponse
 	if err := q.refusal(); err != nil {
@@ -71,7 +71,7 @@ func (p otlp) failed(w http.ResponseWriter, status int, err error) {
 func (p otlp) answer(w http.ResponseWriter, status int, body []byte) {
 	w.Header().Set("Content-Type", p.contentType)
 	w.WriteHeader(status)
-	_, _ = w.Write(body) // the sender has left
+	_, _ = w.Write(body) // fails only if the sender has disconnected
 }
 
 func (p otlp) decode(body []byte, q *request) (err error) {
@@ -91,18 +91,19 @@ func (p otlp) decode(body []byte, q *request) (err error) {
 	return q.full()
 }
 
-// translator turns metrics into samples, as https://opentelemetry.io/docs/specs/otel/compatibility/ describes.
-// But it keeps all attributes of the resource as labels. Rules can then group by them, and processes without a service.instance.id
-// have different series if anything else tells them apart.
+// translator converts OTLP metrics to samples, following https://opentelemetry.io/docs/specs/otel/compatibility/.
+// Unlike the specification, it keeps all resource attributes as labels. This lets rules group by them, and helps
+// distinguish processes that have no service.instance.id.
 //
-// All lists of labels are in the order of their names.
+// All label lists are sorted by name.
 type translator struct {
 	q *request
-	// names has the names of the labels for the keys of attributes.
+	// names caches the label name for each attribute key.
 	names    map[string]string
 	resource []pair
 	scope    string
-	// messages is how many more the request can have. rest has the fields of the current data point without attributes and exemplars.
+	// messages is the number of protobuf messages that may still be decoded for this request. rest holds the current data
+	// point's fields, excluding attributes and exemplars.
 	messages int
 	rest     []byte
 
@@ -116,7 +117,7 @@ type translator struct {
 	observations uint64
 }
 
-// appendMerged appends two lists of labels. Where both have a name, the second one counts.
+// appendMerged merges two sorted label lists into dst. If a name occurs in both, the value from second wins.
 func appendMerged(dst, first []pair, second ...pair) []pair {
 	for _, p := range second {
 		for ; len(first) > 0 && first[0].name <= p.name; first = first[1:] {
@@ -129,7 +130,7 @@ func appendMerged(dst, first []pair, second ...pair) []pair {
 	return append(dst, first...)
 }
 
-// beginResource makes the resource with the attributes in own the current one.
+// beginResource starts a new resource, whose attributes must be in t.own.
 func (t *translator) beginResource() {
 	labels := t.ownLabels()
 	take := func(name string) (value string) {
@@ -148,13 +149,14 @@ func (t *translator) beginResource() {
 	t.resource = appendMerged(t.resource[:0], labels, pair{"instance", instance}, pair{"job", job})
 }
 
-// ownLabels turns the attributes in own into labels. The values of attributes that get the same name are joined in the order of their keys.
+// ownLabels converts the attributes in t.own to labels. If several attributes map to the same label name, their
+// values are joined in key order.
 func (t *translator) ownLabels() []pair {
 	slices.SortStableFunc(t.own, func(a, b pair) int { return strings.Compare(a.name, b.name) })
 	for i, a := range t.own {
 		name, known := t.names[a.name]
 		if !known {
-			name, _ = (&otlptranslator.LabelNamer{}).Build(a.name) // without a name, the series is refused
+			name, _ = (&otlptranslator.LabelNamer{}).Build(a.name) // on error, the empty name gets the series refused
 			t.names[a.name] = name
 		}
 		t.own[i].name = name
@@ -171,7 +173,7 @@ func (t *translator) ownLabels() []pair {
 	return labels
 }
 
-// textOf returns the value of a label for that of an attribute.
+// textOf converts an attribute value to a label value.
 func textOf(v *commonpb.AnyValue) string {
 	switch value := plainValue(v).(type) {
 	case nil:
@@ -179,7 +181,7 @@ func textOf(v *commonpb.AnyValue) string {
 	case string:
 		return value
 	default:
-		encoded, _ := json.Marshal(value) // plainValue returns nothing that JSON lacks
+		encoded, _ := json.Marshal(value) // plainValue only returns encodable values
 		return string(encoded)
 	}
 }
@@ -215,7 +217,7 @@ func plainValue(v *commonpb.AnyValue) any {
 	return nil
 }
 
-// beginPoint makes a data point with the attributes in own the current one. Its times are in nanoseconds.
+// beginPoint starts a new data point, whose attributes must be in t.own. start and time are in Unix nanoseconds.
 func (t *translator) beginPoint(start, time uint64, flags uint32) {
 	t.q.room -= 4 * len(t.resource)
 	var buffer [16]pair
@@ -228,7 +230,8 @@ func (t *translator) beginPoint(start, time uint64, flags uint32) {
 	t.stale = flags&uint32(metricspb.DataPointFlags_DATA_POINT_FLAGS_NO_RECORDED_VALUE_MASK) != 0
 }
 
-// add adds a sample of the current data point. It can have one more label, whose name sorts after that of metric.NameLabel.
+// add adds a sample for the current data point. more may hold one extra label, whose name must sort after
+// metric.NameLabel.
 func (t *translator) add(suffix string, value float64, h *metric.Histogram, more ...pair) {
 	if t.q.room < 0 {
 		return
@@ -283,14 +286,15 @@ func (t *translator) addClassicHistogram(p *metricspb.HistogramDataPoint) {
 }
 
 func (t *translator) addExponentialHistogram(p *metricspb.ExponentialHistogramDataPoint) {
-	// Empty buckets do not count for metric.MaxBuckets, and a scale above metric.MaxSchema is reduced. So there can be some more.
+	// This limit is deliberately loose, because empty buckets are dropped and excess resolution is reduced before
+	// metric.MaxBuckets applies.
 	if len(p.Positive.GetBucketCounts())+len(p.Negative.GetBucketCounts()) > 16*metric.MaxBuckets {
 		t.refuse("a histogram with too many buckets: lower its resolution")
 		return
 	}
 	buckets := func(side *metricspb.ExponentialHistogramDataPoint_Buckets) (out []metric.Bucket) {
 		for i, count := range side.GetBucketCounts() {
-			if count != 0 { // bucket 0 of OTLP begins at 1, and that of Prometheus ends there
+			if count != 0 { // bucket 0 starts at 1 in OTLP, but ends at 1 in Prometheus
 				out = append(out, metric.Bucket{Index: int32(min(int64(side.Offset)+int64(i)+1, math.MaxInt32)), Count: float64(count)})
 			}
 		}

@@ -16,16 +16,17 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// This file reads the messages of OTLP. The generated code needs five allocations for each attribute, which took two thirds of the
-// time of a request. So easyproto reads the outer messages, numbers and simple attributes, and the generated code only the rest.
+// This file decodes OTLP messages. The generated code allocates five times per attribute, which would account for two
+// thirds of a request's processing time. So we read the outer messages, numbers and simple attributes with easyproto,
+// and use the generated code only for the rest.
 
-// The numbers of the fields that easyproto reads.
+// Protobuf field numbers. The comments name the messages that contain the fields.
 const (
 	otlpResources              = 1    // of ExportMetricsServiceRequest
 	otlpResource, otlpScopes   = 1, 2 // of ResourceMetrics
 	otlpResourceAttributes     = 1    // of Resource
 	otlpScope, otlpMetrics     = 1, 2 // of ScopeMetrics
-	otlpName, otlpUnit         = 1, 3 // of Metric; the name also of InstrumentationScope
+	otlpName, otlpUnit         = 1, 3 // of Metric; InstrumentationScope also uses otlpName
 	otlpPoints                 = 1    // of Sum and the other kinds of metrics
 	otlpTemporality, otlpGrows = 2, 3
 	otlpStart, otlpTime        = 2, 3 // of all data points
@@ -34,14 +35,14 @@ const (
 	otlpAnyText, otlpAnyInt    = 1, 3 // of AnyValue
 )
 
-// otlpKind describes a kind of metric, with the numbers of the fields of its data points.
+// otlpKind describes how to decode one metric type's data points, including their protobuf field numbers.
 type otlpKind struct {
 	kind                         otlptranslator.MetricType
 	attributes, exemplars, flags uint32
 	add                          func(t *translator, point []byte) error
 }
 
-// otlpKinds has the kinds by their fields in Metric.
+// otlpKinds is keyed by each metric type's field number in the Metric message.
 var otlpKinds = map[uint32]otlpKind{
 	5:  {otlptranslator.MetricTypeGauge, 7, 5, 8, (*translator).addNumber},
 	7:  {otlptranslator.MetricTypeNonMonotonicCounter, 7, 5, 8, (*translator).addNumber},
@@ -50,10 +51,11 @@ var otlpKinds = map[uint32]otlpKind{
 	11: {otlptranslator.MetricTypeSummary, 7, 0, 8, decoded((*translator).addSummary)},
 }
 
-// messageBytes is roughly the memory of a decoded message, which can have two bytes in the request. maxDepth limits nested attributes.
+// messageBytes estimates the memory used by a decoded message, which may take as little as two bytes on the wire.
+// maxDepth limits attribute nesting.
 const messageBytes, maxDepth = 128, 32
 
-// protobufOfJSON converts a request that can take room bytes of memory.
+// protobufOfJSON converts a JSON request to protobuf. It fails if decoding would need more than room bytes of memory.
 func protobufOfJSON(body []byte, room int) ([]byte, error) {
 	if messageBytes*bytes.Count(body, []byte("{")) > room {
 		return nil, errTooLarge
@@ -110,7 +112,7 @@ func (t *translator) countAll(data []byte, of protoreflect.MessageDescriptor, de
 	return err
 }
 
-// decoded returns a function that decodes a data point for add.
+// decoded wraps add in a function that first unmarshals the data point.
 func decoded[T any, P interface {
 	*T
 	proto.Message
@@ -139,7 +141,7 @@ func (t *translator) addResource(data []byte) error {
 	})
 }
 
-// addAttribute appends a KeyValue to own. Its texts can be parts of the request.
+// addAttribute decodes a KeyValue message and appends it to t.own. The resulting strings may alias the request body.
 func (t *translator) addAttribute(data []byte) error {
 	key, _, keyErr := easyproto.GetString(data, otlpKey)
 	value, _, err := easyproto.GetMessageData(data, otlpValue)
@@ -190,7 +192,7 @@ func (t *translator) addMetric(data []byte) (err error) {
 	if grows && m.Type == otlptranslator.MetricTypeNonMonotonicCounter {
 		m.Type = otlptranslator.MetricTypeMonotonicCounter
 	}
-	t.name, _ = (&otlptranslator.MetricNamer{WithMetricSuffixes: true}).Build(m) // without a name, the series is refused
+	t.name, _ = (&otlptranslator.MetricNamer{WithMetricSuffixes: true}).Build(m) // on error, the empty name gets the series refused
 	t.delta = temporality == int64(metricspb.AggregationTemporality_AGGREGATION_TEMPORALITY_DELTA)
 	return cmp.Or(temporalityErr, growsErr, t.each(points, otlpPoints, func(point []byte) error { return t.addPoint(point, &kind) }))
 }

@@ -18,18 +18,18 @@ import (
 	"github.com/leatlog/leat/topology/rollup"
 )
 
-// Page shows the latest result of each series to a Prometheus that scrapes it. The samples have the times of their windows. The
-// zero value is an empty page. It is safe for concurrent use.
+// Page exposes each series' latest result for Prometheus to scrape. Samples carry their windows' timestamps. The zero
+// value is an empty page. A Page is safe for concurrent use.
 //
-// A scrape sees only the latest window, so it misses those that close together after an outage. Use [RemoteWrite] if you can.
-// Prometheus gets the buckets of native histograms only if it scrapes in the protobuf format.
+// A scrape sees only the latest window, so it misses results when several windows close at once, such as after an
+// outage. Prefer [RemoteWrite] if you can. Native histogram buckets are only available in the protobuf scrape format.
 type Page struct {
 	mu     sync.Mutex
 	latest map[rollup.Labels]rollup.Sample
 }
 
-// pageHistory is how old a sample on a page can be. Prometheus would not accept an older one, and a series whose rule was removed gets
-// no stale marker.
+// pageHistory is the age at which samples are dropped from a Page. Prometheus wouldn't accept older samples. Expiry
+// also cleans up the series of removed rules, which never receive a stale marker.
 const pageHistory = 2 * time.Hour
 
 // Follow reads the results that a topology writes to a topic, until ctx ends or an error occurs. It reads all partitions, so every
@@ -86,7 +86,7 @@ func (p *Page) gather() (families []*dto.MetricFamily, _ error) {
 	return families, nil
 }
 
-// exposed returns a sample in the data model of scrapes.
+// exposed converts a sample to Prometheus's exposition data model.
 func exposed(s rollup.Sample) (*dto.Metric, dto.MetricType) {
 	m := &dto.Metric{TimestampMs: new(s.Time.UnixMilli())}
 	for name, value := range s.Labels.All() {

@@ -13,33 +13,38 @@ import (
 	"github.com/leatlog/leat/topology/rollup"
 )
 
-// PassThrough says which samples a [Receiver] also writes to a second topic, from which [Forward] sends them on as they are.
-// They keep all labels, including that of their replica, and Config.MaxSeries does not apply to them.
+// PassThrough selects samples that a [Receiver] also writes to a second topic, from which [Forward] sends them on
+// unaggregated. These samples keep all their labels, including the replica label, and are exempt from
+// Config.MaxSeries.
 //
-// Remote write has no deltas, so the receiver reports such samples of OTLP as refused. The rules that select them still get them.
+// Remote write can't represent OTLP delta samples, so they can't pass through, and the receiver reports them as
+// refused. Matching rules still aggregate them.
 type PassThrough struct {
-	// Writer writes to a topic of rollup.NewTopic. Without it, nothing passes.
+	// Writer writes to the pass-through topic, which must be declared with rollup.NewTopic. If it is nil, nothing passes
+	// through.
 	Writer Writer
-	// Unselected passes the series that Match of no rule in Config.Rollup selects.
+	// Unselected passes through every series that matches no rule in Config.Rollup.
 	Unselected bool
-	// Rules has the names of the rules whose series pass too.
+	// Rules names the rules whose input series pass through in addition to being aggregated.
 	Rules []string
 }
 
 // lookback is how long PromQL shows the last sample of a series that has no stale marker.
 const lookback = 5 * time.Minute
 
-// formerPass says which series have passed through before a change of the rules. A server shows them until a time.
+// formerPass holds the pass-through rules from before a reload. until is when the series they passed will drop out of
+// PromQL's lookback window.
 type formerPass struct {
 	*classes
 	until time.Time
 }
 
-// TakeOver makes r the successor of a receiver with other rules. Call it before r gets samples. The series that the former receiver
-// has admitted keep their places within Config.MaxSeries.
+// TakeOver prepares r to replace a receiver that has different rules. Call it before r receives any samples. Series
+// that the previous receiver admitted stay admitted under Config.MaxSeries.
 //
-// If a series has passed through and no longer does, r passes a stale marker for its next sample, provided that it has a Pass.Writer. A query
-// would otherwise add the series to the results that replace it for five minutes.
+// If a series no longer passes through, r forwards a stale marker in place of its next sample, provided that
+// Pass.Writer is set. Otherwise, queries would count both the raw series and the rollup that replaces it for five
+// minutes.
 func (r *Receiver) TakeOver(from *Receiver) {
 	r.series.inherit(&from.series)
 	r.failing.Store(from.failing.Load())
@@ -55,7 +60,7 @@ func (r *Receiver) TakeOver(from *Receiver) {
 	r.series.former = former
 }
 
-// endPassing passes a stale marker for a point that does not pass, if its series did so lately.
+// endPassing forwards a stale marker in place of p if a recent rule change stopped p's series from passing through.
 func (q *request) endPassing(p *point, former []formerPass) {
 	hasPassed := func(f formerPass) bool {
 		if q.now.After(f.until) {
@@ -72,7 +77,7 @@ func (q *request) endPassing(p *point, former []formerPass) {
 	}
 }
 
-// pass notes a point that passes through. It still has its labels.
+// pass queues p for the pass-through topic. p's labels must not have been stripped yet.
 func (q *request) pass(p *point) {
 	if !p.Delta {
 		q.passing = append(q.passing, p.Point)
@@ -85,7 +90,8 @@ func (q *request) pass(p *point) {
 	})
 }
 
-// passKeys is the number of keys of the records that pass through. It does not depend on the partitions, so a rescale keeps each series in order.
+// passKeys is the number of distinct record keys in the pass-through topic. It is independent of the partition count,
+// so a rescale keeps each series in order.
 const passKeys = 16
 
 // passSpan limits the milliseconds between a record's oldest and newest sample, because a sink can only put whole records in time order.
@@ -115,7 +121,8 @@ func (r *Receiver) writePassing(ctx context.Context, q *request) error {
 	return r.config.Pass.Writer.WriteRecords(ctx, records...)
 }
 
-// packPassing returns the records for some samples, with the time of the newest sample. Each series always has the same key.
+// packPassing packs pass-through samples into records, timestamped with the newest sample's time. A given series
+// always uses the same record key.
 func (r *Receiver) packPassing(q *request, passing []metric.Point) []*topology.Record[string, rollup.Batch] {
 	var byKey [passKeys][]metric.Point
 	newest := int64(0)
@@ -128,7 +135,7 @@ func (r *Receiver) packPassing(q *request, passing []metric.Point) []*topology.R
 		if *part == nil {
 			*part = make([]metric.Point, 0, len(passing)/passKeys*5/4)
 		}
-		// they are not sent, and zeros take less space
+		// Forward doesn't use these fields, and zeros encode more compactly.
 		p.Series = 0
 		p.Start = 0
 		p.Replica = 0

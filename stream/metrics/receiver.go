@@ -1,8 +1,8 @@
-// Package metrics connects the rollups of package topology/rollup with Prometheus and OpenTelemetry.
+// Package metrics connects package topology/rollup to Prometheus and OpenTelemetry.
 //
-// A [Receiver] takes samples by Prometheus remote write and by OTLP, and writes them to a topic. [RemoteWrite] is a sink that
-// sends the results to Prometheus, VictoriaMetrics or Mimir, and a [Page] shows them to a Prometheus that scrapes.
-// docs/guides/metrics.md has a complete program.
+// A [Receiver] accepts samples over Prometheus remote write and OTLP, and writes them to a topic. [RemoteWrite] is a
+// sink that sends rollup results to Prometheus, VictoriaMetrics or Mimir. Alternatively, a [Page] exposes the results
+// for scraping. See docs/guides/metrics.md for a complete program.
 package metrics
 
 import (
@@ -29,55 +29,57 @@ import (
 	"github.com/leatlog/leat/topology/rollup"
 )
 
-// Writer writes to a topic of samples. The result of stream.App.Writer for a topic of rollup.NewTopic is one. WriteRecords
-// must not keep the records.
+// Writer writes to a samples topic. To obtain one, call stream.App.Writer with a topic from rollup.NewTopic.
+// WriteRecords must not retain the records.
 type Writer interface {
 	Partitions(context.Context) (int, error)
 	WriteRecords(context.Context, ...*topology.Record[string, rollup.Batch]) error
 }
 
-// Config configures a [Receiver]. A field that is zero has the default.
+// Config configures a [Receiver]. Zero fields use their defaults.
 type Config struct {
-	// Rollup is the configuration of the rollup that reads the topic. With it, the series that no rule selects
-	// do not count for MaxSeries. Default: every series counts as selected, and the rollup's durations have their defaults.
+	// Rollup is the configuration of the rollup that reads the topic. If it is set, series that match no rule don't count
+	// toward MaxSeries. By default, every series counts, and the receiver assumes the rollup's default durations.
 	Rollup rollup.Config
 	// Pass says which samples pass through. Default: none.
 	Pass PassThrough
 	// Token is a secret that senders must present as a bearer token. Default: none.
 	Token string
-	// KeyStore is a PEM file with the private key and the certificate for [Receiver.Serve]. It turns on TLS. Changes of the file
-	// apply to new connections. Default: no encryption.
+	// KeyStore is the path of a PEM file with a private key and certificate. Setting it enables TLS in [Receiver.Serve].
+	// Changes to the file apply to new connections. Default: no encryption.
 	KeyStore string
 	// ReplicaLabel is the label that tells the replicas of a sender apart, such as "replica". The receiver removes it, and a rollup
 	// counts the samples of only one replica of each series at a time. Default: none.
 	ReplicaLabel string
 	// MaxRequestBytes limits a request, before and after decompression. Default: 16 MiB.
 	MaxRequestBytes int
-	// MaxSeries limits the series for which this receiver has taken samples in the last quarter of an hour. A series counts once for
-	// each replica. The receiver refuses the samples of further series. But it has room for a quarter more, for the values of the label
-	// job that have less than half as many series as the largest. So one job cannot lock out the others. Default: one for each
-	// 1,000 bytes of MemoryBytes.
+	// MaxSeries limits the number of series that were active at this receiver in the last 15 minutes. Each replica of a
+	// series counts separately. Samples for additional series are refused. To keep one job from locking out the others,
+	// an extra 25% is reserved for jobs with less than half as many series as the largest job. Default: MemoryBytes/1000.
 	//
-	// Series that no rule selects have the same limit for themselves. The topic gets them for the sake of later rules. Beyond the
-	// limit, their samples are accepted and left out.
+	// Series that match no rule are stored too, in case you add a rule later. They have a separate limit of the same
+	// size, beyond which their samples are acknowledged but not stored.
 	MaxSeries int
-	// MemoryBytes is stream.Config.MemoryBytes of the app in this process, and has the same default.
+	// MemoryBytes should match the app's stream.Config.MemoryBytes, and has the same default. It determines the default
+	// for MaxSeries.
 	MemoryBytes int64
-	// Logger gets a line for refused requests and samples, at most every ten seconds for each reason. Default: none.
+	// Logger receives warnings about refused requests and samples, at most once every ten seconds per reason. Default: no
+	// logging.
 	Logger zerolog.Logger
-	// Metrics registers the metrics leat_receiver_*. Default: none.
+	// Metrics is the registry for the leat_receiver_* metrics. Default: none.
 	Metrics prometheus.Registerer
 }
 
-// Receiver takes samples from senders, and writes them to a topic. It is safe for concurrent use. Any number of receivers can write
-// to the same topic, so a sender can reach them through a load balancer.
+// Receiver accepts samples and writes them to a topic. It is safe for concurrent use. Any number of receivers can
+// write to the same topic, so you can run them behind a load balancer.
 //
-// It answers a request when the samples are durable. If they could not be written, it answers with 503, so the sender tries again.
-// That can write a sample twice, which a rollup counts once. It refuses samples that are invalid, more than ten minutes ahead of its
-// clock, or beyond Config.MaxSeries. It then writes the others, and tells the sender not to try again. Exemplars and metadata are
-// ignored.
+// A request is acknowledged once its samples are durable. If the write fails, the receiver responds with 503, so that
+// the sender retries. A retry can store a sample twice, but rollups count it only once.
 //
-// The header X-Scope-OrgID of a request becomes the label __tenant__ of its series. Only [Receiver.Write] accepts that label itself.
+// The receiver refuses samples that are invalid, more than ten minutes in the future, or over Config.MaxSeries. It
+// still writes the request's other samples, and tells the sender not to retry. Exemplars and metadata are ignored.
+//
+// A request's X-Scope-OrgID header becomes the __tenant__ label. Only [Receiver.Write] may set that label directly.
 type Receiver struct {
 	config Config
 	writer Writer
@@ -94,42 +96,45 @@ type Receiver struct {
 	requests, samples *prometheus.CounterVec
 
 	mu sync.Mutex
-	// keys has a key for each partition, and written describes the last record for it. Both are nil before the first write, and
-	// keys never changes afterwards.
+	// keys[p] is a record key that hashes to partition p, and written[p] describes the last record sent there. Both
+	// slices are nil until the first write, after which keys never changes.
 	keys    []string
 	written []lastRecord
 	logged  map[string]time.Time // by reason
-	// requested is the time at which the last request was written, and writing the number of those that are being written.
+	// requested is when the last request was written. writing counts the writes in progress.
 	requested time.Time
 	writing   int
 }
 
-// lastRecord has the timestamp of a partition's last record, and the newest sample time that the partition has learned.
+// lastRecord holds the timestamp of a partition's last record, and the newest sample time reported to that partition.
 type lastRecord struct {
 	time   time.Time
 	newest int64
 }
 
-// needsUpdate reports whether the partition must learn of a request that has no samples for it: because time has passed, or because
-// the samples have reached another second, at which a window can end.
+// needsUpdate reports whether a partition that receives no samples from q needs an empty record to advance its time.
+// It does if a heartbeat is due, or if sample time has entered a new second, which could close a window.
 func (l lastRecord) needsUpdate(q *request) bool {
 	return q.now.Sub(l.time).Abs() >= heartbeat || q.reached()/1000 > l.newest/1000
 }
 
-// reached returns the time of the request's newest sample, but no time in the future.
+// reached returns the request's newest sample time, capped at the current time.
 func (q *request) reached() int64 { return min(q.newest, q.now.UnixMilli()) }
 
 const (
-	// maxAhead is how far a sample can be ahead of the clock. Until that time has come, its series would lose all other samples.
+	// maxAhead limits how far in the future a sample may be. Accepting a future sample makes its series drop all other
+	// samples until that time.
 	maxAhead = 10 * time.Minute
-	// heartbeat is the longest time for which a partition gets no record while others do, see topology/rollup/event_time.go.
+	// heartbeat is the longest that a partition goes without a record while other partitions are receiving samples. See
+	// topology/rollup/event_time.go.
 	heartbeat = 250 * time.Millisecond
-	// batchBytes is well below the size of records that topics accept by default.
+	// batchBytes limits a record's size. It is well below the default limit for topics.
 	batchBytes = 700 << 10
-	// bytesPerSeries is the memory for each series of Config.MaxSeries. A counter takes about 400 bytes in a receiver and a rollup together,
-	// and with the reserve and the unselected series there can be more than twice as many.
+	// bytesPerSeries is used to derive the default Config.MaxSeries from the memory budget. A counter takes about 400
+	// bytes across the receiver and the rollup. The reserve for small jobs and the unselected series can more than double
+	// the series count.
 	bytesPerSeries = 1000
-	// writeTimeout is less than the time for which senders wait by default.
+	// writeTimeout is shorter than senders' default request timeouts.
 	writeTimeout = 9 * time.Second
 )
 
@@ -165,11 +170,11 @@ func NewReceiver(w Writer, config Config) (*Receiver, error) {
 	return r, nil
 }
 
-// ErrRefused is the error of [Receiver.Write] if it has refused some samples. The others are written.
+// ErrRefused means that [Receiver.Write] refused some samples. The remaining samples were written.
 var ErrRefused = errors.New("samples were refused")
 
-// Write takes samples from the program itself, as if they came in a request. The samples of a series must be in the order of their
-// times. After any error but [ErrRefused], call it again with the same samples.
+// Write ingests samples directly, as if they had arrived in a request. Each series' samples must be in time order.
+// After any error other than [ErrRefused], retry with the same samples.
 func (r *Receiver) Write(ctx context.Context, samples ...rollup.Sample) error {
 	q := r.newRequest()
 	defer q.release()
@@ -228,7 +233,7 @@ func (r *Receiver) write(ctx context.Context, q *request) error {
 	if q.leftOut > 0 {
 		r.samples.WithLabelValues(unselected).Add(float64(q.leftOut))
 		r.seldom(unselected).Str("sender", q.sender).Int("samples", q.leftOut).
-			Msg("there are more than max_series series that no rule selects; the topic lacks the further ones, which only matters for a rule with backfill")
+			Msg("more than max_series series match no rule, so the excess series are not stored; this only matters if you add a rule with backfill")
 	}
 	for reason, refused := range q.refused {
 		r.samples.WithLabelValues(reason).Add(float64(refused.samples))
@@ -245,8 +250,9 @@ func (r *Receiver) noteWriting(change int) {
 	r.requested = r.now()
 }
 
-// ReportIdle tells the rollup when no requests come, until ctx ends. Without that, the results of a single sender wait for its next
-// requests. [Receiver.Serve] calls it, so only a program with a server of its own has to.
+// ReportIdle runs until ctx is done, and notifies the rollup whenever no requests are arriving. Without it, a lone
+// sender's results are delayed until its next requests. [Receiver.Serve] calls ReportIdle, so you only need it if you
+// run your own HTTP server.
 func (r *Receiver) ReportIdle(ctx context.Context) {
 	for pause.For(ctx, r.idlePeriod()) {
 		r.reportIdle(ctx)
@@ -258,8 +264,8 @@ func (r *Receiver) idlePeriod() time.Duration {
 	return max(heartbeat, cmp.Or(r.config.Rollup.Grace, metric.DefaultGrace)/16)
 }
 
-// reportIdle tells all partitions that no request has come for a while, so that their grace passes. It does that only for as long as a
-// window can be waiting for the last request.
+// reportIdle writes an idle marker to every partition if no request has arrived recently, so that grace periods can
+// elapse. It stops once the receiver has been idle for so long that no window can still be waiting.
 func (r *Receiver) reportIdle(ctx context.Context) {
 	r.mu.Lock()
 	now := r.now()
@@ -279,7 +285,7 @@ func (r *Receiver) reportIdle(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	_ = r.writer.WriteRecords(ctx, records...) // without them, the windows close with the next requests
+	_ = r.writer.WriteRecords(ctx, records...) // on failure, later requests will close the windows
 }
 
 // findPartitions finds a key for each partition, once. A rollup stops if partitions are added later, because series would move.
@@ -323,7 +329,7 @@ func partitionKeys(ctx context.Context, w Writer) ([]string, error) {
 	return keys, nil
 }
 
-// pack returns the records for a request. They are valid until it is released.
+// pack groups q's samples into records by partition. The records are valid until q is released.
 func (r *Receiver) pack(q *request, failing bool) (records []*topology.Record[string, rollup.Batch]) {
 	byPartition := q.split(len(r.keys))
 	r.mu.Lock()
@@ -354,7 +360,7 @@ func (r *Receiver) pack(q *request, failing bool) (records []*topology.Record[st
 	return records
 }
 
-// fitting returns how many of the first points fit into one record. It is at least one.
+// fitting returns how many leading points fit in one record. It always includes the first point.
 func fitting(points []metric.Point) int {
 	size := 0
 	for i := range points {
@@ -366,7 +372,8 @@ func fitting(points []metric.Point) int {
 	return len(points)
 }
 
-// seldom returns a warning, or nil if there has been one for the same reason within ten seconds.
+// seldom starts a rate-limited warning. It returns nil, which zerolog ignores, if the same reason was logged in the
+// last ten seconds.
 func (r *Receiver) seldom(reason string) *zerolog.Event {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -15,14 +15,15 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// remoteWrite is version 1.0 or 2.0 of the protocol, see https://prometheus.io/docs/specs/.
+// remoteWrite implements Prometheus remote write 1.0 and 2.0. See https://prometheus.io/docs/specs/.
 //
-// The generated types of 2.0 come from the client library of Prometheus. Those of 1.0 are only in the module of the server, and
-// allocate for each label. So easyproto reads its three small messages, and the outer message of 2.0. Histograms are the same in
-// both. The tests compare with what real servers send.
+// The generated types for 2.0 come from the Prometheus client library. The types for 1.0 exist only in the Prometheus
+// server module, and allocate for each label. So we use easyproto for 1.0's three small messages, and for 2.0's outer
+// message. Both versions encode histograms the same way. The tests check the decoders against requests from real
+// servers.
 type remoteWrite struct{ version int }
 
-// The numbers of the fields that easyproto reads, and encodeV1 writes.
+// Protobuf field numbers. The comments name the messages that contain the fields.
 const (
 	v1Series    = 1 // of WriteRequest
 	v1Label     = 1 // of TimeSeries
@@ -37,7 +38,8 @@ const (
 	v2Series = 5
 )
 
-// maxMessageBytes limits a message that generated code decodes, which can take a hundred times as much memory.
+// maxMessageBytes limits the messages that are passed to generated code, because decoding can expand them a
+// hundredfold.
 const maxMessageBytes = 1 << 20
 
 func remoteWriteOf(contentType string) (protocol, error) {
@@ -55,7 +57,7 @@ func remoteWriteOf(contentType string) (protocol, error) {
 func (p remoteWrite) name() string { return "remote-write-" + strconv.Itoa(p.version) }
 
 func (p remoteWrite) written(w http.ResponseWriter, q *request) int {
-	stale := min(q.staleHistograms, q.floats) // a sender of 2.0 reports a loss if the numbers are not its own
+	stale := min(q.staleHistograms, q.floats) // a 2.0 sender reports data loss unless our counts match its own
 	for kind, n := range map[string]int{"Samples": q.floats - stale, "Histograms": q.histograms + stale, "Exemplars": 0} {
 		w.Header().Set("X-Prometheus-Remote-Write-"+kind+"-Written", strconv.Itoa(n))
 	}
@@ -73,7 +75,7 @@ func (remoteWrite) failed(w http.ResponseWriter, status int, err error) {
 
 var errWireType = errors.New("a field has the wrong type")
 
-// eachMessage calls f for the fields of a message that have one of two numbers, and are messages or strings.
+// eachMessage calls f for each field in data whose number is a or b. These fields must be messages or strings.
 func eachMessage(data []byte, a, b uint32, f func(number uint32, data []byte) error) (err error) {
 	var field easyproto.FieldContext
 	for len(data) > 0 && err == nil {
@@ -105,10 +107,10 @@ func (p remoteWrite) decode(body []byte, q *request) error {
 	return pending.flush(q)
 }
 
-// v1Pending has messages of the type TimeSeries whose labels are not decoded yet. They are looked up in the seriesTable together,
-// because that has a lock.
+// v1Pending collects TimeSeries messages whose labels haven't been decoded yet, so that they can all be looked up in
+// the seriesTable under one lock acquisition.
 type v1Pending struct {
-	// tenant is a hash of the tenant, because the same bytes are another series for each.
+	// tenant is a hash of the tenant name. Identical labels from different tenants are different series.
 	tenant  uint64
 	count   int
 	series  [v1Lookups]v1TimeSeries
@@ -119,11 +121,13 @@ const v1Lookups = 128
 
 type v1TimeSeries struct {
 	message []byte
-	// sample is the Sample if the message has one and nothing else but labels, which is the usual case. Otherwise it is nil.
+	// sample is the encoded Sample in the common case that the message contains only labels and a single sample.
+	// Otherwise it is nil.
 	sample []byte
 }
 
-// add adds a message. Its key is a hash of its labels if they come first, as with all known encoders. Otherwise it is 0.
+// add queues a TimeSeries message. If the labels precede all other fields, as they do with every known encoder, their
+// raw bytes are hashed to form the lookup key. Otherwise the key is 0.
 func (p *v1Pending) add(message []byte, q *request) (err error) {
 	s := v1TimeSeries{message: message}
 	labelBytes := 0
@@ -160,7 +164,7 @@ func (p *v1Pending) add(message []byte, q *request) (err error) {
 func (p *v1Pending) flush(q *request) error {
 	q.series.recall(p.entries[:p.count], q.now)
 	for i, s := range p.series[:p.count] {
-		var sample writev2.Sample // its fields are the same
+		var sample writev2.Sample // wire-compatible with 1.0
 		if s.sample != nil && sample.UnmarshalVT(s.sample) == nil && q.addKnown(&p.entries[i], sample.Timestamp, sample.Value) {
 			continue
 		}
@@ -189,7 +193,7 @@ func decodeV1Label(label []byte) (p pair, err error) {
 	return p, nil
 }
 
-// decodeV1Series decodes a TimeSeries with its labels. key is that of the series, or 0 if it has to be computed from them.
+// decodeV1Series fully decodes a TimeSeries message. key is the seriesTable key, or 0 to compute it from the labels.
 func decodeV1Series(series []byte, key uint64, q *request) (err error) {
 	var samples []byte // from the first field that is not a label
 	var field easyproto.FieldContext
@@ -208,7 +212,7 @@ func decodeV1Series(series []byte, key uint64, q *request) (err error) {
 		if !ok || err != nil {
 			return cmp.Or(err, errWireType)
 		}
-		if len(q.pairs) <= metric.MaxLabelBytes/4 { // more are too long in any case
+		if len(q.pairs) <= metric.MaxLabelBytes/4 { // any more labels would exceed the size limit anyway
 			q.pairs = append(q.pairs, p)
 		}
 	}
@@ -216,7 +220,7 @@ func decodeV1Series(series []byte, key uint64, q *request) (err error) {
 	q.current.key = cmp.Or(key, q.current.key)
 	return eachMessage(samples, v1Sample, v1Histogram, func(number uint32, data []byte) error {
 		if number == v1Sample {
-			var s writev2.Sample // its fields are the same
+			var s writev2.Sample // wire-compatible with 1.0
 			err := s.UnmarshalVT(data)
 			q.add(metric.Reading{Time: s.Timestamp, Value: s.Value})
 			return err
@@ -270,8 +274,8 @@ func decodeV2(body []byte, q *request) error {
 	})
 }
 
-// The fields start_timestamp of Sample and Histogram. They have replaced created_timestamp of TimeSeries in version 2.0-rc.4, and
-// the generated types do not have them yet.
+// Field numbers of start_timestamp in Sample and Histogram. These fields replaced TimeSeries.created_timestamp in
+// version 2.0-rc.4, and the generated types don't include them yet.
 const sampleStart, histogramStart = 3, 17
 
 func startOf(unknownFields []byte, number uint32) int64 {

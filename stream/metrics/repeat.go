@@ -27,7 +27,8 @@ import (
 // witnesses is the number of series that have to confirm a probe.
 const witnesses = 6
 
-// These match the answers of Prometheus, Thanos and Mimir to a sample that is older than its series' newest one, or equally old.
+// These patterns match the errors that Prometheus, Thanos and Mimir return for a sample that isn't newer than its
+// series' latest sample.
 var (
 	outOfOrder = regexp.MustCompile(`out.of.order`)
 	duplicate  = regexp.MustCompile(`duplicate sample`)
@@ -56,8 +57,8 @@ func stepsOf(samples []outgoing) (steps []step) {
 	return steps
 }
 
-// storedPrefix returns how many leading samples the server is known to have. The number is valid even with an error.
-// isOutOfOrder sends the sample with an index.
+// storedPrefix returns how many leading samples the server is known to have stored. The count is valid even on error.
+// isOutOfOrder(i) must send samples[i], and report whether the server rejected it as out of order.
 func storedPrefix(samples []outgoing, isOutOfOrder func(int) (bool, error)) (stored int, err error) {
 	open := stepsOf(samples)
 	for bisecting := false; ; {

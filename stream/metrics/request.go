@@ -17,40 +17,42 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// request collects the samples of one request, in any protocol. A decoder appends the labels of a series to pairs, and then calls
-// beginSeries, and add for each sample.
+// request collects one request's samples, regardless of protocol. For each series, a decoder appends the labels to
+// pairs, calls beginSeries, and then calls add for each sample.
 type request struct {
 	config *Config
 	series *seriesTable
 	now    time.Time
 	sender string
-	// tenant is that of the sender, or "". trusted is set if the samples can name their own.
+	// tenant is the sender's tenant, if any. trusted allows samples to set the tenant label themselves.
 	tenant  string
 	trusted bool
 	// latest is the greatest time that a sample may have.
 	latest int64
 
 	pairs []pair
-	// current is the series of the next samples. invalid is the reason to refuse them, or nil.
+	// current is the series being decoded. If invalid is non-nil, the series' samples are refused with that error.
 	current point
 	invalid error
 	points  []point
-	// sorted has the points in the order of their partitions.
+	// sorted holds the points grouped by partition.
 	sorted []metric.Point
-	// passing has the points that pass through, and replicas the values of the label of the replica for them, by their hashes.
+	// passing holds the pass-through points. replicas maps replica hashes back to label values, so that the replica label
+	// can be restored on those points.
 	passing  []metric.Point
 	replicas map[uint32]string
-	// labels has the bytes of the labels of all points. They stay as they are until the request is released.
+	// labels is the backing memory for all points' labels. Its contents must not change until the request is released.
 	labels []byte
 	// plain has the body after decompression.
 	plain []byte
-	// room is the number of bytes that the samples can still take. A small request can repeat long labels a million times.
+	// room is the remaining memory allowance for decoded samples, in bytes. It guards against a small request that
+	// expands by repeating long labels a million times.
 	room int
 
 	refused            map[string]*refused // by reason
 	floats, histograms int                 // numbers of admitted samples
-	staleHistograms    int                 // stale markers that have come as histograms, and have become floats
-	leftOut            int                 // admitted samples that the topic does not get
+	staleHistograms    int                 // histogram stale markers that were converted to floats
+	leftOut            int                 // samples that are acknowledged but not stored
 	newest             int64
 }
 
@@ -58,10 +60,11 @@ type request struct {
 type point struct {
 	metric.Point
 	key uint64
-	// isLeftOut is set if the topic does not get the sample, although it is not refused.
+	// isLeftOut is set if the sample is acknowledged but not written to the topic.
 	class     class
 	isLeftOut bool
-	// isNew is set if the receiver has not written a sample of the series yet, and needsLabels if the topic gets them with this one.
+	// isNew is set if the receiver has never written this series. needsLabels is set if the labels must be written along
+	// with this sample.
 	isNew, needsLabels bool
 	// isOfSmallHistogram is set if the series is part of a histogram or summary that is known to have few observations.
 	isOfSmallHistogram bool
@@ -83,14 +86,14 @@ const (
 	deltaPassing  = "delta"
 )
 
-// unselected is the result of the samples that are left out.
+// unselected is the result label for samples that are dropped because too many series match no rule.
 const unselected = "unselected"
 
-// expansion is how many times Config.MaxRequestBytes the decoded samples can take.
+// expansion limits a request's decoded size, as a multiple of Config.MaxRequestBytes.
 const expansion = 8
 
-// refusalBytes is the room that a refused sample takes. It needs no memory, but a rollup counts each one, so millions of them in a
-// small request would delay all results.
+// refusalBytes is charged against request.room for each refused sample. Refusals need no memory, but the rollup
+// counts each one, so a small request with millions of them would delay all results.
 const refusalBytes = 256
 
 var requests = sync.Pool{New: func() any { return new(request) }}
@@ -103,14 +106,14 @@ func (r *Receiver) newRequest() *request {
 	return q
 }
 
-// release keeps the memory of a request for the next one, unless it is unusually large.
+// release returns q to the pool, unless its buffers have grown unusually large.
 func (q *request) release() {
 	if cap(q.plain)+cap(q.labels)+(cap(q.points)+cap(q.sorted)+cap(q.passing))*int(unsafe.Sizeof(q.current)) < 16<<20 {
 		requests.Put(q)
 	}
 }
 
-// errTooLarge is the error of a request that is refused with 413.
+// errTooLarge causes a 413 response.
 var errTooLarge = errors.New("the request is too large: send fewer samples at a time, or raise max_request_bytes")
 
 // full returns an error if the samples take too much memory. Decoders call it after each series.
@@ -121,7 +124,7 @@ func (q *request) full() error {
 	return nil
 }
 
-// beginSeries makes the labels in pairs those of the next samples.
+// beginSeries validates the labels in q.pairs, and starts a new series with them.
 func (q *request) beginSeries() {
 	forged := !q.trusted && slices.ContainsFunc(q.pairs, func(p pair) bool { return p.name == metric.TenantLabel })
 	if q.tenant != "" && !forged {
@@ -147,7 +150,7 @@ func (q *request) beginSeries() {
 	if !ascending {
 		slices.SortFunc(pairs, func(a, b pair) int { return strings.Compare(a.name, b.name) })
 	}
-	if cap(q.labels)-len(q.labels) < size { // growing the slice would copy labels that earlier points do not use from there
+	if cap(q.labels)-len(q.labels) < size { // start a new buffer without copying; earlier points still use the old one
 		q.labels = make([]byte, 0, max(64<<10, min(2*cap(q.labels), 4<<20)))
 	}
 	start := len(q.labels)
@@ -169,7 +172,7 @@ func (q *request) beginSeries() {
 	q.current.Series = xxhash.Sum64(encoded)
 	q.current.Labels = metric.Labels(unsafe.String(unsafe.SliceData(encoded), len(encoded)))
 	q.current.key = keyOf(q.current.Series, q.current.Replica)
-	// Short lengths are encoded as ASCII, so one check is enough for all labels.
+	// Length prefixes below 128 are valid UTF-8, so the encoded labels can usually be validated in one call.
 	mayBeInvalid := longest >= utf8.RuneSelf || !utf8.Valid(encoded) || !utf8.ValidString(q.replicas[q.current.Replica])
 	isInvalid := func(p pair) bool { return !utf8.ValidString(p.name) || !utf8.ValidString(p.value) }
 	if mayBeInvalid && slices.ContainsFunc(pairs, isInvalid) {
@@ -197,7 +200,7 @@ func (q *request) setReplica(value string) {
 	q.replicas[q.current.Replica] = value
 }
 
-// invalidSeries is an error that costs little until it is shown.
+// invalidSeries is an error whose message is formatted lazily.
 type invalidSeries struct {
 	labels  metric.Labels
 	problem string
@@ -232,9 +235,9 @@ func (q *request) add(r metric.Reading) {
 		r.Replica = p.Replica
 		p.Reading = r
 		if n := len(q.points); n > 0 && q.points[n-1].key == p.key && periodOf(p.Series, q.points[n-1].Time) != periodOf(p.Series, p.Time) {
-			q.room -= len(p.Labels) // the topic gets them again
+			q.room -= len(p.Labels) // the labels will be written again
 		}
-		if q.config.Pass.Writer != nil { // the other topic can get the labels with each sample
+		if q.config.Pass.Writer != nil { // pass-through samples each carry their labels
 			q.room -= p.Size() + len(q.replicas[p.Replica])
 		}
 		q.points = append(q.points, p)
@@ -242,8 +245,8 @@ func (q *request) add(r metric.Reading) {
 	}
 }
 
-// addKnown adds a number to a series from seriesTable.recall, and reports whether it could. It cannot if the labels are needed, for the
-// topic or for an error.
+// addKnown is the fast path for adding a float sample to a cached series without decoding its labels. It returns
+// false if the labels are needed after all, either for the topic or for an error message.
 func (q *request) addKnown(e *knownSeries, time int64, value float64) bool {
 	if time <= 0 || time > q.latest || e.period != periodOf(e.series, time) {
 		return false
@@ -254,7 +257,7 @@ func (q *request) addKnown(e *knownSeries, time int64, value float64) bool {
 	return true
 }
 
-// count computes the figures of the admitted samples.
+// count sets q.newest, q.floats and q.histograms from the admitted samples.
 func (q *request) count() {
 	for i := range q.points {
 		q.newest = max(q.newest, q.points[i].Time)
@@ -265,7 +268,7 @@ func (q *request) count() {
 	q.floats = len(q.points) - q.histograms
 }
 
-// split returns the points of each partition, in their order.
+// split groups the points by partition, preserving their order.
 func (q *request) split(partitions int) [][]metric.Point {
 	partitionOf := func(i int) int { return metric.PartitionOf(q.points[i].Series, partitions) }
 	counts := make([]int, partitions)
@@ -293,7 +296,7 @@ func (q *request) refuse(reason string, why error) {
 	q.refuseLazily(reason, func() error { return why })
 }
 
-// refuseLazily is refuse for an error that is created only if it is the first one for its reason.
+// refuseLazily counts a refused sample. It calls why only for the first refusal with each reason.
 func (q *request) refuseLazily(reason string, why func() error) {
 	if q.refused == nil {
 		q.refused = map[string]*refused{}
@@ -319,7 +322,7 @@ func (q *request) refusal() error {
 	}
 	reason := slices.MaxFunc(slices.Sorted(maps.Keys(q.refused)), func(a, b string) int { return cmp.Compare(q.refused[a].samples, q.refused[b].samples) })
 	n, admitted := q.refusedSamples(), q.floats+q.histograms
-	if deltas := q.refused[deltaPassing]; deltas != nil { // the rules get them
+	if deltas := q.refused[deltaPassing]; deltas != nil { // these samples count as both admitted and refused
 		admitted = max(0, admitted-deltas.samples)
 	}
 	return fmt.Errorf("%w (%d of %d): %w", ErrRefused, n, n+admitted, q.refused[reason].example)

@@ -15,62 +15,64 @@ import (
 // seriesMinutes is how long a receiver remembers a series after its last sample.
 const seriesMinutes = 15
 
-// seriesTable has the series for which a receiver has taken samples lately. It has three purposes:
+// seriesTable tracks a receiver's recently active series. It serves three purposes:
 //
-//   - It knows for which period the topic has the labels of a series, so that the other samples of that period can go without them.
-//   - It limits the number of series.
-//   - It saves most of the work for remote write 1.0, which repeats all labels with each sample. Decoding, checking and hashing them
-//     took more time than everything else together. But a sender encodes a series in the same way each time. So the key of such a
-//     series is a hash of those bytes, and its labels are decoded only when the topic needs them.
+//   - A series' labels are written to the topic only once per period. The table remembers the last such period, so
+//     that other samples can omit the labels.
+//   - It enforces the series limit.
+//   - It speeds up remote write 1.0, which repeats all labels with each sample. Decoding, validating and hashing them
+//     would cost more than everything else combined. A sender always encodes a series the same way, so the table is
+//     keyed by a hash of the raw bytes, and labels are decoded only when they must be written.
 //
-// So a series has several entries if it comes from several replicas, or by several protocols. The table is only a cache: after a
-// restart it is empty, and the receiver writes all labels again. It is safe for concurrent use.
+// A series has several entries if it arrives from several replicas or over several protocols. The table is only a
+// cache: after a restart it is empty, and the receiver writes all labels again. It is safe for concurrent use.
 type seriesTable struct {
 	limit int
-	// former does not change after the first sample.
+	// former holds the pass-through rules from before recent reloads. It is read-only once samples arrive.
 	former []formerPass
 
 	mu      sync.Mutex
 	classes *classes
 	entries []seriesEntry
-	// uses has an element for each entry. As a part of the entry, its three bytes would take eight.
+	// uses is parallel to entries. It is a separate slice because padding would grow its three bytes to eight inside
+	// seriesEntry.
 	uses  []seriesUse
 	index metric.Index
-	// free has the slots of entries that are not in use, the lowest one last.
+	// free lists the unused indexes in entries, in descending order.
 	free []int32
-	// byJob has the number of selected entries for each value of seriesUse.job. others is the number of the other entries.
+	// byJob counts the selected series per job hash. others counts the series that match no rule.
 	byJob  [256]int
 	others int
-	// swept is the minute at which old entries were last removed, since the Unix epoch.
+	// swept is the time of the last sweep, in minutes since the Unix epoch.
 	swept       int64
 	instruments instruments
 }
 
 type seriesEntry struct {
-	// key is 0 if the entry is not in use. series and replica are those of the points.
+	// key is 0 if the entry is unused. series and replica are the hashes to copy into the series' points.
 	key, series uint64
 	replica     uint32
-	// period is the last one in which the topic has got the labels, see periodOf. It is 0 if there is none.
+	// period is the last period in which the labels were written, or 0 if they never were. See periodOf.
 	period uint32
 }
 
-// knownSeries is a result of recall.
+// knownSeries is a copy of a seriesTable entry, together with its class.
 type knownSeries struct {
 	seriesEntry
 	class class
 }
 
-// seriesUse has a hash of the label job, the number of minutes since the last sample, and the series' class.
+// seriesUse holds a hash of a series' job label, the minutes since its last sample, and its class.
 type seriesUse struct {
 	job, idle uint8
 	class     class
 }
 
-// keySeed keeps senders from choosing two series with the same key. The topic would get the labels of only one of them, and a rollup
-// has no results for a window with a sample whose labels it lacks.
+// keySeed is random so that senders can't craft key collisions. After a collision, only one series' labels would be
+// written, and a rollup emits no results for a window that contains a sample with unknown labels.
 var keySeed = maphash.MakeSeed()
 
-// keyOfBytes returns the key for labels as a sender has encoded them. It is never 0.
+// keyOfBytes returns the seriesTable key for a sender's raw, undecoded labels. It is never 0.
 func keyOfBytes(labels []byte) uint64 { return maphash.Bytes(keySeed, labels) | 1 }
 
 // keyOf returns the key for a series whose labels are decoded. It is never 0.
@@ -78,7 +80,8 @@ func keyOf(series uint64, replica uint32) uint64 {
 	return maphash.Comparable(keySeed, [2]uint64{series, uint64(replica)}) | 1
 }
 
-// periodOf returns a number for the period of a sample. It is never 0.
+// periodOf returns the period that a sample falls in. A series' labels are written once per period. The result is
+// never 0.
 func periodOf(series uint64, time int64) uint32 { return metric.PeriodOf(series, time) + 1 }
 
 func (t *seriesTable) len() int {
@@ -87,7 +90,8 @@ func (t *seriesTable) len() int {
 	return t.index.Len()
 }
 
-// inherit keeps the places of the selected series of another table. After a reload, a job with too many series could otherwise take them.
+// inherit copies the selected series from the previous receiver's table. Otherwise, a job with too many series could
+// crowd them out after a reload.
 func (t *seriesTable) inherit(from *seriesTable) {
 	from.mu.Lock()
 	defer from.mu.Unlock()
@@ -96,7 +100,7 @@ func (t *seriesTable) inherit(from *seriesTable) {
 	t.swept = from.swept
 	for slot, e := range from.entries {
 		if use := from.uses[slot]; e.key != 0 && use.class != noRule {
-			// so its next sample has the labels
+			// Make the next sample include the labels.
 			e.period = 0
 			use.class = inherited
 			t.put(e, use)
@@ -116,7 +120,8 @@ func (t *seriesTable) reclassify(key uint64, to class) {
 	t.count(int(slot), 1)
 }
 
-// find returns the entry with a key and its class, or nil. It counts as a use. The caller holds mu.
+// find returns the entry and class for key, and resets its idle time. The entry is nil if key is unknown. The caller
+// must hold mu.
 func (t *seriesTable) find(key uint64) (*seriesEntry, class) {
 	slot, found := t.slotOf(key)
 	if !found {
@@ -126,8 +131,8 @@ func (t *seriesTable) find(key uint64) (*seriesEntry, class) {
 	return &t.entries[slot], t.uses[slot].class
 }
 
-// recall completes entries that have only their keys, as far as it knows them. It skips those whose key is 0, and those that pass
-// through, whose labels are always needed.
+// recall looks up each entry by key, and fills in its other fields if the series is cached. It skips zero keys, as
+// well as inherited and pass-through series, whose labels must be decoded.
 func (t *seriesTable) recall(entries []knownSeries, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -142,7 +147,7 @@ func (t *seriesTable) recall(entries []knownSeries, now time.Time) {
 	}
 }
 
-// admit removes the samples of series beyond the limit from a request, and the labels that the topic has already.
+// admit enforces the series limit on q, and strips the labels that have already been written in the current period.
 func (t *seriesTable) admit(q *request) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -152,7 +157,7 @@ func (t *seriesTable) admit(q *request) {
 	var refusedClass class
 	for i := range q.points {
 		p := &q.points[i]
-		if p.Labels == "" { // it was recalled
+		if p.Labels == "" { // already found by recall
 			continue
 		}
 		e, class := t.find(p.key)
@@ -162,7 +167,7 @@ func (t *seriesTable) admit(q *request) {
 			t.reclassify(p.key, p.class)
 		case e != nil:
 			p.class = class
-		case p.key == refusedKey: // a series can have a million samples, and the next case reads its labels
+		case p.key == refusedKey: // avoid rereading the labels for every sample of a refused series
 			p.class = refusedClass
 		default:
 			p.class = t.classes.of(p.Labels)
@@ -205,11 +210,12 @@ func (t *seriesTable) admit(q *request) {
 	}
 }
 
-// add adds the entry for a point, or returns nil if there is no room for it.
+// add creates the entry for p's series, or returns nil if the table is full.
 //
-// When the limit is reached, that is usually the fault of one job with a label such as a user id. If all new series were refused then,
-// every other job would lose its metrics with its next deployment. So there is room for a quarter more, for the jobs that have less
-// than half as many series as the largest. It counts by job, because behind a load balancer all senders have one address.
+// The table usually fills up because one job has a high-cardinality label, such as a user ID. If we then refused all
+// new series, every other job would lose its metrics at its next deploy. So an extra 25% is reserved for jobs with
+// less than half as many series as the largest job. We count by job rather than by sender address, because a load
+// balancer hides the addresses.
 func (t *seriesTable) add(p *point) *seriesEntry {
 	job := uint8(xxhash.Sum64String(p.Labels.Get("job")))
 	switch over := t.index.Len() - t.others - t.limit; {
@@ -221,7 +227,7 @@ func (t *seriesTable) add(p *point) *seriesEntry {
 	return t.put(seriesEntry{key: p.key, series: p.Series, replica: p.Replica}, seriesUse{job: job, class: p.class})
 }
 
-// isFullFor reports whether a job may not add a series while the table exceeds its limit by over series.
+// isFullFor reports whether a job's new series must be refused. over is the number of selected series minus the limit.
 func (t *seriesTable) isFullFor(job uint8, over int) bool {
 	return over >= t.limit/4 || (over >= 0 && t.byJob[job] >= slices.Max(t.byJob[:])/2)
 }
@@ -243,7 +249,7 @@ func (t *seriesTable) put(e seriesEntry, use seriesUse) *seriesEntry {
 	return &t.entries[slot]
 }
 
-// count adds an entry to the numbers of series, or removes it.
+// count adds change (1 or -1) to the series counter for the entry in slot.
 func (t *seriesTable) count(slot, change int) {
 	if t.uses[slot].class == noRule {
 		t.others += change

@@ -20,21 +20,22 @@ import (
 	"github.com/leatlog/leat/topology/sink"
 )
 
-// RemoteWriteOption is an option of [RemoteWrite] and [Forward].
+// RemoteWriteOption configures [RemoteWrite] and [Forward].
 type RemoteWriteOption func(*remoteTarget)
 
-// Header adds a header to each request, such as Authorization. With X-Scope-OrgID, all samples go to that tenant, and those of other
-// tenants keep the label __tenant__.
+// Header adds a header, such as Authorization, to each request. If you set X-Scope-OrgID, all samples are sent to
+// that tenant, and samples from other tenants keep their __tenant__ label.
 func Header(name, value string) RemoteWriteOption {
 	return func(t *remoteTarget) { t.header.Add(name, value) }
 }
 
-// HTTPClient sends the requests with a client of your own, for example one with TLS settings or from the package
-// github.com/prometheus/common/config. It follows no redirects.
+// HTTPClient sets the HTTP client, for example to configure TLS or to use a client from
+// github.com/prometheus/common/config. The sink never follows redirects.
 func HTTPClient(c *http.Client) RemoteWriteOption { return func(t *remoteTarget) { t.client = c } }
 
-// AwaitResults tells [Forward] that a rollup sends its results to the same server. When senders deliver a backlog, the sink will wait
-// out the rollup's grace period. Otherwise the forwarded samples could reach the present first, and make the results too old.
+// AwaitResults tells [Forward] that a rollup sends its results to the same server. When senders deliver a backlog,
+// the sink will wait out the rollup's grace period. Otherwise the forwarded samples could run so far ahead that the
+// server would reject the rollup's results as too old.
 func AwaitResults(config rollup.Config) RemoteWriteOption {
 	const closingTime = 7 * time.Second
 	grace := cmp.Or(config.Grace, metric.DefaultGrace)
@@ -45,19 +46,24 @@ func AwaitResults(config rollup.Config) RemoteWriteOption {
 // one, which leaves 55 minutes for senders that lag.
 const lead = 5 * time.Minute
 
-// RemoteWrite returns a target for topology.Stream.ToSink that sends samples by remote write 1.0, which Prometheus, VictoriaMetrics,
-// Thanos and Mimir accept. The URL can have a user and a password.
+// RemoteWrite returns a target for topology.Stream.ToSink that sends samples using remote write 1.0, which
+// Prometheus, VictoriaMetrics, Thanos and Mimir accept. The URL may include a user name and password.
 //
-// The samples of a series are sent in order. A backlog is sent in time order, to within five minutes, across all of an app's sinks
-// that have the same address, headers and HTTP client. If a response is lost, the sink finds out which samples the server has
-// stored, and sends the rest. If the server rejects samples with rollup.Sample.Recomputed, the sink logs that and moves on.
+// Each series' samples are sent in order. A backlog is sent in time order, to within five minutes, across all of an
+// app's sinks that share an address, headers and HTTP client. If a response is lost, the sink works out which samples
+// the server has stored, and sends the rest.
 //
-// If the server rejects a sample with the status 400, 409 or 422, the error policy of the sink applies to it. So it does after
-// the status 500, if the answer blames a histogram or the age of a sample. A server will never accept a sample that is too old, so give
-// the sink topology.OnError with Skip or DeadLetter. After 413 the requests are split. After all other failures, such as a wrong
-// password, the samples wait and the sink tries again, but not before the time in the header Retry-After.
+// Failures are handled as follows:
 //
-// The label __tenant__ of a sample becomes the header X-Scope-OrgID. A server that ignores this header needs [TenantLabel].
+//   - Statuses 400, 409 and 422 trigger the sink's error policy for the rejected sample. So does a 500 response that
+//     blames a histogram or a sample's age. A server will never accept a sample that is too old, so use
+//     topology.OnError with Skip or DeadLetter.
+//   - Rejected samples that are marked rollup.Sample.Recomputed are logged and skipped.
+//   - After status 413, the request is split.
+//   - All other failures, such as a wrong password, are retried, honoring the Retry-After header.
+//
+// A sample's __tenant__ label is sent as the X-Scope-OrgID header. If the server ignores this header, use
+// [TenantLabel].
 func RemoteWrite(address string, opts ...RemoteWriteOption) sink.Target[string, rollup.Sample] {
 	return sampleTarget{newRemoteTarget(address, opts)}
 }
@@ -79,13 +85,15 @@ func outgoingOf(records []sink.Record[string, rollup.Sample]) []outgoing {
 	return samples
 }
 
-// Forward is [RemoteWrite] for the topic of Config.Pass, whose records have many samples:
+// Forward returns a target that sends pass-through samples (see Config.Pass) to a server. It works like
+// [RemoteWrite], except that each record holds many samples:
 //
 //	t.From(passed).ToSink("forward", metrics.Forward(url, metrics.AwaitResults(config)), topology.OnError(topology.Skip()))
 //
-// If the server rejects samples of a record, the sink finds them and sends the others. The error policy then applies to the record, and
-// the error has their number. If the search would take more than about ten requests a second for a partition, it gives up all samples
-// of a rejected request, as their sender would. These are all from one request of one sender.
+// If the server rejects some of a record's samples, the sink isolates them and sends the rest. The error policy then
+// applies to the record, and the error reports how many samples were rejected. The search is limited to about ten
+// requests per second and partition. Beyond that rate, the sink drops a rejected request entirely, as the original
+// sender would. The dropped samples all come from a single incoming request.
 func Forward(address string, opts ...RemoteWriteOption) sink.Target[string, rollup.Batch] {
 	t := newRemoteTarget(address, opts)
 	t.hasSuspects = true
@@ -104,7 +112,7 @@ func (t batchTarget) Write(ctx context.Context, b sink.Batch[string, rollup.Batc
 	for _, r := range b.Records {
 		for i, p := range metric.ContentsOf(&r.Value).Points {
 			if p.Labels == "" {
-				return errors.New("a sample has no labels: give Forward the topic of Config.Pass, and not that of the rules")
+				return errors.New("a sample has no labels: give Forward the topic of Config.Pass, not the rollup's input topic")
 			}
 			s := rollup.Sample{Labels: rollup.Labels(p.Labels), Time: time.UnixMilli(p.Time), Value: p.Value, Histogram: (*rollup.Histogram)(p.Histogram), Stale: metric.IsStale(p.Value)}
 			samples = append(samples, outgoing{s, place{r.Offset, i}, xxhash.Sum64String(string(p.Labels))})
@@ -113,14 +121,14 @@ func (t batchTarget) Write(ctx context.Context, b sink.Batch[string, rollup.Batc
 	return t.write(ctx, span{b.Partition, b.From, b.To, len(b.Records), b.Repeated}, samples)
 }
 
-// remoteTarget is a server that takes remote write.
+// remoteTarget is the remote write client shared by [RemoteWrite] and [Forward].
 type remoteTarget struct {
 	url     string
 	client  *http.Client
 	header  http.Header
 	tenants tenants
 	order   sink.Order
-	// hasSuspects is set if series that are rejected again and again are sent apart, see [suspects].
+	// hasSuspects makes the target send repeatedly rejected series in separate requests. See [suspects].
 	hasSuspects bool
 
 	mu         sync.Mutex
@@ -137,7 +145,7 @@ func newRemoteTarget(address string, opts []RemoteWriteOption) *remoteTarget {
 		o(t)
 	}
 	t.order.Lead = lead
-	t.order.Server = fmt.Sprintf("%s %v %p", address, t.header, t.client) // another login can mean another tenant
+	t.order.Server = fmt.Sprintf("%s %v %p", address, t.header, t.client) // different credentials may select a different tenant
 	client := *t.client
 	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse } // a login page would answer 200
 	t.client = &client
@@ -145,7 +153,8 @@ func newRemoteTarget(address string, opts []RemoteWriteOption) *remoteTarget {
 	return t
 }
 
-// Validate makes Topology.Build report a wrong address or header. It does not quote them, because they can have secrets.
+// Validate lets Topology.Build report an invalid address or header. The errors omit the values, which may contain
+// secrets.
 func (t *remoteTarget) Validate() error {
 	u, err := url.Parse(t.url)
 	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")

@@ -9,17 +9,18 @@ import (
 	"time"
 )
 
-// suspects are the series of a partition that a server rejects again and again.
+// suspects tracks the series in a partition that the server keeps rejecting.
 //
-// Suppose that the clock of one sender is hours behind. Each of its records would spoil a batch, and cost a few requests until it is alone.
-// The samples of all other senders would wait for that, and fall further and further behind. So the samples of a series that was rejected
-// twice are sent in a request of their own. If that is rejected too, all of them are, and halving the batch needs no further requests.
-// After a minute the suspicion ends, so that a series which is good again does not share the fate of the others.
+// Suppose that one sender's clock is hours behind. Each of its records would fail a batch, and take several requests
+// to isolate, so all other senders would fall further and further behind. Once a series has been rejected twice, its
+// samples are therefore sent in a separate request with the other suspects. If that request fails too, all of its
+// samples count as rejected, without further requests. The list is cleared after a minute, so that a series can
+// recover.
 type suspects struct {
-	// rejections counts by outgoing.series, from the time since on.
+	// rejections counts the rejections per outgoing.series. since is when counting began.
 	rejections map[uint64]uint8
 	since      time.Time
-	// refused has the samples behind the position that were rejected in this way.
+	// refused holds the error for each rejected suspect sample, until the partition's position moves past the sample.
 	refused map[place]error
 }
 
@@ -40,7 +41,8 @@ func (d *delivery) suspect(samples []outgoing) {
 	}
 }
 
-// setAside takes the samples of suspects from the others. It counts those as rejected that already were.
+// setAside separates the samples of suspect series from the others. Samples that were already refused are dropped and
+// counted as rejected.
 func (d *delivery) setAside(samples []outgoing) (others, aside []outgoing) {
 	s := &d.suspects
 	if time.Since(s.since) > suspicionLasts {
@@ -63,7 +65,8 @@ func (d *delivery) setAside(samples []outgoing) (others, aside []outgoing) {
 	return others, aside
 }
 
-// sendSuspects is send without a search.
+// sendSuspects posts the samples of suspect series. If the server rejects the request, all of them count as rejected,
+// without bisecting.
 func (d *delivery) sendSuspects(ctx context.Context, tenant string, samples []outgoing) error {
 	err := d.post(ctx, tenant, samples)
 	answer, answered := errors.AsType[*answerError](err)

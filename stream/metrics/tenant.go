@@ -13,10 +13,11 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// tenantHeader names the tenant of a request, as for Mimir and Cortex.
+// tenantHeader identifies a request's tenant, following the Mimir and Cortex convention.
 const tenantHeader = "X-Scope-OrgID"
 
-// validTenant matches the names that Mimir accepts, and those of only dots. It answers 401 to others, and all tenants would wait for them.
+// validTenant matches the tenant names that Mimir accepts, plus "." and "..", which are checked separately. Mimir
+// responds to invalid names with 401, which the sink would retry forever, blocking all tenants.
 var validTenant = regexp.MustCompile(`^[\w!.*'()-]{1,150}$`)
 
 var validLabel = regexp.MustCompile(`^[a-zA-Z]\w*$`)
@@ -31,28 +32,29 @@ func tenantOf(request *http.Request) (string, error) {
 	return tenant, nil
 }
 
-// TenantLabel sends the tenant of a sample as a label with this name, for a server that ignores the header X-Scope-OrgID, such as
-// Prometheus. If a series has that label already, it is renamed to exported_<name>.
+// TenantLabel sends each sample's tenant as a label with the given name. Use it for servers that ignore the
+// X-Scope-OrgID header, such as Prometheus. An existing label with that name is renamed to exported_<name>.
 func TenantLabel(name string) RemoteWriteOption {
 	return func(t *remoteTarget) { t.tenants.label = name }
 }
 
-// MultiTenant says that the server keeps tenants apart by the header X-Scope-OrgID, as Mimir does. A sink cannot find that out.
-// So without this option or [TenantLabel], it logs a warning when it sends the samples of a second tenant.
+// MultiTenant declares that the server separates tenants by the X-Scope-OrgID header, as Mimir does. The sink can't
+// detect this, so without MultiTenant or [TenantLabel], it logs a warning when it sees a second tenant.
 func MultiTenant() RemoteWriteOption {
 	return func(t *remoteTarget) { t.tenants.settled.Store(true) }
 }
 
-// tenants decides how a server learns the tenants of samples.
+// tenants determines whether a sample's tenant is sent as a header or as a label.
 type tenants struct {
-	// label is that of TenantLabel, and fixed the tenant that the user has given for all requests.
+	// label is the name passed to TenantLabel. fixed is the tenant that the user set for all requests, if any.
 	label, fixed string
-	// first is the tenant of the first request. settled is set if a second one needs no warning.
+	// first is the first tenant seen. settled suppresses the warning about multiple tenants.
 	first   atomic.Pointer[string]
 	settled atomic.Bool
 }
 
-// split returns the samples for each value of the header, in their order and with the labels that the server gets.
+// split groups samples by X-Scope-OrgID value, preserving their order, and rewrites their tenant labels for the
+// server.
 func (t *tenants) split(ctx context.Context, samples []outgoing) map[string][]outgoing {
 	byTenant := map[string][]outgoing{}
 	for i := range samples {
@@ -70,7 +72,7 @@ func (t *tenants) split(ctx context.Context, samples []outgoing) map[string][]ou
 	return byTenant
 }
 
-// take changes the labels of a sample to those that the server gets, and returns the value for the header, or "".
+// take rewrites a sample's tenant label for the server, and returns the X-Scope-OrgID value to send, or "".
 func (t *tenants) take(s *outgoing) string {
 	tenant := ""
 	if strings.Contains(string(s.Labels), metric.TenantLabel) { // faster than Get

@@ -14,18 +14,18 @@ import (
 	"unicode/utf8"
 )
 
-// Data is an encrypted value of type T that belongs to a person. Use it as a field of commands, events and states. Only a [Vault]
-// can create and read it. The zero value means that there is no value.
+// Data is an encrypted value of type T that belongs to a person. Use it for fields in commands, events and states.
+// Only a [Vault] can create or decrypt it. The zero Data holds no value.
 //
-// Data can be compared with ==. Two of them are equal if they have the same person and their values have the same JSON.
-// As text, also in JSON, it looks like "sealed1.<ciphertext>.<person>", and the zero value is "".
+// Data values can be compared with ==. They are equal if they belong to the same person and their plaintexts have the
+// same JSON. The text and JSON form is "sealed1.<ciphertext>.<person>", or "" for the zero value.
 type Data[T any] struct {
-	// This lets the plan of an app notice a change of T.
+	// This field exposes T to reflection, so that the deploy check notices when T changes.
 	_    [0]*T `leat:"sealed"`
 	text string
 }
 
-// Person returns the id of the person, which is not encrypted. It returns "" for the zero value.
+// Person returns the person's ID, which is not encrypted. It returns "" for the zero value.
 func (d Data[T]) Person() string {
 	person, _, _ := split(d.text)
 	return person
@@ -41,7 +41,7 @@ func (d Data[T]) MarshalText() ([]byte, error) { return []byte(d.text), nil }
 // text into the field by mistake.
 func (d *Data[T]) UnmarshalText(text []byte) error {
 	if _, _, ok := split(string(text)); !ok && len(text) > 0 {
-		return errors.New("personal: the value is not sealed: decode it into its own type, and pass it to Vault.Seal") // the text may be personal
+		return errors.New("personal: the value is not sealed: decode it into its own type, and pass it to Vault.Seal") // don't quote the plaintext
 	}
 	d.text = string(text)
 	return nil
@@ -49,19 +49,19 @@ func (d *Data[T]) UnmarshalText(text []byte) error {
 
 const (
 	prefix = "sealed1."
-	// secretSize is the size of the secret of a person in bytes.
+	// secretSize is the size of a person's secret in bytes.
 	secretSize = 32
-	// nonceSize and tagSize are those of AES-GCM.
+	// The standard AES-GCM nonce and tag sizes.
 	nonceSize, tagSize = 12, 16
-	// padding hides the exact length of a value: it is filled up to a multiple of this many bytes.
+	// Values are padded to a multiple of this many bytes, to hide their exact length.
 	padding = 32
-	// maxPerson limits the id of a person, in bytes.
+	// maxPerson is the maximum length of a person's ID in bytes.
 	maxPerson = 1024
 )
 
 var encoding = base64.RawURLEncoding.Strict()
 
-// split returns the parts of the text of a Data, and reports whether it is valid.
+// split parses a Data's text form, and reports whether it is valid.
 func split(text string) (person string, sealed []byte, ok bool) {
 	rest, hasPrefix := strings.CutPrefix(text, prefix)
 	encoded, person, _ := strings.Cut(rest, ".")
@@ -79,7 +79,7 @@ func checkPerson(person string) error {
 	return nil
 }
 
-// secret is the key of a person. The keys for the cipher and for the nonces are derived from it.
+// secret is a person's master key, from which the encryption key and the nonce key are derived.
 type secret [secretSize]byte
 
 func (s *secret) derive() (aead cipher.AEAD, nonceKey []byte, err error) {
@@ -95,11 +95,11 @@ func (s *secret) derive() (aead cipher.AEAD, nonceKey []byte, err error) {
 	return aead, keys[32:], err
 }
 
-// seal encrypts JSON with AES-256-GCM, and returns the text of a Data.
+// seal encrypts JSON with AES-256-GCM, and returns the result in Data's text form.
 //
-// The nonce is an HMAC of the value and not random. A request that is repeated, perhaps to another process, must become the same
-// command, or else its id would be refused as that of another one. GCM is broken by two different values with one nonce. With
-// 96 bits and a key for each person, that is as unlikely as with random nonces.
+// The nonce is an HMAC of the value, which makes encryption deterministic. A retried request must produce the same
+// command, even in another process, or it would be refused for reusing a command ID. GCM is insecure if two different
+// values share a nonce, but with a 96-bit HMAC and a key per person, that is no more likely than with random nonces.
 func (s *secret) seal(person string, value []byte) (string, error) {
 	aead, nonceKey, err := s.derive()
 	if err != nil {
@@ -112,7 +112,7 @@ func (s *secret) seal(person string, value []byte) (string, error) {
 	return prefix + encoding.EncodeToString(aead.Seal(nonce, nonce, value, []byte(person))) + "." + person, nil
 }
 
-// open returns the JSON of the sealed bytes that split has returned.
+// open decrypts the sealed bytes returned by split, and returns the JSON plaintext.
 func (s *secret) open(person string, sealed []byte) ([]byte, error) {
 	aead, _, err := s.derive()
 	if err != nil {

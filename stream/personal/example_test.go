@@ -59,7 +59,7 @@ func Example() {
 	// (erased) <nil>
 }
 
-// startBroker stands for the cluster of a real program.
+// startBroker starts a temporary broker, which stands in for a real cluster.
 func startBroker(ctx context.Context) (config stream.Config, stop func()) {
 	dir, err := os.MkdirTemp("", "example")
 	if err != nil {

@@ -11,22 +11,24 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// The topic of a vault has three kinds of records, besides those that unique.go describes:
+// A vault's topic contains three kinds of records, in addition to the records described in unique.go:
 //
-//	key of the record         value
+//	record key                value
 //	key/<random id>/<person>  the secret, and later a tombstone
 //	erased/<person>           true
 //	heartbeat/<app>           true
 //
-// Two processes can create a key for a person at the same time, and Kafka has no conditional write. So both write one, read the
-// topic up to its end, and use the first. The random id keeps compaction from replacing that with the second, which nobody uses.
+// Two processes can create a key for the same person concurrently, and Kafka has no conditional write. So each
+// process writes its key, reads the topic to the end, and uses whichever key came first. The random ID keeps
+// compaction from replacing the winning key with the losing key.
 //
-// The record "erased" decides, and stays for ever. It ends all keys of the person, also one that a concurrent Seal writes
-// after it. The tombstones only remove the bytes, and every vault writes those that are missing. So an Erase that is interrupted
-// is completed, and a reader that has missed a tombstone still forgets the key.
+// The "erased" record is authoritative and permanent. It invalidates all of the person's keys, even a key that a
+// concurrent Seal writes later. Tombstones only remove the secrets from disk, and every vault writes any tombstones
+// that are missing. An interrupted Erase is therefore completed, and a reader that misses a tombstone still forgets
+// the key.
 //
-// The rejected design is one record for each person, which a tombstone deletes. An erased person would then look like one whose
-// key was lost, and a late retry of a request would create a new key and store the data again.
+// A single record per person, deleted by a tombstone, wouldn't be enough. An erased person would look like a person
+// whose key was lost, and a late retry would create a new key and store the data again.
 const (
 	keyPrefix    = "key/"
 	erasedPrefix = "erased/"
@@ -38,27 +40,27 @@ func newKeyRecord(person string) plan.Record {
 	return plan.Record{Key: []byte(keyPrefix + rand.Text() + "/" + person), Value: s[:], Headers: []plan.Header{{Key: entityinfo.HeaderSecret}}}
 }
 
-// flagRecord returns a record of which only the key matters.
+// flagRecord returns a marker record with the given key and a placeholder value.
 func flagRecord(key string) plan.Record { return plan.Record{Key: []byte(key), Value: []byte("true")} }
 
-// keys is the content of the topic. It is safe for concurrent use.
+// keys is the in-memory view of a vault's topic. It is safe for concurrent use.
 type keys struct {
-	// found gets a value when there are new leftovers.
+	// found is signaled when an entry is added to leftovers.
 	found chan struct{}
 
 	mu     sync.RWMutex
 	people map[string]*person
-	// leftovers are the keys of the records of erased people that have no tombstone yet.
+	// leftovers holds the record keys that belong to erased people and still need a tombstone.
 	leftovers map[string]bool
-	// uses has the records for unique values by their person, and values those that count by their hash, in the order of the topic.
+	// uses indexes the unique-value records by person. values indexes the live records by value hash, in topic order.
 	uses   map[string][]*use
 	values map[valueHash][]*use
 }
 
 type person struct {
 	erased  bool
-	secret  secret   // that of the first record, or zero
-	records []string // the keys of the records with a secret, unless the person is erased
+	secret  secret   // from the person's first key record; zero once erased
+	records []string // the record keys to delete on erasure
 }
 
 func newKeys() *keys {
@@ -68,7 +70,7 @@ func newKeys() *keys {
 	}
 }
 
-var errForeign = errors.New("the record is not one of a vault: give the vault a topic of its own")
+var errForeign = errors.New("the record was not written by a vault: give the vault a topic of its own")
 
 // apply applies the next record of the topic.
 func (k *keys) apply(r *plan.Record) error {

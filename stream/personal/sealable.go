@@ -14,8 +14,9 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// encode returns the JSON of the value that pointer points to, or an error if [Vault.Open] would not return that value. A sealed value is
-// often the only copy, and the loss would show only when it is needed. No error quotes the value.
+// encode returns the JSON for *pointer, or an error if the value wouldn't survive a round trip. A sealed value is
+// often the only copy, so any loss would otherwise go unnoticed until the value is needed. Errors never quote the
+// value.
 func encode(pointer any) ([]byte, error) {
 	t := reflect.TypeOf(pointer).Elem()
 	if err := serde.CheckJSON(t); err != nil {
@@ -46,7 +47,7 @@ func decode(person string, plain []byte, pointer any) error {
 	if e, ok := errors.AsType[*jsonv2.SemanticError](err); ok && errors.Is(err, jsonv2.ErrUnknownName) {
 		return fmt.Errorf("personal: a value of person %q has the field %q, which %v lacks: add that field, or keep all others "+
 			"in a field Rest jsontext.Value `json:\",embed\"`", person, e.JSONPointer.LastToken(), t)
-	} else if err != nil { // it can quote the value
+	} else if err != nil { // don't wrap err, which may quote the plaintext
 		return fmt.Errorf("personal: a value of person %q cannot be decoded into %v: use the type with which it was sealed", person, t)
 	}
 	return nil

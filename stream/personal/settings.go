@@ -11,24 +11,26 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// A tombstone does not remove a key from the disks. Compaction does, but only in segments that are no longer written, and a broker
-// begins a new segment only when it gets a record. So an idle topic would keep its keys for ever, on Leat and on Kafka. Vaults
-// therefore write heartbeats, and divide the time of [EraseWithin] as follows:
+// schedule is the [EraseWithin] period, from which the topic settings and the heartbeat interval are derived.
 //
-//	2/8   the segment with the tombstone becomes too old for further records    segment.ms
-//	1/8   the next heartbeat begins a new segment
-//	2/8   the broker has to compact the old one                                 max.compaction.lag.ms
-//	1/8   Kafka deletes the replaced files                                      file.delete.delay.ms
-//	2/8   are left for the cleaner of the broker to notice and do its work
+// A secret stays on disk until its segment is compacted. Brokers only compact closed segments, and only roll a
+// segment when a record arrives. An idle topic would therefore keep erased keys forever, on both Leat and Kafka. So
+// vaults write heartbeats, and divide the period as follows:
 //
-// Brokers measure these times by the timestamps of the records. These are their own, so that the clocks of programs do not matter.
+//	2/8   the segment with the tombstone becomes old enough to roll   segment.ms
+//	1/8   the next heartbeat rolls the segment
+//	2/8   the closed segment becomes due for compaction               max.compaction.lag.ms
+//	1/8   Kafka deletes the replaced files                            file.delete.delay.ms
+//	2/8   slack for the broker's log cleaner to run
+//
+// Brokers measure these times by record timestamps. The topic uses LogAppendTime, so client clocks don't matter.
 type schedule time.Duration
 
 const defaultSchedule = schedule(24 * time.Hour)
 
 func (s schedule) heartbeat() time.Duration { return time.Duration(s) / 8 }
 
-// limits returns the largest values of settings, in milliseconds.
+// limits returns the maximum allowed value for each topic setting, in milliseconds.
 func (s schedule) limits() map[string]int64 {
 	eighth := s.heartbeat().Milliseconds()
 	return map[string]int64{"segment.ms": 2 * eighth, "max.compaction.lag.ms": 2 * eighth, "min.compaction.lag.ms": 2 * eighth, "file.delete.delay.ms": eighth}
@@ -51,7 +53,8 @@ func (s schedule) settings() map[string]string {
 	return settings
 }
 
-// check returns an error if the settings of a topic cannot keep the schedule. Those that the cluster does not show count as right.
+// check returns an error if the topic's settings could delay erasure beyond the schedule. Settings that the cluster
+// doesn't report are assumed to be correct.
 func (s schedule) check(topic string, found map[string]client.ConfigEntry) error {
 	var wrong, fixes []string
 	settings := s.settings()

@@ -16,14 +16,17 @@ import (
 // Unique is a sealed value that can be compared between people, for example to keep email addresses unique with eventsource.NewClaims.
 type Unique[T any] struct {
 	Data Data[T] `json:"data"`
-	// Key is the same for equal values, also of different people. It is random, so it reveals nothing else, and can be the key of a record.
+	// Key is the same for equal values, even if they belong to different people. It is random and reveals nothing else
+	// about the value, so it is safe to use as a record key.
 	Key string `json:"key"`
 }
 
-// SealUnique is [Vault.Seal] for a value that also needs a [Unique.Key]. Values are equal if their JSON is, so normalize them first.
+// SealUnique encrypts a value like [Vault.Seal], and also returns a [Unique.Key] for it. Values are compared by their
+// JSON, so normalize them first.
 //
-// The vault remembers which key belongs to the value until all people who have sealed it are erased. From then on, not even the owner of the vault
-// can test a guess, as is possible with a hash. If the value is sealed again later, it gets another key.
+// The vault remembers the value's key until everyone who sealed the value has been erased. After that, unlike with a
+// hash, not even the vault's owner can check a guessed value against the key. Sealing the value again later produces
+// a new key.
 func (v *Vault) SealUnique[T any](ctx context.Context, person string, value T) (u Unique[T], err error) {
 	u.Data, err = v.Seal(ctx, person, value)
 	if err == nil {
@@ -35,7 +38,8 @@ func (v *Vault) SealUnique[T any](ctx context.Context, person string, value T) (
 	return u, nil
 }
 
-// KeyOf returns the [Unique.Key] of a value, or "" if it has none. It stores nothing. Use it to look a value up, as for a login.
+// KeyOf returns a value's [Unique.Key], or "" if it has none. It never creates a key. Use it for lookups, such as
+// finding an account by email address at login.
 func (v *Vault) KeyOf[T any](ctx context.Context, value T) (string, error) {
 	hash, err := v.hashAndSync(ctx, &value)
 	if err != nil {
@@ -45,17 +49,18 @@ func (v *Vault) KeyOf[T any](ctx context.Context, value T) (string, error) {
 	return key, nil
 }
 
-// Each person who seals a unique value writes a record, which the erasure of that person removes:
+// Sealing a unique value writes a record for the person, which is removed when the person is erased:
 //
-//	unique/<random id>/<person>   the hash of the value and its key; or "void"; and later a tombstone
+//	unique/<random id>/<person>   the value's hash and key; or "void"; and later a tombstone
 //
-// The key of a value is that of its first record that is neither void nor erased, and later records repeat it. But two processes can meet a new
-// value at the same time, and write different keys. The second one must never become the key while somebody relies on the first, not even when the
-// person of the first record is erased. So a key is handed out only if no earlier record of the value had another one when its own record was
-// applied. That stays true, because earlier records can only disappear.
+// A value's key comes from its first record that is neither void nor erased. Later records normally repeat that key.
+// But two processes can seal a new value concurrently, and write different keys. The second key must never take over
+// while anyone relies on the first, even if the first record's person is erased. So a record's key is handed out only
+// if no earlier record for the value has a different key. Once true, this condition stays true, because earlier
+// records can only disappear.
 //
-// A writer whose record has lost tries again. It first makes all records void that differ from the first one, because their writers may have died. A
-// tombstone would not do, since a vault that was cut off for long can miss it.
+// A writer that loses the race retries. It first voids all records that disagree with the winner, since their writers
+// may have crashed. Tombstones wouldn't work here, because a vault that is disconnected for a long time can miss them.
 const (
 	uniquePrefix = "unique/"
 	voidValue    = "void"
@@ -63,15 +68,17 @@ const (
 
 type valueHash [sha256.Size]byte
 
-// use is a record for a unique value.
+// use records that a person has sealed a unique value.
 type use struct {
 	name, key string
 	hash      valueHash
-	// lost is set if an earlier record had another key, or if this one is void. returned is set once this vault has handed the key out.
+	// lost is set if this record is void, or if an earlier record for the value had a different key. returned is set once
+	// this vault has handed out the key.
 	lost, returned bool
 }
 
-// hashAndSync gets a pointer to the value, because JSON otherwise ignores methods with a pointer receiver.
+// hashAndSync hashes a value's JSON, and catches up with the topic. value must be a pointer, so that pointer-receiver
+// marshal methods are used.
 func (v *Vault) hashAndSync(ctx context.Context, value any) (valueHash, error) {
 	plain, err := json.Marshal(value)
 	if err == nil {
@@ -83,7 +90,8 @@ func (v *Vault) hashAndSync(ctx context.Context, value any) (valueHash, error) {
 	return sha256.Sum256(plain), nil
 }
 
-// useKey returns the key of a value, once the topic has a record which keeps it for as long as the person is not erased.
+// useKey returns a value's unique key. It first makes sure that the topic has a record that preserves the key until
+// the person is erased.
 func (v *Vault) useKey(ctx context.Context, person string, value any) (string, error) {
 	hash, err := v.hashAndSync(ctx, value)
 	if err != nil {
@@ -111,7 +119,8 @@ func newUseRecord(name string, hash valueHash, key string) plan.Record {
 	return plan.Record{Key: []byte(name), Value: append(hash[:], key...), Headers: []plan.Header{{Key: entityinfo.HeaderSecret}}}
 }
 
-// keyOf returns the key of a value or "", and the records that make those with another key void.
+// keyOf returns a value's unique key, or "" if it has none. It also returns the records to write in order to void any
+// conflicting keys.
 func (k *keys) keyOf(hash valueHash) (key string, voids []plan.Record) {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
@@ -124,8 +133,9 @@ func (k *keys) keyOf(hash valueHash) (key string, voids []plan.Record) {
 	return key, voids
 }
 
-// handOut returns the key in the record that this vault has just written under a name, or one that it has returned before. The result is "" if
-// there is none. Only the writer knows for sure that a record has not lost: compaction may have removed the winner before another vault was opened.
+// handOut returns the unique key for a person's value, or "" if no key is safe to use yet. It only trusts the named
+// record, which this vault has just written, and records it has handed out before. Any other record may have lost a
+// race to a record that was compacted away before this vault was opened.
 func (k *keys) handOut(person string, hash valueHash, name string) string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -154,7 +164,7 @@ func (k *keys) applyUse(name string, value []byte) error {
 	case i >= 0 && void:
 		k.dropUse(k.uses[id][i])
 	case void:
-		k.uses[id] = append(k.uses[id], &use{name: name, lost: true}) // for its tombstone
+		k.uses[id] = append(k.uses[id], &use{name: name, lost: true}) // erasure must still delete the record
 	case i < 0:
 		u := &use{name: name, hash: valueHash(value), key: string(value[sha256.Size:])}
 		u.lost = slices.ContainsFunc(k.values[u.hash], func(earlier *use) bool { return earlier.key != u.key })

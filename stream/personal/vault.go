@@ -1,5 +1,5 @@
-// Package personal makes personal data erasable, although events are never changed. The data is encrypted with a key for each person,
-// and erasing the person deletes the key. This is also known as crypto-shredding.
+// Package personal makes personal data erasable even though events are immutable. Each person's data is encrypted
+// with a separate key, and erasing the person deletes the key. This technique is known as crypto-shredding.
 //
 //	type Opened struct{ Owner personal.Data[string] }
 //
@@ -7,12 +7,14 @@
 //	name, err := vault.Open(ctx, account.Owner)                  // in the handler that shows it
 //	err = vault.Erase(ctx, "customer-17")                        // from now on, Open returns ErrErased
 //
-// Topologies only pass a [Data] on, so topics, changelogs, stores, dead letters and the console have only its ciphertext. The keys are
-// in one topic and in the memory of the open vaults. Whoever can read that topic can read the data.
+// Topologies pass [Data] along without decrypting it, so topics, changelogs, stores, dead letters and the console
+// only see ciphertext. The keys exist in one topic and in the memory of open vaults. Anyone who can read that topic
+// can decrypt the data.
 //
-// The id of the person is not encrypted, so do not use a name or an email address. The ciphertext also shows the length of a value,
-// rounded up to 32 bytes, and which values of one person are equal. Erasure does not reach backups and mirrors of the topic with the
-// keys, or values that a program has opened and stored elsewhere. See docs/guides/erasure.md.
+// The person's ID is not encrypted, so don't use a name or an email address. The ciphertext also reveals a value's
+// length, rounded up to a multiple of 32 bytes, and which of a person's values are equal. Erasure doesn't affect
+// backups or mirrors of the vault's topic, or decrypted values that you have stored elsewhere. See
+// docs/guides/erasure.md.
 package personal
 
 import (
@@ -36,33 +38,35 @@ import (
 var (
 	// ErrErased means that the person has been erased.
 	ErrErased = entityinfo.ErrErased
-	// ErrNoKey means that the person has not been erased, but the vault has no key that fits a value. The value comes from another
-	// vault or was changed, or the topic of the vault has lost records.
+	// ErrNoKey means that the vault can't decrypt a value even though the person has not been erased. Either the value
+	// was modified or sealed by a different vault, or the vault's topic has lost records.
 	ErrNoKey = errors.New("personal: the vault has no key for the value")
 )
 
 const (
-	// leaseTime is the time for which a vault uses its keys without a proof that it has seen all erasures.
+	// leaseTime is how long a vault may use its cached keys before it must confirm that it hasn't missed an erasure.
 	leaseTime = 10 * time.Second
-	// retryPause is the time after which a failed write in the background is repeated, and writeTimeout limits such a write.
+	// retryPause is the initial backoff after a failed background write. writeTimeout limits each attempt.
 	retryPause   = time.Second
 	writeTimeout = 30 * time.Second
 )
 
-// Option is an option of [OpenVault].
+// Option configures [OpenVault].
 type Option func(*Vault)
 
-// EraseWithin sets the time after [Vault.Erase] within which the brokers remove the key from the files of the topic. At least one
-// vault must be open during that time. The default is 24 hours, and the minimum is one second. Brokers look for topics to compact
-// every 15 seconds by default (log.cleaner.backoff.ms), so they cannot keep a time below a few minutes.
+// EraseWithin sets how soon after [Vault.Erase] the brokers must remove the key from the topic's files. At least one
+// vault must be open during that time. The default is 24 hours, and the minimum is one second. By default, brokers
+// only look for topics to compact every 15 seconds (log.cleaner.backoff.ms), so they can't reliably meet a deadline
+// shorter than a few minutes.
 //
-// The journal of a Leat broker can keep a copy for longer, until it is overwritten or the broker is stopped cleanly.
+// A Leat broker's journal can retain a copy for longer, until the journal is overwritten or the broker shuts down
+// cleanly.
 func EraseWithin(d time.Duration) Option { return func(v *Vault) { v.schedule = schedule(d) } }
 
-// Vault encrypts, decrypts and erases personal data. All processes that open a vault with the same topic share its keys. Each one
-// keeps all of them in memory, which takes a few hundred bytes for a person. A Vault is safe for concurrent use.
+// Vault encrypts, decrypts and erases personal data. All processes that open the same topic share its keys. Each
+// Vault caches all keys in memory, at a few hundred bytes per person. A Vault is safe for concurrent use.
 //
-// While the cluster does not answer, the methods wait until their context ends.
+// While the cluster is unreachable, methods block until their context is done.
 type Vault struct {
 	name, app string
 	schedule  schedule
@@ -70,19 +74,19 @@ type Vault struct {
 	log       zerolog.Logger
 	keys      *keys
 	topic     *follow.Topic
-	// heartbeats renew the lease, which begins at renewed.
+	// heartbeats coalesces concurrent lease renewals. renewed is when the current lease began.
 	heartbeats *coalesce.Requests[struct{}]
 	renewed    atomic.Pointer[time.Time]
 	stop       context.CancelFunc
 	done       sync.WaitGroup
 }
 
-// OpenVault returns a vault that keeps its keys in a topic, which it creates if necessary. It fails if the settings of the topic
-// could lose keys, or keep erased ones for too long. It reads all keys before it returns, and afterwards ctx has no effect. Open one vault
-// in each process, and close it at the end.
+// OpenVault opens the vault whose keys are stored in topic, creating the topic if necessary. It fails if the topic's
+// settings could lose keys or retain erased keys for too long. It loads all keys before returning, and ctx only
+// applies to this initial work. Open one vault per process, and close it when you are done.
 //
-// It uses only the settings of the connection, StartTimeout, ReplicationFactor and Logger of config. If that has an AppID, the
-// savepoints of this app include the vault.
+// OpenVault uses config's connection settings, StartTimeout, ReplicationFactor and Logger. If config.AppID is set,
+// that app's savepoints will include the vault.
 func OpenVault(ctx context.Context, config stream.Config, topic string, options ...Option) (*Vault, error) {
 	v := &Vault{name: topic, app: config.AppID, schedule: defaultSchedule, lease: leaseTime, log: config.Logger.With().Str("vault", topic).Logger(), keys: newKeys()}
 	for _, option := range options {
@@ -110,11 +114,12 @@ func OpenVault(ctx context.Context, config stream.Config, topic string, options 
 	return v, nil
 }
 
-// Seal encrypts the JSON of a value with the key of a person. The first call for a person creates the key, and returns when all
-// in-sync replicas have it. The same person and value always give the same result, in every process, so a request can be repeated.
+// Seal encodes value as JSON and encrypts it with the person's key. The first call for a person creates the key, and
+// waits until all in-sync replicas have stored it. The same person and value always produce the same result, in any
+// process, so requests can be retried safely.
 //
-// It returns [ErrErased] if the person has been erased. A person who comes back needs a new id. It refuses a value that would not come
-// back from JSON, such as a struct with unexported fields.
+// Seal returns [ErrErased] if the person has been erased, so a returning customer needs a new ID. It also fails if
+// the value wouldn't survive a JSON round trip, such as a struct with unexported fields.
 func (v *Vault) Seal[T any](ctx context.Context, person string, value T) (Data[T], error) {
 	text, err := v.seal(ctx, person, &value)
 	return Data[T]{text: text}, err
@@ -141,11 +146,11 @@ func (v *Vault) seal(ctx context.Context, person string, pointer any) (string, e
 	return s.seal(person, plain)
 }
 
-// Open decrypts a value. It returns [ErrErased] if its person has been erased, and the zero T for the zero Data. Do not call it in a
-// topology: the result would be stored where erasure does not reach it.
+// Open decrypts a value. It returns [ErrErased] if the person has been erased. The zero Data yields the zero T. Don't
+// call Open in a topology, because the plaintext would be stored in places that erasure can't reach.
 //
-// It refuses a value with a field that T lacks, because sealing the result again would lose that field. A struct can accept any
-// further fields, and keep them, with a field such as
+// Open fails if the value has a field that T lacks, because resealing the result would lose that field. To accept and
+// preserve unknown fields, add this field to your struct:
 //
 //	Rest jsontext.Value `json:",embed"`
 func (v *Vault) Open[T any](ctx context.Context, data Data[T]) (value T, err error) {
@@ -183,10 +188,11 @@ func (v *Vault) noKey(person string) error {
 	return fmt.Errorf("%w of person %q: check that it was sealed with topic %q of this cluster", ErrNoKey, person, v.name)
 }
 
-// Erase makes all data of a person unreadable, for ever. When it returns, this vault no longer opens it. Other vaults follow within
-// milliseconds, or after at most 10 seconds if they are cut off from the cluster. See [EraseWithin] for the disks of the brokers.
+// Erase makes all of a person's data permanently unreadable. It takes effect in this vault before returning. Other
+// vaults follow within milliseconds, or within 10 seconds if they are disconnected from the cluster. See
+// [EraseWithin] for when the key is removed from the brokers' disks.
 //
-// The person need not have a key. After an error, call Erase again.
+// It is fine to erase a person who has no key. If Erase fails, call it again.
 func (v *Vault) Erase(ctx context.Context, person string) error {
 	if err := checkPerson(person); err != nil {
 		return err
@@ -214,7 +220,8 @@ func (v *Vault) Close() {
 	v.keys.forget()
 }
 
-// secretOf returns the secret of a person. It knows about all erasures that are older than the lease.
+// secretOf returns a person's secret. It first renews an expired lease, so it never misses an erasure that is older
+// than v.lease.
 func (v *Vault) secretOf(ctx context.Context, person string) (secret, error) {
 	// The monotonic clock stops while a machine is suspended, and the wall clock can be set back. So both must agree.
 	if at := v.renewed.Load(); at == nil || time.Since(*at) > v.lease || time.Since(at.Round(0)) > v.lease {
@@ -225,7 +232,8 @@ func (v *Vault) secretOf(ctx context.Context, person string) (secret, error) {
 	return v.keys.of(person)
 }
 
-// heartbeat renews the lease. It writes a record, because a broker that is cut off together with this process would still answer a read.
+// heartbeat renews the lease by writing a record. A read wouldn't be enough, because a broker on our side of a
+// network partition could serve stale data.
 func (v *Vault) heartbeat(ctx context.Context) (struct{}, error) {
 	began := time.Now()
 	err := v.topic.Append(ctx, flagRecord(entityinfo.VaultHeartbeat+v.app))
@@ -242,7 +250,8 @@ func (v *Vault) writeTombstones(ctx context.Context) error {
 	return nil
 }
 
-// maintain writes what the brokers need to remove erased keys from their disks, until ctx ends.
+// maintain writes heartbeats and missing tombstones until ctx is done, so that the brokers remove erased keys on
+// schedule.
 func (v *Vault) maintain(ctx context.Context) {
 	due := time.NewTicker(v.schedule.heartbeat())
 	defer due.Stop()
@@ -272,7 +281,7 @@ func (v *Vault) insist(ctx context.Context, write func(context.Context) error) {
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		v.log.Warn().Err(err).Msg("writing to the topic of the vault failed and is repeated; until then, erased keys stay on the disks of the brokers")
+		v.log.Warn().Err(err).Msg("could not write to the vault's topic; erased keys will stay on the brokers' disks until a retry succeeds")
 		pause.For(ctx, wait)
 	}
 }

@@ -1,13 +1,13 @@
-// Package tracing connects an app to OpenTelemetry. A trace then continues from a request through writers, operators, entities, calls
-// and sinks, also across processes and apps:
+// Package tracing connects an app to OpenTelemetry. A trace can then follow a request through writers, operators,
+// entities, calls and sinks, even across processes and apps:
 //
 //	program.Main("shop", t, program.Trace(tracing.New(provider)))
 //
-// Without package program, set stream.Config.Tracer.
+// If you don't use package program, set stream.Config.Tracer.
 //
-// An app continues traces and begins none: a record without a header traceparent has no spans, and neither has one whose trace is
-// not sampled. Spans follow the semantic conventions for messaging. They name topics, offsets, operators and types, and have no attributes
-// with the keys or values of records. See docs/guides/tracing.md.
+// An app only continues existing traces, so a record produces spans only if it carries a sampled traceparent. Spans
+// follow the semantic conventions for messaging. Their attributes include topics, offsets, operators and types, but
+// never record keys or values. See docs/guides/tracing.md.
 package tracing
 
 import (
@@ -21,14 +21,14 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/propagation"
-	semconv "go.opentelemetry.io/otel/semconv/v1.44.0" // later ones rename attributes that the tools for Kafka know
+	semconv "go.opentelemetry.io/otel/semconv/v1.44.0" // later versions rename attributes that Kafka tools rely on
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/stream/report"
 )
 
-// Tracer records the steps of an app as spans of OpenTelemetry. It is safe for concurrent use.
+// Tracer records an app's processing steps as OpenTelemetry spans. It is safe for concurrent use.
 type Tracer struct {
 	provider trace.TracerProvider
 	sealedTracer
@@ -37,10 +37,10 @@ type Tracer struct {
 // sealedTracer gives the embedded field an unexported name.
 type sealedTracer = plan.SealedTracer
 
-// New returns a tracer whose spans go to a provider, or to the global provider if that is nil.
+// New returns a tracer that sends spans to provider. If provider is nil, it uses the global provider.
 //
-// Spans begin and end on the goroutines that process records. So give the provider a batching processor, and not one that exports
-// each span when it ends.
+// Spans start and end on the goroutines that process records, so configure the provider with a batching span
+// processor rather than a synchronous one.
 func New(provider trace.TracerProvider) *Tracer {
 	if provider == nil {
 		provider = otel.GetTracerProvider()
@@ -49,7 +49,8 @@ func New(provider trace.TracerProvider) *Tracer {
 	return &Tracer{provider, plan.SealTracer(recorder{tracer})}
 }
 
-// w3c is the only format in records, because entities and other apps must find it there, whatever the global propagator is.
+// Records always use the W3C Trace Context format, regardless of the global propagator, because entities and other
+// apps expect it.
 var w3c propagation.TraceContext
 
 // recorder turns an app's steps into OpenTelemetry spans.
@@ -78,7 +79,7 @@ func (r recorder) Start(ctx context.Context, step plan.Step) (_ context.Context,
 	}
 }
 
-// describe returns the name, the kind and the attributes of the span of a step.
+// describe returns the span name, kind and attributes for a step.
 func describe(s *plan.Step) (name string, kind trace.SpanKind, attributes []attribute.KeyValue) {
 	for _, a := range [...]attribute.KeyValue{attribute.String("leat.app", s.App), attribute.String("leat.operator", s.Operator), attribute.String("leat.type", s.Type)} {
 		if a.Value.AsString() != "" {
@@ -115,10 +116,12 @@ func describe(s *plan.Step) (name string, kind trace.SpanKind, attributes []attr
 	return "update " + subject, trace.SpanKindInternal, attributes
 }
 
-// Handler returns a handler that serves each request in a span, which continues the trace in the header traceparent or begins one.
-// program.Trace uses it for the pages of a program. The name of the span is the pattern of the [http.ServeMux] in next.
+// Handler wraps next so that each request is served in a span. The span continues the trace in the traceparent
+// header, or starts a new trace, and is named after the matching [http.ServeMux] pattern. program.Trace applies
+// Handler to the program's HTTP routes.
 //
-// It also reads the headers that the global propagator knows, such as baggage. These reach the context of the request, but not records.
+// Headers that the global propagator supports, such as baggage, are added to the request's context, but aren't
+// propagated to records.
 func (t *Tracer) Handler(next http.Handler) http.Handler {
 	notingPanics := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		returned := false
@@ -138,7 +141,8 @@ func (t *Tracer) Handler(next http.Handler) http.Handler {
 	return otelhttp.NewHandler(notingPanics, "", otelhttp.WithTracerProvider(t.provider), otelhttp.WithPropagators(formats))
 }
 
-// Flush exports the spans that have ended. It does nothing unless the provider has a method ForceFlush, as that of the SDK has.
+// Flush exports all finished spans. It does nothing unless the provider has a ForceFlush method, as the SDK's
+// provider does.
 func (t *Tracer) Flush(ctx context.Context) error {
 	// Until a global provider is set, OpenTelemetry gives out a stand-in, which passes spans on but cannot flush.
 	for _, provider := range []trace.TracerProvider{t.provider, otel.GetTracerProvider()} {
