@@ -64,21 +64,26 @@ func (c *Config) listenerSettings() []setting {
 	}}
 	sha256, sha512 := scram.SHA256.String(), scram.SHA512.String()
 	return []setting{
-		{"ssl.keystore.location", &tls.KeyStore, nil, text, "PEM file with the broker's certificate chain and unencrypted private key. To configure a single listener, prefix this or any following setting, as in listener.name.NAME.ssl.keystore.location."},
+		{"ssl.keystore.location", &tls.KeyStore, nil, text, "PEM file with the broker's certificate chain and unencrypted private key. " +
+			"To configure a single listener, prefix this or any following setting, as in listener.name.NAME.ssl.keystore.location."},
 		{"ssl.key.location", &tls.Key, nil, text, "PEM file with the private key, if that is not in the key store."},
 		{"ssl.truststore.location", &tls.TrustStore, nil, text, "PEM file with the authorities that sign client certificates."},
 		{"ssl.keystore.type", &tls.keyStoreType, "PEM", storeTypes, "Key store format. Only PEM works with a TLS listener."},
 		{"ssl.truststore.type", &tls.trustStoreType, "PEM", storeTypes, "Trust store format. Must be PEM if a listener uses the trust store."},
 		{"ssl.enabled.protocols", &tls.Versions, []string{"TLSv1.2", "TLSv1.3"}, oneOf("TLSv1.2", "TLSv1.3"), "Allowed TLS versions."},
 		{"ssl.client.auth", &tls.ClientAuth, "none", oneOf("none", "requested", "required", "sufficient"),
-			"Whether clients need a certificate. The value 'sufficient' accepts either a certificate or SASL. As in Kafka, a SASL_SSL listener ignores 'requested' and 'required' unless the setting has the listener's prefix."},
+			"Whether clients need a certificate. The value 'sufficient' accepts either a certificate or SASL. " +
+				"As in Kafka, a SASL_SSL listener ignores 'requested' and 'required' unless the setting has the listener's prefix."},
 		{"ssl.principal.mapping.rules", &tls.PrincipalRules, "DEFAULT", rules, "Rules that map the subject of a client certificate to a user. The first one that matches applies. DEFAULT keeps the subject."},
 
-		{"sasl.enabled.mechanisms", &sasl.Mechanisms, []string{sha256, sha512}, oneOf(mechanisms...), "Allowed login mechanisms. PLAIN uses the same passwords as SCRAM. GSSAPI is refused if the listener uses SASL."},
+		{"sasl.enabled.mechanisms", &sasl.Mechanisms, []string{sha256, sha512}, oneOf(mechanisms...), "Allowed login mechanisms. " +
+			"PLAIN uses the same passwords as SCRAM. GSSAPI is refused if the listener uses SASL."},
 		{"sasl.server.max.receive.size", &sasl.MessageBytes, 32 << 10, between(1024, 1<<20), "Maximum size of a request during a login."},
-		{"connections.max.reauth.ms", &sasl.Session, nil, atLeast(0), "How often a SASL client must log in again (KIP-368). By default, a session ends only when its token expires."},
+		{"connections.max.reauth.ms", &sasl.Session, nil, atLeast(0), "How often a SASL client must log in again (KIP-368). " +
+			"By default, a session ends only when its token expires."},
 		{"sasl.oauthbearer.jwks.endpoint.url", &sasl.KeySet, nil, text, "URL (https or file) of the token signing keys. Required for OAUTHBEARER."},
-		{"sasl.oauthbearer.jwks.endpoint.refresh.ms", &sasl.KeySetRefresh, time.Hour, atLeast(100), "How often to reload the signing keys. An unknown key also triggers a reload."},
+		{"sasl.oauthbearer.jwks.endpoint.refresh.ms", &sasl.KeySetRefresh, time.Hour, atLeast(100), "How often to reload the signing keys. " +
+			"An unknown key also triggers a reload."},
 		{"sasl.oauthbearer.expected.issuer", &sasl.Issuer, nil, text, "Accepted token issuer. Required for OAUTHBEARER."},
 		{"sasl.oauthbearer.expected.audience", &sasl.Audiences, nil, text, "Accepted token audiences. Required for OAUTHBEARER."},
 		{"sasl.oauthbearer.sub.claim.name", &sasl.UserClaim, "sub", text, "Token claim that holds the user name."},

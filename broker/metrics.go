@@ -54,7 +54,8 @@ func newMetrics(b *Broker) *metrics {
 	m.limited = m.bySetting("limit_refusals_total", "Connections and requests refused because a limit was reached, by setting.", "max.connections",
 		"max.connections.per.ip", "queued.max.request.bytes", "socket.request.read.timeout.ms", "max.transactional.ids", "max.group.bytes")
 	m.waited = m.bySetting("limit_wait_seconds_total", "Time that requests waited because a limit was reached, by setting.", "queued.max.request.bytes")
-	m.expired = m.bySetting("limit_expired_ids_total", "Idle IDs that were expired early because a limit was reached, by setting.", "max.producer.ids", "max.transactional.ids")
+	m.expired = m.bySetting("limit_expired_ids_total", "Idle IDs that were expired early because a limit was "+
+		"reached, by setting.", "max.producer.ids", "max.transactional.ids")
 	m.gauges(b)
 	return m
 }
@@ -114,7 +115,8 @@ func (m *metrics) background(gauge func(name, help string, value func() float64)
 	counter("compaction_recopied_replicas_total", "Number of replicas that were copied again because they had missed tombstones or transaction markers.", func() int64 { return b.node.Replicas.Recopies() })
 
 	counter("disk_full_errors_total", "Number of writes that failed for lack of space.", func() int64 { return b.node.Replicas.DiskFullErrors() })
-	counter("doubtful_logs_total", "Number of logs found at startup to be damaged or too short, or to end in an unreadable write.", func() int64 { return b.node.Replicas.Doubts() })
+	counter("doubtful_logs_total", "Number of logs found at startup to be damaged or too short, "+
+		"or to end in an unreadable write.", func() int64 { return b.node.Replicas.Doubts() })
 	counter("unclean_elections_total", "Number of leaders that this controller has elected although they may lack committed records.", func() int64 { return b.node.Controller.UncleanElections() })
 	gauge("truncated_logs", "Directories with committed records that a replica had to remove because its leader lacked them. They count until they are restored or deleted.", func() float64 {
 		if b.node.Disk.Hung() != nil {
@@ -130,7 +132,8 @@ func (m *metrics) background(gauge func(name, help string, value func() float64)
 	verification := func() replica.Verification { return b.node.Replicas.Verification() }
 	counter("verification_passes_total", "Number of completed verifications of all logs on this node.", func() int64 { return verification().Passes })
 	counter("verification_read_bytes_total", "Bytes read by verification.", func() int64 { return verification().Bytes })
-	counter("verification_damage_total", "Number of damaged ranges found. Unrepaired damage is counted again by each verification.", func() int64 { return verification().Damage })
+	counter("verification_damage_total", "Number of damaged ranges found. "+
+		"Unrepaired damage is counted again by each verification.", func() int64 { return verification().Damage })
 }
 
 func truth(v bool) float64 {

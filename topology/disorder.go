@@ -25,7 +25,8 @@ func (t *Topology) disorderOf(source string, o *options) time.Duration {
 	case o.disorder < 0 || o.disorder%time.Millisecond != 0:
 		t.mistake(source, "Disorder is %v: it must be whole milliseconds, and not negative", o.disorder)
 	case o.ahead != nil:
-		t.mistake(source, "Disorder and MaxAhead can't be combined, because record order must not depend on the clock: use TimeGuards or MovesTime to guard against wrong clocks")
+		t.mistake(source, "Disorder and MaxAhead can't be combined, because record order must not depend on the clock: "+
+			"use TimeGuards or MovesTime to guard against wrong clocks")
 	case o.feedback:
 		t.mistake(source, "Disorder and Feedback can't be combined, because operators can't wait for records in a cycle: remove one of them")
 	}

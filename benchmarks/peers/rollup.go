@@ -386,7 +386,7 @@ func (c *sampleCounter) await(ctx context.Context, samples int, _ bool) error {
 		time.Sleep(10 * time.Millisecond)
 	}
 	if got := c.samples.Load(); got != int64(samples) {
-		return fmt.Errorf("the server has got %d samples, want %d", got, samples)
+		return fmt.Errorf("the server received %d samples, want %d", got, samples)
 	}
 	return nil
 }

@@ -187,7 +187,7 @@ func TestSettingsOverrideThreeCopies(t *testing.T) {
 	c.expect("orders", 2, "2")
 }
 
-// Version 0.1.0 stored min.insync.replicas=1 for the whole cluster.
+// Pre-release versions stored min.insync.replicas=1 for the whole cluster.
 func TestStoredMinInSyncIsReportedAndCanBeRemoved(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()

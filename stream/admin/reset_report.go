@@ -66,7 +66,9 @@ func (r *ResetReport) Warnings() (warnings []string) {
 	}
 	for _, in := range r.Inputs {
 		if len(in.Feeds) > 0 && in.Resized {
-			warnings = append(warnings, fmt.Sprintf("if topic %s still has records from before it got more partitions, a key can be in two of its partitions, and the state of %s will be wrong unless the program has a Repartition downstream of that source", in.Topic, strings.Join(in.Feeds, ", ")))
+			warnings = append(warnings, fmt.Sprintf("if topic %s still has records from before it got more partitions, "+
+				"a key can be in two of its partitions, and the state of %s will be wrong unless the program has a Repartition "+
+				"downstream of that source", in.Topic, strings.Join(in.Feeds, ", ")))
 		}
 	}
 	warnings = append(warnings, r.lostHistory()...)

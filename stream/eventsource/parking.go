@@ -88,7 +88,9 @@ func (h *handling) park(failure error) error {
 	k := h.parked[h.key]
 	row := &pendingRow{Message: *h.message, Since: h.now}
 	if k == nil && len(h.parked) >= h.def.maxParked && h.message.Kind != kindTimeout { // timeouts are exempt, since they are already stored
-		return fmt.Errorf("%w: the partition has %d parked keys and cannot park key %q too: deploy a fix for the errors that `leat entity parked %s` shows, or raise MaxParked; discard requests won't be processed until then", topology.ErrTemporary, len(h.parked), h.key, h.def.name)
+		return fmt.Errorf("%w: the partition has %d parked keys and cannot park key %q too: "+
+			"deploy a fix for the errors that `leat entity parked %s` shows, or raise MaxParked; "+
+			"discard requests won't be processed until then", topology.ErrTemporary, len(h.parked), h.key, h.def.name)
 	}
 	if k == nil {
 		k = &parkedKey{}

@@ -16,7 +16,8 @@ import (
 func (c *cluster) startBroker(ctx context.Context, o *options) error {
 	config := broker.Config{DataDir: filepath.Join(c.dir, backup.InProgram)}
 	if _, err := os.Stat(filepath.Join(c.dir, "meta.properties")); err == nil {
-		return fmt.Errorf("%s has the files of a broker, but the program expects them in %s: move them there, or extract the backup into the directory %q of a new data directory", c.dir, config.DataDir, backup.InProgram)
+		return fmt.Errorf("%s has the files of a broker, but the program expects them in %s: "+
+			"move them there, or extract the backup into the directory %q of a new data directory", c.dir, config.DataDir, backup.InProgram)
 	}
 	// The broker's routine messages would be noise to the program's user, so log only warnings and errors.
 	log := onlyProblems(c.log).With().Str("part", "broker").Logger()

@@ -49,7 +49,7 @@ func (r *Running) copyEvents(ctx context.Context, file eventFile, imports bool) 
 		return err
 	}
 	if _, err := os.Lstat(file.path); err == nil {
-		return fmt.Errorf("%s exists already: choose another name", file.path)
+		return fmt.Errorf("%s already exists: choose another name", file.path)
 	}
 	// A truncated export would look complete, so write to a temporary name and rename the file at the end.
 	f, err := os.OpenFile(file.path+".partial", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)

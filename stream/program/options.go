@@ -108,10 +108,12 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	f.StringVar(&o.profile, "profile", "", "use the connection profile `NAME`")
 	f.StringVar(&o.dataDir, "data-dir", "", "`DIR` for local state and the embedded broker's data (default: a directory in the user's cache)")
 	f.StringVar(&o.listen, "listen", "127.0.0.1:9092", "`HOST:PORT` for the embedded broker; falls back to a free port if the default is in use")
-	f.StringVar(&o.http, "http", "127.0.0.1:8080", "`HOST:PORT` for /health, /livez, /readyz, /metrics and the program's own handlers; falls back to a free port if the default is in use")
+	f.StringVar(&o.http, "http", "127.0.0.1:8080", "`HOST:PORT` for /health, /livez, /readyz, /metrics and the program's own handlers; "+
+		"falls back to a free port if the default is in use")
 	access := status.CredentialsFrom(os.Getenv)
 	o.query.Token = access.Token // not a flag, because other users can see the command line
-	f.StringVar(&o.query.Listen, "query-listen", os.Getenv("LEAT_QUERY_LISTEN"), "`HOST:PORT` for queries from other processes and the console, or \"off\" (default: a free port, reachable from other machines only with LEAT_QUERY_TOKEN or --query-keystore)")
+	f.StringVar(&o.query.Listen, "query-listen", os.Getenv("LEAT_QUERY_LISTEN"), "`HOST:PORT` for queries from other "+
+		"processes and the console, or \"off\" (default: a free port, reachable from other machines only with LEAT_QUERY_TOKEN or --query-keystore)")
 	f.StringVar(&o.query.Advertise, "query-advertise", os.Getenv("LEAT_QUERY_ADVERTISE"), "`HOST:PORT` that other processes use to reach the query port")
 	f.StringVar(&o.query.KeyStore, "query-keystore", access.KeyStore, "use TLS for queries, with the key and the certificate in this PEM `FILE`")
 	f.StringVar(&o.query.TrustStore, "query-truststore", access.TrustStore, "verify query connections against the CA certificates in this PEM `FILE`")
@@ -123,7 +125,8 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	f.StringVar(&o.save, "save", "", "write a savepoint of the stopped app to the new directory `DIR` and exit; with an embedded broker, this includes all topics")
 	f.BoolVar(&o.retire, "retire", false, "with --save: prevent the app from starting on this cluster again, when moving it to another")
 	f.StringVar(&o.restore, "restore", "", "restore the stopped app from the savepoint in `DIR`, which may be from another cluster, and exit")
-	f.StringVar(&o.restartSource, "restart-source", "", "discard the position of source `NAME` in the stopped app and exit; a table will be reloaded, and a stream may receive duplicates")
+	f.StringVar(&o.restartSource, "restart-source", "", "discard the position of source `NAME` in the stopped app and exit; "+
+		"a table will be reloaded, and a stream may receive duplicates")
 	f.Func("export-events", "export an entity's events to a new JSON Lines file and exit; the value is `ENTITY=FILE`", o.events.set)
 	f.Func("import-events", "validate a JSON Lines file, append its events to an entity in the stopped app, and exit; the value is `ENTITY=FILE`", o.events.set)
 	f.Func("rescale", "before starting, spread the stopped app's state over `N` partitions, a multiple of the current count", func(value string) error {
@@ -138,7 +141,8 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	f.BoolVar(&o.acceptLost, "accept-lost-records", false, "continue even if the cluster has lost records that the app needs or has processed (Config.AcceptLostRecords)")
 	f.BoolVar(&o.untilEnd, "until-end", false, "process the input that exists now, emit results for open windows, wait for the sinks, and exit")
 	o.replay.register(f)
-	f.BoolFunc("plan", "compare the topology with the deployed one and exit, with status 2 if they are incompatible; --plan=json prints JSON, and --plan=export prints the plan for leat topology", func(value string) error {
+	f.BoolFunc("plan", "compare the topology with the deployed one and exit, with status 2 if they are incompatible; "+
+		"--plan=json prints JSON, and --plan=export prints the plan for leat topology", func(value string) error {
 		if value == "true" {
 			value = planText
 		}

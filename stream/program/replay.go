@@ -36,7 +36,8 @@ type replayOptions struct {
 }
 
 func (o *replayOptions) register(f *flag.FlagSet) {
-	f.Func("replay", "reprocess the input with event times in `FROM..TO` and print the results, without changing the cluster; for example 2026-03-01..2026-03-02, 24h..1h or start..end", func(value string) (err error) {
+	f.Func("replay", "reprocess the input with event times in `FROM..TO` and print the results, without changing the cluster; "+
+		"for example 2026-03-01..2026-03-02, 24h..1h or start..end", func(value string) (err error) {
 		o.times, err = replay.ParseRange(value, time.Now())
 		return err
 	})
@@ -46,7 +47,8 @@ func (o *replayOptions) register(f *flag.FlagSet) {
 	})
 	f.DurationVar(&o.timeout, "replay-timeout", 2*time.Minute, "fail if --replay is stuck on a call or retry for this `DURATION`")
 	f.BoolVar(&o.diff, "diff", false, "compare the results of --replay with the deployed app's; exit with status 0 if equal, 2 if different, or 3 if inconclusive")
-	f.Float64Var(&o.tolerance, "diff-tolerance", 1e-9, "treat floating-point numbers as equal within this relative `FRACTION`; for numbers below 1, the tolerance is absolute")
+	f.Float64Var(&o.tolerance, "diff-tolerance", 1e-9, "treat floating-point numbers as equal within this relative `FRACTION`; "+
+		"for numbers below 1, the tolerance is absolute")
 	f.IntVar(&o.examples, "diff-examples", 5, "show `N` differences of each kind for each output")
 }
 

@@ -103,6 +103,6 @@ func (r *Running) logOtherSettings(ctx context.Context, topic string, partitions
 	}
 	if len(differences) > 0 {
 		r.log.Info().Str("topic", topic).Str("has", strings.Join(differences, ", ")).
-			Msg("the topic exists already and keeps its own settings; leat topic alter can change all but its partitions")
+			Msg("the topic already exists and keeps its own settings; leat topic alter can change all but its partitions")
 	}
 }

@@ -146,7 +146,9 @@ func (e *PartitionerError) Error() string {
 		option = "LibrdkafkaHash"
 		setting = "partitioner=murmur2_random"
 	}
-	return fmt.Sprintf("topic %q was written with the default partitioner of %s, which differs from Kafka's, so joins with other producers' topics miss most matches, and queries by key miss most keys: add topology.PartitionedBy(topology.%s) to the From of this topic, or set %s in its producers and write the topic again",
+	return fmt.Sprintf("topic %q was written with the default partitioner of %s, which differs from Kafka's, "+
+		"so joins with other producers' topics miss most matches, and queries by key miss most keys: "+
+		"add topology.PartitionedBy(topology.%s) to the From of this topic, or set %s in its producers and write the topic again",
 		e.Topic, clients, option, setting)
 }
 

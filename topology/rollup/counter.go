@@ -146,7 +146,7 @@ func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
 			s.examine(r, &v)
 		}
 	}
-	// One absurd value must not make a running total infinite for ever.
+	// One absurd value must not make a running total infinite forever.
 	isSane := func(f float64) bool { return math.Abs(f) < 1e200 }
 	if !isSane(v.value) || (!r.Delta && !isSane(s.value)) {
 		v.value = 0

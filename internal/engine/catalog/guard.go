@@ -119,7 +119,8 @@ func (g *Guard) Claim(ctx context.Context) ([]deploy.Difference, error) {
 func (g *Guard) checkWriter(ctx context.Context, last Entry) error {
 	name := g.Entity.Name
 	if last.Importing {
-		return refusal(fmt.Sprintf("an import into the entity %s is running or was interrupted: wait for it to finish, or run it again (to keep only what it has written so far, import an empty file)", name))
+		return refusal(fmt.Sprintf("an import into the entity %s is running or was interrupted: "+
+			"wait for it to finish, or run it again (to keep only what it has written so far, import an empty file)", name))
 	}
 	if last.App == "" || last.App == g.App {
 		return nil

@@ -143,7 +143,8 @@ func (e *DisorderError) Error() string {
 	case BeyondBound:
 		return fmt.Sprintf("a record with event time %s arrived after its partition was sorted up to %s: give the source a Disorder that is %v longer", at, reached, more)
 	case HeldBack:
-		return fmt.Sprintf("a record with event time %s is merged with the other inputs at %s, because the app that wrote it has a table or a processor downstream of a window "+
+		return fmt.Sprintf("a record with event time %s is merged with the other inputs at %s, "+
+			"because the app that wrote it has a table or a processor downstream of a window "+
 			"or a join, and its results must stay in order: combine the inputs in that app, or give its topic the option WithoutTimeHeader", reached, at)
 	case BehindPromise:
 		return fmt.Sprintf("another app has written a record with event time %s after the partition had reached %s: the topic has several writers, or its writer "+

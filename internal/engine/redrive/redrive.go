@@ -413,7 +413,8 @@ func (r *redrive) checkReads(ctx context.Context, source string) error {
 		return nil
 	}
 	if slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t deploy.ManifestTopic) bool { return t.Topic == source && t.Role != "sink" }) {
-		return fmt.Errorf("the app would not read the dead letters, because no operator downstream of topic %q still has the DeadLetter policy: deploy the program with that policy first, or discard them", source)
+		return fmt.Errorf("the app would not read the dead letters, because no operator downstream of topic %q still has the DeadLetter policy: "+
+			"deploy the program with that policy first, or discard them", source)
 	}
 	return fmt.Errorf("the dead letters come from topic %q, which the app does not read any more: "+
 		"redrive them with the earlier version of the program, or discard them", source)

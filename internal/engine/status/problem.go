@@ -101,7 +101,9 @@ var ProblemKinds = []ProblemKind{
 		"Check that the process can reach every broker, and look for another process that is stuck or keeps restarting. " +
 			"If the process is waiting for another version, finish the deploy or roll it back."},
 	{StuckTasks, Critical, "The app is stuck in {count}", "task",
-		"If an operator is named, the stack shows where its function hangs. Fix the function or give its calls a timeout, because a restart will hit the same record again. If the stack ends in a store, or no operator is named, check the disk and the brokers."},
+		"If an operator is named, the stack shows where its function hangs. " +
+			"Fix the function or give its calls a timeout, because a restart will hit the same record again. " +
+			"If the stack ends in a store, or no operator is named, check the disk and the brokers."},
 	{StuckCalls, Critical, "Operator {subject} has a call that keeps failing or doesn't return in {count}", "task",
 		"Check the service that the operator calls. No records are lost, and the operator will retry by itself."},
 	{StuckInput, Critical, "Records are waiting unprocessed in {count} of topic {subject}", "partition",
@@ -131,12 +133,17 @@ var ProblemKinds = []ProblemKind{
 		"Check that its producers are running, write to the right topic, and haven't changed their keys or values. " +
 			"If an entity rejects too many commands, its page in the console shows the reasons. If the measured value is normal, change the `Expect` call."},
 	{MissingField, Warning, "The records of topic {subject} lack a field that the program reads", "",
-		"The app uses the zero value instead. If the field is optional, add `omitempty` to its `json` tag. Otherwise correct the tag or the producer. That won't repair past results. To recompute them after a rename, give the struct one `omitempty` field for the old name and one for the new name. Use whichever is set, and raise the `topology.Version` of the operator that reads them."},
+		"The app uses the zero value instead. If the field is optional, add `omitempty` to its `json` tag. " +
+			"Otherwise correct the tag or the producer. That won't repair past results. " +
+			"To recompute them after a rename, give the struct one `omitempty` field for the old name and one for the new name. " +
+			"Use whichever is set, and raise the `topology.Version` of the operator that reads them."},
 	{ExpiredResults, Warning, "Topic {subject} is about to delete {count} that the app has just written", "result",
 		"Retention counts from a result's event time. Raise the topic's `retention.ms` with `leat topic alter`, " +
 			"or set `message.timestamp.type=LogAppendTime`. If the results are already gone, reprocess their input."},
 	{MisplacedKeys, Warning, "Topic {subject} has keys in unexpected partitions", "",
-		"A producer uses a different partitioner, so joins miss matches or a key's state is split between tasks. Add `PartitionedBy` to the topic's `From`. If the producers don't all use the same partitioner, pass `topology.OtherHash`. The deploy will rebuild the affected stores. Check it with `--plan` first, because an affected table may need a new output topic."},
+		"A producer uses a different partitioner, so joins miss matches or a key's state is split between tasks. " +
+			"Add `PartitionedBy` to the topic's `From`. If the producers don't all use the same partitioner, pass `topology.OtherHash`. " +
+			"The deploy will rebuild the affected stores. Check it with `--plan` first, because an affected table may need a new output topic."},
 	{ImplausibleTime, Warning, "Source {subject} has implausible event times", "",
 		"Correct the producer or the `EventTime` function. If you change the function, raise the `Version` of the downstream windows and joins to rebuild them."},
 	{StuckTime, Warning, "Event time has stopped advancing for {subject} in {count}", "partition",
@@ -188,7 +195,8 @@ var ProblemKinds = []ProblemKind{
 		"The table's rows are newer than these records. If the rows also apply to older records, read them with `LoadFirst` into an unversioned table. " +
 			"Then run `leat app reset`, which will process all input again. `LoadFirst` has no effect on a topic that the app has already read, not even in a rebuild."},
 	{UnmatchedRule, Hint, "Rollup rule {subject} matches no series", "",
-		"This is normal for a rule about rare events, such as errors. Otherwise, correct the rule or the sender. To be alerted when the rule has no results, declare a `RecordsEvery` expectation, or use `absent_over_time` in Prometheus."},
+		"This is normal for a rule about rare events, such as errors. Otherwise, correct the rule or the sender. " +
+			"To be alerted when the rule has no results, declare a `RecordsEvery` expectation, or use `absent_over_time` in Prometheus."},
 	{DelayedRollup, Hint, "Rollup {subject} is holding back results for a sender that is more than five minutes behind", "",
 		"This is normal while a sender catches up. Otherwise, correct the sender's clock or lower `max_delay`."},
 	{HotKeyProblem, Hint, "Operator {subject} has a hot key", "",

@@ -203,7 +203,8 @@ func (w *Worker) noteSlow(t *Task) {
 	p := t.Sources[last.Source]
 	err := &plan.OperatorError{
 		Operator: t.Sub.Sources[last.Source].Operator, Topic: p.Topic, Partition: p.Partition, Offset: last.Offset,
-		Err: fmt.Errorf("the functions downstream of this source took %v for one record: set timeouts for their calls and use Retry, or raise Config.TransactionTimeout, which is %v",
+		Err: fmt.Errorf("the functions downstream of this source took %v for one record: "+
+			"set timeouts for their calls and use Retry, or raise Config.TransactionTimeout, which is %v",
 			took.Round(time.Millisecond), w.cfg.TransactionTimeout),
 	}
 	w.slow = &failure{err: err, task: t, record: &last}

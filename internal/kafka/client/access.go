@@ -26,7 +26,8 @@ func explain(err error) error {
 		return err
 	}
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return refused(err, "cannot verify the broker's certificate: trust the authority that signed it "+"(Config.TLS, or ssl.truststore.location), and use a host name that it contains")
+		return refused(err, "cannot verify the broker's certificate: "+
+			"trust the authority that signed it "+"(Config.TLS, or ssl.truststore.location), and use a host name that it contains")
 	}
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 		return refused(err, withoutTLS)

@@ -80,7 +80,8 @@ Clusters older than Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 	cmd.Flags().StringVar(&file, "file", "", "use the exported plan in `FILE`")
 	cmd.Flags().StringVar(&principal, "principal", "", "`USER` that the app logs in as, such as User:orders")
 	cmd.Flags().BoolVar(&apply, "apply", false, "add the permissions to the cluster instead of printing commands")
-	cmd.Flags().BoolVar(&also.admin, "admin", false, "also allow \"leat app reset\", \"leat app prune\", \"leat app restore\" and \"leat app redrive\", and the program's --rescale and --import-events options")
+	cmd.Flags().BoolVar(&also.admin, "admin", false, "also allow \"leat app reset\", \"leat app prune\", "+
+		"\"leat app restore\" and \"leat app redrive\", and the program's --rescale and --import-events options")
 	cmd.Flags().StringSliceVar(&also.write, "write", nil, "`TOPIC` that the program also writes outside its topology, for example with stream.NewWriter; may be repeated")
 	cmd.Flags().StringSliceVar(&also.read, "read", nil, "`TOPIC` that the program also reads outside its topology, for example with stream.Read; may be repeated")
 	return cmd

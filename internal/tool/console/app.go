@@ -114,8 +114,9 @@ func (r *request) appWithRecords(ctx context.Context) (*app, error) {
 }
 
 var (
-	errAppRecords = statusError{http.StatusForbidden, "this app's records are hidden: you need permission to read all its topics, and none of them may be missing or excluded from the console"}
-	errNoProcess  = statusError{http.StatusServiceUnavailable, "none of the app's processes is responding: check the Tasks tab"}
+	errAppRecords = statusError{http.StatusForbidden, "this app's records are hidden: " +
+		"you need permission to read all its topics, and none of them may be missing or excluded from the console"}
+	errNoProcess = statusError{http.StatusServiceUnavailable, "none of the app's processes is responding: check the Tasks tab"}
 )
 
 func (s *session) loadApp(ctx context.Context, ports *status.Lease, now *snapshot, g groupRow) (*app, error) {

@@ -108,16 +108,19 @@ type dropReason struct {
 }
 
 var dropReasons = map[plan.DropReason]dropReason{
-	plan.DropClosed:      {Name: "Window closed", Severity: warning, Advice: "The window closed while these records' partition was idle. Increase the idle time."},
-	plan.DropLate:        {Name: "Late", Severity: warning, Advice: "These records arrived after their window had closed. Increase `Grace`, or read them with `Late`."},
-	plan.DropError:       {Name: "Error", Severity: critical, Advice: "A function or serde failed. See the app's log for the errors. Use `DeadLetter` to keep such records."},
+	plan.DropClosed: {Name: "Window closed", Severity: warning, Advice: "The window closed while these records' partition was idle. Increase the idle time."},
+	plan.DropLate:   {Name: "Late", Severity: warning, Advice: "These records arrived after their window had closed. Increase `Grace`, or read them with `Late`."},
+	plan.DropError: {Name: "Error", Severity: critical, Advice: "A function or serde failed. See the app's log for the errors. " +
+		"Use `DeadLetter` to keep such records."},
 	plan.DropDeadLetter:  {Name: "Dead letter", Severity: warning, Advice: "A function or serde failed. Fix the cause, then reprocess the dead letters."},
 	plan.DropNullKey:     {Name: "No key", Severity: warning, Advice: "The operator needs a key. Set one in the producer, or use `GroupBy`."},
 	plan.DropNullValue:   {Name: "No value", Advice: "The operator needs a value, so it skips tombstones."},
 	plan.DropProvisional: {Name: "Provisional", Advice: "These results came from windows that were still open. Stateful operators wait for the final result."},
-	plan.DropPartial:     {Name: "Partial window", Advice: "These windows would be incomplete. They started before a deploy added the operator, or before the oldest input that a reset could read."},
-	plan.DropDuplicate:   {Name: "Duplicate", Advice: "A record with the same key was seen shortly before."},
-	plan.DropUnmatched:   {Name: "Unmatched", Advice: "The other side of the join had no matching key. To keep these records, use a left or outer join, or let them wait longer."},
+	plan.DropPartial: {Name: "Partial window", Advice: "These windows would be incomplete. " +
+		"They started before a deploy added the operator, or before the oldest input that a reset could read."},
+	plan.DropDuplicate: {Name: "Duplicate", Advice: "A record with the same key was seen shortly before."},
+	plan.DropUnmatched: {Name: "Unmatched", Advice: "The other side of the join had no matching key. " +
+		"To keep these records, use a left or outer join, or let them wait longer."},
 }
 
 // Reasons returns the operator's dropped records, broken down by reason.

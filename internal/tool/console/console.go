@@ -132,7 +132,8 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Cache-Control", "no-store")
 	local := fmt.Sprint(r.Context().Value(http.LocalAddrContextKey))
 	if c.cfg.Visitor(r).User == "" && !c.cfg.Open && !(httpguard.IsLoopback(r.RemoteAddr) && httpguard.IsLoopback(local)) {
-		http.Error(w, "without a login, the console answers only on loopback: use a tunnel, set up a login, or pass --console-open in a container (see docs/operations/console.md)", http.StatusForbidden)
+		http.Error(w, "without a login, the console answers only on loopback: "+
+			"use a tunnel, set up a login, or pass --console-open in a container (see docs/operations/console.md)", http.StatusForbidden)
 		return
 	}
 	// Another site can't read our responses, but it could start searches and use their timing as a side channel.

@@ -52,7 +52,8 @@ func ParseTarget(to string, now time.Time) (Target, error) {
 			return Target{ToTime, at.UnixMilli()}, nil
 		}
 	}
-	return Target{}, fmt.Errorf("invalid position %q: use start, end, an offset, +N, -N, a time such as 2026-01-31T15:04:05Z, or a duration such as 1h30m for 90 minutes ago", to)
+	return Target{}, fmt.Errorf("invalid position %q: use start, end, an offset, +N, -N, a time such as 2026-01-31T15:04:05Z, "+
+		"or a duration such as 1h30m for 90 minutes ago", to)
 }
 
 // Move is a change to one committed offset. From is -1 if no offset was committed.

@@ -93,8 +93,10 @@ type disk struct {
 
 func newDisk(config stream.Config, f *File) (d *disk, err error) {
 	d = &disk{log: config.Logger, settings: map[string]map[string]string{}, logged: map[string]time.Time{},
-		used:  prometheus.NewGauge(prometheus.GaugeOpts{Name: "leat_rollup_disk_bytes", Help: "Size of the topics that buffer samples and results, counting one replica per partition."}),
-		limit: prometheus.NewGauge(prometheus.GaugeOpts{Name: "leat_rollup_disk_limit_bytes", Help: "Size limit for the topics that buffer samples and results. At the limit, senders receive HTTP 503."})}
+		used: prometheus.NewGauge(prometheus.GaugeOpts{Name: "leat_rollup_disk_bytes", Help: "Size of the topics that buffer " +
+			"samples and results, counting one replica per partition."}),
+		limit: prometheus.NewGauge(prometheus.GaugeOpts{Name: "leat_rollup_disk_limit_bytes", Help: "Size limit for the topics " +
+			"that buffer samples and results. At the limit, senders receive HTTP 503."})}
 	d.file.Store(f)
 	if err := errors.Join(config.Metrics.Register(d.used), config.Metrics.Register(d.limit)); err != nil {
 		return nil, err

@@ -177,7 +177,8 @@ func (f *File) readRule(r *reader, n node) section {
 		r.complain(s.values["keep_input"], "the input and the results would have the same name, so each sum would be doubled: remove keep_input, or choose another name")
 	}
 	if backfill && rule.As == "{metric}" && len(rule.RelabelResults) == 0 {
-		r.complain(s.values["backfill"], "the server already has past samples of this metric, and the results would be mixed with them: remove backfill, or choose another name")
+		r.complain(s.values["backfill"], "the server already has past samples of this metric, and the results would be mixed with them: "+
+			"remove backfill, or choose another name")
 	}
 	if keepInput {
 		f.receiver.Pass.Rules = append(f.receiver.Pass.Rules, rule.Name)

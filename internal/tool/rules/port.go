@@ -94,7 +94,8 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 	}
 	warn := func(err error) {
 		if err != nil && ctx.Err() == nil {
-			r.Config.Logger.Warn().Err(err).Msg("series that stop passing through after a restart may not receive stale markers, so they may appear in queries for five more minutes")
+			r.Config.Logger.Warn().Err(err).Msg("series that stop passing through after a restart may not receive stale markers, " +
+				"so they may appear in queries for five more minutes")
 		}
 	}
 	p.receiver, err = p.predecessor(ctx, disk.client, current.File)

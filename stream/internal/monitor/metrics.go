@@ -86,22 +86,25 @@ func newMetrics(r prometheus.Registerer, app string, health func() Health, flow 
 		return f.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, labels)
 	}
 	m := &Metrics{
-		registry:    registry,
-		records:     counter("records_total", "Number of processed records.", "task"),
-		emitted:     counter("emitted_records_total", "Number of records written to topics.", "task"),
-		dropped:     counter("dropped_records_total", "Number of records that operators dropped.", "operator", "reason"),
-		decided:     counter("entity_messages_total", "Number of commands and other messages that an event-sourced entity has handled, by result.", "entity", "kind", "type", "result", "error"),
-		outOfOrder:  counter("out_of_order_records_total", "Number of records that reached an ordered operator's task too late to be processed in order.", "topic"),
-		disordered:  counter("disordered_records_total", "Number of records that were further out of order than their source has declared.", "operator"),
-		lost:        counter("lost_records_total", "Number of offsets that were not processed, because the cluster lost the records or they cannot be read.", "topic", "partition"),
-		Lag:         gauge("lag_records", "Number of offsets between the last commit and the end of a source partition, including those blocked by open transactions.", "topic", "partition"),
+		registry: registry,
+		records:  counter("records_total", "Number of processed records.", "task"),
+		emitted:  counter("emitted_records_total", "Number of records written to topics.", "task"),
+		dropped:  counter("dropped_records_total", "Number of records that operators dropped.", "operator", "reason"),
+		decided: counter("entity_messages_total", "Number of commands and other messages that an event-sourced entity "+
+			"has handled, by result.", "entity", "kind", "type", "result", "error"),
+		outOfOrder: counter("out_of_order_records_total", "Number of records that reached an ordered operator's task too late to be processed in order.", "topic"),
+		disordered: counter("disordered_records_total", "Number of records that were further out of order than their source has declared.", "operator"),
+		lost:       counter("lost_records_total", "Number of offsets that were not processed, because the cluster lost the records or they cannot be read.", "topic", "partition"),
+		Lag: gauge("lag_records", "Number of offsets between the last commit and the end of a source partition, "+
+			"including those blocked by open transactions.", "topic", "partition"),
 		streamTime:  gauge("stream_time_seconds", "Event time of a task in seconds since the epoch.", "task"),
 		watermark:   gauge("watermark_seconds", "Watermark of a topic in a task, in seconds since the epoch.", "task", "topic"),
 		calls:       gauge("pending_calls", "Number of calls by asynchronous operators and entities that are in flight or waiting for a retry.", "task"),
 		parked:      gauge("parked_messages", "Number of entity messages that are parked because their key has failed.", "task", "entity"),
 		Denied:      counter("query_denied_total", "Number of query port requests without a valid token, plus failed TLS handshakes.").WithLabelValues(),
 		restoreLeft: gauge("restore_left_records", "Number of changelog offsets that a store still has to restore.", "task", "store"),
-		behind:      gauge("behind_seconds", "Age of the oldest input that a task may not have committed yet. It measures the task's latency and the staleness of queries.", "task"),
+		behind: gauge("behind_seconds", "Age of the oldest input that a task may not have committed yet. "+
+			"It measures the task's latency and the staleness of queries.", "task"),
 		afterCrash:  gauge("start_after_crash_time_seconds", "Time at which the process started, if the previous process did not stop cleanly."),
 		busy:        counter("busy_seconds_total", "Time that a worker spent on a task, excluding commits.", "task"),
 		failures:    counter("task_failures_total", "Number of failures after which a task continued at its last commit.", "task"),

@@ -255,7 +255,8 @@ func (m *Monitor) FoundPartitioner(topic string, by plan.Partitioner) {
 	m.misplaced[topic] = by
 	m.mu.Unlock()
 	if by == plan.OtherHash {
-		m.Log.Info().Str("topic", topic).Msg("this topic's producers don't use Kafka's default partitioner; if you join it with other producers' topics, add topology.PartitionedBy(topology.OtherHash) to its From")
+		m.Log.Info().Str("topic", topic).Msg("this topic's producers don't use Kafka's default partitioner; " +
+			"if you join it with other producers' topics, add topology.PartitionedBy(topology.OtherHash) to its From")
 		return
 	}
 	err := &report.PartitionerError{Topic: topic, Partitioner: string(by)}

@@ -52,7 +52,9 @@ var summaries = map[string]struct{ subject, message string }{
 	status.ExpiredResults: {"topic", "results are older than the retention of their topic, so the cluster is about to delete them: raise retention.ms of the topic"},
 	status.EarlyLookups:   {"operator", "records found no match, because the table's rows are later than they are"},
 	status.Disorder:       {"operator", "records were too far out of order within their partition; sort them with topology.Disorder at their source"},
-	status.OutOfOrder:     {"topic", "records arrived after newer records from other partitions, so a replay may give different results; if their producer is slow, increase Config.OrderDelay; if a table read with From is newer than its stream, use topology.LoadFirst; if another app writes the topic, check whether one of its processes was stuck"},
+	status.OutOfOrder: {"topic", "records arrived after newer records from other partitions, so a replay may give different results; " +
+		"if their producer is slow, increase Config.OrderDelay; if a table read with From is newer than its stream, use topology.LoadFirst; " +
+		"if another app writes the topic, check whether one of its processes was stuck"},
 }
 
 // incidents tracks problems that affect individual records, such as drops. It is safe for concurrent use.

@@ -181,7 +181,8 @@ func (c *comparison) findDeleted(ctx context.Context) error {
 		}
 	}
 	if bound > earliest {
-		c.summary.doubts = append(c.summary.doubts, fmt.Sprintf("retention has deleted its oldest records, and the replay assumes that none of them was later than %s", plan.TimeText(bound)))
+		c.summary.doubts = append(c.summary.doubts, fmt.Sprintf("retention has deleted its oldest records, "+
+			"and the replay assumes that none of them was later than %s", plan.TimeText(bound)))
 	}
 	return nil
 }

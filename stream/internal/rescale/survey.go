@@ -153,7 +153,9 @@ func (r *rescale) checkSource(s plan.Source, from int32, n sizes) error {
 		return fmt.Errorf("topic %s does not have the %d partitions of the tasks that read it, so they cannot be split: start the app over with `leat app reset %s`",
 			name, from, r.App)
 	case to%from != 0 && !s.Internal && n.now[name] == to:
-		return fmt.Errorf("the %d tasks that read topic %s can only be split evenly, but it already has %d partitions: put a Repartition after its source, start the app, and then rescale to a multiple of %[1]d, such as %[4]d", from, name, to, plan.RoundUpPartitions(from, to))
+		return fmt.Errorf("the %d tasks that read topic %s can only be split evenly, but it already has %d partitions: "+
+			"put a Repartition after its source, start the app, and then rescale to a multiple of "+
+			"%[1]d, such as %[4]d", from, name, to, plan.RoundUpPartitions(from, to))
 	case to%from != 0:
 		return fmt.Errorf("the %d tasks that read topic %s can only be split evenly: rescale to a multiple of %[1]d, such as %[3]d", from, name, plan.RoundUpPartitions(from, to))
 	case !s.Internal && s.Partitioner != plan.KafkaHash:

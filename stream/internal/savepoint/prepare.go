@@ -190,7 +190,9 @@ func (r *restore) announce() {
 		} else if advanced {
 			r.report.Outputs = append(r.report.Outputs, outputs...)
 			if tables := slices.DeleteFunc(a.plan().TableOutputs(), func(o string) bool { return !slices.Contains(outputs, o) }); len(tables) > 0 {
-				r.warn("rows that the app has changed or deleted since the save are not rolled back in %s until their keys are updated again: if the changes were wrong, deploy the program with a new topic or sink for the table, which will receive all of its rows", strings.Join(tables, ", "))
+				r.warn("rows that the app has changed or deleted since the save are not rolled back in %s until their keys are updated again: "+
+					"if the changes were wrong, deploy the program with a new topic or sink for the table, "+
+					"which will receive all of its rows", strings.Join(tables, ", "))
 			}
 		}
 		for _, m := range []*deploy.Manifest{a.plan(), now.manifest} {
@@ -203,7 +205,8 @@ func (r *restore) announce() {
 	}
 	switch outputs := strings.Join(r.report.Outputs, ", "); {
 	case r.report.Moved && !r.Retired:
-		r.warn("the savepoint was made without --retire, so the app can still run on its previous cluster: stop it there for good. Whatever it has decided and written there since %s will be repeated here: %s", plan.TimeText(r.Time.UnixMilli()), outputs)
+		r.warn("the savepoint was made without --retire, so the app can still run on its previous cluster: stop it there for good. "+
+			"Whatever it has decided and written there since %s will be repeated here: %s", plan.TimeText(r.Time.UnixMilli()), outputs)
 	case outputs != "":
 		r.warn("the app will write again what it has written since %s, to %s", plan.TimeText(r.Time.UnixMilli()), outputs)
 	}
@@ -334,7 +337,9 @@ func (t *topic) remedyIfOccupied() string {
 	if t.Kind != input {
 		return restoreElsewhere
 	}
-	return fmt.Sprintf("%s. If the topic is a mirror and the original cluster still has all of its records, you can instead stop its producers and the mirror, save the app there again, remove the copy here with `leat topic delete %s`, and restore the new savepoint", restoreElsewhere, t.Name)
+	return fmt.Sprintf("%s. If the topic is a mirror and the original cluster still has all of its records, "+
+		"you can instead stop its producers and the mirror, save the app there again, remove the copy here with `leat topic delete %s`, "+
+		"and restore the new savepoint", restoreElsewhere, t.Name)
 }
 
 // prepareCopy handles a topic that is missing on this cluster or isn't the one that was saved. The restore will write

@@ -311,7 +311,8 @@ func (s *save) findVaults(ctx context.Context, apps []string) error {
 			return err
 		case len(users) > 0 && (t != nil || slices.ContainsFunc(users, func(user string) bool { return slices.Contains(apps, user) })):
 			s.add(name, vault, s.App, true)
-			s.warn("the savepoint has the keys of vault %s, and erasure cannot reach them there: keep it no longer than your data retention rules allow, and if you restore it on another cluster, repeat the erasures made since the save", name)
+			s.warn("the savepoint has the keys of vault %s, and erasure cannot reach them there: "+
+				"keep it no longer than your data retention rules allow, and if you restore it on another cluster, repeat the erasures made since the save", name)
 		case slices.Contains(users, ""):
 			s.warn("vault %s is left out, because it was opened without the id of this app: if the app needs it, add --topic %[1]s", name)
 		}

@@ -137,7 +137,9 @@ func (w *writer) checkOthers(ctx context.Context) error {
 	}
 	isSuccessor := w.metadata.Limit == 0 && (w.replaced || w.cfg.Topics.IsRenewed(w.partition.Topic))
 	if err == nil && others > w.metadata.Others && !isSuccessor {
-		err = w.accept(lost, "the target has received records from this sink that the cluster knows nothing about: it is another cluster, or was restored from a backup that predates the sink or a reset, so the target could receive results twice", "to write the results regardless of what the target already has")
+		err = w.accept(lost, "the target has received records from this sink that the cluster knows nothing about: "+
+			"it is another cluster, or was restored from a backup that predates the sink or a reset, "+
+			"so the target could receive results twice", "to write the results regardless of what the target already has")
 	}
 	if err == nil {
 		w.metadata.Others = others

@@ -392,7 +392,8 @@ func (m *Manager) judgeChange(ctx context.Context, old *deploy.Manifest, admitte
 	case old.Rescaling != 0:
 		return errRescaling(old)
 	case m.hasRun && structure != mine.Structure():
-		return errors.New("a program with other stores, outputs or migrations has taken over the app while this process was not in the group: replace this process with that program")
+		return errors.New("a program with other stores, outputs or migrations has taken over the app while this process was not in the group: " +
+			"replace this process with that program")
 	}
 	m.ids.ranWith(old)
 	compared, err := m.comparePlans(ctx, old, mine, admitted)

@@ -221,7 +221,8 @@ func (c *Controller) notice(n controller.Notice) {
 		c.lastUncleanElection.Store(new(c.cfg.Now()))
 		c.uncleanElections.Add(int64(len(n.Partitions)))
 		c.cfg.Logger.Error().Int("partitions", len(n.Partitions)).Strs("first", firstNames(n.Partitions)).
-			Msg("unclean election: the new leaders may lack committed records. Start the absent brokers with their disks. They will save and report any records that the new leaders are missing")
+			Msg("unclean election: the new leaders may lack committed records. Start the absent brokers with their disks. " +
+				"They will save and report any records that the new leaders are missing")
 	case controller.ElectionsStuck:
 		c.cfg.Logger.Error().Int("partitions", len(n.Partitions)).Strs("first", firstNames(n.Partitions)).Ints32("absent", n.Absent).
 			Msg("partitions have no leader, because the replicas that are back may have lost records. Start the absent brokers, " +

@@ -137,7 +137,7 @@ func TestRepeatedMarkerSparesTheNextTransactionsOffsets(t *testing.T) {
 	l.expectOffset(20)
 }
 
-// Leat 0.1.0 could leave a transaction open in the highest epoch, whose marker can't have a higher one.
+// Pre-release versions could leave a transaction open in the highest epoch, whose marker can't have a higher one.
 func TestMarkerEndsATransactionInTheHighestEpoch(t *testing.T) {
 	l := newOffsetsLeader(t)
 	l.succeed(l.sendOffset(math.MaxInt16, 10))

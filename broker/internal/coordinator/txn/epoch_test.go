@@ -127,7 +127,7 @@ func TestOnlyTheOwnerAbortsWithInitProducerID(t *testing.T) {
 	b.check(step{b.init(100, 5), "100/6"})
 }
 
-// Leat 0.1.0 could store these states.
+// Pre-release versions could store these states.
 func TestStoredOverflowIsCompleted(t *testing.T) {
 	for state, epoch := range map[State]int16{Ongoing: fencingEpoch, PrepareCommit: math.MinInt16} {
 		b := openInEpoch(t, 0)
