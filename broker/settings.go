@@ -39,54 +39,37 @@ func (c *Config) nodeSettings() []setting {
 			"Whether consumers read from the leader, or prefer an in-sync replica in their own rack (client.rack)."},
 
 		{"listeners", &c.Listen, "127.0.0.1:9092", listener, "Addresses that clients connect to. NAME is PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL or a name in listener.security.protocol.map. Port 0 chooses a free port."},
-		{"advertised.listeners", &c.Advertise, nil, listener, "Addresses that clients are told to connect to. Defaults to listeners. " +
-			"Required if the broker listens on all interfaces (0.0.0.0 or ::)."},
+		{"advertised.listeners", &c.Advertise, nil, listener, "Addresses that clients are told to connect to. Defaults to listeners. Required if the broker listens on all interfaces (0.0.0.0 or ::)."},
 		{"listener.security.protocol.map", &c.tuning.ListenerProtocols, nil, rule{form: "NAME:PROTOCOL", accepts: isProtocolMapping}, "Security protocol for each listener that has a custom name."},
-		{"controller.listener.names", &c.controllerListeners, nil, upToBytes(100), "Controller listeners in an existing Kafka configuration. " +
-			"Leat skips them, because controllers use inter.node.listener."},
+		{"controller.listener.names", &c.controllerListeners, nil, upToBytes(100), "Controller listeners in an existing Kafka configuration. Leat skips them, because controllers use inter.node.listener."},
 		{"admin.listener", &c.Admin, nil, address, "Address for /healthz, /readyz, /metrics and the web console. An empty value disables them."},
-		{"admin.security.protocol", &c.tuning.AdminProtocol, nil, oneOf(protocols...), "Security protocol for admin.listener. " +
-			"Defaults to the first listener's protocol. /healthz and /readyz need no login."},
-		{"admin.allowed.hosts", &c.tuning.AdminHosts, nil, upToBytes(255), "Additional host names that admin.listener accepts. " +
-			"Its own name, advertised names, localhost and IP addresses are always allowed."},
+		{"admin.security.protocol", &c.tuning.AdminProtocol, nil, oneOf(protocols...), "Security protocol for admin.listener. Defaults to the first listener's protocol. /healthz and /readyz need no login."},
+		{"admin.allowed.hosts", &c.tuning.AdminHosts, nil, upToBytes(255), "Additional host names that admin.listener accepts. Its own name, advertised names, localhost and IP addresses are always allowed."},
 
-		{"sasl.initial.users.file", &c.tuning.SASL.InitialUsers, nil, upToBytes(4096), "File with name=password lines. " +
-			"The broker creates these users at startup if the cluster has none."},
-		{"login.max.connections", &c.tuning.Login.Connections, 512, atLeast(1), "Maximum number of concurrent TLS handshakes and logins, " +
-			"shared equally among hosts. Further connections wait."},
+		{"sasl.initial.users.file", &c.tuning.SASL.InitialUsers, nil, upToBytes(4096), "File with name=password lines. The broker creates these users at startup if the cluster has none."},
+		{"login.max.connections", &c.tuning.Login.Connections, 512, atLeast(1), "Maximum number of concurrent TLS handshakes and logins, shared equally among hosts. Further connections wait."},
 		{"login.timeout.ms", &c.tuning.Login.Timeout, 10 * time.Second, atLeast(1), "Time limit for a connection's TLS handshake and login."},
 		{"login.max.cpu.percent", &c.tuning.Login.CPUPercent, 50, between(1, 100), "Maximum share of CPU time for TLS handshakes and logins."},
 		{"connection.failed.authentication.delay.ms", &c.tuning.Login.FailureDelay, 100 * time.Millisecond, between(0, math.MaxInt32), "Delay before responding to a failed login."},
 
-		{"gossip.listener", &c.Gossip, nil, address, "Address at which other nodes find this one, " +
-			"over UDP and TCP. By default, it is " + defaultGossip + " if gossip.join or bootstrap.expect is set. " +
-			"If none of the three settings is set, other nodes can't join."},
+		{"gossip.listener", &c.Gossip, nil, address, "Address at which other nodes find this one, over UDP and TCP. By default, it is " + defaultGossip + " if gossip.join or bootstrap.expect is set. If none of the three settings is set, other nodes can't join."},
 		{"gossip.join", &c.Join, nil, address, "Gossip addresses of other nodes. Only one needs to be reachable."},
-		{"gossip.encryption.key", &c.tuning.GossipKeys, nil, gossipKey, "Shared keys that authenticate the cluster's nodes. " +
-			"The first key encrypts gossip. Without a key or a certificate, a node can listen for other nodes only on loopback addresses."},
-		{"gossip.encryption.key.file", &c.tuning.GossipKeyFile, nil, upToBytes(4096), "File with one gossip key per line, " +
-			"as written by `leat cert gossip-key`. Reloaded when it changes."},
-		{"bootstrap.expect", &c.BootstrapExpect, 1, between(1, maxVoters), "Number of controllers to wait for before forming a new cluster. " +
-			"If it is 1 and gossip.join is set, the node joins an existing cluster. Ignored once the node is in a cluster."},
+		{"gossip.encryption.key", &c.tuning.GossipKeys, nil, gossipKey, "Shared keys that authenticate the cluster's nodes. The first key encrypts gossip. Without a key or a certificate, a node can listen for other nodes only on loopback addresses."},
+		{"gossip.encryption.key.file", &c.tuning.GossipKeyFile, nil, upToBytes(4096), "File with one gossip key per line, as written by `leat cert gossip-key`. Reloaded when it changes."},
+		{"bootstrap.expect", &c.BootstrapExpect, 1, between(1, maxVoters), "Number of controllers to wait for before forming a new cluster. If it is 1 and gossip.join is set, the node joins an existing cluster. Ignored once the node is in a cluster."},
 		{"cluster.name", &c.ClusterName, "leat", upToBytes(255), "Name that separates clusters on one network. Nodes ignore gossip from clusters with another name."},
-		{"inter.node.listener", &c.Internal, nil, address, "Address that other nodes connect to. " +
-			"Defaults to the client listener's host and a free port, which is reused after a restart."},
+		{"inter.node.listener", &c.Internal, nil, address, "Address that other nodes connect to. Defaults to the client listener's host and a free port, which is reused after a restart."},
 		{"inter.node.advertised.listener", &cluster.Advertise, nil, address, "Address to advertise instead of inter.node.listener, for use behind a proxy or port forwarding."},
-		{"inter.node.ssl.keystore.location", &c.tuning.NodeKeyStore, nil, upToBytes(4096), "PEM file with the node's private key and certificate, " +
-			"whose subject must contain OU=leat-node. Enables mutual TLS for all traffic between nodes. Reloaded when it changes."},
+		{"inter.node.ssl.keystore.location", &c.tuning.NodeKeyStore, nil, upToBytes(4096), "PEM file with the node's private key and certificate, whose subject must contain OU=leat-node. Enables mutual TLS for all traffic between nodes. Reloaded when it changes."},
 		{"inter.node.ssl.truststore.location", &c.tuning.NodeTrustStore, nil, upToBytes(4096), "PEM file with the CAs that sign node certificates. Reloaded when it changes."},
-		{"controller.quorum.auto.join.enable", &c.tuning.AutoJoin, false, onOff, "Whether this controller becomes a voting " +
-			"member of the metadata quorum as soon as it has caught up. Otherwise a new node is an observer until you add it. " +
-			"A voter whose disk was replaced regains its vote either way."},
+		{"controller.quorum.auto.join.enable", &c.tuning.AutoJoin, false, onOff, "Whether this controller becomes a voting member of the metadata quorum as soon as it has caught up. Otherwise a new node is an observer until you add it. A voter whose disk was replaced regains its vote either way."},
 		{"rejoin.enable", &c.tuning.Rejoin, false, onOff, "Whether a node with a restored or outdated data directory rejoins its cluster as a new member."},
-		{"controller.quorum.tick.ms", &cluster.Tick, 50 * time.Millisecond, between(1, 10_000), "The metadata quorum's tick interval. " +
-			"Controllers hold an election after ten ticks without a leader."},
+		{"controller.quorum.tick.ms", &cluster.Tick, 50 * time.Millisecond, between(1, 10_000), "The metadata quorum's tick interval. Controllers hold an election after ten ticks without a leader."},
 
 		{"authorizer.class.name", &c.tuning.ACLs.Enable, false, authorizerClass, "Enables ACLs. If it is empty, every client may do everything."},
 		{"super.users", &c.tuning.ACLs.SuperUsers, nil, principalList, "Principals that may do everything, whatever the ACLs say."},
 		{"allow.everyone.if.no.acl.found", &c.tuning.ACLs.AllowEveryone, false, onOff, "Whether every client may use the resources that no ACL matches."},
-		{"quota.window.num", &c.tuning.Quotas.Windows, 11, between(1, 10_000), "Number of windows for byte, request time and connection quotas. " +
-			"With 11 windows, a client can use 10 windows' quota in one burst."},
+		{"quota.window.num", &c.tuning.Quotas.Windows, 11, between(1, 10_000), "Number of windows for byte, request time and connection quotas. With 11 windows, a client can use 10 windows' quota in one burst."},
 		{"quota.window.size.seconds", &c.tuning.Quotas.Window, time.Second, between(1, 86_400), "Window length for byte, request time and connection quotas."},
 		{"controller.quota.window.num", &c.tuning.Quotas.MutationWindows, 11, between(1, 10_000), "Number of windows for controller_mutation_rate. A client can use all windows' quota in one burst."},
 		{"controller.quota.window.size.seconds", &c.tuning.Quotas.MutationWindow, time.Second, between(1, 86_400), "Length of a window for controller_mutation_rate."},
@@ -108,21 +91,17 @@ func (c *Config) brokerSettings() []setting {
 		{"flush", &c.Flush, string(FlushSync), oneOf(string(FlushSync), string(FlushInterval), string(FlushOS)),
 			"When records are synced to disk: before they are acknowledged, every flush.interval.ms, or when the operating system does it. Only sync keeps acknowledged records when the machine crashes."},
 		{"flush.interval.ms", &c.FlushInterval, time.Second, atLeast(1), "How often to sync if flush=interval."},
-		{"disk.min.free.bytes", &c.tuning.MinFree, 64 << 20, atLeast(0), "Disk space reserved for metadata, " +
-			"committed offsets and transaction markers. If less is free, the broker refuses new records."},
-		{"disk.timeout.ms", &c.tuning.DiskTimeout, 15 * time.Second, atLeast(100), "Time after which a disk operation counts as hung. " +
-			"The node then hands its partitions over and fails its health check, until the operation returns."},
+		{"disk.min.free.bytes", &c.tuning.MinFree, 64 << 20, atLeast(0), "Disk space reserved for metadata, committed offsets and transaction markers. If less is free, the broker refuses new records."},
+		{"disk.timeout.ms", &c.tuning.DiskTimeout, 15 * time.Second, atLeast(100), "Time after which a disk operation counts as hung. The node then hands its partitions over and fails its health check, until the operation returns."},
 
 		{"auto.create.topics.enable", &topics.AutoCreate, true, onOff, "Whether a metadata request for an unknown topic creates it."},
 		{"delete.topic.enable", &topics.allowDelete, true, onOff, "Whether topics can be deleted."},
 		{"num.partitions", &topics.Partitions, 1, between(1, maxPartitions), "Default partition count for new topics."},
-		{"default.replication.factor", &topics.Replication, nil, atLeast(1), "Default replication factor for new topics. " +
-			"If unset, it is 3, or the number of brokers if there are fewer. Brokers that are down count too."},
+		{"default.replication.factor", &topics.Replication, nil, atLeast(1), "Default replication factor for new topics. If unset, it is 3, or the number of brokers if there are fewer. Brokers that are down count too."},
 		{"log.retention.check.interval.ms", &topics.retentionCheck, 5 * time.Minute, atLeast(1), "How often to check for expired segments."},
 
 		{"offsets.topic.num.partitions", &topics.offsetsPartitions, 50, between(1, maxPartitions), "Initial partition count for __consumer_offsets."},
-		{"offsets.topic.replication.factor", &topics.offsetsReplication, nil, atLeast(1), "Replication factor of __consumer_offsets " +
-			"when it is created. By default, it is 3, or the number of brokers if there are fewer."},
+		{"offsets.topic.replication.factor", &topics.offsetsReplication, nil, atLeast(1), "Replication factor of __consumer_offsets when it is created. By default, it is 3, or the number of brokers if there are fewer."},
 		{"offsets.retention.minutes", &groups.OffsetsRetention, 7 * 24 * time.Hour, atLeast(1), "How long an empty group's offsets are kept."},
 		{"offsets.retention.check.interval.ms", &groups.OffsetsCheck, 10 * time.Minute, atLeast(1), "How often to check for expired offsets."},
 		{"offset.metadata.max.bytes", &groups.OffsetMetadataBytes, 4096, atLeast(0), "Maximum size of the text that a client commits with an offset."},
@@ -157,50 +136,33 @@ func (c *Config) brokerSettings() []setting {
 		{"log.verify.max.bytes.per.second", &verify.BytesPerSecond, 16 << 20, atLeast(1), "Rate limit for log verification."},
 
 		{"socket.request.max.bytes", &limits.RequestBytes, 100 << 20, atLeast(1024), "Maximum size of a request."},
-		{"socket.request.read.timeout.ms", &limits.RequestReadTimeout, time.Minute, atLeast(1), "Time limit for receiving a complete request. " +
-			"It also limits how long a request waits for memory."},
-		{"queued.max.request.bytes", &limits.RequestMemory, 512 << 20, between(1<<20, 1<<40), "Memory for all clients' requests and responses. " +
-			"When it runs short, the heaviest client has to wait."},
+		{"socket.request.read.timeout.ms", &limits.RequestReadTimeout, time.Minute, atLeast(1), "Time limit for receiving a complete request. It also limits how long a request waits for memory."},
+		{"queued.max.request.bytes", &limits.RequestMemory, 512 << 20, between(1<<20, 1<<40), "Memory for all clients' requests and responses. When it runs short, the heaviest client has to wait."},
 		{"fetch.max.bytes", &limits.FetchBytes, 55 << 20, atLeast(1024), "Maximum size of a fetch response."},
 		{"max.incremental.fetch.session.cache.slots", &limits.FetchSessions, 1000, atLeast(0), "Maximum number of incremental fetch sessions (KIP-227)."},
-		{"max.connections", &limits.Connections, 50_000, atLeast(0), "Maximum number of client connections, " +
-			"capped at three quarters of the open file limit. At the limit, the address with the most connections loses one."},
+		{"max.connections", &limits.Connections, 50_000, atLeast(0), "Maximum number of client connections, capped at three quarters of the open file limit. At the limit, the address with the most connections loses one."},
 		{"max.connections.per.ip", &limits.ConnectionsPerIP, math.MaxInt32, atLeast(0), "Maximum number of client connections from one IP address."},
-		{"max.connections.per.ip.overrides", &limits.ConnectionOverrides, nil, connectionOverride, "Overrides max.connections.per.ip " +
-			"for specific hosts. Names are resolved at startup and when a limit changes."},
-		{"max.producer.ids", &limits.ProducerIDs, 1_000_000, atLeast(1), "Maximum number of producer IDs per broker, counted once per partition. " +
-			"Each takes about 200 bytes. At the limit, the least recently used IDs expire early."},
-		{"max.transactional.ids", &limits.TransactionalIDs, 1_000_000, atLeast(1), "Maximum number of transactional IDs in the cluster. " +
-			"Each takes about 400 bytes. If one client exceeds half the limit, its least recently used IDs expire early."},
-		{"max.group.bytes", &limits.GroupBytes, 512 << 20, atLeast(1), "Memory for groups, members and offsets, " +
-			"divided among the broker's replicas of __consumer_offsets. " +
-			"One client can use half, which by default holds about 150,000 groups or 1.5 million offsets."},
+		{"max.connections.per.ip.overrides", &limits.ConnectionOverrides, nil, connectionOverride, "Overrides max.connections.per.ip for specific hosts. Names are resolved at startup and when a limit changes."},
+		{"max.producer.ids", &limits.ProducerIDs, 1_000_000, atLeast(1), "Maximum number of producer IDs per broker, counted once per partition. Each takes about 200 bytes. At the limit, the least recently used IDs expire early."},
+		{"max.transactional.ids", &limits.TransactionalIDs, 1_000_000, atLeast(1), "Maximum number of transactional IDs in the cluster. Each takes about 400 bytes. If one client exceeds half the limit, its least recently used IDs expire early."},
+		{"max.group.bytes", &limits.GroupBytes, 512 << 20, atLeast(1), "Memory for groups, members and offsets, divided among the broker's replicas of __consumer_offsets. One client can use half, which by default holds about 150,000 groups or 1.5 million offsets."},
 		{"batch.validation.enable", &limits.ValidateBatches, true, onOff, "Whether the records in produced batches are decompressed and checked. Without it, a faulty producer can store batches that consumers cannot read."},
 		{"connections.max.idle.ms", &limits.ConnectionIdle, 10 * time.Minute, atLeast(1), "How long an idle connection stays open."},
 
 		{"broker.heartbeat.interval.ms", &cluster.Heartbeat, 2 * time.Second, atLeast(1), "How often a broker sends heartbeats to the controller."},
 		{"broker.session.timeout.ms", &cluster.Session, 9 * time.Second, atLeast(1), "Time without a heartbeat after which a broker is fenced."},
 		{"replica.lag.time.max.ms", &cluster.ReplicaLag, 30 * time.Second, atLeast(1), "Time that a follower may lag behind the leader before it is no longer in sync."},
-		{"replica.high.watermark.checkpoint.interval.ms", &cluster.WatermarkCheckpoint, 5 * time.Second, atLeast(1), "How often high watermarks " +
-			"are saved. After a restart, the broker uses them to detect missing committed records."},
-		{"unclean.recovery.timeout.ms", &cluster.RecoveryTimeout, 20 * time.Second, atLeast(1), "How long an election waits " +
-			"for absent replicas after all in-sync replicas have crashed. " +
-			"The most complete available replica then becomes leader, provided that it is undamaged and uses flush=sync."},
+		{"replica.high.watermark.checkpoint.interval.ms", &cluster.WatermarkCheckpoint, 5 * time.Second, atLeast(1), "How often high watermarks are saved. After a restart, the broker uses them to detect missing committed records."},
+		{"unclean.recovery.timeout.ms", &cluster.RecoveryTimeout, 20 * time.Second, atLeast(1), "How long an election waits for absent replicas after all in-sync replicas have crashed. The most complete available replica then becomes leader, provided that it is undamaged and uses flush=sync."},
 		{"auto.leader.rebalance.enable", &cluster.LeaderRebalance, true, onOff, "Whether the controller moves leadership back to preferred leaders. The preferred leader of a partition is its first replica."},
-		{"leader.imbalance.check.interval.seconds", &cluster.ImbalanceCheck, 5 * time.Minute, atLeast(1), "How often to check for partitions " +
-			"that aren't led by their preferred leader."},
-		{"leader.imbalance.per.broker.percentage", &cluster.ImbalancePercent, 10, between(0, 100), "Leadership moves back to " +
-			"a broker once other brokers lead more than this percentage of its preferred partitions."},
-		{"auto.partition.rebalance.enable", &cluster.PartitionRebalance, false, onOff, "Whether the controller evens out " +
-			"the brokers' replica counts, for example after you add a broker."},
+		{"leader.imbalance.check.interval.seconds", &cluster.ImbalanceCheck, 5 * time.Minute, atLeast(1), "How often to check for partitions that aren't led by their preferred leader."},
+		{"leader.imbalance.per.broker.percentage", &cluster.ImbalancePercent, 10, between(0, 100), "Leadership moves back to a broker once other brokers lead more than this percentage of its preferred partitions."},
+		{"auto.partition.rebalance.enable", &cluster.PartitionRebalance, false, onOff, "Whether the controller evens out the brokers' replica counts, for example after you add a broker."},
 		{"partition.imbalance.check.interval.seconds", &cluster.PartitionCheck, time.Minute, atLeast(1), "How often to check for replicas to move."},
-		{"partition.imbalance.per.broker.percentage", &cluster.PartitionPercent, 10, between(0, 100), "Replicas are moved once the " +
-			"brokers' replica counts differ by more than this percentage of the average."},
-		{"partition.rebalance.max.concurrent", &cluster.PartitionMoves, 20, between(1, 10_000), "Maximum number of partitions " +
-			"that automatic healing and rebalancing move at once."},
+		{"partition.imbalance.per.broker.percentage", &cluster.PartitionPercent, 10, between(0, 100), "Replicas are moved once the brokers' replica counts differ by more than this percentage of the average."},
+		{"partition.rebalance.max.concurrent", &cluster.PartitionMoves, 20, between(1, 10_000), "Maximum number of partitions that automatic healing and rebalancing move at once."},
 		{"partition.rebalance.max.bytes.per.second", &cluster.PartitionMoveRate, 100 << 20, atLeast(1), "Per-broker rate limit for automatic healing and rebalancing."},
-		{"auto.partition.heal.enable", &cluster.Heal, true, onOff, "Whether the controller recreates a dead broker's replicas elsewhere. " +
-			"It does nothing while several brokers are down."},
+		{"auto.partition.heal.enable", &cluster.Heal, true, onOff, "Whether the controller recreates a dead broker's replicas elsewhere. It does nothing while several brokers are down."},
 		{"partition.heal.timeout.ms", &cluster.HealTimeout, 15 * time.Minute, atLeast(1), "How long a broker must be down before its replicas are recreated."},
 	}
 }
