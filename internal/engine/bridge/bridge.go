@@ -2,6 +2,8 @@
 //
 // Package topology sets the function variables when it is initialized, and they never change afterwards. Because topology
 // imports this package, its types appear here as any. A function panics if an argument doesn't have the documented type.
+//
+// One more hook, Extend, lives in topology/internal/run, because its arguments have types from that package.
 package bridge
 
 import (

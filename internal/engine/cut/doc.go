@@ -35,6 +35,7 @@
 // So the rebuild also reads partition 1 up to 12:05, which is the greatest time that it has reached anywhere. Those
 // extra records are its head start. The manifest records the offsets at which the rebuild has ended, and the app continues
 // at its own offsets. It marks the records in between with [plan.Stamp.InHeadStart], and the rebuilt stores skip them.
+// Extending the head start counts as a new cut, which all tasks must confirm again.
 //
 // Not every deploy allows that, see [deploy.Rebuild.AllowsHeadStart]. For example, an output stream would miss the results
 // of the skipped records. Such a rebuild stops at the serving program's offsets, and the app counts 12:01 as out of order.

@@ -38,7 +38,7 @@ func (r *Rebuild) HeadStartTopics() []string { return slices.Concat(r.merged...)
 func (p *Position) headStarts() map[string]*task.HeadStartLimit {
 	starts := map[string]*task.HeadStartLimit{}
 	for _, group := range p.merged {
-		time := p.greatestTime(group)
+		time := max(p.greatestTime(group), p.wantedTime(group))
 		for _, topic := range group {
 			if starts[topic] == nil {
 				starts[topic] = &task.HeadStartLimit{Available: readableEnds(p.served.Topics[topic])}
@@ -49,11 +49,21 @@ func (p *Position) headStarts() map[string]*task.HeadStartLimit {
 	return starts
 }
 
-// greatestTime returns the greatest time that the readers of some inputs have reached, or are waiting to reach.
-func (p *Position) greatestTime(inputs []string) (time int64) {
+// wantedTime returns the greatest time that the readers of some inputs have asked for. It may come from a record with a
+// wrong clock, so it only decides how far to read.
+func (p *Position) wantedTime(inputs []string) (time int64) {
 	for _, topic := range inputs {
 		for _, at := range p.rebuilt.Topics[topic] {
 			time = max(time, at.Checkpoint.Work.WantedHorizon-1)
+		}
+	}
+	return time
+}
+
+// greatestTime returns the greatest partition time that the rebuild has committed in some inputs.
+func (p *Position) greatestTime(inputs []string) (time int64) {
+	for _, topic := range inputs {
+		for _, at := range p.rebuilt.Topics[topic] {
 			if clock := at.Checkpoint.Input.Clock; clock != nil {
 				time = max(time, clock.Time.Time)
 			}

@@ -210,7 +210,8 @@ func (c *comparison) exposesLookups(o *ManifestOperator) bool {
 	if !slices.ContainsFunc(lookups, m.dependsOnRebuilt) {
 		return false
 	}
-	readsTable := slices.ContainsFunc(lookups, func(name string) bool { return !slices.Contains(m.feeders(o), name) })
+	isTable := func(name string) bool { return find(m.Operators, name).Role != prop.Store }
+	readsTable := slices.ContainsFunc(lookups, isTable)
 	isRebuilt := func(later *ManifestOperator) bool { return m.isRebuilt(later.Store) }
 	return slices.ContainsFunc(m.reached(o.Name, isRebuilt), func(later *ManifestOperator) bool {
 		if m.place(later) == "" || isRebuilt(later) {

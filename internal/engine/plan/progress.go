@@ -39,9 +39,9 @@ type InputProgress struct {
 	// sources up to Needed, it has every record that could precede the records below Due. It may then process the
 	// records below Due without waiting for a watermark.
 	Due, Needed []int64
-	// Horizon limits the proof to turns before this time, because a rebuild has postponed the later records upstream.
+	// ValidBefore limits the proof to turns before this time, because a rebuild has postponed the later records upstream.
 	// It is 0 if the proof has no such limit.
-	Horizon int64 `json:",omitempty"`
+	ValidBefore int64 `json:",omitempty"`
 	// Withheld describes what the proof doesn't cover: results that operators upstream of a repartition topic were
 	// still holding. Its Time is unused.
 	Withheld Watermark

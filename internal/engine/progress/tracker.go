@@ -175,7 +175,7 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 			if s.Ordered {
 				inputs[i].Due = proven.first.Ends(topic)
 				inputs[i].Needed = snapshot.Ends(topic)
-				inputs[i].Horizon = proven.horizon
+				inputs[i].ValidBefore = proven.horizon
 				inputs[i].Withheld = t.withheld(proven, s)
 			}
 		}

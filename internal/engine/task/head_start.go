@@ -102,7 +102,7 @@ func (s *source) requestUntil(time int64) bool {
 
 // requestLaterCut reports whether a source that has finished its head start may have postponed a record from before the
 // given time. If so, it asks for a longer head start, because the source must read nothing more until the cut moves.
-func (s *source) requestLaterCut(time int64) bool {
+func (s *source) requestLaterCut(time int64) (mustWait bool) {
 	if time <= s.cut.headStart.Time {
 		return false
 	}
@@ -120,12 +120,15 @@ func (m *merge) awaitHeadStart(awaited *source, time int64) (mustWait bool) {
 	if !awaited.spec.Internal || len(awaited.proof.Inputs) == 0 {
 		return false
 	}
-	horizon := awaited.proof.Inputs[awaited.index].Horizon
-	if horizon == 0 {
+	validBefore := awaited.proof.Inputs[awaited.index].ValidBefore
+	if validBefore == 0 {
 		return false
 	}
 	for _, s := range m.ordered {
-		if s.cut.headStart == nil || time <= min(horizon-1, s.cut.headStart.Time) {
+		if s.cut.headStart == nil {
+			continue // upstream tasks have already reached the times of the records in a repartition topic
+		}
+		if isCovered := time < validBefore && time <= s.cut.headStart.Time; isCovered {
 			continue
 		}
 		in := s.input.(externalInput)
