@@ -31,8 +31,8 @@ type Position struct {
 	Offset int64
 	// LeaderEpoch is the leader epoch of the last record applied, -1 if it is not known.
 	LeaderEpoch int32
-	// AsOf is a time, in Unix milliseconds, at which Offset was the end of the log, or 0 if unknown. All records from
-	// Offset onward, including tombstones, were written after this time.
+	// AsOf is a time, in Unix milliseconds, at which Offset was the end of the log, or 0 if unknown. If AsOf is older
+	// than the changelog's tombstone retention, the store may have missed deletions, so the app restores it from scratch.
 	AsOf int64
 	// Last identifies the last record applied, if any. It helps detect a log that was restored from a backup, which keeps
 	// its ID but may hold a different record at that offset.
@@ -94,7 +94,8 @@ type Engine interface {
 	Clear() error
 	// Size estimates the size of the store in bytes.
 	Size() int64
-	// Close releases the engine. It does not checkpoint, and an engine on disk should open again with exactly the rows of its last checkpoint.
+	// Close releases the engine without writing a checkpoint. When a disk-based engine is reopened, it should contain
+	// exactly the rows of its last checkpoint.
 	Close() error
 }
 

@@ -92,7 +92,7 @@ func (d *decoder) sliceValue(n *node, to reflect.Value) bool {
 		return d.value(n.element, to.Index(length))
 	})
 	if to.IsNil() {
-		to.Set(reflect.MakeSlice(to.Type(), 0, 0)) // only null decodes to nil
+		to.Set(reflect.MakeSlice(to.Type(), 0, 0)) // [] must decode to an empty slice, not to nil
 	}
 	return ok
 }

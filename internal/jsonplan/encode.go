@@ -211,7 +211,8 @@ func (e *encoder) delegate(v reflect.Value) bool {
 	}
 	encoded, err := jsonv2.Marshal(v.Addr().Interface(), e.options)
 	e.out = append(e.out, encoded...)
-	// encoding/json has checked its limit on nesting only for this part, and not for the whole document.
+	// encoding/json applied its nesting limit only to this part, so the whole document could still exceed the limit. To
+	// rule that out, give up if the part is deeply nested.
 	part := scanner{src: encoded}
 	return err == nil && part.skip()
 }

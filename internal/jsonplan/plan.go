@@ -77,9 +77,9 @@ const (
 // node is the part of a plan for one type. The nodes of a recursive type form a cycle.
 type node struct {
 	kind    kind
-	element *node // of a pointer, slice or map
+	element *node // the element type of a pointer, slice or map
 
-	fields []*field // of a struct, in declaration order
+	fields []*field // a struct's fields, in declaration order
 	// byPriority holds the same fields, in the order that encoding/json uses for case-insensitive matches.
 	byPriority []*field
 	byName     map[string]*field
@@ -89,7 +89,7 @@ type node struct {
 type field struct {
 	node     *node
 	index    []int // the path through embedded structs
-	position int   // in node.fields
+	position int   // this field's index in node.fields
 	name     []byte
 	label    string // the quoted name and a colon
 

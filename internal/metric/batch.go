@@ -65,7 +65,7 @@ type Reading struct {
 	Replica uint32
 	// Delta is set if the value is the increase since the previous sample, rather than a cumulative total.
 	Delta bool
-	// Passed is set if the receiver has also passed the sample through to the servers.
+	// Passed is set if the receiver has also forwarded the raw sample to the downstream metrics servers.
 	Passed bool
 	Origin Origin
 }

@@ -8,7 +8,8 @@ import (
 	"slices"
 )
 
-// The schemas of a [Histogram].
+// A [Histogram]'s schema selects its bucket layout, as in Prometheus. Schemas from MinSchema to MaxSchema have
+// exponential buckets of increasing resolution. CustomSchema has explicit bounds.
 const (
 	MinSchema    = -4
 	MaxSchema    = 8
@@ -53,7 +54,7 @@ func Check(h *Histogram) error {
 	case !isCount(h.Count) || !isCount(h.ZeroCount) || !isCount(h.ZeroThreshold):
 		return errors.New("the histogram's count or zero bucket is negative or not finite")
 	case h.Schema != CustomSchema:
-		highest = int32(math.Ldexp(1100, int(h.Schema))) // beyond the exponents of a float64
+		highest = int32(math.Ldexp(1100, int(h.Schema))) // 2^1100 exceeds any float64, so no valid bucket is higher
 		lowest = -highest
 	case len(h.Negative) > 0 || h.ZeroCount > 0:
 		return errors.New("the histogram has custom bounds, but also a zero bucket or negative buckets")
@@ -215,7 +216,7 @@ func Add(a, b *Histogram) *Histogram {
 		return Add(b, a)
 	case b.Count == 0 && b.Sum == 0:
 		return a
-	case b.Count == 0: // a sender may update its sum before its counts
+	case b.Count == 0: // keep b's sum, which a sender may update before the counts
 		sum := *a
 		sum.Sum += b.Sum
 		return &sum

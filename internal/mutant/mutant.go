@@ -51,8 +51,8 @@ const (
 	JoinsBelowEpochStart Name = "joins-below-epoch-start"
 	// CommitsBelowMinISR: the high watermark advances with too few in-sync replicas (KIP-966).
 	CommitsBelowMinISR Name = "commits-below-min-isr"
-	// MissedTombstonesIgnored: a follower continues although compaction has removed tombstones or
-	// markers that it never got.
+	// MissedTombstonesIgnored: a lagging follower keeps its old records, even though the leader has compacted away
+	// tombstones or transaction markers that the follower never fetched.
 	MissedTombstonesIgnored Name = "missed-tombstones-ignored"
 	// HungDiskKeepsLeading: a broker with a hung disk keeps sending heartbeats.
 	HungDiskKeepsLeading Name = "hung-disk-keeps-leading"
@@ -83,7 +83,8 @@ const (
 	// LateBatchBeginsTransaction: a transactional batch is appended to a partition that the coordinator doesn't know
 	// about, as in Kafka before KIP-890.
 	LateBatchBeginsTransaction Name = "late-batch-begins-transaction"
-	// ListedPartitionNotJoined: a partition that joins a transaction without a write gets no marker.
+	// ListedPartitionNotJoined: if a partition joins a transaction without a write to the coordinator's log, the
+	// coordinator forgets to send it a commit or abort marker.
 	ListedPartitionNotJoined Name = "listed-partition-not-joined"
 	// EarlierJoinsForgotten: a coordinator that has taken over a transaction writes markers only to the partitions that join later.
 	EarlierJoinsForgotten Name = "earlier-joins-forgotten"
@@ -120,22 +121,24 @@ const (
 	AbortedWritesKept Name = "aborted-writes-kept"
 	// StoresAppliedEarly: a worker applies writes to its stores before their transaction has ended.
 	StoresAppliedEarly Name = "stores-applied-early"
-	// NoRewindAfterAbort: after an abort, the tasks that have not failed continue where they are.
+	// NoRewindAfterAbort: after a transaction aborts, the tasks that didn't fail carry on instead of rewinding to their
+	// committed offsets.
 	NoRewindAfterAbort Name = "no-rewind-after-abort"
-	// StallNeedsAnError: a process reports only the stalls of tasks that have failed.
+	// StallNeedsAnError: a process doesn't report a stalled task unless the task has also returned an error.
 	StallNeedsAnError Name = "stall-needs-an-error"
 	// RevokedTaskCommits: a task that has moved to another process keeps running, and commits in the
 	// new generation.
 	RevokedTaskCommits Name = "revoked-task-commits"
-	// LeftTaskNotAborted: a task leaves without a commit, and its output stays in the transaction of
-	// the other tasks.
+	// LeftTaskNotAborted: when a task closes without committing, the shared transaction isn't aborted, so the other tasks
+	// commit its output.
 	LeftTaskNotAborted Name = "left-task-not-aborted"
 	// RestoreTrustsEnd: a restore stops at the end offset that a broker reports, even though the last commit wrote beyond
 	// it.
 	RestoreTrustsEnd Name = "restore-trusts-end"
 	// GreatestWatermark: watermarks are combined by taking the maximum instead of the minimum.
 	GreatestWatermark Name = "greatest-watermark"
-	// PreviousOutcomesIgnored: an entity looks for the outcome of a command only in the current generation.
+	// PreviousOutcomesIgnored: an entity searches only its newest generation of remembered command outcomes, so it can
+	// execute a retried command twice.
 	PreviousOutcomesIgnored Name = "previous-outcomes-ignored"
 	// ExpiredCommandDecided: an entity handles a command so old that its earlier outcome may have been forgotten.
 	ExpiredCommandDecided Name = "expired-command-decided"
@@ -158,8 +161,7 @@ const (
 	SliceTakesLateRecord Name = "slice-takes-late-record"
 	// PiecesOverlap: a partial aggregate merged from three or more slices takes effect one window too early.
 	PiecesOverlap Name = "pieces-overlap"
-	// PieceForgottenAtStart: after a restart, a key's open windows are missing a partial aggregate that had advanced
-	// without being written.
+	// PieceForgottenAtStart: a restart fails to reload some partial aggregates, so open windows miss their records.
 	PieceForgottenAtStart Name = "piece-forgotten-at-start"
 	// DistinctForgetsAtStart: after a restart, Distinct reads only the later of its two windows.
 	DistinctForgetsAtStart Name = "distinct-forgets-at-start"
@@ -179,23 +181,27 @@ const (
 	LastTieByArrival Name = "last-tie-by-arrival"
 	// CombinerTakesLateRecord: a late record becomes a part of a partial aggregate.
 	CombinerTakesLateRecord Name = "combiner-takes-late-record"
-	// ViewHidesUpdates: a table may skip updates, although an operator sees each of them through a filter or a mapping.
+	// ViewHidesUpdates: a table may skip intermediate updates even though an operator needs all of them, if there is a
+	// filter or map between the two.
 	ViewHidesUpdates Name = "view-hides-updates"
 	// TableRankedAsStream: a lookup can miss a table update with the same timestamp.
 	TableRankedAsStream Name = "table-ranked-as-stream"
 	// NoStageAfterCalls: an ordered operator runs in the same task as an asynchronous call upstream of it.
 	NoStageAfterCalls Name = "no-stage-after-calls"
-	// CopyUpdatedLast: the copy of a table gets an update after the other readers of the table.
+	// CopyUpdatedLast: a table's internal copy is updated after the table's other readers have seen the update, so they
+	// can look up a stale row.
 	CopyUpdatedLast Name = "copy-updated-last"
 	// MergeHidesNewKeys: only the first input of a merge decides whether a repartition is needed.
 	MergeHidesNewKeys Name = "merge-hides-new-keys"
-	// UpdatesCombined: records are combined before a repartition, although an operator sees each update of the aggregate.
+	// UpdatesCombined: records are pre-aggregated before a repartition, even though a downstream operator needs every
+	// update of the aggregate.
 	UpdatesCombined Name = "updates-combined"
 	// BackfillEndsEarly: a backfill that is interrupted by a commit does not continue.
 	BackfillEndsEarly Name = "backfill-ends-early"
 	// DrainSkipsInput: a drain treats its input as finished while records before the horizon are still unprocessed.
 	DrainSkipsInput Name = "drain-skips-input"
-	// TieNotAwaited: a record does not wait for a source with a lower rank that has reached the same time.
+	// TieNotAwaited: a record is processed without waiting for another source that may still deliver the same timestamp
+	// and would win the tie.
 	TieNotAwaited Name = "tie-not-awaited"
 	// WatermarkPassesSorter: the watermark is not held back for the records that wait in the sorter.
 	WatermarkPassesSorter Name = "watermark-passes-sorter"
@@ -204,7 +210,8 @@ const (
 	ReleasedPathForgotten Name = "released-path-forgotten"
 	// BlockHidesOldest: a spilled block is dated by its first record instead of its oldest.
 	BlockHidesOldest Name = "block-hides-oldest"
-	// WatermarkBeforeRecords: a task applies the watermark of its writers although it has not read their records yet.
+	// WatermarkBeforeRecords: a task applies the upstream tasks' watermark before it has read the records that they wrote
+	// ahead of it.
 	WatermarkBeforeRecords Name = "watermark-before-records"
 	// BranchesByArrival: two results of the same record are ordered by arrival instead of by their paths through the
 	// graph.

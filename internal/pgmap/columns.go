@@ -29,7 +29,8 @@ type Column struct {
 	Name string
 	// Field describes the struct field. Its Index is relative to the outermost struct.
 	Field reflect.StructField
-	// Key and Provisional are the options in the field's tag.
+	// Key and Provisional are set by options in the field's db tag. Key marks a part of the primary key, and Provisional
+	// marks the bool column that flags results that aren't final.
 	Key, Provisional bool
 }
 

@@ -84,7 +84,7 @@ type Backend struct {
 	stop, watched chan struct{} // stop ends watch, which then closes watched
 
 	mu     sync.Mutex
-	open   map[string]*engine // nil while a store is being opened
+	open   map[string]*engine // the open stores; an entry is nil while its store is still opening
 	enough int64              // free space at which Room returns nil again
 	closed bool
 }
@@ -128,7 +128,7 @@ func (b *Backend) Close() error {
 	b.closed = true
 	b.mu.Unlock()
 	close(b.stop)
-	<-b.watched // also waits for suspended stores
+	<-b.watched // the watcher may still be suspending stores, so wait for it
 	return errors.Join(unlockFile(b.lock), b.lock.Close())
 }
 
@@ -168,7 +168,7 @@ func (b *Backend) Open(ctx context.Context, task string, spec state.Spec) (state
 	e.writing.Lock()
 	defer e.writing.Unlock()
 	if !e.ended {
-		_ = e.trim() // the loaded buffer may exceed the budget; the next write reports a persistent error
+		_ = e.trim() // enforce the memory budget; if the error persists, the next write reports it
 	}
 	return e, nil
 }
@@ -207,7 +207,7 @@ func (b *Backend) unregister(id string) {
 
 // startOver removes the store and creates its directory again.
 func startOver(dir string) error {
-	// Remove the checkpoint first, because the other files are invalid without it.
+	// Remove the checkpoint first, so that a crash can't leave a checkpoint that lists missing files.
 	if err := removeCheckpoint(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -122,7 +122,7 @@ func (b *Backend) warnOfMemory() {
 
 // addDatabase charges a newly opened run's memory to the budget.
 func (b *Backend) addDatabase(memory int64) {
-	if b.databases.Add(memory) > b.config.MemoryBytes/8*5 { // the buffers are already at their minimum share
+	if b.databases.Add(memory) > b.config.MemoryBytes/8*5 { // beyond this, the buffers can't shrink enough to stay within the budget
 		b.warnOfMemory()
 	}
 }

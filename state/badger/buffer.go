@@ -34,7 +34,7 @@ func (e *engine) resetBuffer() {
 	e.view.Lock()
 	defer e.view.Unlock()
 	e.buffer = new(rowtable.Table)
-	if e.spec.Kind != state.KeyValue { // the other kinds are read by scans
+	if e.spec.Kind != state.KeyValue { // these stores are scanned often, so keep their keys sorted
 		e.buffer.Order()
 	}
 	e.count()

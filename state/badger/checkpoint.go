@@ -55,7 +55,8 @@ const checkpointMagic = "LEATCKP\x06"
 
 const (
 	checkpointName = "checkpoint"
-	// maxCheckpointSize is far above the size for any real store.
+	// maxCheckpointSize keeps a corrupt, huge checkpoint file from being read into memory. Real checkpoints are far
+	// smaller.
 	maxCheckpointSize = 64 << 20
 )
 

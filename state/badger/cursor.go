@@ -36,7 +36,8 @@ func (d *database) cursor() *cursor {
 		d.idle = d.idle[:n]
 		return c
 	}
-	// Each key has one version, so Badger need not look for others.
+	// AllVersions turns off Badger's work to skip old versions. It doesn't change the result, because each key has only
+	// one version.
 	return &cursor{database: d, forward: d.txn.NewIterator(badger.IteratorOptions{AllVersions: true})}
 }
 

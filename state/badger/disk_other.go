@@ -7,7 +7,8 @@ import (
 	"os"
 )
 
-// diskSpace is not available here, so there is no protection against full disks.
+// diskSpace can't measure free space on this platform, so it reports unlimited space. Stores therefore aren't
+// protected against full disks.
 func diskSpace(string) (free, size int64, err error) { return math.MaxInt64, math.MaxInt64, nil }
 
 const locksDirectory = false

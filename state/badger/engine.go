@@ -39,7 +39,7 @@ type engine struct {
 	ended      bool        // the store was closed or suspended
 
 	buffered atomic.Int64 // this buffer's contribution to Backend.buffered
-	scans    atomic.Int64 // since the last checkpoint
+	scans    atomic.Int64 // number of scans since the last checkpoint
 
 	// view gives readers a consistent view of the buffer and the snapshot. To modify the buffer, hold both the writing
 	// and view locks.
@@ -48,7 +48,7 @@ type engine struct {
 
 	mu         sync.Mutex // guards the fields below
 	idle       *sync.Cond // signals that a snapshot was released
-	snapshot   *snapshot  // nil during Clear and once closed; also hold writing to change it
+	snapshot   *snapshot  // nil during Clear and once closed; changing it also requires e.writing
 	readers    int        // number of snapshots in use, including old ones
 	closed     bool
 	full       error // set if the store was suspended because of a full disk
@@ -170,7 +170,7 @@ func (e *engine) writable(size int64) error {
 // roomFor returns an error if the disk is too full for a write of this size.
 func (e *engine) roomFor(size int64) error {
 	e.backend.written.Store(true)
-	return e.backend.checkRoom(2 * size) // rows may be saved and then spilled
+	return e.backend.checkRoom(2 * size) // rows may be written twice: to a buffer file, then to a run
 }
 
 // fail makes all further writes fail.
@@ -212,7 +212,7 @@ func (e *engine) apply(b *state.Batch, loading bool) error {
 	if err := e.trim(); err != nil {
 		return err
 	}
-	if e.spec.NoChangelog && !loading { // no changelog could restore the batch after a crash
+	if e.spec.NoChangelog && !loading { // persist the batch now, since no changelog can restore it after a crash
 		return e.recordAgain()
 	}
 	return nil
@@ -247,7 +247,7 @@ func (e *engine) record(p state.Position) error {
 	runs := e.snapshot.runs
 	c := &checkpoint{kind: e.spec.Kind, position: p, buffer: saved, runs: infosOf(runs)}
 	for _, r := range runs {
-		r.listed.Store(true) // after an error, either checkpoint may be on disk
+		r.listed.Store(true) // set first: even a failed write may leave the new checkpoint on disk
 	}
 	if err := writeCheckpoint(e.dir, c); err != nil {
 		return e.fail("write the checkpoint file", err)
@@ -272,7 +272,7 @@ func (e *engine) recordAgain() error {
 		return nil
 	}
 	if _, err := os.Stat(filepath.Join(e.dir, checkpointName)); errors.Is(err, os.ErrNotExist) {
-		return nil // damage was found while the store was open
+		return nil // the checkpoint was removed because of damage, so don't recreate it
 	}
 	return e.record(e.position)
 }
@@ -350,7 +350,7 @@ func (e *engine) Close() error {
 	e.mu.Unlock()
 	e.writing.Lock()
 	defer e.writing.Unlock()
-	if !e.ended { // the store was not suspended
+	if !e.ended { // a suspended store has already been unloaded
 		e.end()
 	}
 	e.release()

@@ -15,7 +15,7 @@ import (
 
 const (
 	tableSuffix = ".sst"
-	// statisticsName is a file that Badger needs only to collect garbage.
+	// statisticsName names Badger's garbage collection statistics file. Runs never change, so we delete it.
 	statisticsName = "DISCARD"
 )
 

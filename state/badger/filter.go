@@ -33,7 +33,7 @@ func hashKey(key []byte) hashedKey { return hashedKey{key, xxhash.Sum64(key)} }
 
 // locate returns the filter word for hash, and the bits to set or test in that word.
 func (f filter) locate(hash uint64) (word []byte, mask uint64) {
-	n, _ := bits.Mul64(hash, uint64(len(f)/8)) // uses the high bits
+	n, _ := bits.Mul64(hash, uint64(len(f)/8)) // the hash's high bits pick the word; its low bits pick the mask
 	for range 6 {
 		mask, hash = mask|1<<(hash&63), hash>>6
 	}

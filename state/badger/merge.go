@@ -50,7 +50,7 @@ func chooseMerge(runs []run, fanIn int) int {
 // while holding engine.writing.
 type merge struct {
 	inputs []run
-	floor  []byte // the greatest bound of DeleteBefore since the merge began
+	floor  []byte // keys below this were deleted during the merge, so hide them in the result
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the fields below are set
 	result []run
@@ -144,7 +144,8 @@ func (e *engine) finishMerge() error {
 	isInput := func(r run) bool {
 		return slices.ContainsFunc(m.inputs, func(input run) bool { return input.database == r.database })
 	}
-	// The inputs are still adjacent, but some or all of them may have expired.
+	// Replace the inputs with the result. Some inputs may have expired during the merge. If all of them have, the result
+	// isn't needed.
 	if runs := slices.Clone(e.snapshot.runs); slices.ContainsFunc(runs, isInput) {
 		at := slices.IndexFunc(runs, isInput)
 		e.publish(slices.Insert(slices.DeleteFunc(runs, isInput), at, withoutKeysBefore(m.result, m.floor)...))

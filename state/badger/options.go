@@ -22,8 +22,9 @@ func databaseOptions(dir string, log zerolog.Logger) badger.Options {
 	o.Compression = options.None
 	o.BlockCacheSize = 0
 	o.IndexCacheSize = 0
-	o.BloomFalsePositive = 0 // Badger's filters would index page keys, not row keys
-	// Larger pages go to a value log. Badger requires a memtable of seven times this size.
+	o.BloomFalsePositive = 0 // disable Badger's filters, which would index page keys instead of row keys
+	// Pages larger than ValueThreshold go to Badger's value log. The memtable is never used, but Badger requires it to be
+	// about seven times that threshold.
 	o.ValueThreshold = 64 << 10
 	o.MemTableSize = 8 * o.ValueThreshold
 	o.ValueLogFileSize = 16 << 20

@@ -23,7 +23,7 @@ type run struct {
 
 // runInfo describes a run in a checkpoint.
 type runInfo struct {
-	number uint64 // names the directory
+	number uint64 // the run's ID, which is also its directory name
 	// rows is the run's total row count, including deletions. deletions counts only the deletion markers.
 	rows, deletions int64
 	// The keys of the run are in [first, last]. DeleteBefore raises first, and so hides the rows before it.

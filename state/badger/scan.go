@@ -13,9 +13,9 @@ type scanner struct {
 // its range of keys. Until then, cursor is nil and key is the beginning of that range.
 type runScan struct {
 	run    *run
-	age    int // greater for newer runs
+	age    int // position in the list of runs, so newer runs have higher values
 	cursor *cursor
-	at     int // in cursor.rows
+	at     int // the current row's index in cursor.rows
 	key    []byte
 }
 

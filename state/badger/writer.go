@@ -30,7 +30,7 @@ const (
 // runSource describes the rows of a new run.
 type runSource struct {
 	number uint64
-	// rows and bytes are upper bounds.
+	// rows and bytes are upper bounds on the run's size, used to size its Bloom filter and tables.
 	rows, bytes int64
 	// keepFree is the disk space that must remain free while the run is written.
 	keepFree int64
@@ -216,7 +216,7 @@ func (w *runWriter) finish() error {
 // close closes the run's files. It must be called even after an error.
 func (w *runWriter) close() (err error) {
 	if w.db != nil {
-		err = w.endTable() // Badger never frees the memory of an unfinished table
+		err = w.endTable() // otherwise Badger would leak the unfinished table's memory
 		w.stream.Cancel()
 		err = errors.Join(err, w.db.Close(), w.chunk.Release())
 	}

@@ -76,7 +76,8 @@ type tree struct {
 	bytes int64
 }
 
-// degree is half the number of children of a full node. Larger nodes make reads faster, but each Apply copies the nodes that it changes.
+// degree is the B-tree's degree: a node has up to 2*degree children. A higher degree speeds up reads but slows down
+// Apply, which copies every node that it changes.
 const degree = 8
 
 func newTree() *tree {

@@ -164,7 +164,7 @@ func keepsSessions(t *testing.T, b state.Backend) {
 	mustApply(t, e, m, batch)
 	storetest.MustEqual(t, e, m)
 	batch.Reset()
-	batch.Delete(key(5, 5, "a")) // merged into the other one
+	batch.Delete(key(5, 5, "a")) // merged into key a's later session
 	batch.Delete(key(250, 255, "a"))
 	batch.Put(key(5, 255, "a"), []byte("6"))
 	mustApply(t, e, m, batch)

@@ -25,7 +25,7 @@ func ParseConnect(text []byte) (*Type, error) {
 		return nil, err
 	}
 	root := objectOf(tree)
-	delete(root, "optional") // a top-level null is written as a tombstone
+	delete(root, "optional") // a null value arrives as a tombstone, so the root needs no null branch
 	return parseConnect(root)
 }
 
@@ -98,7 +98,7 @@ func guess(goType reflect.Type, depth int) *Type {
 		text.logical = logicals["io.debezium.time.IsoTime"]
 	case parses && parser.UnmarshalText([]byte("1.5")) == nil && kind != reflect.String, goType == numberType:
 		text.logical = logical{meaning: unsureDecimal, name: "string"}
-		t.Branches = slices.Delete(t.Branches, 4, 5) // a double would round the number
+		t.Branches = slices.Delete(t.Branches, 4, 5) // drop the double branch, which would round the number
 	case parses:
 	case kind == reflect.Float32:
 		number.Kind = Float

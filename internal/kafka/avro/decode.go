@@ -208,7 +208,8 @@ func (d *decoders) array(b binding) decode {
 }
 
 func readEntry(r *reader, to reflect.Value, key string, read decode) {
-	// A Go map starts with eight slots. Doubling from there allocates about four slots for each entry.
+	// Charge the map's estimated growth to the memory budget. A Go map starts with eight slots, and doubling from there
+	// allocates about four slots per entry.
 	slot := to.Type().Key().Size() + to.Type().Elem().Size()
 	if to.Len() == 0 {
 		r.allocate(8 * slot)
@@ -307,8 +308,8 @@ func (d *decoders) field(record binding, f goField, g *Field) decode {
 	}
 }
 
-// extra returns a function that skips a record field with no counterpart in the struct. In a key, the field must hold
-// its default value, or null if it has no default.
+// extra returns a function that skips a record field with no counterpart in the struct. Skipping part of a key could
+// merge distinct keys, so in a key the function fails unless the field holds its default (or null, if it has none).
 func (d *decoders) extra(g *Field) decode {
 	if !d.Key {
 		return func(r *reader, _ reflect.Value) { r.skip(g.Type) }
@@ -341,7 +342,7 @@ func (d *decoders) missing(f goField, defined *Field) decode {
 	default:
 		return refusal(&fieldError{[]string{f.name}, "its schema lacks field ", ": check the name, make the field a pointer, or give it a default"})
 	}
-	data, _ := defined.encodedDefault() // a Definition is already validated, and a tag's type accepts any JSON
+	data, _ := defined.encodedDefault() // can't fail: a Definition was validated, and tag defaults accept any JSON
 	read := d.of(binding{defined.Type, nil, f.goType})
 	return func(r *reader, v reflect.Value) {
 		standard := newReader(data)

@@ -113,7 +113,7 @@ func (e encoders) indirect(b binding) (encode, error) {
 	var err error
 	if b.goType.Kind() == reflect.Pointer {
 		write, err = e.of(binding{b.t, b.own, b.goType.Elem()})
-		if err == nil && b.goType.Elem().PkgPath() != ratType.PkgPath() { // big numbers are always pointers
+		if err == nil && b.goType.Elem().PkgPath() != ratType.PkgPath() { // math/big types are pointers by convention, so they needn't be nullable
 			_, err = b.t.appendNull(nil)
 		}
 	}

@@ -251,8 +251,8 @@ func (b binding) mismatch() error {
 }
 
 // recordFor returns the union branch that a struct represents, or nil. It picks the record with the struct's name, or
-// else the only record whose fields match. Without this choice, almost any record could be decoded into the struct,
-// and the program wouldn't notice the mix-up.
+// else the only record whose fields match. Tying the struct to one record prevents mix-ups, such as silently decoding
+// a Withdrawn event into a Deposited struct.
 func (o Options) recordFor(b binding, writes bool) (*Type, error) {
 	goType := withoutPointers(b.goType)
 	records := slices.DeleteFunc(slices.Clone(b.t.Branches), func(t *Type) bool { return t.Kind != Record })
@@ -262,7 +262,7 @@ func (o Options) recordFor(b binding, writes bool) (*Type, error) {
 		}
 	}
 	names := []string{goType.Name()}
-	if own := (binding{t: variableDecimal, own: b.own}).narrowed().own; own != nil { // the only type besides null
+	if own := (binding{t: variableDecimal, own: b.own}).narrowed().own; own != nil { // unwraps a declared ["null", T] to T
 		names = append(append(names, own.Name), own.aliases...)
 	}
 	narrow(func(t *Type) bool { return slices.Contains(names, t.Name) })

@@ -107,7 +107,7 @@ func (o *jsonOutput) value(t *Type) {
 // needsWrapper reports whether a branch's JSON could be mistaken for another branch of the union, or for a wrapper.
 func (t *Type) needsWrapper(branch *Type, text []byte) bool {
 	token := byte(jsontext.Value(text).Kind()) // differs from branch.token for NaN and out-of-range times
-	var first []byte                           // the first member's name, if it may be the only member
+	var first []byte                           // the first member's name, to check if the object looks like a wrapper
 	if token == '{' && len(branch.Fields) < 2 {
 		first, _, _ = bytes.Cut(bytes.TrimPrefix(text, []byte(`{"`)), []byte(`":`))
 	}

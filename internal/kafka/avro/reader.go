@@ -299,7 +299,7 @@ func uuidText(b []byte) string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
-// periodFormat is a period in ISO 8601.
+// periodFormat formats an Avro duration in ISO 8601, as in "P1M2DT3.000S".
 const periodFormat = "P%dM%dDT%d.%03dS"
 
 func (t *Type) bits() int {

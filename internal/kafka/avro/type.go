@@ -56,7 +56,7 @@ type Type struct {
 	aliases []string
 	items   *Type // element type of an array or map
 	symbols []string
-	// otherSymbol is the default of an enum, or "".
+	// otherSymbol is an enum's default symbol, which replaces unknown symbols. It is "" if the enum has no default.
 	otherSymbol string
 	size        int
 	logical

@@ -18,7 +18,8 @@ import (
 //		Other     string // optional: the name of any other branch
 //	}
 //
-// A plain record counts as a union with one branch, because a schema's first version often has only one event.
+// A plain record counts as a union with one branch. This lets the same struct read early schema versions, from when
+// there was only one event type.
 type variants struct {
 	pointers []variant
 	other    *goField
@@ -34,8 +35,9 @@ type variant struct {
 
 func shortName(name string) string { return name[strings.LastIndexByte(name, '.')+1:] }
 
-// variantsOf returns nil unless the Go type is a struct of variants. If the struct is named after one of the union's
-// records, or all its fields exist in one record, it represents that record instead.
+// variantsOf pairs the struct's pointer fields with the union's branches. It returns nil if the Go type doesn't have
+// the shape described at [variants]. It also returns nil if the struct represents a single record: that is, if it is
+// named after one of the union's records, or if one record contains all its fields.
 func (o Options) variantsOf(b binding) *variants {
 	if o.Columns || !IsStruct(b.goType) {
 		return nil
@@ -137,7 +139,8 @@ func (d *decoders) variant(b binding, all *variants, branch *Type) decode {
 	return refusal(errField("is a %.100[1]q, for which %[2]v has no pointer: add one with the tag `avro:%.100[1]q`", branch.Label(), b.goType))
 }
 
-// variants returns the function that writes the one pointer that is set.
+// variants returns a function that encodes a struct of variants as a union. The struct's only non-nil pointer selects
+// the branch.
 func (e encoders) variants(b binding, all *variants) (encode, error) {
 	if all.err != nil {
 		return nil, all.err

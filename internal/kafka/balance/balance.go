@@ -26,8 +26,8 @@ type Broker struct {
 	Rack     string
 	Down     bool
 	Cordoned bool
-	// Room is the number of bytes that a plan may copy to the broker, see [Room]. Replicas that leave the broker don't
-	// add to it, because they may be the last to move.
+	// Room is the number of bytes that a plan may copy to the broker (see [Room]). Moving replicas off the broker doesn't
+	// increase Room, because the incoming replicas may arrive before that space is freed.
 	Room int64
 }
 

@@ -46,10 +46,11 @@ func falseFirst(a, b bool) int {
 	return 1
 }
 
-// bestBroker returns the best of the eligible brokers for another replica of a partition, or nil if none is eligible.
+// bestBroker returns the best eligible broker for an additional replica of a partition, or nil if none is eligible.
 //
-// Among equally good brokers, it takes the next one after the leader. That search begins one broker further for each
-// round of partitions, so that the work of a failed leader won't all fall on the same follower.
+// Ties go to the first broker found. The search starts after the partition's leader, at a distance that varies with
+// the partition number. A broker's partitions therefore have different followers, which will share its work if it
+// fails.
 func (l *layout) bestBroker(p *partition, eligible func(*broker) bool) *broker {
 	first := 0
 	if len(p.replicas) > 0 && len(l.up) > 1 {
@@ -76,7 +77,8 @@ func (l *layout) worstReplica(p *partition) *broker {
 	})
 }
 
-// spreadRacks moves one replica of each partition that crowds a rack (rule 2). It reports whether it moved any.
+// spreadRacks moves one replica of each partition that has too many replicas in one rack (rule 2 in the package
+// comment). It reports whether it moved any.
 func (l *layout) spreadRacks() bool {
 	moved := false
 	for _, p := range l.partitions {

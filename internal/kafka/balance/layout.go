@@ -8,8 +8,8 @@ import (
 // layout is the placement of all replicas while a plan is being made. All changes go through assign, which keeps the
 // tallies and the brokers' free space up to date.
 type layout struct {
-	brokers    []*broker // racks take turns, so that neighbors are in different racks if possible
-	up         []*broker // in the same order
+	brokers    []*broker // interleaved by rack, so that neighbors are in different racks if possible
+	up         []*broker // the brokers that are up, in the same order
 	byID       map[int32]*broker
 	partitions []*partition // sorted by topic and number
 	topics     []tally
@@ -18,7 +18,7 @@ type layout struct {
 
 type broker struct {
 	Broker
-	index int // in layout.brokers, and in each tally
+	index int // the broker's position in layout.brokers and in each tally
 }
 
 type partition struct {
@@ -32,7 +32,7 @@ type partition struct {
 type tally []share
 
 type share struct {
-	partitions []*partition // with a replica on the broker
+	partitions []*partition // the partitions that have a replica on the broker
 	leaders    int
 	bytes      int64
 }

@@ -28,7 +28,7 @@ type role interface {
 }
 
 type replicaRole struct {
-	mayCopy bool // steps may add copies to the plan, and not only redirect them
+	mayCopy bool // if false, steps may only change the destination of an already planned copy
 }
 
 func (replicaRole) count(s *share) int { return len(s.partitions) }
@@ -71,7 +71,8 @@ func keepsTopicEven(r role, s step) bool {
 	return r.count(topic.of(s.from)) > r.count(topic.of(s.to))
 }
 
-// levelCounts applies rules 2 to 4 until no step is left, and copies replicas where necessary.
+// levelCounts moves replicas and leaders until the layout is as even as possible under rules 2 to 4 of the package
+// comment.
 func (l *layout) levelCounts() {
 	for changed := true; changed; {
 		changed = l.spreadRacks() || l.level(replicaRole{mayCopy: true})
@@ -79,7 +80,8 @@ func (l *layout) levelCounts() {
 	l.level(leaderRole{anyPartition: true})
 }
 
-// refine improves choices that were made one replica at a time. It adds neither copies nor partitions to the plan.
+// refine evens out a plan whose destinations were chosen greedily, one replica at a time. It only adjusts existing
+// moves, so the plan won't copy more replicas or touch more partitions.
 func (l *layout) refine() {
 	l.level(replicaRole{})
 	l.level(leaderRole{})
@@ -118,7 +120,7 @@ func (v leveler) compare(a, b *broker) int {
 	)
 }
 
-// run applies chains until none is left, and reports whether there were any.
+// run shifts load between brokers until no improvement is possible, and reports whether it changed anything.
 func (v leveler) run() bool {
 	changed := false
 	for v.pass() {
@@ -127,7 +129,8 @@ func (v leveler) run() bool {
 	return changed
 }
 
-// pass keeps relieving the busiest broker, and skips a broker once it has failed to find a chain for it.
+// pass repeatedly shifts load away from the busiest broker. If chainFrom finds no way to do so, that broker is
+// skipped for the rest of the pass. pass reports whether it changed anything.
 func (v leveler) pass() bool {
 	changed := false
 	for donors := slices.Clone(v.layout.up); len(donors) > 0; {
@@ -178,13 +181,14 @@ func (v leveler) chainFrom(donor *broker) []step {
 // maxCandidates bounds how many possible steps bestStep compares, so that large clusters are planned quickly.
 const maxCandidates = 100
 
-// bestStep returns the cheapest step between two brokers. Among equally cheap steps, it takes the partition whose size
-// also evens out the bytes: if one broker has 4 replicas and 8 GB more than the other, the ideal partition has 2 GB.
+// bestStep returns the cheapest step between two brokers. Among equally cheap steps, it picks the partition whose
+// size also evens out the bytes. For example, if one broker has 4 more replicas and 8 GB more than the other, moving
+// two 2 GB partitions closes both gaps, so 2 GB is ideal.
 func (v leveler) bestStep(from, to *broker) (best step, ok bool) {
 	ideal := (v.tally.of(from).bytes - v.tally.of(to).bytes) / int64(max(1, v.count(from)-v.count(to)))
 	misfit := func(s step) int64 { return abs(s.partition.Bytes - ideal) }
 	candidates := 0
-	for _, p := range slices.Backward(v.tally.of(from).partitions) { // replicas that the plan has added are last
+	for _, p := range slices.Backward(v.tally.of(from).partitions) { // start with the planned copies, which are free to redirect
 		s := step{p, from, to}
 		if !v.allows(s) {
 			continue

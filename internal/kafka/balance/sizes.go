@@ -12,7 +12,8 @@ const (
 	toleratedPercent = 10 // of the fuller broker's bytes
 )
 
-// levelBytes keeps relieving the fullest broker that can trade, and reports whether it made any trades.
+// levelBytes evens out disk usage by swapping large replicas on the fullest brokers for small replicas on emptier
+// brokers. It reports whether it swapped any.
 func (l *layout) levelBytes() bool {
 	traded := false
 	for donors := slices.Clone(l.up); len(donors) > 1; {
@@ -69,8 +70,8 @@ func (l *layout) bestTrade(fuller, emptier *broker) []step {
 
 // offers are the smallest replicas that one broker can give to another.
 type offers struct {
-	byTopic map[string]*partition // in return for a replica of the same topic
-	spare   *partition            // in return for a replica of any topic, or nil
+	byTopic map[string]*partition // can be traded for a replica of the same topic
+	spare   *partition            // can be traded for a replica of any topic; may be nil
 }
 
 func (l *layout) smallestReplicas(from, to *broker) offers {

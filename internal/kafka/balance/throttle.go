@@ -6,7 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// throttleTag is a tagged field that Leat adds to AlterPartitionReassignments. Kafka's numbers start at 0.
+// throttleTag identifies a tagged field that Leat adds to AlterPartitionReassignments. The number is high to avoid
+// Kafka's own tags, which start at 0.
 const throttleTag = 10_100
 
 // SetThrottle adds a limit in bytes per second, or 0 for none, to the tags of an AlterPartitionReassignments request.

@@ -6,7 +6,8 @@ import "slices"
 // brokers may have replicas of only two partitions among them, so one of the three can't lead any. That broker then
 // swaps a replica with another broker, to join a partition whose leadership it can take over.
 
-// untangleLeaders makes the swaps that the topics need, and reports whether there were any.
+// untangleLeaders swaps replicas between brokers wherever that allows a topic's leaders to be spread more evenly. It
+// reports whether it swapped any.
 func (l *layout) untangleLeaders() bool {
 	changed := false
 	for _, topic := range l.topics {

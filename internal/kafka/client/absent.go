@@ -45,8 +45,9 @@ func (c *Client) inspectionPause(tries int) time.Duration {
 	return time.Duration(tries) * 10 * time.Millisecond
 }
 
-// switchboard keeps requests from waiting for absent brokers. [Client.CallRoll] operates it for a client with
-// Config.Inspect, and a [hangWatch] for any other client. The zero value is ready for use.
+// switchboard closes and blocks connections to unresponsive brokers, so that requests fail fast instead of timing
+// out. If Config.Inspect is set, [Client.CallRoll] decides which brokers to block. Otherwise a [hangWatch] does. The
+// zero value is ready for use.
 type switchboard struct {
 	mu    sync.Mutex
 	lines map[string]*line // by address
@@ -104,7 +105,8 @@ func (s *switchboard) apply(r *roll) {
 	}
 }
 
-// dialUnlessAbsent is the dialer of a client with Config.Inspect.
+// dialUnlessAbsent opens a connection, but fails immediately if the broker didn't answer the last [Client.CallRoll].
+// It is used when Config.Inspect is set.
 func (c *Client) dialUnlessAbsent(ctx context.Context, network, address string) (net.Conn, error) {
 	l := c.switchboard.line(address)
 	if l.isCut() {

@@ -9,7 +9,8 @@ import (
 const (
 	// timeoutFactor is the ratio between the next attempt's timeout and the duration of earlier attempts.
 	timeoutFactor = 2
-	// LongestAdaptiveTimeout bounds the wait for a dead connection, however slow the cluster was before.
+	// LongestAdaptiveTimeout caps an [AdaptiveTimeout], so that a dead connection is noticed eventually, however slow the
+	// cluster was before.
 	LongestAdaptiveTimeout = 2 * time.Minute
 )
 

@@ -58,7 +58,7 @@ func checkPlace(b record.Batch, after []byte, next, highWatermark int64) error {
 	switch {
 	case b.BaseOffset() > next && (overlaps || b.NextOffset() > highWatermark):
 		return &UnreadableError{First: next, Last: next + int64(b.LastOffsetDelta()), Err: errMisplaced}
-	case overlaps: // either of the two can be wrong
+	case overlaps: // either batch could have the wrong offset, so report both
 		return &UnreadableError{First: next, Last: b.NextOffset() + int64(following.LastOffsetDelta()), Err: errMisplaced}
 	}
 	return nil

@@ -20,7 +20,7 @@ type BrokerInfo struct {
 	Rack string
 	// Fenced brokers are registered, but down or not ready. Clusters before Kafka 4.0 do not list them.
 	Fenced bool
-	// Absent brokers missed the last roll call, see [Client.CallRoll].
+	// Absent is true if the broker didn't answer when [Client.CallRoll] last probed it.
 	Absent bool
 }
 

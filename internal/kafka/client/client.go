@@ -48,7 +48,8 @@ type Config struct {
 	// Inspect is for tools that would rather show a partial result than wait for the end of an outage. See [Client.CallRoll].
 	Inspect bool
 
-	// hangs is set by New, except with Inspect. A client that is made from another client's Config shares the watch.
+	// hangs detects hung brokers. New sets it unless Inspect is set. It lives in Config so that a client created from
+	// another client's Config shares the same watch.
 	hangs *hangWatch
 }
 
@@ -84,8 +85,8 @@ type Client struct {
 
 	metadata    metadataCache
 	lookups     sharedLookups
-	outlasts    atomic.Bool // set by Outlast
-	expects     atomic.Bool // set by ExpectTopics
+	outlasts    atomic.Bool // retry without a time limit; set by Outlast
+	expects     atomic.Bool // retry if a topic is unknown; set by ExpectTopics
 	switchboard switchboard
 	outage      *outage
 	local       localAddress
@@ -154,7 +155,7 @@ func (c *Client) options() []kgo.Opt {
 	return append(options, kgo.Dialer(c.cfg.dial))
 }
 
-// protocolOptions returns the options without a dialer and hooks.
+// protocolOptions returns the kgo options that all connections have in common. Callers add the dialer and any hooks.
 func (c *Client) protocolOptions() []kgo.Opt {
 	options := []kgo.Opt{
 		kgo.SeedBrokers(c.cfg.Bootstrap...),

@@ -134,7 +134,7 @@ func (n *continuity) run(ctx context.Context) {
 
 func (n *continuity) replaceSentinel(conn net.Conn) {
 	if n.sentinel != nil {
-		_ = n.sentinel.Close() // it has nothing to send
+		_ = n.sentinel.Close() // there is no unsent data, so the error doesn't matter
 	}
 	n.sentinel = conn
 }
@@ -210,8 +210,9 @@ func (n *continuity) compare(ctx context.Context, unchecked *Client) error {
 	return nil
 }
 
-// compareOnce deletes the partitions that are long enough from left, and returns the ones that seem too short.
-// answered is true if the cluster reported on any partition, even just to say that it doesn't exist.
+// compareOnce checks the end offsets of the partitions in left. It deletes the ones that still reach their remembered
+// offset, and returns the ones that seem too short. answered is true if the cluster reported on any partition, even
+// just to say that it doesn't exist.
 func (n *continuity) compareOnce(ctx context.Context, c *Client, left map[Partition]reach) (answered bool, shorter []Partition, err error) {
 	topics, err := c.topics(ctx, false, byTopic(maps.Keys(left)).Topics())
 	if err != nil {
@@ -220,7 +221,7 @@ func (n *continuity) compareOnce(ctx context.Context, c *Client, left map[Partit
 	var led []Partition
 	for p, seen := range left {
 		switch t := topics[p.Topic]; {
-		case t == nil: // it was deleted, or the broker has just started
+		case t == nil: // the topic was deleted, or a newly started broker doesn't know it yet
 			answered = true
 		case t.ID != seen.topic || int(p.Partition) >= len(t.Partitions): // re-created; readers and writers detect this themselves
 			delete(left, p)

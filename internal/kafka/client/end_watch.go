@@ -46,7 +46,8 @@ func (c *Client) NewEndWatch() *EndWatch {
 	return &EndWatch{client: c, brokers: map[int32]*watchedBroker{}}
 }
 
-// Reset makes the watch continue from a Standing. It sends no request. After an error, don't call Poll.
+// Reset replaces the watched partitions and their end offsets with the ones in s. It sends no request. If Reset
+// fails, don't call Poll.
 func (w *EndWatch) Reset(s Standing) error {
 	w.topics = s.Topics
 	w.ends = maps.Clone(s.Ends)
@@ -148,7 +149,7 @@ func (b *watchedBroker) fetch(ctx context.Context) (*kmsg.FetchResponse, error) 
 		return b.fetch(ctx)
 	case resp.ErrorCode != 0:
 		return nil, codeError(resp.ErrorCode)
-	case resp.ThrottleMillis > 0: // such a response is empty, whatever has changed (KIP-219)
+	case resp.ThrottleMillis > 0: // a throttled response is empty, so it could hide changes (KIP-219)
 		return nil, errors.New("the client has exceeded its fetch quota")
 	case resp.SessionID == 0 && req.SessionEpoch != noEpoch:
 		return nil, errors.New("the broker has no room for another fetch session")
@@ -202,7 +203,7 @@ func (w *EndWatch) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	for id, b := range w.brokers {
-		if req := b.session.closing(); req != nil && b.session.epoch != openEpoch { // after a failure, the broker may hang
+		if req := b.session.closing(); req != nil && b.session.epoch != openEpoch { // skip brokers whose last request failed, since they may hang
 			if _, err := b.connection.fetch(ctx, req); err != nil {
 				w.client.log.Debug().Err(err).Int32("broker", id).Msg("fetch: cannot close the session")
 			}

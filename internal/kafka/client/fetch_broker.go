@@ -46,8 +46,8 @@ type brokerFetcher struct {
 	unanswered map[Partition]struct{}  // partitions that gained a cursor since their last response
 	paused     map[Partition]struct{}  // partitions that have a cursor with a full buffer
 	pausedAt   time.Time               // when a partition last entered or left paused
-	share      int                     // the largest share that any limit in the session is based on
-	room       int32                   // the largest Cursor.room so far
+	share      int                     // the largest per-cursor memory share used to size this session's fetches
+	room       int32                   // the minimum response size to request: the largest Cursor.room so far
 	refused    bool                    // a refused session has already been logged
 
 	// Guarded by Fetcher.mu.
@@ -164,7 +164,7 @@ func (b *brokerFetcher) next() *kmsg.FetchRequest {
 // waitLocked returns how long the broker may wait for records.
 func (b *brokerFetcher) waitLocked(now time.Time) time.Duration {
 	calm := now.Sub(b.fetcher.changed)
-	if len(b.touched) > 0 { // cursors wait for the next request
+	if len(b.touched) > 0 { // other cursors are waiting for the next request, so keep this one short
 		calm = 0
 	} else if len(b.paused) > 0 {
 		calm = min(calm, now.Sub(b.pausedAt))
@@ -256,7 +256,7 @@ func (b *brokerFetcher) answered(resp *kmsg.FetchResponse, sent time.Time) {
 	f := b.fetcher
 	b.tries = 0
 	if resp.ThrottleMillis > 0 && len(resp.Topics) == 0 {
-		return // when a quota is exceeded, Kafka omits even the partitions that changed
+		return // a throttled response omits even changed partitions, so it tells us nothing
 	}
 	unpin(resp)
 	retry := false
@@ -489,7 +489,7 @@ func (b *brokerFetcher) resetOffsets(partitions []*Cursor) {
 		case err != nil:
 			f.client.log.Warn().Err(err).Stringer("partition", p.name).Msg("fetch: cannot find an offset to continue at, trying again")
 		case p.offset >= start && p.offset <= end && p.tries < 3:
-			p.tries++ // the broker was not the leader
+			p.tries++ // the offset is valid, so the error came from a stale leader; retry
 		case p.reset == ResetFail, p.reset == ResetForward && p.offset > end && p.id != [16]byte{}:
 			p.failLocked(&OffsetError{Partition: p.name, Offset: p.offset, Start: start, End: end})
 		default:

@@ -35,8 +35,8 @@ type fetchSession struct {
 	id, epoch int32
 	wanted    map[Partition]fetchPosition
 	known     map[Partition]*sessionPartition // the broker's view of the session
-	changed   map[Partition]struct{}          // wanted and known can differ only in these
-	rotation  int                             // see order
+	changed   map[Partition]struct{}          // the partitions for which wanted and known may differ
+	rotation  int                             // varies which partition is listed first in a full request
 }
 
 // sessionPartition is a partition that has been added to the broker's session.
@@ -56,8 +56,8 @@ func newFetchSession() *fetchSession {
 func (s *fetchSession) want(p Partition, at fetchPosition) {
 	s.wanted[p] = at
 	s.changed[p] = struct{}{}
-	// The topic was re-created. Depending on their version, requests identify topics by ID or by name, and only a new
-	// session handles both cases.
+	// If the topic was re-created, start a new session. Updating the existing one would depend on the request version,
+	// because some versions identify topics by ID and others by name.
 	if known := s.known[p]; known != nil && known.topic != at.topic {
 		s.restart()
 	}

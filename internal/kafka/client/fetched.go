@@ -126,9 +126,9 @@ const (
 	minRoom = 32 << 10
 	// maxPiece caps the size of a piece, because the reader's memory allowance may shrink later.
 	maxPiece = 128 << 10
-	// maxPasses limits how many times a batch is decompressed. Its pieces usually compress about as well as the whole
-	// batch, but not if it repeats a large, incompressible value. In that case, each pass produces only some of the
-	// pieces.
+	// maxPasses limits how many times an oversized batch is decompressed to split it into pieces. One pass is usually
+	// enough. But if the batch repeats a large, incompressible value, each piece needs its own copy, and the pieces may
+	// not all fit in memory. Each pass then produces only some of them.
 	maxPasses = 8
 )
 

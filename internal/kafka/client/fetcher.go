@@ -55,7 +55,7 @@ type FetcherConfig struct {
 	// Refused must not block.
 	Refused func(error)
 
-	short bool // see [fetchConnection.shared]
+	short bool // the read is brief, so use the Client's connections instead of opening new ones
 }
 
 // unknownTopicPatience is how long the client retries a partition that the cluster does not know.
@@ -70,10 +70,10 @@ type Fetcher struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wait   sync.WaitGroup
-	held   atomic.Int64 // see Hold
+	held   atomic.Int64 // bytes of decoded records that readers have reported through Hold
 
 	mu         sync.Mutex
-	partitions map[Partition][]*Cursor // the slices are replaced, never changed
+	partitions map[Partition][]*Cursor // copy-on-write, so cursors can be removed during iteration
 	cursors    int
 	brokers    map[int32]*brokerFetcher
 	changed    time.Time // when a cursor was last opened or closed
@@ -105,7 +105,7 @@ type Cursor struct {
 	topic   [16]byte // required topic ID, or zero for any
 	inbox   *Inbox
 	reset   Reset
-	closed  atomic.Bool // by the reader
+	closed  atomic.Bool // set when the reader closes the cursor
 
 	// Guarded by Fetcher.mu.
 	id       [16]byte
@@ -250,7 +250,8 @@ func (p *Cursor) unwatchLocked() {
 	p.watcher = nil
 }
 
-// seenLocked returns the last sighting. A response that leaves the partition out proves that its high watermark has not moved.
+// seenLocked returns the partition's last known end offsets, and when they were last confirmed. Responses omit
+// unchanged partitions, so every response in the fetch session counts as a confirmation.
 func (p *Cursor) seenLocked() sighting {
 	s := p.seen
 	if p.watcher != nil {
@@ -291,7 +292,7 @@ func (p *Cursor) removeLocked() {
 	}
 }
 
-// allLocked returns all cursors. The loop may remove them.
+// allLocked iterates over all cursors. It is safe to remove cursors during the iteration.
 func (f *Fetcher) allLocked() iter.Seq[*Cursor] {
 	return func(yield func(*Cursor) bool) {
 		for _, cursors := range f.partitions {

@@ -29,12 +29,12 @@ type GroupConfig struct {
 	SessionTimeout, RebalanceTimeout time.Duration
 
 	// Joining, if set, is called once the group has admitted this member under a new ID (KIP-394), possibly while the
-	// join is still waiting for other members. At that point, Joining can remove all the other members without emptying
-	// the group. An empty group would delay its next rebalance by group.initial.rebalance.delay.ms.
+	// join is still waiting for other members. It is the place to remove dead members. Removing them any earlier could
+	// leave the group empty, which would delay the next rebalance by group.initial.rebalance.delay.ms.
 	//
 	// Joining is also called with an empty ID before each call to OtherProtocol.
 	Joining func(ctx context.Context, member string)
-	// UserData is called before every join.
+	// UserData returns the data that this member sends to the leader's Assign function. It is called before every join.
 	UserData func() []byte
 	// Assign is called on the leader with all members, ordered by id. Heartbeats continue, so it can take up to
 	// RebalanceTimeout.
@@ -76,7 +76,7 @@ type Group struct {
 	member     string
 	generation int32
 	stable     bool  // has an assignment, so commits are accepted
-	ended      error // Run has returned or Leave was called
+	ended      error // non-nil once Run has returned or Leave has been called
 }
 
 // NewGroup returns a member that hasn't joined yet. A client supports only one member at a time, because a join
@@ -405,7 +405,8 @@ func (g *Group) assign(ctx context.Context, members []Member) ([]Assignment, err
 	beat, stop := context.WithCancel(ctx)
 	defer stop()
 	beating.Go(func() {
-		// The session must also survive the start of another rebalance. SyncGroup will report that, and any other error.
+		// Keep sending heartbeats even if another rebalance starts, or the session would expire. Errors can be ignored here,
+		// because SyncGroup will report them.
 		for errors.Is(g.heartbeat(beat), errRejoin) {
 		}
 	})
@@ -439,7 +440,7 @@ func (g *Group) heartbeat(ctx context.Context) error {
 				return ctx.Err()
 			}
 			if err = g.client.closedOr(err); errors.Is(err, ErrAccess) {
-				return err // the password has changed, for example
+				return err // retrying won't help; for example, the password has changed
 			}
 			g.client.log.Debug().Err(err).Str("group", g.cfg.Group).Msg("group: heartbeat failed, trying again")
 			continue

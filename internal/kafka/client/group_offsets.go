@@ -62,9 +62,9 @@ func (g *Group) refused(ctx context.Context, p *patience, generation int32, err 
 	return p.pause(ctx, err)
 }
 
-// current returns the membership for a commit. Joining a new generation does not end the old one: the member
-// owns its partitions until it gives them up, and the group accepts commits of the old generation until all
-// members have joined.
+// current returns the member ID and generation to commit with. During a rebalance, this is still the old generation.
+// That works because the member owns its partitions until it gives them up, and the group accepts the old
+// generation's commits until all members have rejoined.
 func (g *Group) current(ctx context.Context) (member string, generation int32, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

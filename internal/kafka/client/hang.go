@@ -42,18 +42,19 @@ var errHangs = errors.New("the broker does not answer, and the cluster does not 
 type hangWatch struct {
 	client *Client
 	ctx    context.Context // ends when the client closes
-	// calling is a semaphore that allows one roll call at a time. A roll call reaches every broker, so it often makes the
-	// waiting ones unnecessary.
+	// calling is a semaphore that allows one roll call at a time. Each roll call probes every broker, so the goroutines
+	// queued behind it often no longer need their own.
 	calling chan struct{}
 
 	mu       sync.Mutex
 	silences map[string]*silence // by address
 }
 
-// silence lasts from a request or connection attempt until the next answer from the same address.
+// silence is a period of waiting for a broker. It starts with a request or connection attempt, and ends with the next
+// answer from the same address.
 type silence struct {
 	since time.Time
-	timer *time.Timer // starts the investigation
+	timer *time.Timer // calls investigate if the silence lasts for suspectAfter
 }
 
 var (
@@ -79,7 +80,7 @@ func (w *hangWatch) guard(dial Dialer) Dialer {
 				return nil, err
 			}
 		}
-		// Only a dial error makes kgo look up the coordinator again.
+		// Report this as a dial error, because no other error makes kgo look up the coordinator again.
 		return nil, &net.OpError{Op: "dial", Net: network + " " + address, Err: errHangs}
 	}
 }
@@ -87,7 +88,7 @@ func (w *hangWatch) guard(dial Dialer) Dialer {
 // OnBrokerWrite implements [kgo.HookBrokerWrite].
 func (w *hangWatch) OnBrokerWrite(broker kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
 	switch kmsg.Key(key) {
-	case kmsg.Fetch, kmsg.JoinGroup, kmsg.SyncGroup: // a healthy broker delays these answers too
+	case kmsg.Fetch, kmsg.JoinGroup, kmsg.SyncGroup: // even healthy brokers hold these requests, so don't time them
 	default:
 		w.expect(hostPort(broker.Host, broker.Port))
 	}

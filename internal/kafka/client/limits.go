@@ -43,12 +43,12 @@ func limitsOf(config map[string]ConfigEntry) limits {
 	}
 	l.batchBytes = int(number("max.message.bytes", math.MaxInt))
 	if config["message.timestamp.type"].Value == "LogAppendTime" {
-		return l // the timestamps are replaced
+		return l // the broker overwrites timestamps, so no timestamp limits apply
 	}
 	if strings.Contains(config["cleanup.policy"].Value, "delete") {
 		l.retention = max(0, number("retention.ms", 0))
 	}
-	// Before Kafka 3.6 there was one setting for both (KIP-937).
+	// Before Kafka 3.6, one setting limited both past and future timestamps (KIP-937). Use it as the fallback.
 	both := number("message.timestamp.difference.max.ms", math.MaxInt64)
 	l.before = number("message.timestamp.before.max.ms", both)
 	l.after = number("message.timestamp.after.max.ms", both)
@@ -97,8 +97,8 @@ func (pp *producerPartition) countExpired(records int32) {
 	t.newestExpired = max(t.newestExpired, pp.newest)
 }
 
-// reportExpired calls ProducerConfig.Expired. It periodically rereads the retention setting, in case someone has
-// raised it in response.
+// reportExpired calls ProducerConfig.Expired for topics that received records older than their retention time. It
+// periodically rereads the retention setting, so that the reports stop once an operator raises it.
 func (p *Producer) reportExpired(ctx context.Context) {
 	const checkInterval, checkTimeout = 10 * time.Second, time.Second
 	for _, t := range p.expiring {

@@ -178,7 +178,7 @@ func metadataOf(ctx context.Context, asked kmsg.Requestor, create bool, names []
 		}
 		if err := codeError(rt.ErrorCode); err != nil {
 			if staleMetadata(rt.ErrorCode) {
-				continue // unknown, perhaps only for a moment
+				continue // omit the topic: the broker doesn't know it, at least not yet
 			}
 			return nil, nil, fmt.Errorf("client: metadata of topic %q: %w", *rt.Topic, err)
 		}

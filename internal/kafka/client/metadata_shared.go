@@ -21,7 +21,7 @@ type sharedLookup struct {
 	begun   int // number of requests so far
 
 	lock   chan struct{} // a semaphore that guards the fields below
-	number int           // which request produced this result
+	number int           // the sequence number of the request whose result is stored below
 	topics map[string]*Topic
 	err    error
 }

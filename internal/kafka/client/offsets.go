@@ -70,7 +70,7 @@ func (c *Client) listOffsetsOnce(ctx context.Context, partitions []Partition, at
 				offsets[p] = rp.Offset
 				continue
 			}
-			if first == nil && staleMetadata(rp.ErrorCode) { // usually the topic exists and has another leader
+			if first == nil && staleMetadata(rp.ErrorCode) { // find out whether the leader moved or the topic is gone
 				err = kerr.LeaderNotAvailable
 				if topics, metaErr := c.topics(ctx, false, []string{p.Topic}); metaErr == nil && topics[p.Topic] == nil {
 					err = ErrUnknownTopic

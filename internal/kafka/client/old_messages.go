@@ -22,7 +22,7 @@ import (
 const (
 	crcAt          = 12
 	magicAt        = 16 // the same position as in a batch
-	oldMessageSize = 26 // with the lengths of an empty key and value
+	oldMessageSize = 26 // the smallest message: a header plus the key and value lengths
 )
 
 // isOld reports whether b starts with a legacy message (format 0 or 1).
@@ -81,7 +81,7 @@ func withLZ4HeaderChecksum(frame []byte) []byte {
 		return frame
 	}
 	mended := slices.Clone(frame)
-	for range 256 { // the library does not export its hash function
+	for range 256 { // try every value, since the library doesn't export its hash function
 		if ok, _ := lz4.ValidFrameHeader(mended); ok {
 			return mended
 		}

@@ -66,7 +66,7 @@ func (p *patience) again(ctx context.Context, err error) error {
 	case !passes(err):
 		return err
 	case unknown && (!waitsForTopics || now.Sub(p.unknown) > unknownTopicPatience):
-		return err // the grace period is for newly started brokers, which learn about topics late
+		return err // even a newly started broker would know the topic by now, or the caller won't wait
 	case !p.endless && now.Sub(p.began) > p.client.cfg.RetryTimeout:
 		return err
 	}

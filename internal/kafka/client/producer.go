@@ -67,15 +67,15 @@ type Producer struct {
 	txn        transaction
 	changed    *sync.Cond
 	queued     map[*producerPartition]struct{} // partitions with batches that are not acknowledged
-	inFlight   map[int32]bool                  // by broker
+	inFlight   map[int32]bool                  // the brokers that have a request in flight
 	bytes      int                             // memory of the batches that are not acknowledged
-	acked      int64                           // number of records
+	acked      int64                           // number of acknowledged records
 	err        error                           // why the producer has failed
 	refreshing bool
-	flushing   bool     // Flush is waiting
-	late       bool     // set by SendLate
-	free       [][]byte // buffers of acknowledged batches
-	freeBytes  int      // their capacity
+	flushing   bool     // true while Flush is waiting
+	late       bool     // hold batches back until Flush; set by SendLate
+	free       [][]byte // buffers of acknowledged batches, kept for reuse
+	freeBytes  int      // total capacity of the buffers in free
 }
 
 // ProducerTopic is a topic that a producer writes to.
@@ -84,7 +84,9 @@ type ProducerTopic struct {
 	name       string
 	partitions []*producerPartition
 	limits     limits
-	// expired counts the records for ProducerConfig.Expired, and newestExpired is their greatest timestamp. The retention was last read at checked.
+	// expired counts the records that were already past retention when they were written, for the next call to
+	// ProducerConfig.Expired. newestExpired is their latest timestamp. checked is when the retention setting was last
+	// read.
 	expired, newestExpired int64
 	checked                time.Time
 }
@@ -94,9 +96,9 @@ type producerPartition struct {
 	partition      int32
 	builder        *record.Builder
 	building, kept int   // this partition's share of the Producer's totals
-	sequence       int32 // of the next batch built
+	sequence       int32 // the sequence number for the next batch
 	newest         int64 // the greatest timestamp so far
-	open           bool  // in Producer.open
+	open           bool  // the partition is listed in Producer.open
 	alone          bool  // AppendAlone is waiting for the batch; a rejection is stored in refused
 	refused        error
 
@@ -114,9 +116,9 @@ type producerPartition struct {
 
 type producerBatch struct {
 	bytes    []byte
-	memory   int // its part of Producer.bytes
+	memory   int // how much this batch adds to Producer.bytes
 	records  int32
-	sequence int32 // of its first record
+	sequence int32 // the first record's sequence number
 	since    time.Time
 	retried  bool // an earlier attempt may have put it into the log
 }
@@ -243,7 +245,7 @@ func (t *ProducerTopic) grow(info *Topic) {
 	}
 }
 
-// Topic returns a topic and prepares the producer for it if necessary.
+// Topic returns a handle for writing to a topic, loading the topic's metadata on first use.
 func (p *Producer) Topic(ctx context.Context, name string) (*ProducerTopic, error) {
 	if err := p.Topics(ctx, name); err != nil {
 		return nil, err
@@ -251,7 +253,7 @@ func (p *Producer) Topic(ctx context.Context, name string) (*ProducerTopic, erro
 	return p.topics[name], nil
 }
 
-// Known returns a topic, or nil if the producer is not prepared for it.
+// Known returns a topic that [Producer.Topic] or [Producer.Topics] has already loaded, or nil.
 func (p *Producer) Known(name string) *ProducerTopic { return p.topics[name] }
 
 // Partitions returns the number of partitions.
@@ -338,7 +340,7 @@ func (p *Producer) enqueue(pp *producerPartition) {
 		return
 	}
 	pp.countExpired(records)
-	// Only this goroutine changes id, epoch and sequence while batches are built.
+	// Reading id, epoch and sequence needs no lock, because no other goroutine changes them while batches are built.
 	first := pp.sequence
 	pp.builder.SetProducer(p.id, p.epoch, first)
 	if p.cfg.TransactionalID != "" {
@@ -416,8 +418,10 @@ func (p *Producer) SendLate(late bool) {
 	p.dispatchLocked()
 }
 
-// sealOpen sends all open batches, or only those that can be sent at once. It queues them first, so that they share a request. Otherwise
-// the first batch would travel alone, and the others would wait for its response.
+// sealOpen sends the open batches. If all is false, it skips partitions that still have unacknowledged batches.
+//
+// It queues every batch before sending any, so that they share a request. Otherwise the first batch would be sent
+// alone, and the others would have to wait for its response.
 func (p *Producer) sealOpen(all bool) error {
 	kept := p.open[:0]
 	for _, pp := range p.open {

@@ -57,7 +57,7 @@ func (p *Producer) requestLocked(partitions []*producerPartition) *kmsg.ProduceR
 	bytes := 0
 	for _, pp := range partitions {
 		if bytes > maxRequestBytes {
-			break // the next request contains the others
+			break // the request is full, so leave the rest for the next one
 		}
 		i, ok := index[pp.topic]
 		if !ok {
@@ -142,7 +142,7 @@ func (p *Producer) answeredLocked(partitions []*producerPartition, resp *kmsg.Pr
 	}
 	for _, pp := range partitions {
 		if !pp.sent {
-			continue // the request was full
+			continue // this partition didn't fit in the request, so it has no response
 		}
 		rp, ok := answers[key{pp.topic.name, pp.partition}]
 		if !ok {

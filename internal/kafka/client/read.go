@@ -30,7 +30,8 @@ func (c *Client) ReadRange(ctx context.Context, p Partition, from, to int64, com
 	if from >= to {
 		return nil
 	}
-	// Usually the first response contains everything, so a short wait for the next one is enough.
+	// Keep MaxWait short. The first response usually covers the whole range, and a long poll after it would tie up the
+	// shared connection.
 	cfg := FetcherConfig{MaxWait: 10 * time.Millisecond, ReadCommitted: committed, short: true}
 	err := c.Read(ctx, cfg, ResetEarliest, map[Partition]int64{p: from}, func(_ Partition, records *Records) error {
 		for i := range records.Records {

@@ -189,9 +189,9 @@ func (c *Client) Reachable(broker int32) bool {
 	return broker >= 0
 }
 
-// Controller returns a requestor for questions to the controller. If brokers missed the roll call, the controller that the
-// metadata names may be among them. The requestor then asks a broker that is present, which forwards the question or answers
-// with what it knows.
+// Controller returns a requestor for read-only requests to the controller. If any broker failed to answer
+// [Client.CallRoll], that broker may be the controller. So the requests then go to a responsive broker, which
+// forwards them or answers from its own state.
 func (c *Client) Controller() kmsg.Requestor {
 	if len(c.Absent()) == 0 {
 		return c

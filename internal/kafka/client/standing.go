@@ -100,7 +100,7 @@ func (c *Client) askLeaders(ctx context.Context, requests map[int32]*kmsg.ListOf
 				for _, p := range topic.Partitions {
 					at := Partition{topic.Topic, p.Partition}
 					err := codeError(p.ErrorCode)
-					if staleMetadata(p.ErrorCode) { // if the topic is gone, the next attempt leaves it out
+					if staleMetadata(p.ErrorCode) { // make it retriable; if the topic is gone, the retry omits it
 						err = kerr.LeaderNotAvailable
 					}
 					offsets[at] = p.Offset

@@ -143,7 +143,8 @@ func (c *Client) fetchOnce(ctx context.Context, p Peek) (*kmsg.FetchResponseTopi
 		return nil, kerr.LeaderNotAvailable
 	}
 	rp := kmsg.NewFetchRequestTopicPartition()
-	// 4 KiB for each record, up to 1 MiB. The broker returns the first batch in any case.
+	// Request 4 KiB per record, up to 1 MiB. Guessing too low is harmless, because the broker always returns at least one
+	// batch.
 	rp.Partition = p.Partition
 	rp.FetchOffset = p.From
 	rp.PartitionMaxBytes = int32(min(p.To-p.From, 256)) << 12
@@ -164,7 +165,8 @@ func (c *Client) fetchOnce(ctx context.Context, p Peek) (*kmsg.FetchResponseTopi
 				return got, codeError(got.ErrorCode)
 			}
 		}
-		// The response to a client that exceeds its quota is empty (KIP-219). kgo delays the next request.
+		// An empty response is an error unless the client was throttled (KIP-219). In that case just retry, since kgo applies
+		// the delay.
 		if resp.ThrottleMillis <= 0 {
 			return nil, cmp.Or(codeError(resp.ErrorCode), errors.New("the response does not contain the partition"))
 		}

@@ -52,7 +52,7 @@ func (c *Client) NewWriter(topic string, codec record.Codec) (*Writer, error) {
 	codecs := []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()}
 	k, err := kgo.NewClient(append(c.options(),
 		kgo.ProducerBatchCompression(codecs[codec]),
-		kgo.ProducerLinger(0), // while requests are in flight, records gather for the next one
+		kgo.ProducerLinger(0), // no need to linger: records accumulate while a request is in flight
 		kgo.ProducerBatchMaxBytesFn(func(string) int32 { return int32(w.batchBytes()) }),
 		kgo.MaxBufferedRecords(math.MaxInt32), // w.room enforces the limit instead
 		kgo.RecordPartitioner(writerPartitioner{}),
@@ -136,7 +136,8 @@ func (w *Writer) write(ctx context.Context, records []plan.Record, partition fun
 			}
 			return err
 		}
-		// kgo fails all waiting records of a partition if the context of the first one ends.
+		// Detach the context. If the first buffered record's context is canceled, kgo fails all of the partition's buffered
+		// records, including other callers' records.
 		w.kgo.Produce(context.WithoutCancel(ctx), w.record(&records[i], partition(i)), func(_ *kgo.Record, err error) {
 			w.room.Release(sizes[i])
 			results <- err
@@ -189,7 +190,7 @@ func (w *Writer) record(r *plan.Record, partition int32) *kgo.Record {
 func (w *Writer) forget(found *limits) {
 	w.forgetting.Lock()
 	defer w.forgetting.Unlock()
-	if w.limits.Load() == found { // otherwise another call did it
+	if w.limits.Load() == found { // otherwise a concurrent call has already purged the topic
 		w.kgo.PurgeTopicsFromProducing(w.topic)
 		w.limits.Store(nil)
 	}

@@ -11,7 +11,8 @@ import (
 	"strings"
 )
 
-// MaxScale and maxDecimalBytes limit a decimal. PostgreSQL has up to 131,072 digits before the point and 16,383 after it.
+// MaxScale and maxDecimalBytes limit a decimal's size. They are large enough for PostgreSQL, which allows 131,072
+// digits before the point and 16,383 after it.
 const MaxScale, maxDecimalBytes = 1 << 17, 1 << 16
 
 var decimalSyntax = regexp.MustCompile(`^([+-]?\d+)(?:\.(\d+))?(?:[eE]([+-]?\d{1,4}))?$`)

@@ -67,14 +67,15 @@ type Replica struct {
 	Problem string `json:"problem,omitempty"`
 }
 
-// Truncated is a directory with committed records that a replica has removed because its leader lacked them.
+// Truncated points to committed records that a replica removed from its log because the leader lacked them. The
+// broker saved the records in Dir.
 type Truncated struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Dir       string `json:"directory"`
 }
 
-// ErrUnsupported says that a broker is not a Leat broker.
+// ErrUnsupported means that the broker isn't a Leat broker.
 var ErrUnsupported = errors.New("only Leat brokers can verify their replicas")
 
 // Ask asks one broker to perform an action on its replicas of the given partitions.
@@ -112,7 +113,7 @@ func ActionOf(request *kmsg.DescribeLogDirsRequest) Action {
 func (r Report) AddTo(response *kmsg.DescribeLogDirsResponse) {
 	data, err := json.Marshal(r)
 	if err != nil {
-		panic(err) // plain data
+		panic(err) // impossible: a Report contains only plain data
 	}
 	response.UnknownTags.Set(tag, data)
 }

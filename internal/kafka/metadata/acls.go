@@ -100,7 +100,7 @@ func (s *ACLs) Allow(a *Access, name string) bool {
 
 // AllowSome reports whether the ACLs allow an access to at least one possible resource (KIP-679).
 func (s *ACLs) AllowSome(a *Access) bool {
-	const unnamed = "\x00" // no pattern contains it
+	const unnamed = "\x00" // stands for a resource that no ACL mentions by name
 	if s.Allow(a, unnamed) {
 		return true
 	}
@@ -204,7 +204,7 @@ func withPrincipal(list []*ACL, principal string) []*ACL {
 // span returns the part of a sorted list for which compare returns 0.
 func span(list []*ACL, compare func(*ACL) int) []*ACL {
 	list = list[sort.Search(len(list), func(i int) bool { return compare(list[i]) >= 0 }):]
-	end := 0 // most spans are short
+	end := 0 // most spans are short, so search outward from the start
 	for end < len(list) && compare(list[end]) == 0 {
 		end = 2*end + 1
 	}

@@ -16,7 +16,7 @@ var (
 	// ErrVersion means that a newer version of Leat wrote the value, or that it has an unknown type
 	// of change or an unknown field.
 	ErrVersion = errors.New("metadata written by a newer version")
-	// ErrMalformed means that no version of Leat writes such a value.
+	// ErrMalformed means that the value is corrupt: no version of Leat could have written it.
 	ErrMalformed = errors.New("malformed metadata")
 	// ErrInconsistent means that a change contradicts the image it is applied to.
 	ErrInconsistent = errors.New("inconsistent metadata change")

@@ -8,7 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/scram"
 )
 
-// CredentialChange sets the SCRAM credential of a user for one mechanism (KIP-554). See [Redact].
+// CredentialChange sets a user's SCRAM credential for one mechanism (KIP-554). It contains secrets, so use [Redact]
+// before exposing its encoded form.
 type CredentialChange struct {
 	typed
 	User string `json:"user"`

@@ -8,7 +8,7 @@ import (
 // Delta lists the differences between two images. Topics and partitions are in the order of the
 // changes, or sorted by name if [Diff] made the delta.
 type Delta struct {
-	Offset            int64            // of the later image
+	Offset            int64            // the later image's offset
 	TopicsCreated     []*Topic         // in their new state
 	TopicsRemoved     []*Topic         // in their last state
 	PartitionsChanged []PartitionDelta // new and changed partitions, including those of created topics

@@ -100,7 +100,7 @@ func (r GroupRules) Normalize(config map[string]string) (map[string]string, erro
 	timed := false
 	for _, name := range []string{groupHeartbeat, groupSession} {
 		if _, ok := config[name]; !ok {
-			continue // the broker's default may be outside the range
+			continue // check only explicit settings, since the broker's default may be out of range
 		}
 		timed = true
 		t := times.byName()[name]

@@ -50,12 +50,12 @@ type Partition struct {
 	Replicas       []int32 `json:"replicas"`                 // in order of preference
 	ISR            []int32 `json:"isr"`                      // in-sync replicas
 	ELR            []int32 `json:"elr,omitempty"`            // eligible leader replicas (KIP-966)
-	LastKnownELR   []int32 `json:"last_known_elr,omitempty"` // KIP-966
+	LastKnownELR   []int32 `json:"last_known_elr,omitempty"` // replicas that left the ELR after an unclean shutdown
 	Leader         int32   `json:"leader"`                   // -1 for none
 	LeaderEpoch    int32   `json:"leader_epoch"`             // increases with every change of the leader
 	PartitionEpoch int32   `json:"partition_epoch"`          // increases with every change
-	// Doubtful lists the replicas in LastKnownELR that detected corruption, or that acknowledged records without syncing
-	// them to disk.
+	// Doubtful lists the replicas in LastKnownELR that may have lost committed records, because they detected corruption
+	// or acknowledged records without syncing them to disk.
 	Doubtful []int32 `json:"doubtful,omitempty"`
 	// UncleanEpoch is the last leader epoch whose leader may have lacked committed records when it was
 	// elected, or 0.
@@ -76,7 +76,7 @@ func (p *Partition) Moving() bool { return len(p.Adding) > 0 || len(p.Removing) 
 type Broker struct {
 	ID          int32      `json:"id"`
 	Incarnation UUID       `json:"incarnation"` // new at each start of the process
-	Epoch       int64      `json:"epoch"`       // of the registration, larger than all earlier ones in the cluster
+	Epoch       int64      `json:"epoch"`       // identifies this registration; larger than all earlier epochs
 	Rack        string     `json:"rack,omitempty"`
 	Listeners   []Listener `json:"listeners"`
 	Roles       []string   `json:"roles,omitempty"`    // "broker", "controller"
@@ -86,9 +86,9 @@ type Broker struct {
 	// in-sync replicas, but still answers requests.
 	ControlledShutdown bool           `json:"controlled_shutdown,omitempty"`
 	Features           []FeatureRange `json:"features,omitempty"` // what the broker's binary supports
-	// LogsEpoch is the last registration epoch in which the broker was unfenced, and so could have changed its logs. If
-	// the broker missed the response to a later registration, its logs still belong to this epoch. The field is derived
-	// from the sequence of changes rather than stored.
+	// LogsEpoch is the last registration epoch in which the broker was unfenced, and so could have changed its logs. It
+	// can be older than Epoch. For example, a broker that ran in epoch 5 may register in epoch 6, but stop before it
+	// receives the response. Its logs then still belong to epoch 5. LogsEpoch is derived from the changes, not stored.
 	LogsEpoch int64 `json:"-"`
 }
 

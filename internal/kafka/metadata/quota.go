@@ -45,7 +45,7 @@ type QuotaEntity struct {
 // QuotaName is a part of a [QuotaEntity]. The zero value means that the entity has no such part.
 type QuotaName struct {
 	Name    string `json:"name,omitempty"`
-	Default bool   `json:"default,omitempty"` // for all names without a quota of their own
+	Default bool   `json:"default,omitempty"` // matches every name that has no quota of its own
 }
 
 // IsZero reports whether the entity lacks this part.
@@ -92,7 +92,7 @@ func (e *QuotaEntity) Add(kind string, name *string) error {
 	return nil
 }
 
-// Parts yields the types and names of the parts, as [QuotaEntity.Add] takes them.
+// Parts yields each component's type and name. A nil name means the default.
 func (e *QuotaEntity) Parts(yield func(kind string, name *string) bool) {
 	for _, kind := range [...]string{UserEntity, ClientIDEntity, IPEntity} {
 		part := e.Part(kind)

@@ -11,7 +11,8 @@ const (
 	SafeReplicationFactor = 3
 	safeMinInSync         = 2
 
-	// DefaultReplicationKey and MinInSyncKey are the settings that override these defaults.
+	// DefaultReplicationKey and MinInSyncKey name the settings for the default replication factor and the minimum number
+	// of in-sync replicas.
 	DefaultReplicationKey = "default.replication.factor"
 	MinInSyncKey          = "min.insync.replicas"
 )
@@ -69,10 +70,12 @@ func DefaultMinInSync(replicationFactor int) string {
 	return strconv.Itoa(unset.Required(replicationFactor))
 }
 
-// ApplicableDefaults returns the subset of a node's static topic defaults that is in effect.
+// ApplicableDefaults returns the topic defaults from a node's startup configuration, minus any that must not be used
+// yet.
 //
-// Eligible leader replicas require all leaders and the controller to agree on min.insync.replicas. The active
-// controller therefore copies its static value to the metadata log. Until it has, every node ignores its own value.
+// This only affects min.insync.replicas. With eligible leader replicas (KIP-966), all nodes must agree on that
+// setting, but their startup values may differ. So the active controller copies its value to the metadata log, and
+// until it has, every node ignores its own value.
 func (i *Image) ApplicableDefaults(static map[string]string) map[string]string {
 	_, set := static[MinInSyncKey]
 	_, stored := i.BrokerConfig(-1)[MinInSyncKey]

@@ -69,7 +69,7 @@ func Resolve(bootstrap, config, profile string, getenv func(string) string) (Con
 	return c, nil
 }
 
-// profileFile returns the file of a profile, which must exist.
+// profileFile returns the path of a profile's properties file, or an error if the file doesn't exist.
 func profileFile(name string) (string, error) {
 	dir, err := os.UserConfigDir()
 	if err != nil {

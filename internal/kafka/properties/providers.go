@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// reference is ${provider:key} or ${provider:path:key}.
+// reference matches a config provider placeholder: ${provider:key} or ${provider:path:key}.
 var reference = regexp.MustCompile(`\$\{([^}:]+):(?:([^}]*):)?([^}:]*)\}`)
 
 // provide expands references to environment variables and files, using the providers declared in config.providers

@@ -165,7 +165,8 @@ func store(s *settings, prefix, inline string) ([]byte, error) {
 
 func isPEM(data []byte) bool { return bytes.Contains(data, []byte("-----BEGIN ")) }
 
-// pemPattern accepts blocks without line breaks, because Kafka allows them in properties files.
+// pemPattern matches a PEM block. Unlike encoding/pem, it doesn't require line breaks, because Kafka allows
+// single-line PEM in properties files.
 var pemPattern = regexp.MustCompile(`-----BEGIN ([A-Z0-9 ]+)-----([A-Za-z0-9+/=\s]+)-----END`)
 
 // pemBlocks returns the blocks whose type ends with suffix.

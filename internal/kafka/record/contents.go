@@ -26,7 +26,7 @@ func (b Batch) CheckRecords(records []byte) (Contents, error) {
 	count := int(b.Count())
 	at := 0
 	for n := range count {
-		// The compiler inlines shortVarint, but not a function that also falls back to longVarint.
+		// Each call site falls back to longVarint itself, because a helper that did both would be too large to inline.
 		length, next := shortVarint(records, at)
 		if next == 0 {
 			length, next = longVarint(records, at, 32)
@@ -37,7 +37,7 @@ func (b Batch) CheckRecords(records []byte) (Contents, error) {
 		end := next + int(length>>1)
 		c.LargestRecord = max(c.LargestRecord, end-next)
 
-		at = next + 1 // after the attributes
+		at = next + 1 // skip the attributes byte
 		delta, next := shortVarint(records, at)
 		if next == 0 {
 			delta, next = longVarint(records, at, 64)
@@ -79,7 +79,8 @@ func (b Batch) CheckRecords(records []byte) (Contents, error) {
 	return c, nil
 }
 
-// maxRecordHeaders bounds readers' memory use. A header that is encoded in 2 bytes takes 40 bytes once decoded.
+// maxRecordHeaders limits the number of headers in a record, to bound readers' memory use. A header that is encoded
+// in 2 bytes takes 40 bytes once decoded.
 const maxRecordHeaders = 1 << 16
 
 // null is the length -1 in zigzag encoding.
@@ -123,7 +124,7 @@ func skipField(b []byte, at int, length uint64) int {
 }
 
 func skipHeaders(b []byte, at int) int {
-	fields, at := longVarint(b, at, 32) // zigzag doubles the count, and a header has two fields
+	fields, at := longVarint(b, at, 32) // zigzag doubles the header count, giving the number of keys and values
 	if fields&1 != 0 || fields > 2*maxRecordHeaders {
 		return len(b) + 1
 	}
@@ -132,7 +133,7 @@ func skipHeaders(b []byte, at int) int {
 		if next == 0 {
 			length, next = longVarint(b, at, 32)
 		}
-		if n&1 == 0 && length == null { // a header needs a key
+		if n&1 == 0 && length == null { // even fields are header keys, which can't be null
 			return len(b) + 1
 		}
 		at = skipField(b, next, length)
@@ -172,7 +173,7 @@ func largestZstdWindow(src []byte) (window uint64) {
 	for len(src) > 0 {
 		f, rest, err := parseZstdFrame(src)
 		if err != nil {
-			break // Decompress reports it
+			break // leave the error for Decompress to report
 		}
 		window = max(window, f.WindowSize)
 		src = rest

@@ -21,14 +21,16 @@ import (
 const (
 	// maxZstdBlock is the largest decompressed size of a block.
 	maxZstdBlock = 128 << 10
-	// zstdSlack is the capacity that the library needs beyond the room, because it checks the size after each block.
+	// zstdSlack is the extra buffer capacity needed beyond the output limit. The library checks the limit only after
+	// decoding a block, so it can overshoot by one block.
 	zstdSlack = maxZstdBlock + 1<<10
 
-	firstRoom zstdWindow = 10 << 3 // 1 MiB
+	firstRoom zstdWindow = 10 << 3 // the output limit for the first attempt: 1 MiB
 	fourTimes zstdWindow = 2 << 3  // adding this quadruples a window
 )
 
-// zstdWindow is a size in the encoding of a Window_Descriptor: an exponent, and three bits that count eighths.
+// zstdWindow is a size encoded like zstd's Window_Descriptor byte: a five-bit exponent followed by a three-bit
+// mantissa.
 type zstdWindow int
 
 func (w zstdWindow) bytes() uint64 { return uint64(8+w&7) << (7 + w>>3) }
@@ -97,7 +99,7 @@ type zstdDecoder struct {
 	library *zstd.Decoder
 	room    zstdWindow // the memory limit of the library
 	input   []byte     // the frame with our header
-	output  []byte     // for the first attempt, so that a small batch does not leave its caller with a large buffer
+	output  []byte     // scratch space for the first attempt, so small batches don't need a large dst
 }
 
 var zstdDecoders = sync.Pool{New: func() any {

@@ -25,7 +25,8 @@ func (b Batch) Filter(dst []byte, limit int, horizon int64, keep func(index int)
 		base = horizon
 	}
 	build := NewBuilder(b.Codec())
-	// Timestamps are relative to the base timestamp, which a new horizon replaces.
+	// A delete horizon is stored in the base timestamp field, so re-encode the records' timestamps relative to the new
+	// base.
 	build.baseTimestamp = base
 	build.fixedBase = true
 	it := NewIterator(b, limit)
@@ -49,7 +50,7 @@ func (b Batch) Filter(dst []byte, limit int, horizon int64, keep func(index int)
 	out := Batch(dst[start:])
 	binary.BigEndian.PutUint32(out[lengthAt:], uint32(len(out)-LengthPrefix))
 	if build.count == 0 {
-		// Nothing to decompress.
+		// No records are left, so mark the batch as uncompressed.
 		out[attributesAt+1] &^= codecMask
 	} else if !b.IsLogAppendTime() {
 		binary.BigEndian.PutUint64(out[maxTimestampAt:], uint64(build.maxTimestamp))

@@ -42,11 +42,11 @@ type Iterator struct {
 	appendTime            bool
 	buffer                *[]byte // pooled memory for decompressed records, or nil
 	rest                  []byte
-	left                  int32 // records to come
+	left                  int32 // number of unread records
 	previous              int64 // offset delta of the previous record
 	record                Record
 	headers               []Header
-	names                 map[string]string // header keys seen before
+	names                 map[string]string // interned header keys, to avoid allocating them for each record
 	err                   error
 }
 
@@ -194,7 +194,7 @@ func (it *Iterator) decode(r *Record) error {
 	if n == 0 || length < 1 || length > int64(len(it.rest)-n) {
 		return fmt.Errorf("%w: a record of %d bytes in the last %d bytes", ErrCorrupt, length, len(it.rest)-n)
 	}
-	b := it.rest[n+1 : n+int(length)] // without the attributes, of which none are defined
+	b := it.rest[n+1 : n+int(length)] // skip the attributes byte, which is unused
 	it.rest = it.rest[n+int(length):]
 	timestampDelta, n := varint(b)
 	offsetDelta, m := varint(b[n:])

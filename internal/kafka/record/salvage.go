@@ -53,8 +53,9 @@ func intact(data []byte) bool {
 		b.Count() >= 0 && b.LastOffsetDelta() >= max(b.Count()-1, 0) && UpdateChecksum(0, data[ChecksumFrom:size]) == b.CRC()
 }
 
-// mend tries to repair a batch by flipping one bit, and reports whether it succeeded. It tries only a few hundred
-// positions, because among the millions in a large batch, one could match the checksum by chance.
+// mend tries to repair a batch by flipping one bit, and reports whether it succeeded. It tries only the bits before
+// the checksum field, or all of a transaction marker. Trying the millions of bits in a large batch could match the
+// checksum by chance, and so produce a wrong repair.
 func mend(data []byte) bool {
 	end := crcAt
 	if SizeOf(data) == MarkerSize {

@@ -30,7 +30,7 @@ func (it *Iterator) Split(b Batch, from int64, size, keep int) (pieces []Batch, 
 		codec = CodecZstd
 	}
 	var (
-		records, scratch []byte // of the next piece
+		records, scratch []byte // buffers for building the next piece
 		count            uint32
 	)
 	cut := func() {

@@ -68,7 +68,8 @@ type Client struct {
 	// down holds the last request's error if that error was temporary, and is nil otherwise.
 	down    atomic.Pointer[error]
 	schemas Cache[id, *Schema]
-	// doubts is nil during a replay, because old records can't refer to a brand-new schema.
+	// doubts makes records with an unknown schema ID wait briefly, in case the schema is brand new. It is nil during a
+	// replay, because old records can't refer to a new schema.
 	doubts *doubts
 	// scratch holds the schemas added by [Client.Pretend], keyed by ID. pretended counts them.
 	scratch   sync.Map
@@ -101,7 +102,7 @@ func newClient(r serde.Registry) *Client {
 	if err != nil {
 		return &Client{err: classify(err)}
 	}
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: r.TLS, DisableKeepAlives: true} // requests are rare
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: r.TLS, DisableKeepAlives: true} // requests are too rare to keep connections open
 	options := []sr.ClientOpt{sr.URLs(urls...), sr.UserAgent("leat"), sr.HTTPClient(&http.Client{Timeout: requestTimeout, Transport: limited{transport}})}
 	if r.User != "" {
 		options = append(options, sr.BasicAuth(r.User, r.Password))
@@ -123,8 +124,9 @@ func newClient(r serde.Registry) *Client {
 	return c
 }
 
-// parseAddresses validates the addresses and adds a missing scheme. Its error doesn't quote the address. If a
-// password contains / or #, part of it is parsed as the port or path, where it wouldn't be redacted.
+// parseAddresses validates the addresses and adds a missing scheme. Its error never quotes an address, because that
+// could leak a password. Redacting wouldn't be enough: if a password contains / or #, part of it is parsed as the
+// port or path.
 func parseAddresses(addresses []string) (urls []string, err error) {
 	for i, address := range addresses {
 		if !strings.Contains(address, "://") {
@@ -152,7 +154,7 @@ func (l limited) RoundTrip(request *http.Request) (*http.Response, error) {
 	}
 	if response.StatusCode >= http.StatusInternalServerError {
 		defer response.Body.Close()
-		text, _ := io.ReadAll(io.LimitReader(response.Body, 500)) // the status is enough
+		text, _ := io.ReadAll(io.LimitReader(response.Body, 500)) // if the body is unreadable, report just the status
 		return nil, &statusError{response.StatusCode, fmt.Sprintf("%q", text)}
 	}
 	response.Body = http.MaxBytesReader(nil, response.Body, maxResponse)
@@ -227,7 +229,7 @@ func (c *Client) Versions(ctx context.Context, subject string) ([]int, error) {
 	return versions, err
 }
 
-// Latest is the latest version of a subject.
+// Latest is the version number that selects a subject's latest version.
 const Latest = -1
 
 // Version returns the schema for one version of a subject, and the schema ID prefix that its records start with.

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/descriptorpb"
 
-	// Schemas import the well-known types without a reference.
+	// Register protobuf's well-known types, because schemas can import them without declaring a reference.
 	_ "google.golang.org/protobuf/types/known/anypb"
 	_ "google.golang.org/protobuf/types/known/durationpb"
 	_ "google.golang.org/protobuf/types/known/emptypb"
@@ -49,7 +49,7 @@ func (s *Schema) parseProtobuf(sources []source) error {
 		}
 		implied = shortMaps
 		if _, err := known.Files.FindFileByPath(described.GetName()); err == nil {
-			continue // two references to different versions of one file
+			continue // another version of this file was already added, so keep that one
 		}
 		known.repair(described)
 		if file, err = (protodesc.FileOptions{AllowUnresolvable: true}).New(described, &known); err == nil {
@@ -68,7 +68,7 @@ func (s *Schema) parseProtobuf(sources []source) error {
 		t.files = &known
 	}
 	s.choose = func(data []byte) (*Type, []byte, error) {
-		if len(data) > 0 && data[0] == 0 { // the short form for the first message
+		if len(data) > 0 && data[0] == 0 { // a single 0 byte is shorthand for the first message
 			return s.Types[0], data[1:], nil
 		}
 		index, data, err := wire.DecodeIndex(data, maxNesting)

@@ -169,7 +169,7 @@ func (o *protoOutput) value(f protoreflect.FieldDescriptor, v protoreflect.Value
 		} else {
 			o.text = fmt.Append(o.text, x)
 		}
-	case string, int64, uint64: // JavaScript would round such integers
+	case string, int64, uint64: // quote 64-bit integers too, because JavaScript would round them
 		o.quote(v.String())
 	case []byte:
 		o.quote(base64.StdEncoding.EncodeToString(x))
@@ -202,7 +202,7 @@ func (f *files) fromJSON(of protoreflect.MessageDescriptor, text []byte) ([]byte
 // leaves all other validation to protojson.
 func (f *files) expand(m protoreflect.MessageDescriptor, text []byte) ([]byte, error) {
 	if form := shortForms[m.FullName()]; form.parse != nil && jsontext.Value(text).Kind() != '{' && jsontext.Value(text).Kind() != 'n' {
-		short := string(text) // a decimal can be a number
+		short := string(text) // used as is if the JSON is a number rather than a string
 		_ = json.Unmarshal(text, &short)
 		if fields := form.parse(short); fields != nil {
 			return json.Marshal(fields)

@@ -65,7 +65,7 @@ func repairTypes(messages []*descriptorpb.DescriptorProto, enums []*descriptorpb
 			names[f.GetName()] = true
 		}
 		for _, f := range m.Field {
-			if names[f.GetJsonName()] { // it must not hide another field
+			if names[f.GetJsonName()] { // two fields have the same JSON name, so one would hide the other
 				f.JsonName = f.Name
 			}
 			if proto3 {
@@ -102,8 +102,8 @@ func repairTypes(messages []*descriptorpb.DescriptorProto, enums []*descriptorpb
 	}
 }
 
-// separateSymbols renames enum values that some code generators would confuse with an earlier value, such as red
-// after COLOR_RED. It appends the value's number.
+// separateSymbols renames enum values that Go's protobuf library would reject as duplicates. The library ignores case
+// and the enum's prefix, so in enum Color, red conflicts with COLOR_RED. The later value has its number appended.
 func separateSymbols(e *descriptorpb.EnumDescriptorProto) {
 	prefix := regexp.MustCompile(`(?i)^_*` + strings.Join(strings.Split(strings.ReplaceAll(regexp.QuoteMeta(e.GetName()), "_", ""), ""), "_*") + `_*`)
 	numbers := map[string]int32{}

@@ -87,7 +87,8 @@ func shortText(m protoreflect.Message) (string, bool) {
 	if form.format == nil || len(m.GetUnknown()) > 0 {
 		return "", false
 	}
-	// The schema may define a different message with the same name.
+	// A schema may define its own message with a built-in name. Use the short form only if the fields match the built-in
+	// definition.
 	found, _ := builtInFiles().FindDescriptorByName(d.FullName())
 	fields, usual := d.Fields(), found.(protoreflect.MessageDescriptor).Fields()
 	for i := range max(fields.Len(), usual.Len()) {

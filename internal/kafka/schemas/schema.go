@@ -19,7 +19,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// maxReferences and maxText limit a schema together with all that it refers to. maxText is in bytes.
+// maxReferences limits the number of schemas that a schema refers to, directly or indirectly. maxText limits their
+// combined size in bytes.
 const maxReferences, maxText = 500, 4 << 20
 
 // Errors caused by a record's data. Both wrap serde.ErrFormat.
@@ -71,7 +72,7 @@ type Type struct {
 	// Derived lets callers cache values computed from the type, for as long as the schema itself is cached.
 	Derived sync.Map
 
-	files *files // of a protobuf schema
+	files *files // resolves imported types; protobuf only
 	// bare is set if the whole Avro schema is just "bytes". Confluent's serializers write such values without Avro's
 	// length prefix.
 	bare bool

@@ -21,8 +21,9 @@ var (
 // about 60,000 topics or 90,000 partitions in a request.
 const maxDecoded = 32 << 20
 
-// Each array element in a request is also charged for its counterpart in the response, which is often larger. A name
-// costs the most, because its response describes a whole topic or group.
+// These are the estimated response sizes, in bytes, for each string, struct or number in a request's arrays. They
+// count toward maxDecoded, because a small request can cause a large response. Strings cost the most, since each may
+// name a whole topic or group to describe.
 const (
 	nameAnswer   = 500
 	structAnswer = 256

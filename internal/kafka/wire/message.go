@@ -37,7 +37,7 @@ type Request struct {
 	// ThrottleMillis is the minimum throttle time to report. [AppendResponse] applies it to responses that have a Body.
 	ThrottleMillis int32
 	Conn           *Conn
-	Size           int   // of the frame in bytes, without the size field
+	Size           int   // the frame's size in bytes, excluding the length prefix
 	Frame          Frame // nil if the request did not come from a server
 
 	encoded []byte // the body, between Table.Check and DecodeBody

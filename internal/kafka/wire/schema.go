@@ -12,7 +12,7 @@ import (
 type kind uint8
 
 const (
-	fixedKind  kind = iota // has size bytes
+	fixedKind  kind = iota // a value of exactly field.size bytes
 	stringKind             // length is int16 or compact
 	bytesKind              // length is int32 or compact
 	arrayKind              // length is int32 or compact, elements are elem
@@ -22,12 +22,12 @@ const (
 // field is a field of a struct or the element of an array.
 type field struct {
 	kind     kind
-	size     int   // of fixedKind, in bytes
-	min, max int16 // versions with this field
+	size     int   // a fixedKind field's size in bytes
+	min, max int16 // the range of versions that include this field
 	nullable int16 // the first version that allows null
 	tag      int32 // -1 if the field is not tagged
 	elem     *field
-	fields   []field // of structKind, without tagged fields
+	fields   []field // a struct's untagged fields
 	tagged   []field
 	memory   int // bytes of the decoded value, without what it points to
 }
@@ -40,7 +40,7 @@ const (
 	sliceMemory   = 24
 	pointerMemory = 8
 	tagsMemory    = 8   // an empty kmsg.Tags
-	firstTag      = 400 // a map with one entry
+	firstTag      = 400 // the first tag allocates a map
 	nextTag       = 80  // another entry, including space for growth
 )
 
@@ -189,7 +189,7 @@ func (p *schemaParser) parseStruct(s *field) error {
 	}
 }
 
-// parseVersions reads @3+, @0-7 and #1.
+// parseVersions reads a field's optional version range, such as @3+ or @0-7, and its tag number, such as #1.
 func (p *schemaParser) parseVersions(f *field) (err error) {
 	if p.take("@") {
 		f.min, err = p.number(-1)

@@ -14,7 +14,8 @@ type Screening struct {
 	Request kmsg.Request
 	// Respond is the responder for the handler. It applies the changes of [Amend] and [Sift].
 	Respond Responder
-	// NothingLeft means that the handler must not see the request. The response begins empty.
+	// NothingLeft is set if every item was refused. The handler is then skipped, and the errors are added to an empty
+	// response.
 	NothingLeft bool
 }
 

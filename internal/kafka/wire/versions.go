@@ -29,7 +29,7 @@ func Latest(request kmsg.Request) kmsg.Request {
 				u := &r.FeatureUpdates[i]
 				u.UpgradeType = 1
 				if u.AllowDowngrade {
-					u.UpgradeType = 2 // a downgrade that loses nothing
+					u.UpgradeType = 2 // Kafka's code for a safe (lossless) downgrade
 				}
 			}
 		}

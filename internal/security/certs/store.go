@@ -71,7 +71,8 @@ func (s *Store) certificates() []tls.Certificate {
 // other fields before the first handshake.
 func (s *Store) Server(clients tls.ClientAuthType) *tls.Config {
 	base := &tls.Config{MinVersion: tls.VersionTLS12, ClientAuth: clients,
-		// Session resumption could admit a client whose authority has since been removed from the trust store.
+		// Disable session resumption if clients use certificates. It could admit a client whose CA has since been removed
+		// from the trust store.
 		SessionTicketsDisabled: clients != tls.NoClientCert}
 	base.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		c := base.Clone()

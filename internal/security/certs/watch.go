@@ -21,8 +21,8 @@ type Watched[T any] struct {
 
 	mu       sync.Mutex
 	value    T
-	contents [][]byte // from which value was parsed
-	problem  string   // the last error that was logged
+	contents [][]byte // the file contents that value was parsed from, to detect changes
+	problem  string   // the last error logged, so that it isn't logged again
 }
 
 // Watch reads and parses the named files. Errors returned by parse are logged, so they must not contain secrets.

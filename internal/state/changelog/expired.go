@@ -124,7 +124,7 @@ func (l *logged) renewMetadata() error {
 		}
 		value, found, err := l.Get([]byte{}, []byte(key)) // an empty value must not become nil, which would be a tombstone
 		if found && err == nil {
-			err = l.log([]byte(key), value, 0) // timestamp 0, because restorer.expiry treats it as an expiry time
+			err = l.log([]byte(key), value, 0) // a later timestamp could make a restore expire live rows (see restorer.expiry)
 		} else if err == nil {
 			delete(e.metadata, key)
 		}
@@ -135,7 +135,8 @@ func (l *logged) renewMetadata() error {
 	return nil
 }
 
-// begin sets the changelog offset of the store. Call it once after the restore.
+// begin starts tracking which changelog records have expired. Call it once, with the offset at which the restore
+// ended.
 func (l *logged) begin(offset int64) error {
 	if l.expired == nil {
 		return nil

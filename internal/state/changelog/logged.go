@@ -39,7 +39,7 @@ const (
 type logged struct {
 	cfg     loggedConfig
 	overlay overlay
-	key     []byte   // reused
+	key     []byte   // scratch buffer for changelog keys
 	expired *expired // nil if rows do not expire or there is no changelog
 
 	uncheckpointed   int64     // bytes committed since the last checkpoint

@@ -12,7 +12,7 @@ import (
 // as deleted.
 type overlay struct {
 	rows  rowtable.Table
-	floor []byte // or nil
+	floor []byte // nil unless DeleteBefore was called since the last commit
 	// keys lists the keys in rows. It is built on the first scan, because most stores are never scanned. keys[:sorted] is
 	// in order.
 	keys    [][]byte

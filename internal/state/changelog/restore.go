@@ -66,7 +66,7 @@ type restorer struct {
 	records   int64
 	last      state.RecordID
 
-	newest int64 // highest timestamp of a metadata row
+	newest int64 // the latest metadata row timestamp; older windows have expired
 	batch  state.Batch
 	key    []byte
 	strays Strays

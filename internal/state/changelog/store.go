@@ -25,7 +25,7 @@ type Store struct {
 	writer   Writer
 	restorer *restorer // nil once restored, or if there is no changelog
 	reason   Reason
-	kept     int64 // position of restorer at the last Keep, or -1
+	kept     int64 // the offset that Keep last checkpointed, or -1
 	position state.Position
 	strays   Strays // set when the restore finishes
 	written  uint64 // fingerprint of the last record since the last Commit or Abort, or 0
@@ -167,7 +167,7 @@ func (s *Store) Commit() error {
 
 // Checkpoint makes the committed state durable. Call it directly after Commit.
 func (s *Store) Checkpoint(now time.Time) error {
-	s.position.AsOf = now.UnixMilli() // only this task writes to the changelog
+	s.position.AsOf = now.UnixMilli() // we are the only writer, so our offset is the changelog's current end
 	return s.checkpoint(s.position, now)
 }
 

@@ -12,7 +12,7 @@ import (
 // It stores copies of the keys rather than references to their rows. This takes more memory, but searches don't jump
 // between segments, and updating or moving a row doesn't affect the set.
 type order struct {
-	chunks []*chunk // none is empty
+	chunks []*chunk // in key order; no chunk is empty
 	bytes  int
 }
 

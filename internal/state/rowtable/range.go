@@ -21,8 +21,9 @@ type Range struct {
 	first          [4]Row // backing array for the first page
 	page           int    // size of the next page, or 0 if there are no more pages
 
-	// These fields are guarded by Table.mu. [from, to) is the key range still to be loaded, and hasFrom makes its lower
-	// bound exclusive. rest holds the rows that were loaded when a write detached the Range.
+	// These fields are guarded by Table.mu. [from, to) is the key range still to be loaded. hasFrom means that the row at
+	// from has already been loaded, and must be skipped. rest holds the rows that were loaded when a write detached the
+	// Range.
 	from, to []byte
 	hasFrom  bool
 	rest     []Row

@@ -24,8 +24,8 @@ const (
 )
 
 const (
-	// segmentOverhead is the number of bytes charged as garbage per segment, which prompts the owner to merge small
-	// segments. It also keeps the segment count within segmentBits.
+	// segmentOverhead is added to [Table.Garbage] for each segment. Many small segments therefore look like a lot of
+	// garbage, which prompts the table's owner to compact them. That also keeps the segment count within segmentBits.
 	segmentOverhead = 512
 	maxHeaderSize   = 1 + 2*binary.MaxVarintLen32
 )
@@ -78,7 +78,7 @@ var spareSegments = sync.Pool{New: func() any { return new([SegmentBytes]byte) }
 // roll starts a new segment with room for a row of the given size.
 func (t *Table) roll(size int) {
 	if last := len(t.segments) - 1; last >= 0 && cap(t.segments[last])-len(t.segments[last]) > SegmentBytes/4 {
-		t.segments[last] = bytes.Clone(t.segments[last]) // Bytes does not count unused capacity
+		t.segments[last] = bytes.Clone(t.segments[last]) // free the unused capacity, which Bytes wouldn't account for
 	}
 	if size > SegmentBytes {
 		t.segments = append(t.segments, make([]byte, 0, size))

@@ -22,7 +22,7 @@ import (
 // Table maps keys to rows. The zero value is empty. Get and Range may run concurrently with each other.
 type Table struct {
 	index    index
-	order    *order // nil before Order
+	order    *order // the sorted keys; nil until Order is called
 	segments [][]byte
 	// first is the segment number of segments[0]. Segments numbered below sealed never receive new values.
 	first, sealed uint64

@@ -20,8 +20,8 @@ type Facts struct {
 	Backlog     int64 // the lag in offsets, which is only measured if the group is empty
 	GroupErr    error
 
-	// These fields come from the app's plan topic. They are incomplete if PlanErr is set. As long as a process answers,
-	// only Stalls is needed, and the others may be empty.
+	// These fields come from the app's plan topic, and are incomplete if PlanErr is set. If a process has reported its
+	// status, the fields other than Stalls aren't needed, and may be left empty.
 	Stalls     []plantopic.Stall // reported by processes that haven't been able to join the group
 	Manifest   *deploy.Manifest  // nil if the manifest is missing or this release can't read it
 	Mark       plantopic.MarkState

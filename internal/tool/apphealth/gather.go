@@ -55,7 +55,7 @@ func (g *Gatherer) Gather(ctx context.Context, app string) *Facts {
 	hasAnswers := len(f.answers()) > 0
 	f.PlanErr = g.readPlanTopic(ctx, f, !hasAnswers || len(rebuilds) > 0)
 	if hasAnswers && errors.Is(f.PlanErr, client.ErrNotAuthorized) {
-		f.PlanErr = nil // watching a running app needs no access to its topics
+		f.PlanErr = nil // the processes answered, so we can do without the plan topic
 	}
 	isAdopted := map[string]bool{}
 	for _, id := range f.Manifest.Rebuilds() {
@@ -117,8 +117,9 @@ func (g *Gatherer) askProcesses(ctx context.Context, f *Facts) {
 	asking.Wait()
 }
 
-// readPlanTopic reads the stalls from the app's plan topic. If everything is true, it also reads the manifest, mark
-// and intent.
+// readPlanTopic reads the app's plan topic to find processes that are stuck before joining the group. If everything
+// is true, it also reads the manifest, whether the app is retired or being restored, and whether it was stopped on
+// purpose.
 func (g *Gatherer) readPlanTopic(ctx context.Context, f *Facts, everything bool) (err error) {
 	if g.excludes(plan.ManifestTopicName(f.App)) {
 		return fmt.Errorf("the topic is excluded: %w", client.ErrNotAuthorized)

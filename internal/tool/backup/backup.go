@@ -35,7 +35,7 @@ func withSocket[T any](dataDir string, use func(network, address string) (T, err
 	}
 	defer dir.Close()
 	address := filepath.Join(dir.Name(), "socket")
-	if len(address) > 100 && runtime.GOOS == "linux" { // too long for a socket address
+	if len(address) > 100 && runtime.GOOS == "linux" { // too long for a socket address, so use a shorter path via /proc
 		address = fmt.Sprintf("/proc/self/fd/%d/socket", dir.Fd())
 	}
 	return use("unix", address)
@@ -52,7 +52,7 @@ func Serve(dataDir string, write func(io.Writer) error) (stop func(), err error)
 	if err != nil {
 		return nil, err
 	}
-	listener.(*net.UnixListener).SetUnlinkOnClose(false) // a /proc/self/fd address is no longer valid by then
+	listener.(*net.UnixListener).SetUnlinkOnClose(false) // a /proc/self/fd path would be stale by the time of Close
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /backup", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Trailer", resultTrailer)

@@ -27,9 +27,9 @@ type RepairOptions struct {
 	// From names directories with other copies of the partition, such as those of other brokers or of a backup. Missing
 	// records are taken from them. They may be damaged too, and no broker may be using them.
 	From []string
-	// AcceptLoss repairs a partition although records are missing that other replicas may have.
+	// AcceptLoss lets the repair proceed even if it gives up records that other replicas may still have.
 	AcceptLoss bool
-	// DryRun only reports.
+	// DryRun reports what would be repaired, without changing any files.
 	DryRun bool
 }
 

@@ -138,7 +138,8 @@ func (f *aclFlags) acls() ([]metadata.ACL, error) {
 		}
 		acl := metadata.ACL{Resource: x.ResourceType, Pattern: x.ResourcePatternType, Name: *x.ResourceName, Principal: *x.Principal,
 			Host: *cmp.Or(x.Host, new(metadata.Wildcard)), Operation: x.Operation, Permission: x.PermissionType}
-		// Brokers accept host names and a trailing '*', but compare them literally.
+		// Reject host names and a trailing '*'. Brokers would accept them but compare them literally, so the ACL would never
+		// match.
 		address, _, _ := strings.Cut(acl.Host, "/")
 		if _, err := netip.ParseAddr(address); err != nil && acl.Host != metadata.Wildcard {
 			return nil, fmt.Errorf("invalid host %q: use an IP address", acl.Host)

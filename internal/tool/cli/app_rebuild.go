@@ -21,7 +21,7 @@ type rebuildJSON struct {
 }
 
 func (a *appJSON) addRebuild(rebuild *apphealth.Facts) {
-	if rebuild.GroupErr == nil { // otherwise the assessment lists it as unchecked
+	if rebuild.GroupErr == nil { // a rebuild whose group is unreadable is reported under Unchecked instead
 		a.Rebuilds = append(a.Rebuilds, rebuildJSON{App: rebuild.App, Processes: len(rebuild.Processes), Rebuild: rebuild.RebuildProgress()})
 	}
 }

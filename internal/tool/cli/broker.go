@@ -88,7 +88,7 @@ To join an existing cluster, use --join without --bootstrap-expect.`,
 					logger.Warn().Str("admin", config.Admin).Msg("--console-open: unless this port requires a login, anyone who can reach it can read and change the cluster")
 				}
 				defer pages.Close()
-				context.AfterFunc(ctx, pages.Close) // otherwise live pages would delay the shutdown
+				context.AfterFunc(ctx, pages.Close) // end the console's open streams, which would delay the shutdown
 				config.AdminHandler = pages
 			}
 			return run(ctx, c.OutOrStdout(), config)

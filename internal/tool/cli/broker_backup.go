@@ -35,7 +35,7 @@ the archive into the "broker" subdirectory of a new data directory.`,
 			if info, err := os.Lstat(args[0]); err == nil && !info.Mode().IsRegular() {
 				return fmt.Errorf("%s is not a regular file: name one, or use - for the standard output", args[0])
 			}
-			// A backup that fails must not replace an earlier one.
+			// Write to a temporary file first, so that a failed backup doesn't replace an earlier one.
 			file, err := os.CreateTemp(filepath.Dir(args[0]), ".backup-*")
 			if err != nil {
 				return err

@@ -23,7 +23,7 @@ The container image uses this command as its health check, because it contains n
 			ctx, cancel := context.WithTimeout(c.Context(), 10*time.Second)
 			defer cancel()
 			status, answer, err := probe(ctx, "http://"+admin)
-			if err != nil || status == http.StatusBadRequest { // both are how a TLS port reacts to plain HTTP
+			if err != nil || status == http.StatusBadRequest { // either can mean that the port expects TLS, so retry with HTTPS
 				if s, a, tlsErr := probe(ctx, "https://"+admin); tlsErr == nil {
 					status = s
 					answer = a

@@ -68,7 +68,7 @@ type connection struct {
 	timeout         time.Duration
 
 	cluster    properties.Connection         // resolved from the flags and the environment
-	unreadable func(*client.UnreadableError) // see client.Config
+	unreadable func(*client.UnreadableError) // if set, unreadable batches are reported to it and skipped
 }
 
 func (c *connection) addFlags(cmd *cobra.Command) {

@@ -49,7 +49,7 @@ downgrade to an older release.`,
 // feature is a feature in JSON output.
 type feature struct {
 	Name    string `json:"name"`
-	Level   int16  `json:"level"` // 0: not used
+	Level   int16  `json:"level"` // 0 if the feature is disabled
 	Lowest  int16  `json:"lowest"`
 	Highest int16  `json:"highest"`
 }

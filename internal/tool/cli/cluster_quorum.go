@@ -102,7 +102,7 @@ func (s *session) removeVoteOfStopped(ctx context.Context, id int32) error {
 		return err
 	}
 	for _, m := range quorum.Members {
-		static := m.DirectoryID == [16]byte{} // Apache Kafka can't change a statically configured quorum
+		static := m.DirectoryID == [16]byte{} // skip static quorums, which Apache Kafka can't change
 		if m.Node != id || m.Role != "voter" || static {
 			continue
 		}

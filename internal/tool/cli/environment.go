@@ -16,7 +16,7 @@ type Environment struct {
 
 type environmentKey struct{}
 
-// WithEnvironment returns a context for cobra.Command.ExecuteContext.
+// WithEnvironment returns a context that makes commands use e. Pass it to cobra.Command.ExecuteContext.
 func WithEnvironment(ctx context.Context, e Environment) context.Context {
 	return context.WithValue(ctx, environmentKey{}, e)
 }

@@ -20,7 +20,7 @@ const formatHelp = `format of a record:
 type format struct{ parts []part }
 
 type part struct {
-	directive byte // 0: literal
+	directive byte // the letter after %, or 0 for literal text
 	text      string
 }
 

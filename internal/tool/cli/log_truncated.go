@@ -24,16 +24,18 @@ type truncatedLog struct {
 	partition client.Partition
 	wholeLog  bool // the entire log was set aside, after a quorum recovery or --rejoin
 
-	first, last int64 // offsets
+	first, last int64 // the range of offsets in dir, inclusive
 	// committed is the set of batches that belong to committed transactions, keyed by base offset.
 	committed map[int64]bool
 	// firstOutcome records, per producer, whether the first marker in the directory is a commit. The transaction that
 	// this marker ends may have started before the truncation point.
 	firstOutcome map[int64]bool
-	// Record counts. A transaction is undecided if the directory doesn't contain its marker.
+	// records counts the records that can be restored. aborted and undecided count the ones that are left out, because
+	// their transaction was aborted or its marker isn't in the directory.
 	records, aborted, undecided int64
 
-	// heads holds the batches before the truncation point that belong to transactions whose commit marker was truncated.
+	// heads holds the beginnings of committed transactions that the truncation cut in two. The cluster may since have
+	// aborted these batches, so they are restored too. See findHeads.
 	heads        []record.Batch
 	headRecords  int64
 	headsUnknown bool // the data directory has no replica to read the heads from
@@ -173,7 +175,7 @@ func (t *truncatedLog) endTransactions(ctx context.Context, s *session) error {
 		switch commit, known := t.firstOutcome[p.ProducerID]; {
 		case err != nil:
 			return err
-		case owner != nil: // the producer has begun another transaction, whose marker ends both
+		case owner != nil: // the producer's current transaction will end this one too, so do nothing
 		case !known:
 			return fmt.Errorf("the transaction at offset %d of %v hangs, and this directory does not contain its marker: first run the command on the other "+
 				"brokers that have truncated records, or run `leat txn abort --topic %s --partition %d --start-offset %[1]d`", *p.Start, t.partition, p.Topic, p.Partition)
@@ -214,7 +216,7 @@ func (t *truncatedLog) present(ctx context.Context, s *session) (map[fingerprint
 		from = t.heads[0].BaseOffset()
 	}
 	if t.wholeLog {
-		from = 0 // the partition may have been re-created with different offsets
+		from = 0 // search everything: the partition may have been re-created with new offsets
 	}
 	return counts, s.ReadRange(ctx, t.partition, from, end, true, func(r *record.Record) error {
 		key := fingerprintOf(r)

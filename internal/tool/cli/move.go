@@ -68,7 +68,7 @@ type moveGoal struct {
 type outcome struct {
 	Moves  []balance.Move `json:"moves"`
 	Copies int            `json:"copies"` // replicas to copy
-	Bytes  int64          `json:"bytes"`  // to copy
+	Bytes  int64          `json:"bytes"`  // bytes to copy
 	Done   bool           `json:"done"`   // everything was moved
 }
 
@@ -86,7 +86,7 @@ type mover struct {
 	s     *session
 	flags moveFlags
 	goal  moveGoal
-	text  io.Writer      // for the plan and the progress
+	text  io.Writer      // where the plan and progress are printed
 	made  []balance.Move // the moves that this command has completed
 }
 
@@ -294,8 +294,9 @@ func (m *mover) adoptThrottle(known map[client.Partition]byteRate, p *placement)
 	}
 }
 
-// isComplete reports whether a move has reached its target. A broker that lags behind the controller may not list the
-// move yet, so until the metadata has settled, the new replicas must also be seen in sync.
+// isComplete reports whether a move has finished. A move that isn't listed as in progress may simply not have reached
+// a lagging broker yet. So isComplete also requires the new replicas to be in sync, unless settled says that the
+// brokers have had time to catch up.
 func (p *placement) isComplete(m balance.Move, settled bool) bool {
 	state, exists := p.state(m)
 	if !exists {
@@ -384,7 +385,7 @@ func (s *session) reassign(ctx context.Context, moves []balance.Move, throttle b
 	var refusals []error
 	for _, t := range response.Topics {
 		for _, p := range t.Partitions {
-			if p.ErrorCode != kerr.NoReassignmentInProgress.Code { // the move ended just before it was cancelled
+			if p.ErrorCode != kerr.NoReassignmentInProgress.Code { // ignore a move that finished just before we canceled it
 				refusals = append(refusals, inspect.AnswerError(fmt.Sprintf("reassign %s-%d", t.Topic, p.Partition), p.ErrorCode, p.ErrorMessage))
 			}
 		}

@@ -183,7 +183,7 @@ func (l *lineWriter) writeAll(ctx context.Context, in io.Reader) (wrong, err err
 				return nil, err
 			}
 			l.count++
-		case <-ticker.C: // do not delay lines that a user types
+		case <-ticker.C: // send partial batches, so that typed lines aren't held back
 			if err := l.producer.Send(); err != nil {
 				return nil, err
 			}

@@ -29,7 +29,7 @@ func schemaConverter(r *properties.Registry) plan.SchemaConverter {
 type recordDecoder struct {
 	ctx     context.Context
 	decode  plan.SchemaDecoder
-	timeout time.Duration // for the registry
+	timeout time.Duration // how long to retry while the registry is unavailable
 	notes   io.Writer
 	ids     plan.SchemaIDs
 }
@@ -88,7 +88,7 @@ func (f *schemaFlags) load(ctx context.Context, s *session) (err error) {
 	}
 	subject := f.subject
 	version := schemas.Latest
-	if i := strings.LastIndexByte(subject, ':'); i > 0 { // schema context names also contain colons
+	if i := strings.LastIndexByte(subject, ':'); i > 0 { // split at the last colon, since a subject can contain colons too
 		if n, err := strconv.Atoi(subject[i+1:]); err == nil {
 			subject, version = subject[:i], n
 		}

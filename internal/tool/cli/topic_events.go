@@ -62,7 +62,7 @@ func (s *session) findDatabases(ctx context.Context, names ...string) (found []d
 		if at := strings.LastIndex(name, "-"); at > 0 {
 			entity, suffix = name[:at], name[at:]
 		}
-		isEntity := func() bool { // doesn't rely on the app's plan, which a reset deletes
+		isEntity := func() bool { // check the topics themselves, because a reset deletes the app's plan
 			if topics[entity+entityinfo.EventsSuffix] == nil || topics[entity+entityinfo.CatalogSuffix] == nil {
 				return false
 			}

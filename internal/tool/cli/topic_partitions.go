@@ -67,14 +67,14 @@ func (s *session) warnOfApps(ctx context.Context, names []string, total int, yes
 		return err
 	}
 	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		return topics[name] == nil || len(topics[name].Partitions) >= total // the cluster refuses these
+		return topics[name] == nil || len(topics[name].Partitions) >= total // skip topics that the cluster will refuse to grow
 	})
 	if len(names) == 0 {
 		return nil
 	}
 	out := s.cmd.ErrOrStderr()
 	readers, err := s.appsThatRead(ctx, topics, names, total)
-	if err != nil { // adding partitions doesn't require permission to read the apps' plans
+	if err != nil { // only warn: the user may be allowed to add partitions but not to read plans
 		fmt.Fprintf(out, "warning: some stream apps could not be checked: %v\n", err)
 	}
 	split := false
@@ -145,7 +145,7 @@ func (s *session) appsThatRead(ctx context.Context, topics map[string]*client.To
 		manifest, err := plantopic.ReadManifest(ctx, s.Client, app)
 		failed = append(failed, err)
 		if manifest == nil {
-			manifest = &deploy.Manifest{} // the app was reset
+			manifest = &deploy.Manifest{} // a reset has deleted the app's plan
 		}
 		committed, err := s.CommittedSoFar(ctx, app, nil)
 		failed = append(failed, err)

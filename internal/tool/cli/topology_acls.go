@@ -115,7 +115,7 @@ func permissionsOf(m *deploy.Manifest, also others) []permission {
 			if entityinfo.IsEventTopic(t.Topic, t.Value) {
 				inputs = append(inputs, entityinfo.CatalogOf(t.Topic))
 			}
-		case t.Value == "": // dead letters have no serde
+		case t.Value == "": // an output without a serde is a dead-letter topic
 			letters = append(letters, t.Topic)
 		default:
 			outputs = append(outputs, t.Topic)
@@ -261,7 +261,7 @@ func (s *session) acls(m *deploy.Manifest, principal string, also others) error 
 		}
 		for _, name := range p.Names {
 			fmt.Fprint(s.out, " --", p.Type)
-			if p.Type != "cluster" { // there is only one cluster
+			if p.Type != "cluster" { // --cluster takes no name
 				fmt.Fprint(s.out, " ", name)
 			}
 		}

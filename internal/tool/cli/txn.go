@@ -341,7 +341,7 @@ func (s *session) fence(ctx context.Context, id string) error {
 		if err == nil {
 			err = kerr.ErrorForCode(resp.ErrorCode)
 		}
-		// CONCURRENT_TRANSACTIONS means that the abort is in progress.
+		// Retry on CONCURRENT_TRANSACTIONS, which means that the abort is still in progress.
 		if err == nil || (!errors.Is(err, kerr.ConcurrentTransactions) && !kerr.IsRetriable(err)) {
 			return err
 		}
@@ -400,7 +400,7 @@ func (s *session) endTransaction(ctx context.Context, p producerJSON, commit boo
 	var topics kadm.TopicsSet
 	topics.Add(p.Topic, p.Partition)
 	written, err := s.Admin().WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: p.ProducerID, ProducerEpoch: p.Epoch, Commit: commit,
-		CoordinatorEpoch: max(0, p.CoordinatorEpoch), Topics: topics}) // the epoch is -1 until a coordinator has written a marker here
+		CoordinatorEpoch: max(0, p.CoordinatorEpoch), Topics: topics}) // use 0 instead of -1, which means no marker has been written yet
 	if err == nil {
 		result, ok := written[p.ProducerID].Topics[p.Topic].Partitions[p.Partition]
 		err = result.Err

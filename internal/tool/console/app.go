@@ -31,10 +31,11 @@ const (
 // derives the level from the visitor's permissions on the app's topics. The most restricted topic decides, because
 // one topic's records can reach many operators and stores.
 const (
-	// seeTasks applies if any topic is excluded, or the visitor may not describe it. The topology is hidden too, because
-	// operator names can reveal topic names.
+	// seeTasks shows only the app's processes and tasks. It applies if any of the app's topics is excluded, or the
+	// visitor may not describe it. The topology is hidden because operator names can reveal topic names.
 	seeTasks = "tasks"
-	// seeFigures applies if the visitor may describe all topics, but not read all of them.
+	// seeFigures also shows the topology and its statistics, but no record contents. It applies if the visitor may
+	// describe all the topics, but not read all of them.
 	seeFigures = "figures"
 	seeRecords = "records"
 )
@@ -258,7 +259,7 @@ func partsOf(m *deploy.Manifest) int {
 	}
 	edges := 0
 	for _, o := range m.Operators {
-		edges += max(0, len(o.Inputs)-1) // the first edge counts with its operator
+		edges += max(0, len(o.Inputs)-1) // an operator and its first input count as one element
 	}
 	return edges + len(m.Topics) + len(m.Globals) + len(m.Operators) + len(m.Stores) + len(m.Repartitions) + len(m.RetiredStores) + len(m.RetiredRepartitions)
 }
@@ -287,7 +288,7 @@ func topicsOf(m *deploy.Manifest) *status.Graph {
 	}
 	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
 		g.Topics = append(g.Topics, t.Topic)
-		if t.Role == "sink" && t.Value == "" { // only dead letters have no serde
+		if t.Role == "sink" && t.Value == "" { // a sink without a serde is a dead-letter topic
 			g.DeadLetters = append(g.DeadLetters, t.Topic)
 		}
 	}
@@ -334,7 +335,7 @@ func (a *app) combine() {
 		}
 	}
 	if len(a.processes) > 0 && len(a.answering()) == len(a.processes) && a.Access != seeTasks {
-		a.lag = nil // the group's lag was measured earlier, and omits partitions without a committed offset
+		a.lag = nil // use the processes' lag instead, which is fresher and more complete
 		for _, s := range a.graph.Sources {
 			add(&a.lag, &s.Lag)
 		}

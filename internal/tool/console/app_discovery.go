@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/tool/apphealth"
 )
 
-// startRecords is an upper bound on the number of records that an app writes to its plan topic before its first
-// manifest.
+// startRecords is the most records that an app writes to its plan topic before its first manifest. A longer topic
+// without a manifest therefore isn't a plan topic.
 const startRecords = 100
 
 // findApps fills in the snapshot's list of apps. Most apps are found through their groups. But an app that crashed
@@ -40,7 +40,7 @@ func (s *session) findApps(now *snapshot) {
 		if !isSettled && end > 0 && len(now.gaps) == 0 && ctx.Err() == nil {
 			var err error
 			isApp, err = apphealth.IsApp(ctx, s.client, id)
-			// The visitor may not be allowed to see the app. After any other error, the next snapshot asks again.
+			// Treat a denial as a final answer that can be cached. After any other error, the next snapshot asks again.
 			isAnswered := err == nil || errors.Is(err, client.ErrNotAuthorized)
 			isSettled = isApp || (isAnswered && end > startRecords)
 		}

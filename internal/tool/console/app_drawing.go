@@ -38,7 +38,8 @@ type box struct {
 type arrow struct {
 	status.Edge
 	Route
-	// Rate and Link are "" for a lookup.
+	// Rate is the arrow's throughput label, and Link is the URL it opens. Both are empty if the arrow represents a table
+	// lookup, since no records flow along it.
 	Rate, Link string
 	// steps lists the kinds of the operators folded into this arrow.
 	steps []string
@@ -59,7 +60,8 @@ func (a arrow) Steps() string {
 func (a arrow) Width() int { return 64 + 13*utf8.RuneCountInString(a.Steps())/2 }
 func (a arrow) Left() int  { return -a.Width() / 2 }
 
-// unnamed reports whether the operator has its default name, such as "orders.map" or "orders.map-2". Branches are numbered.
+// unnamed reports whether the operator has a generated name, such as "orders.map" or "orders.map-2". This is always
+// true for the branches of a split.
 func (o operatorRow) unnamed() bool {
 	return o.KindLabel == "branch" || strings.HasSuffix(o.Name, "."+o.KindLabel) || strings.HasSuffix(strings.TrimRight(o.Name, "0123456789"), "."+o.KindLabel+"-")
 }
@@ -156,7 +158,7 @@ func (d topologyData) boxOf(o operatorRow) box {
 		b.Title = o.Topic
 	case o.Role == prop.Repartition:
 		b.Title = strings.TrimSuffix(o.Name, ".repartition")
-	case o.unnamed() && o.Store == "" && o.Topic == "" && !o.Loses(): // problems refer to operators by name
+	case o.unnamed() && o.Store == "" && o.Topic == "" && !o.Loses(): // if it loses records, keep the name that problems refer to
 		b.Title = o.step()
 	}
 	b.Title = lastRunes(b.Title, 25)

@@ -40,7 +40,7 @@ func (a *app) listedProblems() []problem {
 	problems := bySeverity(a.problems(), a.unchecked())
 	for i := range problems {
 		problems[i].App = a.App
-		problems[i].Stack = "" // it would crowd out the other apps
+		problems[i].Stack = "" // a stack trace would crowd out the other apps
 	}
 	return problems
 }

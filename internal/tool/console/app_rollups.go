@@ -16,8 +16,8 @@ import (
 type rollupsData struct {
 	appHead
 	Problems []problem `json:"problems"`
-	// Series is the number of series in memory. HeldBy names the series that is furthest behind, and HeldAt is the time
-	// of its last sample.
+	// Series is the number of series in memory. HeldBy names the series that is furthest behind, and so holds back the
+	// results. HeldAt is the time of its last sample.
 	Series int64  `json:"series"`
 	HeldBy string `json:"held_by,omitempty"`
 	HeldAt int64  `json:"held_at_ms,omitempty"`
@@ -73,7 +73,7 @@ var dropExplanations = []struct{ Reason, Title, Text string }{
 	{string(rollupinfo.DropReplica), "Other replica", "Another replica had sent a sample for that time."},
 }
 
-// Reasons returns dropExplanations.
+// Reasons gives the template the list of reasons why a rollup drops samples.
 func (rollupsData) Reasons() any { return dropExplanations }
 
 func hasRollups(g *status.Graph) bool {

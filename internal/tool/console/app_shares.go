@@ -51,7 +51,7 @@ func extendShares(before map[string]shareHistory, at int64, counts map[string]pl
 	for name, count := range counts {
 		h, hasBase := before[name]
 		added := count.Minus(h.counted)
-		if hasBase && added.All > 0 && added.Good >= 0 { // the totals shrink when a process leaves
+		if hasBase && added.All > 0 && added.Good >= 0 { // skip the point if the totals shrank because a process left
 			h.points = extend(h.points, point{at, 100 * float64(added.Good) / float64(added.All)})
 		}
 		h.counted = count

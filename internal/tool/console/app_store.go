@@ -38,7 +38,7 @@ func storePage(ctx context.Context, r *request) (any, error) {
 	}
 	name := r.name("store")
 	for _, p := range a.answering() {
-		if s := a.graph.Store(name); s != nil && p.status.Store(name) != nil { // this process collects the rows from the others
+		if s := a.graph.Store(name); s != nil && p.status.Store(name) != nil { // ask just one process, which collects the rows from the others
 			rows, err := r.browse(ctx, p.Process, name)
 			d := storeData{appHead: a.appHead, Store: storeRow{Store: *s}, Rows: rows.Rows[:min(len(rows.Rows), rowsPerPage)], Slices: rows.Slices, Next: rows.Next}
 			d.Mistake, err = r.mistake(err)

@@ -20,7 +20,8 @@ import (
 
 // surveyData holds the parts of the Rollups page that reveal sample contents: the metrics and their senders.
 type surveyData struct {
-	// Counting is set while some tasks have not counted their series. Counted is the time of the oldest count, or 0.
+	// Counting is set while some tasks are still counting their series. Counted is when the oldest of the counts was
+	// taken, in Unix milliseconds, or 0 if there is none yet.
 	Counting bool        `json:"counting"`
 	Counted  int64       `json:"counted_ms"`
 	Live     int64       `json:"live_series"`
@@ -31,7 +32,7 @@ type surveyData struct {
 type metricRow struct {
 	Name   string `json:"name"`
 	Series int64  `json:"series"`
-	// Estimated is set if Series was counted in only some partitions.
+	// Estimated is set if Series was extrapolated from only some of the partitions.
 	Estimated bool `json:"estimated"`
 	// Rules names the rules that match this metric. Selected is the fraction of its series that they match.
 	Rules    []string   `json:"rules"`
@@ -48,7 +49,7 @@ type metricRow struct {
 	Share float64 `json:"-"`
 }
 
-// Saved returns the percentage of the series that the rule saves. It is never 100.
+// Saved returns the percentage of series that the suggested rule would eliminate, rounded down.
 func (m metricRow) Saved() int64 { return 100 * (m.Series - m.Remaining) / max(1, m.Series) }
 
 type senderRow struct {
@@ -64,8 +65,8 @@ func (s senderRow) DelayText() string {
 	return duration(max(0, s.Delay))
 }
 
-// shownMetrics is the number of metrics on the page. It is lower than rollupinfo.SurveyedMetrics, because the tasks'
-// rankings disagree most near the bottom.
+// shownMetrics is the number of metrics on the page. Each task reports more than that (rollupinfo.SurveyedMetrics),
+// because a metric near the cutoff may be missing from some tasks' lists, which makes its total unreliable.
 const shownMetrics = 20
 
 // askAll requests path from every responding process. It returns partial results along with any error.
@@ -160,7 +161,7 @@ func newMetricRow(s *rollupinfo.Survey, m *rollupinfo.SurveyedMetric, taken map[
 			"If it measures an amount, such as bytes in use, write a rule with the output last."
 	case without == nil:
 		row.NoRule = "No label identifies an instance, and only you can tell which other labels your queries need."
-	case m.Pooled.Count() > 2*m.Series/3: // a smaller saving could be an estimation error
+	case m.Pooled.Count() > 2*m.Series/3: // a saving of under a third could be just an estimation error
 		row.NoRule = "Adding up the instances would save less than a third of the series."
 	default:
 		row.Without = without

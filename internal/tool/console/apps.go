@@ -52,7 +52,7 @@ func (a *app) row() appRow {
 	row.counts = shareCounts(&a.graph)
 	for _, o := range a.operators() {
 		if a.FromPlan {
-			break // the figures are unknown, not zero
+			break // leave the statistics nil, so they show as unknown rather than zero
 		}
 		add(&row.Dropped, new(int64(o.AllDropped())))
 		switch o.Role {
@@ -85,8 +85,8 @@ func (a *app) watermarkAge() (age *int64) {
 type appSurvey struct {
 	mu    sync.Mutex
 	rows  []appRow
-	ended time.Time     // zero during a survey
-	done  chan struct{} // closed at the end of the latest survey
+	ended time.Time     // when the last refresh finished; zero while one is running
+	done  chan struct{} // closed when the latest refresh finishes
 }
 
 // apps returns all apps, refreshing the list if it is stale. If ctx is done before the refresh finishes, it returns
@@ -115,7 +115,7 @@ func (s *session) apps(ctx context.Context, now *snapshot) []appRow {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	rows := slices.Clone(v.rows)
-	if v.rows == nil { // the first survey has not ended
+	if v.rows == nil { // the list is still loading for the first time
 		for _, g := range now.listedApps() {
 			rows = append(rows, appRow{appHead: appHead{App: g.Name, State: loading, Health: apphealth.Unknown, Access: seeTasks}, Lag: g.Lag})
 		}
@@ -152,7 +152,7 @@ func (s *session) surveyApps(now *snapshot) []appRow {
 			return nil
 		})
 	}
-	_ = loading.Wait() // each row has its own error
+	_ = loading.Wait() // errors are reported in the rows instead
 	return rows
 }
 

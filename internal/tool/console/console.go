@@ -136,7 +136,8 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			"use a tunnel, set up a login, or pass --console-open in a container (see docs/operations/console.md)", http.StatusForbidden)
 		return
 	}
-	// Another site can't read our responses, but it could start searches and use their timing as a side channel.
+	// Block cross-site requests other than page navigations. Another site can't read our responses, but it could start
+	// searches and infer record contents from their timing.
 	if strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site") && r.Header.Get("Sec-Fetch-Dest") != "document" {
 		http.Error(w, "other sites cannot embed the console: use a link", http.StatusForbidden)
 		return

@@ -90,7 +90,7 @@ func decodeWrapped(name, inner string, b []byte, limit int) (v decodedValue, ok 
 		b = value
 		note = fmt.Sprint("version ", version, " of the type")
 		if version == 1 {
-			inner = "" // the serde may have changed with the type
+			inner = "" // guess the format, since other versions may use a different serde
 		}
 	case name == "windowed" && n >= 8:
 		b, note = b[:n-8], "window from "+exactTimeText(int64At(b[n-8:]))
@@ -141,7 +141,7 @@ func guessFormat(b []byte) string {
 		return "int32"
 	case n == 8 && (b[0] == 0 || b[0] == 0xff):
 		return "int64"
-	case n == 8 && b[0]&0x7f >= 0x3e && b[0]&0x7f <= 0x42: // about 1e-9 to 1e14
+	case n == 8 && b[0]&0x7f >= 0x3e && b[0]&0x7f <= 0x42: // looks like a float64 with a magnitude of about 1e-9 to 1e14
 		return "float64"
 	case n > 16 && isTime(b[n-8:]) && isTime(b[n-16:]) && isText(b[:n-16]):
 		return "session"

@@ -215,7 +215,7 @@ func instructions(r *syntax.Regexp) int {
 	for _, sub := range r.Sub {
 		n += instructions(sub)
 	}
-	return 1 + n*max(1, r.Min, r.Max) // the parser limits the product of nested repetitions to 1,000
+	return 1 + n*max(1, r.Min, r.Max) // can't overflow: the parser limits nested repetitions to 1,000 in total
 }
 
 // comparer returns a function that compares its argument with want. If want is an unquoted number, the comparison is
@@ -228,7 +228,7 @@ func comparer(want string, quoted bool) func(string) (order int, ok bool) {
 	integer, notInteger := strconv.ParseInt(want, 10, 64)
 	return func(text string) (int, bool) {
 		if n, err := strconv.ParseInt(text, 10, 64); err == nil && notInteger == nil {
-			return cmp.Compare(n, integer), true // float64 can't distinguish large IDs
+			return cmp.Compare(n, integer), true // compare as integers, because float64 would round large IDs
 		}
 		f, err := strconv.ParseFloat(text, 64)
 		return cmp.Compare(f, number), err == nil && !math.IsNaN(f)

@@ -67,7 +67,7 @@ func (s *session) declared(now *snapshot) declarations {
 			}
 		}
 		if ctx.Err() != nil {
-			f.plans = nil // try again
+			f.plans = nil // don't cache the failure, so that the next call retries
 		}
 	}
 	return f.declarations

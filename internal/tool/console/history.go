@@ -60,7 +60,7 @@ func (h *history) base(now offsetSample) []offsetSample {
 
 func (h *history) add(s *snapshot) {
 	if len(s.gaps) > 0 {
-		return // totals from an incomplete snapshot would be too low
+		return // skip this point: an incomplete snapshot's totals would be too low
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -87,7 +87,7 @@ func (h *history) addApp(now time.Time, row appRow) appHistory {
 	defer h.mu.Unlock()
 	a := h.apps[row.App]
 	at := now.UnixMilli()
-	if row.Access == seeTasks { // access may have been revoked since the last point
+	if row.Access == seeTasks { // drop the history that the visitor is no longer allowed to see
 		a.Input = nil
 		a.Watermark = nil
 	}
@@ -100,7 +100,7 @@ func (h *history) addApp(now time.Time, row appRow) appHistory {
 	if row.WatermarkAge != nil {
 		a.Watermark = extend(a.Watermark, point{at, float64(*row.WatermarkAge)})
 	}
-	if len(row.counts) > 0 || row.Access == seeTasks { // keep the history while the app restarts
+	if len(row.counts) > 0 || row.Access == seeTasks { // a restarting app reports no counts, which must not erase its history
 		a.shares = extendShares(a.shares, at, row.counts)
 	}
 	if h.apps == nil {

@@ -16,7 +16,7 @@ const commitSpan = 10 * time.Second
 // explainLag returns the most likely cause of a group's lag. observed is the period over which the group's rates were
 // measured.
 func (d *groupData) explainLag(observed time.Duration) []problem {
-	if orZero(d.Lag) > 0 && len(d.Members) == 0 && orZero(d.Consumed) == 0 { // consumers can also commit without joining
+	if orZero(d.Lag) > 0 && len(d.Members) == 0 && orZero(d.Consumed) == 0 { // check the rate too, since non-members can commit
 		return []problem{{Severity: warning, Title: "The group has no members",
 			Action: "Start its consumers. If it is no longer used, delete it with `leat group delete`."}}
 	}
@@ -59,7 +59,7 @@ func (d *groupData) explainLag(observed time.Duration) []problem {
 		p.Title = "The consumers are too slow to catch up"
 		p.Link = ""
 		p.Action = "Each partition has its own member, so make the consumers faster or add partitions."
-		if d.isApp { // added partitions can stop an app, and for an entity they cannot be undone
+		if d.isApp { // don't suggest adding partitions, which can stop an app and can't be undone
 			p.Action = "Make the operators faster, or give the app more workers. For more tasks, run its program with `--rescale`, which lists the necessary steps."
 		} else if len(d.Members) < len(d.Offsets) {
 			p.Action = fmt.Sprintf("Add consumers: the group has %s for %s.", count(len(d.Members), "member"), count(len(d.Offsets), "partition"))

@@ -127,7 +127,8 @@ func rankNodes(nodes int, edges []layoutEdge) []int {
 			ranks[n] = lowest
 		}
 	}
-	// Only the first node of a branch keeps its new layer, so that the outputs of a node stay side by side.
+	// Keep the new layers only for nodes without inputs, and pull all other nodes back up as far as possible. This keeps
+	// a node's outputs side by side.
 	for _, e := range edges {
 		ranks[e.To] = 0
 	}
@@ -155,7 +156,7 @@ func descend(ranks []int, edges []layoutEdge) bool {
 // arrange centers each vertex on its neighbors, in alternating downward and upward sweeps. This also removes most
 // edge crossings. It returns the total width.
 func arrange(layers [][]*vertex) int {
-	const sweeps = 9 // the last one goes down, which makes chains straight
+	const sweeps = 9 // odd, so that the last sweep goes down and straightens chains of nodes
 	for sweep := range sweeps {
 		order := slices.All(layers)
 		neighbors := func(p *vertex) []*vertex { return p.above }

@@ -44,7 +44,7 @@ func (r *request) asksFor(name string) bool {
 	return strings.Contains(strings.ToLower(name), strings.ToLower(strings.TrimSpace(r.FormValue("q"))))
 }
 
-// Column returns the argument of the template "sort".
+// Column returns the data for a sortable column header, which the "sort" template renders.
 func (v view) Column(title, sort string) map[string]any {
 	return map[string]any{"Title": title, "Link": v.With("sort", sort, "page", ""), "Sorted": v.Query.Get("sort") == sort}
 }

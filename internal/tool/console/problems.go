@@ -82,7 +82,7 @@ func lagging(lag *int64, written *float64) bool {
 }
 
 func (s *snapshot) lagProblems() (problems []problem) {
-	groups := slices.DeleteFunc(slices.Clone(s.groups), func(g groupRow) bool { return !g.Lagging || g.App }) // an app reports its own lag
+	groups := slices.DeleteFunc(slices.Clone(s.groups), func(g groupRow) bool { return !g.Lagging || g.App }) // skip apps, which report their own lag
 	slices.SortStableFunc(groups, func(a, b groupRow) int { return cmp.Compare(*b.Lag, *a.Lag) })
 	for i, g := range groups {
 		if i == maxLagging {

@@ -95,7 +95,7 @@ func (r *request) enteredRecord(ctx context.Context, topic string) (entered reco
 			return entered, invalid("invalid key: %v", err)
 		}
 	}
-	// Browsers send every line break as CR LF.
+	// Browsers submit every line break as CRLF, so convert it back to LF.
 	entered.Value, err = encodePart("value", strings.ReplaceAll(r.FormValue("value"), "\r\n", "\n"))
 	if err != nil {
 		return entered, invalid("invalid value: %v", err)

@@ -18,7 +18,7 @@ const (
 type recordsData struct {
 	Topic   string      `json:"topic"`
 	Records []recordRow `json:"records"`
-	// Scanned and Total are numbers of offsets.
+	// Scanned is the number of offsets searched so far, out of Total.
 	Scanned int64    `json:"scanned"`
 	Total   int64    `json:"total"`
 	Cursor  string   `json:"cursor,omitempty"`

@@ -36,7 +36,7 @@ func templateOf(name string) (*template.Template, error) {
 type view struct {
 	Data        any
 	Page        string // the name of the template
-	Path        string // escaped, without /events
+	Path        string // the escaped URL path, without any /events prefix
 	Query       url.Values
 	User, Token string
 	Sections    []section

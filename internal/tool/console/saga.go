@@ -41,8 +41,9 @@ type sagaStep struct {
 	Entity string `json:"entity"`
 	Key    string `json:"key"`
 	Time   int64  `json:"time_ms"`
-	// Message contains only IDs if the search didn't find its record. Its Kind is then "timeout" if it must have been a
-	// timeout, and empty otherwise.
+	// Message is the message that caused the step. If the search found only its events, just the IDs are filled in. Kind
+	// is then "timeout" if the search covered all messages, because only timeouts leave no record. Otherwise Kind is
+	// empty.
 	Message status.Message `json:"message"`
 	// Copies is the number of times that the message was written, including retries.
 	Copies int `json:"copies"`
@@ -125,9 +126,9 @@ func (r *request) searchSaga(ctx context.Context, a *app, correlation, around st
 	return s, s.run(ctx)
 }
 
-// stepsOf matches events to the messages that caused them, and returns the steps in chronological order. Timeouts
-// have no message record. So if allMessages is set, an event with a generated command ID but no message is attributed
-// to a timeout.
+// stepsOf matches events to the messages that caused them, and returns the steps in chronological order. allMessages
+// means that the search missed no messages. In that case, an event with a generated command ID but no message must
+// have been caused by a timeout, since timeouts leave no message record.
 func stepsOf(messages []foundMessage, events []foundEvent, allMessages bool) []sagaStep {
 	type identity struct {
 		place
@@ -193,7 +194,7 @@ func (d *sagaData) askKeys(ctx context.Context, r *request, a *app) (err error) 
 				}
 			}
 		}
-		if at.key == "" || strings.Contains(at.key, "\t") { // entities refuse messages for such keys
+		if at.key == "" || strings.Contains(at.key, "\t") { // entities refuse such keys, so there is nothing to look up
 			continue
 		}
 		key, failure := r.askEntity(ctx, a, at.entity, parameters)

@@ -92,7 +92,7 @@ func (s *sagaSearch) open(ctx context.Context, entity, suffix string) error {
 	offsets, err := s.client.ListOffsets(ctx, inspect.Available(s.client, t), s.around, true)
 	for _, p := range ranges {
 		middle, found := offsets[client.Partition{Topic: t.Name, Partition: p.Partition}]
-		if !found || middle < 0 { // all records are older
+		if !found || middle < 0 { // all records precede the starting time, so start at the end
 			middle = p.To
 		}
 		earlier := front{Peek: p, entity: entity, events: suffix == status.EventsSuffix, step: firstStep, distance: -1}
@@ -178,7 +178,7 @@ func (s *sagaSearch) advance(ctx context.Context, f *front) (err error) {
 	if seen > 0 {
 		f.distance = max(f.distance, distance, 0)
 	}
-	// Double the step, unless this front would then use too much of the shared record budget.
+	// Read twice as many offsets next time, unless this partition would then use too much of the search's record limit.
 	if 8*seen*len(s.fronts) < s.console.searchLimits.records {
 		f.step = 2 * min(step, math.MaxInt32)
 	}

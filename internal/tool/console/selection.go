@@ -112,7 +112,7 @@ func (s *selection) startAt(ctx context.Context, led []client.Partition, from st
 		switch offset := offsets[l.partition]; {
 		case at.Kind == inspect.ToOffset:
 			s.seek(l, at.N)
-		case offset < 0: // all records are older
+		case offset < 0: // all records precede the requested time
 			s.seek(l, l.to)
 		default:
 			s.seek(l, offset)

@@ -157,7 +157,7 @@ func (s *snapshot) loadGroups(ctx context.Context, c *client.Client) (err error)
 	return cmp.Or(listErr, err)
 }
 
-// maxDescribedGroups limits the requests of findAppsWithoutOffsets.
+// maxDescribedGroups limits how many groups findAppsWithoutOffsets checks, since each one costs a request.
 const maxDescribedGroups = 20
 
 // findAppsWithoutOffsets identifies running apps that have no committed offsets, by checking their group protocol. An

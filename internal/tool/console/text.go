@@ -94,7 +94,7 @@ type span struct{ Class, Text string }
 
 // highlight indents and syntax-highlights JSON, which may be truncated.
 func highlight(text string) (spans []span) {
-	const maxIndent = 16 // otherwise the result grows with the square of the depth
+	const maxIndent = 16 // unlimited indentation would make the output quadratic in the depth
 	depth := 0
 	newline := func() string { return "\n" + strings.Repeat("  ", min(max(depth, 0), maxIndent)) }
 	for n := 0; text != ""; text = text[n:] {

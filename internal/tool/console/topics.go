@@ -158,7 +158,7 @@ type settingRow struct {
 
 // Meaning formats a duration or size setting in readable units. It returns "" for other settings.
 func (s settingRow) Meaning() string {
-	n, _ := strconv.ParseInt(s.Value, 10, 64) // other values have no unit
+	n, _ := strconv.ParseInt(s.Value, 10, 64) // a non-numeric value yields 0, which matches no case
 	switch {
 	case n == math.MaxInt64, n == -1 && strings.Contains(s.Name, "retention"):
 		return "unlimited"

@@ -139,7 +139,7 @@ func (d *batches) record(b record.Batch, r *record.Record) {
 		fields = append(fields, control(r)...)
 	default:
 		if d.state == metadataState {
-			metadata.Redact(r.Value) // dumps end up in bug reports
+			metadata.Redact(r.Value) // hide credentials, because dumps end up in bug reports
 		}
 		decoded, err := d.state.decode(r)
 		switch {

@@ -86,7 +86,7 @@ func producers(p *printer, file io.ReaderAt, size int64) error {
 	}
 	count := int64(binary.BigEndian.Uint32(b[6:]))
 	b = b[header:]
-	// After the entries, Leat stores when it last saw each producer. Kafka does not.
+	// Accept two sizes: after the entries, Leat appends the time when it last saw each producer, but Kafka doesn't.
 	if count*width != int64(len(b)) && count*(width+seenWidth) != int64(len(b)) {
 		return fmt.Errorf("%w: %d producers in %d bytes", ErrDamaged, count, len(b))
 	}

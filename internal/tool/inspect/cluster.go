@@ -27,7 +27,7 @@ func DescribeCluster(ctx context.Context, c *client.Client, topics map[string]*c
 	if err != nil {
 		return cluster, err
 	}
-	if c.ClusterHidden(ctx) { // polling must not fill the audit log with denials
+	if c.ClusterHidden(ctx) { // skip requests that would be denied, or polling would flood the audit log
 		cluster.Brokers = Brokers(brokers, topics, nil)
 		return cluster, nil
 	}

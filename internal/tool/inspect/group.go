@@ -92,7 +92,7 @@ func groupOffsets(ctx context.Context, c *client.Client, group *client.GroupDesc
 	if err != nil {
 		return nil, err
 	}
-	startsKnown := false // only an app records where it begins to read
+	startsKnown := false // whether we know where reading starts without a commit; true only for apps
 	if strings.HasPrefix(group.Protocol, assign.ProtocolPrefix) {
 		begins, err := plantopic.BeginsAt(ctx, c, group.Group, slices.Collect(maps.Keys(ends)))
 		if err == nil {

@@ -38,7 +38,7 @@ const (
 const (
 	// Disk usage thresholds, in percent. diskWarning matches the LeatDiskFilling alert.
 	diskWarning, diskCritical = 90, 97
-	// silentVoter is how long a voter may be silent before it is reported.
+	// silentVoter is how long the quorum leader may go without hearing from a voter before that is reported as a problem.
 	silentVoter = 10 * time.Second
 	// namedTopics is the maximum number of topics listed in a problem.
 	namedTopics = 10

@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// Target is the position that a reset moves to. Depending on its kind, N is an offset, a time for ListOffsets, or a number of
-// records from the current offset.
+// Target is the position that a reset moves to. N is an offset for ToOffset, a ListOffsets timestamp for ToTime, or a
+// shift from the committed offset for ByRecords.
 type Target struct {
 	Kind TargetKind
 	N    int64

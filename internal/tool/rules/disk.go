@@ -136,7 +136,7 @@ type extent struct{ start, read, end int64 }
 // tidy deletes the records that are no longer needed, and decides whether there is room for more samples.
 func (d *disk) tidy(ctx context.Context, f *File) error {
 	queues := f.queues()
-	topics, err := d.client.Topics(ctx, slices.Collect(maps.Keys(queues))...) // an app may not have created its topics yet
+	topics, err := d.client.Topics(ctx, slices.Collect(maps.Keys(queues))...) // omits topics that the app hasn't created yet
 	if err != nil {
 		return err
 	}
@@ -287,9 +287,11 @@ func (d *disk) sizes(ctx context.Context, partitions []client.Partition) (sizes 
 	return sizes, sum
 }
 
-// decide updates d.full. Senders are rejected only if partitions with unread records account for at least half of the
-// limit, because a backlog will drain by itself. Otherwise, rejecting them could deadlock: a large active segment,
-// perhaps created before the limit was set, can't be freed until more records arrive.
+// decide sets or clears d.full, which makes the port reject samples.
+//
+// Reaching the limit isn't enough: partitions with unread records must also account for at least half of it.
+// Rejecting samples helps such a backlog to drain. But if the space is taken up by large active segments, the broker
+// can't free them until more records arrive, so rejecting samples would deadlock.
 func (d *disk) decide(used, limit int64, sizes map[client.Partition]int64, extents map[client.Partition]extent) {
 	waiting := int64(0)
 	byTopic := map[string]int64{}

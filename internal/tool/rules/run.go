@@ -22,7 +22,7 @@ import (
 )
 
 func (f *File) samples() topology.Topic[string, rollup.Batch] {
-	return rollup.NewTopic(f.name+"-samples", topology.Partitions(int32(f.partitions)), topology.Retention(math.MaxInt64)) // disk.tidy deletes old samples
+	return rollup.NewTopic(f.name+"-samples", topology.Partitions(int32(f.partitions)), topology.Retention(math.MaxInt64)) // unlimited, because disk.tidy deletes old samples
 }
 
 // passing returns the topic for pass-through samples.
