@@ -30,9 +30,9 @@ type App struct {
 	ran     atomic.Bool
 	process atomic.Pointer[process] // nil unless the App is connected
 	writers sharedWriters
-	// follower is nil unless this App is rebuilding another App's stores.
+	// follower is set only in the temporary App that rebuilds another App's stores. It tracks that other App's progress.
 	follower *rebuild.Follower
-	// rebuildStanding is the result of the follower's last successful poll, or nil.
+	// rebuildStanding is the rebuild's progress as of the follower's last successful poll, or nil.
 	rebuildStanding atomic.Pointer[rebuild.Standing]
 	// loggedReady is set once all tasks have run for the first time.
 	loggedReady atomic.Bool
@@ -42,7 +42,7 @@ type App struct {
 	pausing sync.Mutex // held while paused is propagated to the workers
 	paused  atomic.Bool
 
-	// Tests change these.
+	// Tests set these fields to inject failures and to shorten waits.
 	failpoint                    func(step string)
 	formerTimeout, watchInterval time.Duration
 }
@@ -145,7 +145,7 @@ func (a *App) Run(ctx context.Context) error {
 		return err
 	}
 	a.monitor.SetState(Stopped)
-	if a.follower == nil { // a rebuild stops in the middle of a deploy, while its app continues
+	if a.follower == nil { // when a rebuild ends, the real app keeps running, so this message would mislead
 		a.monitor.Log.Info().Msg("the app has stopped")
 	}
 	return nil
@@ -199,7 +199,7 @@ func (a *App) run(ctx context.Context) (err error) {
 		}
 	}()
 	defer start(p.whenSettled(func(ctx context.Context) { a.keepIntent(ctx, p) }))()
-	if a.follower == nil { // a rebuild has no outputs to repeat
+	if a.follower == nil { // the mark guards against duplicate output, and a rebuild has no output
 		defer start(p.topics.MarkConsumed)()
 	}
 	defer p.sinks.Start()()
@@ -233,7 +233,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	for _, r := range p.runners {
 		watchers.Go(func() { r.AbandonIfHung(watching) })
 	}
-	if err == nil && a.follower == nil { // a rebuild simply resumes
+	if err == nil && a.follower == nil { // a rebuild needs no drain, because it resumes where it stopped
 		err = a.drainAtStop(p)
 	}
 	p.member.Stopping()

@@ -40,7 +40,7 @@ func (a *App) markRunning() (end func(crashed bool)) {
 	path := filepath.Join(a.cfg.StateDir, runningFile)
 	var crashes, seconds int
 	if text, err := os.ReadFile(path); err == nil {
-		_, _ = fmt.Sscan(string(text), &crashes, &seconds) // a crash can leave the file empty
+		_, _ = fmt.Sscan(string(text), &crashes, &seconds) // if a crash left the file empty, both numbers stay 0
 		lived := time.Duration(seconds) * time.Second
 		crashes = crashesInRow(crashes, lived)
 		a.monitor.StartedAfterCrash(crashes, lived)
@@ -83,7 +83,7 @@ func (a *App) keepIntent(ctx context.Context, p *process) {
 			return
 		case <-a.rebalanced:
 		}
-		if slices.Contains(a.monitor.Owned(), plan.TaskID{}) { // one process is enough
+		if slices.Contains(a.monitor.Owned(), plan.TaskID{}) { // only the first task's owner writes, to avoid duplicates
 			a.writeIntent(ctx, p, plantopic.Running)
 		}
 	}

@@ -46,7 +46,7 @@ func (a *App) countDeadLetters(ctx context.Context, p *process) {
 
 // updateDeadLetters counts the dead letters in one topic. It returns false if access is denied.
 func (a *App) updateDeadLetters(ctx context.Context, p *process, c *redrive.Counter) bool {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // a long count continues next time
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // after a timeout, the next call resumes the count
 	defer cancel()
 	err := c.Update(ctx, p.client)
 	switch {

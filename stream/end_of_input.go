@@ -123,7 +123,7 @@ func (a *App) reportOpenTransactions(ctx context.Context, p *process) {
 	for pause.For(ctx, time.Second) {
 		s, err := p.poller.Try(ctx, plantopic.Query{Ends: topics, Lag: topics})
 		if err != nil {
-			continue // the app reports outages
+			continue // outages are reported elsewhere
 		}
 		open := map[client.Partition]int64{}
 		for _, topic := range topics {

@@ -140,7 +140,7 @@ func (a *App) addHealth(h *monitor.Health) {
 	h.Paused = a.isPaused()
 	if s := a.rebuildStanding.Load(); s != nil {
 		h.Rebuild = new(s.Report)
-		h.CatchUp = nil // it would count records beyond the point where the rebuild stops
+		h.CatchUp = nil // the lag includes records that the rebuild doesn't have to read
 	}
 	p := a.process.Load()
 	if p == nil {

@@ -88,7 +88,7 @@ type process struct {
 	queries      *query.Service
 	// rebuild is nil unless the process has started with stores to rebuild.
 	rebuild *rebuildRun
-	// rebuildHang is the rebuild's error if it has abandoned a worker.
+	// rebuildHang is the rebuild's error if one of its workers hung and had to be abandoned.
 	rebuildHang error
 	// working counts the workers' goroutines, including abandoned ones.
 	working sync.WaitGroup
@@ -113,7 +113,7 @@ func (p *process) close() error {
 // closeAfter closes the process after a run that ended with err, and returns all errors. An abandoned worker may still use
 // its stores, so in that case the process is only closed if the worker ever returns.
 func (a *App) closeAfter(p *process, err error) error {
-	if p.rebuildHang != nil && !errors.Is(err, p.rebuildHang) { // the app was already stopping
+	if p.rebuildHang != nil && !errors.Is(err, p.rebuildHang) { // the hang isn't in err if it happened during shutdown
 		err = errors.Join(err, p.rebuildHang)
 	}
 	if !errors.Is(err, runner.ErrHung) {

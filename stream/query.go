@@ -291,7 +291,7 @@ func (v *storeView[K, V]) get(ctx context.Context, key K, opts []QueryOption) (e
 	}
 	req.To = append(slices.Clip(req.From), 0)
 	req.Limit = 1
-	if v.rows.Kind() == state.Window { // the store may have slices
+	if v.rows.Kind() == state.Window { // the window may have to be merged from time slices, so select them by key
 		req.Key = query.KeyPart(state.Window, req.From)
 		req.OneKey = true
 	}

@@ -78,7 +78,7 @@ func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, 
 					decoded, err = topic.DecodeAll(raw.Key, raw.Value, time.UnixMilli(raw.Timestamp), plan.CloneHeaders(raw.Headers))
 					return err
 				})
-				if outage.CanPass(err) { // ctx has ended
+				if outage.CanPass(err) { // a temporary error only gets here if ctx ended during the retries
 					return err
 				}
 				if err != nil && !yield(nil, wrap(fmt.Errorf("partition %d, offset %d: %w", partition, raw.Offset, err))) {

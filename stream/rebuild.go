@@ -63,7 +63,7 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 	if err != nil {
 		return err
 	}
-	if _, err := follower.Poll(ctx); err != nil { // the list may be from after the cutover
+	if _, err := follower.Poll(ctx); err != nil { // fails if the cutover has happened, in which case the list may include newer rebuilds
 		earlier = nil
 	}
 	app, err := newApp(pruned, a.rebuildConfig(follower.App()))
@@ -131,7 +131,7 @@ func (a *App) runRebuild(ctx context.Context, p *process) {
 		if err == nil || !pause.For(ctx, wait) {
 			return
 		}
-		if wait > a.cfg.SessionTimeout { // until then, the rebuild's group may still have members
+		if wait > a.cfg.SessionTimeout { // earlier failures are expected, since the rebuild's group may still have members
 			a.monitor.Log.Warn().Err(err).Msg("could not delete a finished rebuild's scratch data; trying again")
 		}
 	}

@@ -53,7 +53,8 @@ func (a *App) handOver(ctx context.Context, p *process) {
 	}
 }
 
-// movePreviousStores isn't a method, because every user of App would then compile Badger's generic types.
+// movePreviousStores moves a task's pre-rebuild stores aside, so that the task can compare them with the rebuilt
+// stores. It isn't a method, because every user of App would then have to compile Badger's generic types.
 func movePreviousStores(ctx context.Context, a *App, p *process, disk *badger.Backend, id plan.TaskID) error {
 	for _, b := range p.topics.Deployment().BackfillsOf(p.topics.Plan().Of(id)) {
 		held, isHeld := disk.Held(id.String(), b.Store)
@@ -92,7 +93,7 @@ func (a *App) moveRebuiltStores(p *process, id plan.TaskID) error {
 	return nil
 }
 
-// storeDirectory follows the layout that package badger documents.
+// storeDirectory returns the path of a store's files, following the layout that package badger documents.
 func (a *App) storeDirectory(id plan.TaskID, store string) string {
 	return filepath.Join(a.cfg.StateDir, id.String(), store)
 }

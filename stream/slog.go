@@ -47,7 +47,7 @@ func (w slogWriter) Write(line []byte) (int, error) { return w.WriteLevel(zerolo
 
 // WriteLevel implements zerolog.LevelWriter.
 func (w slogWriter) WriteLevel(level zerolog.Level, line []byte) (int, error) {
-	if !w.Sample(level) { // the program can replace or disable the sampler
+	if !w.Sample(level) { // check again, in case the program has replaced the logger's sampler
 		return len(line), nil
 	}
 	record := slog.NewRecord(time.Now(), slogLevel(level), "", 0)

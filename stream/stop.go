@@ -74,10 +74,11 @@ func (d *stopDrain) run(ctx context.Context) error {
 		if err := d.measure(ctx); err != nil || len(d.inFlight.Places) == 0 {
 			return err
 		}
-		// If another process has just left, its tasks arrive with the next assignment.
+		// Drain only once this process owns all tasks. If another process has just left, its tasks will arrive with the next
+		// assignment.
 		if len(p.member.Tasks()) == len(p.topics.Layout().Tasks) {
 			if !slices.ContainsFunc(d.inFlight.Places, needsTasks) {
-				return nil // the sinks catch up after the last commit, as at every stop
+				return nil // only sink records remain, and the normal shutdown delivers those
 			}
 			if err := d.resume(ctx); err != nil {
 				return err

@@ -46,7 +46,7 @@ type follower struct {
 	log    zerolog.Logger
 	table  *task.Global
 	recode plan.Recoder
-	// invalid is the latest key decoding error since the topic was last loaded.
+	// invalid is the latest error from decoding a record's key. It is cleared when the topic is reloaded.
 	invalid error
 	stop    context.CancelFunc
 	done    sync.WaitGroup

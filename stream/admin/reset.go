@@ -118,7 +118,7 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 		inputs[p.Topic] = true
 	}
 	for _, name := range slices.Concat(slices.Collect(maps.Keys(own)), slices.Collect(maps.Keys(inputs))) {
-		own[plan.RedriveTopic(r.cfg.AppID, name)] = true // deleted too, because each dead letter's input record will be reread
+		own[plan.RedriveTopic(r.cfg.AppID, name)] = true // queued redrives are obsolete, because the original input will be reread
 	}
 	topics, err := r.client.Topics(ctx)
 	if err != nil {
@@ -252,8 +252,8 @@ func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map
 	return r.manifest.ResetFeeds, err
 }
 
-// waiting returns the topics and stores that may hold unprocessed records. For stores, only the checkpoints have that
-// information, so all stores are returned if any checkpoint is unreadable.
+// waiting returns the topics and stores that may hold unprocessed records. Only the checkpoints show whether a store
+// holds such records, so if any checkpoint is unreadable, waiting assumes that every store does.
 func (r *reset) waiting(ctx context.Context, places []deploy.Place, committed plantopic.Offsets) ([]deploy.Place, error) {
 	query := plantopic.Query{Ends: deploy.TopicsOf(places), SkipUnreadable: true}
 	snapshot, err := plantopic.ReadSnapshot(ctx, r.client, r.cfg.AppID, query, time.Now)
@@ -344,7 +344,7 @@ func (r *reset) run(ctx context.Context) error {
 // an interruption.
 func (r *reset) steps() []func(context.Context) error {
 	commit := r.commit
-	if r.manifest == nil { // there is no state, and all offsets are replaced
+	if r.manifest == nil { // without a plan there is no state to protect, so the flag isn't needed
 		return []func(context.Context) error{commit, func(ctx context.Context) error { return offline.DeleteTopics(ctx, r.client, r.report.Deleted...) }}
 	}
 	planTopic := plan.ManifestTopicName(r.cfg.AppID)

@@ -22,7 +22,7 @@ func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic
 	}
 	var reread []string
 	for _, in := range r.report.Inputs {
-		mayBeForgotten := in.From < 0 && !r.manifest.Continues(in.Topic) // the cluster expires unused offsets
+		mayBeForgotten := in.From < 0 && !r.manifest.Continues(in.Topic) // the app may have read it, but its offset has expired
 		if len(in.Feeds) > 0 || in.To < in.From || mayBeForgotten {
 			reread = append(reread, in.Topic)
 		}
@@ -49,7 +49,7 @@ func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic
 func (r *reset) isIntact(ctx context.Context, topic *client.Topic, committed plantopic.Offsets) bool {
 	for _, p := range topic.All() {
 		saved := committed.Checkpoint(p)
-		wasCopied := saved.Provenance.Cut || saved.Input.Shift > 0 // a copy closes the gaps between offsets
+		wasCopied := saved.Provenance.Cut || saved.Input.Shift > 0 // copying renumbers the offsets, which hides any gaps
 		if wasCopied || r.offsets[p].Offset > 0 {
 			return false
 		}
@@ -90,7 +90,7 @@ func lostUntil(last checkpoint.Commit, topic *client.Topic, start int64) int64 {
 		return 0
 	}
 	isValid := last.Unreadable == nil && !last.SetByOthers() && !saved.IsForOtherTopic(topic.ID)
-	if !isValid || last.Offset < start { // all we know about the lost records is that they were written by now
+	if !isValid || last.Offset < start { // the lost records' times are unknown, so assume that they extend to the present
 		return time.Now().UnixMilli()
 	}
 	if saved.Input.Clock == nil {

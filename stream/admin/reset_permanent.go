@@ -39,7 +39,8 @@ func (r *reset) ranWithOtherTopic(t *client.Topic) bool {
 	})
 }
 
-// needsCheckpoints reports whether any input keeps its position or has lost records.
+// needsCheckpoints reports whether the committed checkpoints must survive the reset, because they record that an
+// input keeps its position or has lost records.
 func (r *reset) needsCheckpoints() bool {
 	for _, o := range r.offsets {
 		from := o.Checkpoint.Provenance

@@ -34,8 +34,8 @@ func (r *reset) findResized(ctx context.Context, found map[string]*client.Topic)
 	return nil
 }
 
-// hasEvents reports whether topic holds an entity's events. Tasks find events even in the partition that a key used
-// before a rescale.
+// hasEvents reports whether topic holds an entity's events. Added partitions do no harm to such a topic, because a
+// task also looks for a key's events in the key's previous partition.
 func (r *reset) hasEvents(topic string) bool {
 	return r.manifest != nil && r.manifest.ReadsEvents(topic)
 }

@@ -43,7 +43,7 @@ type operator struct {
 	outcomes  *encoded.Store
 	// decided permanently stores the outcomes of commands that streams have sent.
 	decided *encoded.Store
-	// pending is the store of the [agent].
+	// pending stores timeouts, calls and parked messages. See [agent].
 	pending       *encoded.Store
 	snapshotSerde snapshotSerde
 	replies       *topology.Output[string, reply]
@@ -100,7 +100,8 @@ func (op *operator) addTo(t *topology.Topology) {
 	// Skip records that the source rejects, so that a caller can't stop the entity with a bad record. The outputs always
 	// use Fail, regardless of the topology's error policy, because a decision must never be partly applied.
 	skip, fail := topology.OnError(topology.Skip()), topology.OnError(topology.Fail())
-	// Entities send messages to each other, and process them in offset order.
+	// Feedback allows the cycle that arises when entities send messages to each other. AnyOrder makes the task process
+	// messages in offset order instead of sorting them by time.
 	processed := t.From(d.messagesTopic(), skip, topology.Feedback()).Process(p, topology.Named(d.name), topology.AnyOrder())
 	processed.Output(op.replies).To(d.repliesTopic(), fail)
 	for _, to := range op.peers {

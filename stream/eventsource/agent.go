@@ -68,12 +68,15 @@ type pendingRow struct {
 	Message message `json:"message"`
 	// Due is when the timeout will fire, or when the call will next be attempted.
 	Due time.Time `json:"due,omitzero"`
-	// Deadline is a timeout's original Due, and is only set if late steps have postponed the timeout. See steps.go.
+	// Deadline preserves a timeout's original Due if the timeout was postponed to give a saga's commands and calls time
+	// to run. See steps.go.
 	Deadline time.Time `json:"deadline,omitzero"`
-	// Steps and AtLeastMS are set while a timeout waits for steps. It will fire at least AtLeastMS after the last one.
+	// Steps lists the commands, events and calls that must run before this timeout may fire. The timeout will fire no
+	// sooner than AtLeastMS after the last of them.
 	Steps     []step `json:"steps,omitempty"`
 	AtLeastMS int64  `json:"at_least_ms,omitempty"`
-	// Ticks are sent when a call's first attempt has ended or has run for TickAfterMS. Ticked is set afterwards.
+	// Ticks holds the messages that tell waiting timeouts that this call has run (see steps.go). They are sent when the
+	// first attempt ends or has run for TickAfterMS. Ticked records that they were sent.
 	Ticks       []message `json:"ticks,omitempty"`
 	TickAfterMS int64     `json:"tick_after_ms,omitempty"`
 	Ticked      bool      `json:"ticked,omitempty"`
@@ -205,7 +208,7 @@ func (a *agent) tick() error {
 	}
 	a.tickID = strconv.FormatInt(now, 10)
 	a.tickedAt = now
-	return a.send(a.def.name, next.key, message{Kind: kindTick, ID: a.tickID}) // any key of the partition would do
+	return a.send(a.def.name, next.key, message{Kind: kindTick, ID: a.tickID}) // the key only routes the tick to this partition
 }
 
 // ticked records that the tick in flight has been read back, and updates the clock skew estimate. If the app's clock

@@ -9,7 +9,7 @@ import "errors"
 // Copying the state before every decision would slow down the good commands instead.
 const backupEvents = 256
 
-// maxUnloadable limits [agent.unloadable].
+// maxUnloadable is the maximum number of errors cached in [agent.unloadable].
 const maxUnloadable = 1024
 
 // backUp refreshes the snapshot's backup if it is at least backupEvents events out of date.

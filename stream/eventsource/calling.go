@@ -123,7 +123,7 @@ func (h *handling) askForCall(m message) error {
 func (a *agent) showCommitted() {
 	if a.ctx.Commits() > a.askedAt {
 		for _, call := range a.uncommitted {
-			if call.lane.hidden[call.lane.keyOf(call.entry)] { // otherwise it has been discarded
+			if call.lane.hidden[call.lane.keyOf(call.entry)] { // a call that is no longer hidden was discarded in the meantime
 				call.lane.show(call.entry)
 			}
 		}
@@ -144,7 +144,7 @@ func (a *agent) advanceCalls() (worked bool, err error) {
 		case err != nil:
 			return false, err
 		case next.due == never, l.running >= l.limits().concurrency:
-		case next.due > a.ctx.WallTime() && next.due <= a.ctx.WallTime()+2*longestCallPause.Milliseconds(): // a later due time implies a wrong clock
+		case next.due > a.ctx.WallTime() && next.due <= a.ctx.WallTime()+2*longestCallPause.Milliseconds(): // a due time beyond any backoff came from a wrong clock, so don't wait for it
 			a.ctx.WakeAt(next.due)
 		default:
 			return true, a.beginAttempt(l, next)
@@ -159,12 +159,12 @@ type attempt struct {
 	lane  *lane
 	key   string
 	row   *pendingRow
-	// began is when the attempt asked for its slot.
+	// began is when the attempt started waiting for one of the [ConcurrentCalls] slots.
 	began time.Time
 	slot  *plan.CallSlot
 	// discarded prevents the attempt from running if the call is discarded while waiting for a slot.
 	discarded atomic.Bool
-	// ticked is set once tickForSlowCalls has handled the attempt.
+	// ticked keeps tickForSlowCalls from sending this attempt's ticks twice.
 	ticked bool
 	// answer is nil if the attempt failed. understood is set if the attempt got as far as invoking the user's function.
 	answer     *reply
@@ -182,7 +182,7 @@ func (a *agent) beginAttempt(l *lane, e entry) error {
 	now := a.c.WallTime()
 	limits := l.limits()
 	timeout := min(limits.attemptTimeout, limits.giveUpAfter)
-	if left := limits.giveUpAfter - max(0, now.Sub(cmp.Or(row.Since, now))); left > 0 { // after downtime, allow one last full attempt
+	if left := limits.giveUpAfter - max(0, now.Sub(cmp.Or(row.Since, now))); left > 0 { // if the time ran out during downtime, the last attempt keeps its full timeout
 		timeout = min(timeout, left)
 	}
 	l.hide(e)
@@ -194,7 +194,7 @@ func (a *agent) beginAttempt(l *lane, e entry) error {
 	return nil
 }
 
-// startedAt returns when the attempt got its slot.
+// startedAt returns when the attempt actually started, after waiting for a concurrency slot.
 func (x *attempt) startedAt() time.Time { return x.began.Add(x.slot.Waited()) }
 
 // Run implements [plan.Work]. It returns when ctx is done, even if the user's function is still running.
@@ -273,7 +273,7 @@ func (a *agent) endAttempt(x *attempt) error {
 	a.attempts = slices.DeleteFunc(a.attempts, func(other *attempt) bool { return other == x })
 	row, err := a.get(callKey(x.key, x.row.Message.ID))
 	switch {
-	case err != nil || row == nil: // it has been discarded
+	case err != nil || row == nil: // the call was discarded while the attempt ran
 		return err
 	case x.answer != nil:
 		answered := *row

@@ -65,14 +65,15 @@ type Reply struct {
 	Version int64 `json:"version"`
 	// Events lists the events that the command recorded.
 	Events []Event `json:"events"`
-	// EventsErr is set, and Events is nil, if the command has succeeded but its events can't be read. During a
-	// deploy, that is an [ErrNotUnderstood] if a newer process has recorded a new type or field. Check it if you use Events.
+	// EventsErr is set, and Events is nil, if the command succeeded but the client can't read its events. For example,
+	// during a deploy a newer process may record an event type that this program doesn't know, which results in
+	// [ErrNotUnderstood]. Check EventsErr before you use Events.
 	EventsErr error `json:"-"`
 	// Position is a point in the events topic after the command's events. To read your own writes, make a projection
 	// query wait for this position.
 	Position stream.Position `json:"position"`
 
-	// stored has the encoded events if EventsErr is set.
+	// stored holds the raw events if EventsErr is set, so that an HTTP handler can still pass them on.
 	stored []json.RawMessage
 }
 

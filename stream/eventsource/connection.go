@@ -43,7 +43,7 @@ type connection struct {
 	// set.
 	owners  *replies.Client
 	listens bool
-	// warnOfEvents logs the first [Reply.EventsErr].
+	// warnOfEvents ensures that only the first [Reply.EventsErr] is logged.
 	warnOfEvents sync.Once
 	// shutdowns tells the HTTP handlers when their server shuts down.
 	shutdowns shutdowns

@@ -6,7 +6,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 )
 
-// count counts the current message for the metrics and the console. why is nil if it was accepted.
+// count adds the current message to the statistics in the metrics and the console. The why parameter is the reason
+// for refusing the message, or nil if the message was accepted.
 func (h *handling) count(why *refusal) { h.countMessage(h.message, why) }
 
 // countMessage counts m for the metrics and the console.

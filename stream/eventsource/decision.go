@@ -33,21 +33,21 @@ type Decision struct {
 
 	def     *definition
 	cause   string
-	version int64 // including the events recorded so far
+	version int64 // Version plus the events recorded so far
 	effects []effect
 	size    int
 	mistake error
-	refusal *refusal // set after a rejection
+	refusal *refusal // the handler's error, if it rejected this command
 
 	metadata Metadata
-	refused  error // a refusal to report, such as a rejected Entity.Sends command
+	refused  error // why an outgoing command or event was refused; only reported
 }
 
 // effect is one action that a [Decision] requests, such as recording an event or setting a timeout.
 type effect struct {
 	// value describes the effect, for example as an [Event], a [Sent] or a [Timer].
 	value any
-	// Events use encoded. All other effects use message.
+	// encoded is the JSON of a recorded event. For any other effect, message holds the message to send or store.
 	encoded []byte
 	message message
 }
@@ -114,7 +114,7 @@ func (d *Decision) Send(key string, command any) {
 	m, err := target.commandMessage(Command{ID: d.nextID(), Cause: d.CommandID, Data: command})
 	m.Entity = d.def.name
 	m.Key = d.Key
-	if invalid := m.check(key); invalid != nil { // the saga sends the outcome to itself
+	if invalid := m.check(key); invalid != nil { // the command can't be delivered, so send the saga an ErrInvalid outcome instead
 		m.Kind = kindOutcome
 		m.Entity = target.name
 		m.Key = shorten(key)

@@ -58,11 +58,12 @@ type definition struct {
 	// expected holds the expectations passed to Entity.Expect, keyed by stored type name.
 	expected map[string][]topology.Expectation
 
-	stateShape uint32 // see shapeOf
+	stateShape uint32 // checksum of the state type's fields
 	strictness map[reflect.Type]*strictness
 }
 
-// eventType is a registered event type. Current types set evolve, and retired types set upgrades.
+// eventType is a registered event type. A type that is still recorded has an evolve function, which applies it to the
+// state. A retired type has upgrades instead.
 type eventType struct {
 	dataType
 	evolve   func(state any, e Event) any

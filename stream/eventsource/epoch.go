@@ -2,14 +2,16 @@ package eventsource
 
 import "github.com/leatlog/leat/internal/engine/entityinfo"
 
-// enterEpoch sets a.epoch. It begins a new epoch unless the stored one has this program's model.
+// enterEpoch sets a.epoch. An epoch is a period during which a partition runs with one model, that is, one version of
+// the code that computes states. If the stored epoch has a different model, enterEpoch starts a new epoch.
 //
-// Suppose that a team deploys Version(2) with a bug, rolls back to 1, and deploys a corrected Version(2). A key that
-// was not used during the rollback still has its buggy snapshot, and that snapshot's model looks current again. So only
-// snapshots from the current epoch are used, and a task enters its epoch even if no message arrives.
+// Comparing models alone wouldn't be enough. Suppose that a team deploys Version(2) with a bug, rolls back to 1, and
+// deploys a corrected Version(2). A key that was idle during the rollback still has its buggy snapshot, whose model
+// looks current again. So only snapshots from the current epoch are used, and a task records its epoch even if no
+// message arrives.
 //
-// The rejected alternative is to count deploys in the catalog. That misses the removal of a canary, because the
-// processes that take its tasks back don't restart.
+// Counting deploys in the catalog would miss the removal of a canary, because the processes that take back the
+// canary's tasks don't restart.
 func (a *agent) enterEpoch() error {
 	if a.epoch != 0 {
 		return nil

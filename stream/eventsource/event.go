@@ -40,7 +40,7 @@ type Event struct {
 	Data any `json:"data"`
 }
 
-// eventFields is an [Event] without its methods.
+// eventFields is an [Event] without its methods, which lets MarshalJSON encode the fields without calling itself.
 type eventFields Event
 
 // MarshalJSON implements json.Marshaler. It uses the marshal methods of Data and its fields even if they have pointer

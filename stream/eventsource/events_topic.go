@@ -110,7 +110,8 @@ func (r *eventReader) Unpack(src []byte) ([]Event, error) {
 		return nil, fmt.Errorf("%w: it is not an event with a version: check that only the app writes to the topic", plan.ErrStray)
 	}
 	parts, err := r.selectedParts(src)
-	// A newer version may understand valid JSON. No version could read invalid JSON, so the error policy applies to that.
+	// If the JSON is valid, a newer version may understand it, so make the task wait for a deploy. Invalid JSON will
+	// never be readable, so leave it to the error policy.
 	if err != nil && json.Valid(src) {
 		return nil, fmt.Errorf("%w: %w", plan.ErrOutdated, err)
 	}
@@ -135,7 +136,8 @@ func (r *eventReader) selectedParts(src []byte) ([]Event, error) {
 	return slices.DeleteFunc(parts, func(part Event) bool { return !r.selected[part.Type] }), err
 }
 
-// checkReplaced returns an error if an event's writer had an upgrade that affects the selection, and this program lacks it.
+// checkReplaced returns an error if the reader would silently miss events. That happens if e's type replaces an older
+// type, only one of the two types is selected, and this program lacks the upgrade that links them.
 func (r *eventReader) checkReplaced(e Event) error {
 	for _, old := range e.Replaces {
 		treatsBothAlike := r.selected[old] == r.selected[e.Type]

@@ -108,7 +108,7 @@ func (c *connection) serve(w http.ResponseWriter, r *http.Request, commandFor fu
 		}{reply, reply.stored})
 		return
 	}
-	reply.Events = append([]Event{}, reply.Events...) // never null
+	reply.Events = append([]Event{}, reply.Events...) // encode no events as [] rather than null
 	writeJSON(w, http.StatusOK, reply)
 }
 
@@ -298,7 +298,7 @@ func (c *connection) serveEvents(w http.ResponseWriter, r *http.Request) {
 	ticker := time.NewTicker(heartbeat)
 	defer ticker.Stop()
 	for chunk, open := ":\n\n", true; open; {
-		_ = control.SetWriteDeadline(time.Now().Add(requestTimeout)) // not every writer has deadlines
+		_ = control.SetWriteDeadline(time.Now().Add(requestTimeout)) // fails only if the ResponseWriter doesn't support deadlines
 		if _, err := io.WriteString(w, chunk); err != nil || control.Flush() != nil {
 			return
 		}

@@ -114,9 +114,9 @@ func (h *hub[T]) read(run *hubRun) error {
 // topicPoll is how often a hub looks for a topic that its app has yet to create.
 const topicPoll = 250 * time.Millisecond
 
-// open starts tailing the topic, and waits if the local app may be about to create it. That happens before a cutover:
-// the new process already receives requests for its new entities, but only creates their event topics when it takes
-// over.
+// open starts tailing the topic. If the topic doesn't exist but the local app may be about to create it, open waits.
+// During a deploy, a new process can receive requests for a new entity before it has taken over from the previous
+// version and created the entity's topics.
 func (h *hub[T]) open(run *hubRun) (_ *tail.Tail, err error) {
 	ctx := run.ctx
 	if h.choose != nil {

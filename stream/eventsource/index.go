@@ -72,7 +72,7 @@ func (x *index) remove(a *agent, e entry) error {
 	return a.delete(x.keyOf(e))
 }
 
-// hide makes first skip an entry until show is called or the task starts again.
+// hide makes [index.first] skip an entry until show is called or the task restarts.
 func (x *index) hide(e entry) {
 	key := x.keyOf(e)
 	if at, found := slices.BinarySearch(x.head, key); found {

@@ -30,7 +30,7 @@ const (
 	kindEvent   kind = "event"
 	kindOutcome kind = "outcome"
 	kindResult  kind = "result"  // a call's result
-	kindTick    kind = "tick"    // see [agent]
+	kindTick    kind = "tick"    // advances the entity's time; see [agent]
 	kindDiscard kind = "discard" // discards the parked message or call with the same ID
 	// These kinds appear only in the agent's store, never in the commands topic.
 	kindTimeout kind = "timeout"
@@ -53,7 +53,7 @@ type message struct {
 	// Entity and Key name the sender if it is an entity.
 	Entity string `json:"entity,omitempty"`
 	Key    string `json:"key,omitempty"`
-	// Origin is set only in event messages.
+	// Origin holds the event's version, time and cause. It is set only in event messages.
 	Origin *origin `json:"origin,omitempty"`
 	// Name is the timeout's name.
 	Name string `json:"name,omitempty"`
@@ -62,7 +62,7 @@ type message struct {
 	// In a read message, State requests the key's state, and From requests a page of events starting at that version.
 	State bool  `json:"state,omitempty"`
 	From  int64 `json:"from,omitempty"`
-	// Unknown has the fields that this program does not know.
+	// Unknown collects the JSON fields that this program doesn't know, so that they aren't silently ignored.
 	Unknown map[string]json.RawMessage `json:",embed"`
 	// Malformed is set if the record could not be decoded, see [messageSerde].
 	Malformed error `json:"-"`
@@ -144,7 +144,7 @@ func (m *message) check(key string) error {
 		return fmt.Errorf("the command has %d bytes: use at most %d", len(m.Data), maxCommandBytes)
 	case m.Entity == "" && strings.HasPrefix(m.ID, ownIDPrefix):
 		return fmt.Errorf("the id begins with %q, which is reserved for sagas: use another one", ownIDPrefix)
-	case m.Key != "" && m.Kind != kindOutcome: // an outcome can report that the key is not valid
+	case m.Key != "" && m.Kind != kindOutcome: // outcomes are exempt, because they may be reporting an invalid key
 		if err := checkName("sender", m.Key); err != nil {
 			return err
 		}

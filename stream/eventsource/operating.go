@@ -66,7 +66,8 @@ func (c *Client[S]) Discard(ctx context.Context, key, id string) error {
 }
 
 func (c *connection) pending(ctx context.Context, prefix string) (list []StoredMessage, err error) {
-	// A rescale deletes each moved row from its previous partition. readAll passes that tombstone before the row's copy.
+	// A rescale writes a tombstone for each moved row in the row's previous partition. readAll delivers that tombstone
+	// before the copy in the new partition, so the moved row isn't lost here.
 	rows := map[string]StoredMessage{}
 	err = c.readAll(ctx, pendingTopic(c.def.name), func(r *plan.Record) error {
 		parts := strings.Split(string(r.Key), "\t")
@@ -86,7 +87,7 @@ func (c *connection) pending(ctx context.Context, prefix string) (list []StoredM
 }
 
 func (c *connection) refused(ctx context.Context) (list []StoredMessage, err error) {
-	seen := map[string]bool{} // a retry writes the row again
+	seen := map[string]bool{} // removes duplicates, since each retry rewrites the row
 	err = c.readAll(ctx, c.def.name+"-outcomes", func(r *plan.Record) error {
 		var row outcome
 		if !bytes.Contains(r.Value, []byte(`"refused":`)) || json.Unmarshal(r.Value, &row) != nil || row.Refused == nil || row.Error == nil {

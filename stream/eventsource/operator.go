@@ -28,14 +28,15 @@ type handling struct {
 	// call is the message's [worker.CallHeader] value, or nil. replyTo holds the other headers to echo in the reply.
 	call    []byte
 	replyTo []topology.Header
-	// resent is set if the message is a caller's command with resentHeader.
+	// resent is set if the caller sent this command again because the reply was lost. See resentHeader.
 	resent bool
 	// now is the decision time: a message's append time, a timeout's deadline, or a parked message's retry time.
 	now      time.Time
 	history  plan.Store
 	remember outcomes
 
-	// These fields are set by the repeat method. first is the outcome already stored for the message's ID, or nil.
+	// fingerprint is the message's hash, used to recognize a retry. first is the outcome already stored for the message's
+	// ID, or nil. [handling.repeat] sets both.
 	fingerprint string
 	first       *outcome
 	// version is the key's version after the attempt method has run.
@@ -75,7 +76,7 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 	}
 	h.noteCaller(r)
 	if isSealed(h.call) && !sealMatches(h.call, h.key, h.message.Digest) {
-		h.call = []byte("forged") // the reply must not reach the real caller
+		h.call = []byte("forged") // hide the reply from the caller whose call ID was copied
 		h.replyTo = nil
 		return h.dismiss(codeFailed, errors.New("its header leat.call was copied from another record: check who writes to the commands topic"))
 	}
@@ -84,7 +85,7 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 	}
 	h.adoptTrace(r.Headers)
 	switch p := client.PartitionOf([]byte(h.key), c.Tasks()); {
-	case p != c.Task().Partition: // only the key's owner may decide, and forwarding would reorder the message and the timeouts
+	case p != c.Task().Partition: // wrong partition; forwarding the message could let a later timeout overtake it
 		return h.dismissMisplaced(p)
 	case h.message.Kind == kindRead:
 		return h.read()
@@ -102,7 +103,7 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 // dismissMisplaced answers a message whose key belongs in another partition.
 func (h *handling) dismissMisplaced(want int32) error {
 	code := codeFailed
-	if isSealed(h.call) && h.retriedByCaller() { // this may be a copy of a record that did reach the right partition
+	if isSealed(h.call) && h.retriedByCaller() { // another copy may have reached the right partition, so don't claim that it failed
 		code = codeUnknown
 	}
 	return h.dismiss(code, fmt.Errorf("it is in partition %d, but its key belongs in %d: use the partitioner murmur2, "+
@@ -136,7 +137,7 @@ func (h *handling) expire() error {
 		}
 	}
 	code := codeExpired
-	if h.resent { // the original may have succeeded
+	if h.resent { // the original may have succeeded, so the outcome is unknown
 		code = codeUnknown
 	}
 	return h.dismiss(code, fmt.Errorf("it was stored at %s, and is not decided, because the outcomes of that time are not known: "+
@@ -305,7 +306,7 @@ func (h *handling) attempt() (failure, err error) {
 	_, metadata, end := h.startSpan(context.Background(), plan.DecideStep, h.message)
 	h.message.Metadata = metadata
 	defer func() {
-		h.message.Metadata = arrived // the message may be parked and tried again
+		h.message.Metadata = arrived // undo the span's trace context, in case the message is parked and retried
 		end(cmp.Or(failure, err))
 	}()
 	r, effects, failure := h.decide()
@@ -391,7 +392,7 @@ func (h *handling) decide() (r reply, effects []effect, err error) {
 	if err == nil && s.Version > r.Version {
 		err = h.snapshots.Put(h.c, h.key, s)
 	}
-	if err != nil { // a function may have changed the state in place
+	if err != nil { // the failed handler may have corrupted the state in place
 		return r, nil, errors.Join(err, h.restore(s))
 	}
 	if d.refused != nil {
@@ -475,7 +476,7 @@ func (h *handling) load() (*snapshot, error) {
 	if err = s.catchUp(h.def, h.history, h.key); err == nil && s.Version > stored.Version {
 		err = h.snapshots.Put(h.c, h.key, s)
 	}
-	if err != nil && s.Version > stored.Version { // keep an unmodified snapshot, as evidence that events are missing
+	if err != nil && s.Version > stored.Version { // delete a half-updated snapshot; an untouched one stays as evidence of missing events
 		err = errors.Join(err, h.snapshots.Delete(h.c, h.key))
 	}
 	s.current = err == nil

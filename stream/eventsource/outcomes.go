@@ -52,9 +52,10 @@ type outcome struct {
 	Error       *refusal `json:"error,omitempty"`
 	// Imported is set if an import has derived the row from events. Events don't hold their command, so there is no fingerprint.
 	Imported bool `json:"imported,omitempty"`
-	// Unclear is set instead of the other fields if the command was temporarily refused and has no final outcome yet.
+	// Unclear marks a command that was only refused temporarily and may be retried. If it is set, the other fields are
+	// empty.
 	Unclear *unclearRecord `json:"unclear,omitempty"`
-	// Refused is set with Error if the command came from a stream.
+	// Refused keeps a stream's refused command for [Client.Refused], because streams don't read replies.
 	Refused *refusedCommand `json:"refused,omitempty"`
 }
 
@@ -64,8 +65,8 @@ type refusedCommand struct {
 	Message message   `json:"message"`
 }
 
-// outcomesStore declares the store for recent outcomes. Its window size and retention are placeholders, because a
-// deploy may change the Remember period.
+// outcomesStore declares the store for recent outcomes. Its window size and retention are fixed placeholders, so that
+// changing the Remember period doesn't change the store's declaration. [outcomes.advance] expires the rows instead.
 func outcomesStore(entity string) *encoded.Store {
 	name := entity + "-outcomes"
 	return encoded.NewStore(state.Spec{

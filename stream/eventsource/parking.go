@@ -83,7 +83,8 @@ func (a *agent) retryBy(key string, at int64) {
 	}
 }
 
-// park parks the message. failure is nil if its key is parked already.
+// park stores the message for a later retry. failure is the handler's error, or nil if the message is only being
+// queued behind the key's earlier parked messages.
 func (h *handling) park(failure error) error {
 	k := h.parked[h.key]
 	row := &pendingRow{Message: *h.message, Since: h.now}

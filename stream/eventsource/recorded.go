@@ -29,7 +29,7 @@ type Recorded[E any] struct {
 type anyRecorded interface {
 	dataType() reflect.Type
 	toEvent() Event
-	// fromEvent returns a value of the receiver's type.
+	// fromEvent converts an Event to the receiver's type.
 	fromEvent(Event) any
 }
 

@@ -56,7 +56,7 @@ func (c *connection) call(ctx context.Context, key string, m message, decided bo
 	var headers []topology.Header
 	if decided {
 		headers = append(headers, topology.Header{Key: resentHeader})
-	} else if c.listens && m.Kind != kindDiscard { // a discard can't be repeated
+	} else if c.listens && m.Kind != kindDiscard { // a discard can't be resent, so it mustn't risk a lost direct reply
 		direct = c.owners.StreamFor(key)
 		headers = append(headers, topology.Header{Key: worker.ListenerHeader, Value: []byte(direct.ID)})
 	}
@@ -175,11 +175,12 @@ func (x *exchange) askAgain(ctx context.Context) (answer, error) {
 	return a, err
 }
 
-// chooseReplyPartitions returns the partition in which the client wants its replies, followed by the fallback that
-// [worker.PartitionHeader] requires. It returns nil if the client should read all partitions.
+// chooseReplyPartitions returns the partition in which the client wants its replies, followed by the fallback
+// partition (see [worker.PartitionHeader]). It returns nil if the client should read all partitions.
 //
-// All workers write to a client's partition, so one worker's open transaction delays the replies of the others. Users
-// accept that by giving the replies topic more partitions than the commands topic.
+// With its own partition, a client needn't read every other client's replies. But all workers then write to that
+// partition, so one worker's open transaction delays the other workers' replies. The feature is therefore opt-in: it
+// applies only if the replies topic has more partitions than the commands topic.
 func (c *connection) chooseReplyPartitions(ctx context.Context) ([]int32, error) {
 	name := c.def.name + entityinfo.CommandsSuffix
 	topics, err := c.kafka.Topics(ctx, name, c.replies.topic)

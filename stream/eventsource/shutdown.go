@@ -22,7 +22,8 @@ type shutdowns struct {
 	begun map[*http.Server]context.Context
 }
 
-// limit returns a copy of a request's context that also ends some time after the request's server begins to shut down.
+// limit derives a context from a request's context. It is canceled once the server has been shutting down for the
+// grace period.
 func (s *shutdowns) limit(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	server, ok := ctx.Value(http.ServerContextKey).(*http.Server)

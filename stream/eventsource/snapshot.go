@@ -117,7 +117,7 @@ func (d *definition) missing(key string, version int64) error {
 
 // catchUp applies the events that the snapshot lacks. After an error, the snapshot must not be used.
 func (s *snapshot) catchUp(d *definition, history state.Reader, key string) (err error) {
-	if s.Version > 0 { // the usual case needs no scan
+	if s.Version > 0 { // most snapshots are up to date, which two lookups can confirm without a scan
 		_, hasLast, err := history.Get(nil, eventKey(key, s.Version))
 		_, hasNext, nextErr := history.Get(nil, eventKey(key, s.Version+1))
 		switch {

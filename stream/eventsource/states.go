@@ -26,7 +26,7 @@ import (
 func (e *Entity[S]) States(name string, events *topology.Stream[string, Event]) *topology.Table[string, S] {
 	return e.def.states(name, events).MapValues(func(row stateRow) S {
 		state, err := e.def.decodeState(row.State)
-		if err != nil { // advance has decoded the same bytes
+		if err != nil { // can't happen: advance has already decoded the same bytes
 			panic(err)
 		}
 		return as[S](state)
@@ -102,7 +102,7 @@ func (d *definition) advance(row stateRow, r *topology.Record[string, Event]) (s
 	return next, err
 }
 
-// maxLater limits stateRow.Later.
+// maxLater is the maximum number of unapplied events in stateRow.Later.
 const maxLater = 1000
 
 // stateAfter returns the state of a row after one more event.

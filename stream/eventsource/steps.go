@@ -54,7 +54,7 @@ func (h *handling) stepsOf(effects []effect) (steps []step) {
 func (h *handling) asStep(e effect) (step, bool) {
 	switch v := e.value.(type) {
 	case Sent:
-		if e.message.Kind == kindOutcome { // the command is invalid, and the saga sends itself the outcome
+		if e.message.Kind == kindOutcome { // the command was invalid, so the step is the error outcome that the saga sends itself
 			return step{Entity: h.def.name, Key: h.key}, true
 		}
 		return step{Entity: h.def.targets[reflect.TypeOf(v.Command)].name, Key: v.Key}, true
@@ -88,7 +88,7 @@ func (h *handling) awaitSteps(effects []effect) error {
 		if err != nil {
 			return err
 		}
-		if row == nil || row.Message.ID != e.message.ID { // the same decision has cancelled or replaced it
+		if row == nil || row.Message.ID != e.message.ID { // the same decision went on to cancel or replace the timeout
 			continue
 		}
 		row.AtLeastMS = row.Due.Sub(h.now).Milliseconds() / 2
@@ -105,7 +105,7 @@ func (h *handling) awaitSteps(effects []effect) error {
 
 func (row *pendingRow) awaitsSteps() bool { return row.AtLeastMS > 0 }
 
-// requestTicks arranges for a tick for each step that a timeout waits for. Repeating the request does no harm.
+// requestTicks sends or schedules the tick that will confirm each of a timeout's steps. It is safe to call repeatedly.
 func (a *agent) requestTicks(key string, timeout *pendingRow) (err error) {
 	if len(timeout.Steps) == 0 { // the row was written by an earlier release
 		return a.send(a.def.name, key, message{Kind: kindTick, ID: timeout.Message.ID, Name: timeout.Message.Name})
@@ -119,7 +119,7 @@ func (a *agent) requestTicks(key string, timeout *pendingRow) (err error) {
 			tick.Entity = a.def.name
 			tick.Key = key
 			err = a.send(s.Entity, s.Key, tick)
-		default: // a deploy has removed the other entity
+		default: // a deploy has removed the other entity, so confirm the step without it
 			err = a.send(a.def.name, key, tick)
 		}
 		if err != nil {
@@ -129,7 +129,8 @@ func (a *agent) requestTicks(key string, timeout *pendingRow) (err error) {
 	return nil
 }
 
-// attachTick stores a tick with a call, or sends it now if the call's first attempt is over.
+// attachTick arranges for tick to be sent once a call's first attempt has ended or has run for afterMS. If that has
+// already happened, it sends the tick now.
 func (a *agent) attachTick(key, callID string, tick message, afterMS int64) error {
 	call, err := a.get(callKey(key, callID))
 	switch {
@@ -157,17 +158,19 @@ func (a *agent) sendCallTicks(key string, call *pendingRow) error {
 	return nil
 }
 
-// shortestSlotCheckMS keeps a very short timeout from making its task spin.
+// shortestSlotCheckMS is the minimum interval for polling whether a queued call has started. Without it, a very short
+// timeout would make the task spin.
 const shortestSlotCheckMS = 10
 
-// tickForSlowCalls sends the ticks of the calls that have run for long enough.
+// tickForSlowCalls sends the ticks of calls whose first attempt is still running after TickAfterMS, so that a hanging
+// call can't hold back a timeout forever.
 func (a *agent) tickForSlowCalls() error {
 	now := a.ctx.WallTime()
 	for _, x := range a.attempts {
 		if len(x.row.Ticks) == 0 || x.ticked {
 			continue
 		}
-		if x.slot.IsWaiting() { // nothing wakes the task when the slot is granted
+		if x.slot.IsWaiting() { // poll, because the task isn't woken when the call gets its slot
 			a.ctx.WakeAt(now + max(x.row.TickAfterMS, shortestSlotCheckMS))
 			continue
 		}
@@ -198,7 +201,7 @@ func (a *agent) takeTick(key string, tick *message, appended time.Time) error {
 	}
 	// A saga sent this tick to learn when its preceding message was processed, so echo it back.
 	invalid := cmp.Or(checkName("key", tick.Key), checkName("id", tick.ID), checkName("name", tick.Name), checkName("cause", tick.Cause))
-	if invalid != nil || a.peer(tick.Entity) == nil { // during a deploy, the sender will ask again
+	if invalid != nil || a.peer(tick.Entity) == nil { // the peer may be unknown mid-deploy; drop the tick, and the sender will retry
 		return nil
 	}
 	return a.send(tick.Entity, tick.Key, message{Kind: kindTick, ID: tick.ID, Name: tick.Name, Cause: tick.Cause})

@@ -220,7 +220,7 @@ const maxProbes = 32
 // removing it from the input doesn't change the decoded value.
 func (s *strictness) checkCustom(t reflect.Type, whole any, path string) error {
 	decode := func() any {
-		data, _ := json.Marshal(whole) // it came from JSON
+		data, _ := json.Marshal(whole) // can't fail: the value was parsed from JSON
 		value := reflect.New(t).Interface()
 		if json.Unmarshal(data, value) != nil {
 			return nil
@@ -265,7 +265,7 @@ func (s *strictness) checkCustom(t reflect.Type, whole any, path string) error {
 	return compare(whole, parse(again), path)
 }
 
-// isEmpty reports whether JSON is a value that an encoder may leave out.
+// isEmpty reports whether parsed JSON is a zero value, which an encoder may omit.
 func isEmpty(tree any) bool {
 	switch v := tree.(type) {
 	case []any:
@@ -278,7 +278,8 @@ func isEmpty(tree any) bool {
 	return tree == nil || tree == "" || tree == false
 }
 
-// checkNumbers returns an error if JSON has a whole number that a float64 would round, as the decoder does for an interface.
+// checkNumbers returns an error if tree contains an integer that a float64 can't represent exactly. Decoding into an
+// interface uses float64, and would silently round such a number.
 func checkNumbers(tree any, path string) error {
 	switch tree := tree.(type) {
 	case json.Number:

@@ -72,9 +72,10 @@ func (c *connection) callUntilUnderstood(ctx context.Context, key string, m mess
 		}
 		refused = a.Error.err()
 		decided = decided || a.Withheld
-		// An attempt that the deadline cuts off would turn "nothing has changed" into an unknown outcome.
+		// Don't start an attempt that the deadline would probably interrupt. Its outcome would be unknown, whereas now we can
+		// still tell the caller that nothing has changed.
 		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < 2*(wait+time.Since(began)) {
-			<-ctx.Done() // so there is no further attempt, and the pause below fails
+			<-ctx.Done() // makes the pause below fail
 		}
 		if !pause.For(ctx, wait) {
 			return a, fmt.Errorf("eventsource: %s, key %q: %w: %w: deploy a version that understands it", c.def.name, key, refused, ctx.Err())
@@ -126,8 +127,9 @@ func omitUnlessIn(tree, needed any, name string) (omitted bool) {
 	return omitted
 }
 
-// withoutZeroFields returns a command's data without its zero fields, unless that would change the command. Fingerprints
-// are computed from this form, so it lets an old owner recognize a retry that a newer owner has decided.
+// withoutZeroFields returns a command's data without its zero fields, unless omitting them would change the decoded
+// command. Fingerprints are computed from the same form. An owner that can't decode the command can therefore still
+// recognize a retry by hashing the raw JSON.
 func (d *definition) withoutZeroFields(m message) json.RawMessage {
 	full := m.Data
 	_, command, err := d.input(&m)
@@ -139,7 +141,7 @@ func (d *definition) withoutZeroFields(m message) json.RawMessage {
 		return full
 	}
 	m.Data = short
-	if _, same, err := d.input(&m); err != nil || !reflect.DeepEqual(same, command) { // the type may have defaults
+	if _, same, err := d.input(&m); err != nil || !reflect.DeepEqual(same, command) { // decoding may fill an omitted field with a nonzero default
 		return full
 	}
 	return short
@@ -181,8 +183,8 @@ func (d *definition) fingerprint(m *message) (string, error) {
 	return same.fingerprint(), nil
 }
 
-// spellsOut reports whether the message has exactly the fields that a fingerprint was computed from. The comparison
-// doesn't need the command's type.
+// spellsOut reports whether the message's raw JSON, with its fields sorted, hashes to fingerprint. This recognizes a
+// retry even if the program can't decode the command.
 func (m *message) spellsOut(fingerprint string) bool {
 	data := jsontext.Value(m.Data).Clone()
 	if err := data.Format(jsontext.ReorderRawObjects(true)); err != nil {
@@ -198,7 +200,7 @@ func canonical(value any) (data jsontext.Value, err error) {
 	if value == nil {
 		return nil, nil
 	}
-	pointer := reflect.New(reflect.TypeOf(value)) // see marshal
+	pointer := reflect.New(reflect.TypeOf(value)) // so that pointer-receiver JSON methods are used
 	pointer.Elem().Set(reflect.ValueOf(value))
 	if data, err = jsonv2.Marshal(pointer.Interface(), withoutZeros); err == nil {
 		err = data.Format(jsontext.ReorderRawObjects(true))

@@ -9,7 +9,7 @@ import (
 
 // upgrade is a conversion registered with [Entity.Upgrade].
 type upgrade struct {
-	// convert returns a value of the type newer, or a slice of them if toSlice is set.
+	// convert upgrades an event. The newer field describes the result's type, or its element type if toSlice is set.
 	convert func(old Event) any
 	newer   dataType
 	toSlice bool
@@ -106,7 +106,7 @@ func (d *definition) upgrade(e Event) (_ []Event, err error) {
 	defer recoverTo(&err)
 	parts := d.appendUpgraded(nil, e)
 	switch {
-	case len(parts) == 0: // the key's versions would have a gap
+	case len(parts) == 0: // dropping the event would leave a gap in the key's versions
 		return nil, unclear("the upgrades of %s return no event: add an Upgrade to an event that leaves the state as it is", e.Type)
 	case len(parts) > 1 && e.Parts > 0:
 		return nil, unclear("it is a copy of one part of an event, and can't be split again: read topic %s-events instead", d.name)

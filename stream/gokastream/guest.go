@@ -106,10 +106,10 @@ func (g *Guest) Run(ctx context.Context, host stream.Host) error {
 // connections; if it is nil, plain TCP is used.
 func SaramaConfig(dial func(ctx context.Context, network, address string) (net.Conn, error)) *sarama.Config {
 	config := goka.DefaultConfig()
-	config.Version = sarama.V2_8_0_0 // KIP-464: replication factor -1
+	config.Version = sarama.V2_8_0_0 // recent enough to allow replication factor -1 (KIP-464)
 	config.Producer.RequiredAcks = sarama.WaitForAll
 	config.Producer.Idempotent = true
-	config.Net.MaxOpenRequests = 1 // sarama would reorder idempotent writes
+	config.Net.MaxOpenRequests = 1 // with more, sarama could reorder idempotent writes
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	if dial != nil {
 		config.Net.Proxy.Enable = true

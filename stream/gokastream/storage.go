@@ -55,7 +55,7 @@ type store struct {
 	size        int
 	batch       state.Batch
 	offset      int64
-	known       bool // offset is set
+	known       bool // whether offset is valid
 	checkpoint  time.Time
 	checkpoints int64 // offset of the last checkpoint
 	iterators   map[*iterator]struct{}
@@ -282,8 +282,8 @@ type iterator struct {
 	next       func() ([2][]byte, bool)
 	stop       func()
 	head       [2][]byte // first pair of the scan
-	some       bool      // head is valid
-	ahead      bool      // head is still to be returned
+	some       bool      // whether the scan found a first pair
+	ahead      bool      // whether Next has yet to return head
 	key, value []byte
 	err        error
 }

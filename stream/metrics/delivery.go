@@ -192,7 +192,7 @@ func (d *delivery) send(ctx context.Context, tenant string, samples []outgoing) 
 		return d.send(ctx, tenant, samples[len(samples)/2:])
 	case d.records > 1:
 		return fmt.Errorf("%w: %w", sink.ErrRejected, err)
-	case d.repeated && len(samples) == 1 && duplicate.MatchString(answer.text): // a server may not recognize a stale marker as equal
+	case d.repeated && len(samples) == 1 && duplicate.MatchString(answer.text): // already stored: servers may report a resent stale marker as a conflict
 		d.accepted = append(d.accepted, samples)
 	default:
 		d.rejected += len(samples)
@@ -202,7 +202,8 @@ func (d *delivery) send(ctx context.Context, tenant string, samples []outgoing) 
 	return nil
 }
 
-// shouldSplit reports whether samples that were rejected with an HTTP status should be sent again in two halves.
+// shouldSplit reports whether a rejected request should be resent in two halves, either because it was too large or
+// to isolate a record's bad samples.
 func (d *delivery) shouldSplit(status int) bool {
 	return status == http.StatusRequestEntityTooLarge || (d.records == 1 && d.maySearch())
 }
@@ -259,7 +260,7 @@ func (t *remoteTarget) post(ctx context.Context, tenant string, samples []outgoi
 		return err
 	}
 	defer response.Body.Close()
-	body, _ := io.ReadAll(io.LimitReader(response.Body, 1000)) // the status is what counts
+	body, _ := io.ReadAll(io.LimitReader(response.Body, 1000)) // ignore read errors, because the status code is enough
 	if response.StatusCode/100 == 2 {
 		return nil
 	}

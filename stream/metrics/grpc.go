@@ -52,7 +52,7 @@ func (p grpc) written(w http.ResponseWriter, q *request) int {
 	message := p.response(q)
 	w.Header().Set("Content-Type", grpcType)
 	w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
-	_, _ = w.Write(append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...)) // the sender may be gone
+	_, _ = w.Write(append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...)) // fails only if the sender has disconnected
 	return http.StatusOK
 }
 

@@ -37,7 +37,8 @@ type protocol interface {
 	failed(w http.ResponseWriter, status int, err error)
 }
 
-// statusError is an error with its HTTP status. Senders try again after 503, and give up after a status from 400 to 415.
+// statusError is an error with its HTTP status. Senders retry after status 503, but drop the samples after a status
+// from 400 to 415.
 type statusError struct {
 	status int
 	error
@@ -180,7 +181,7 @@ func (r *Receiver) receive(w http.ResponseWriter, request *http.Request, p proto
 	if err != nil {
 		return err
 	}
-	host, _, _ := net.SplitHostPort(request.RemoteAddr) // senders without an address count as one
+	host, _, _ := net.SplitHostPort(request.RemoteAddr) // senders without an address share one budget
 	held := 0
 	defer func() { r.buffered.release(host, held) }()
 	// Reserve memory only as bytes arrive, so that slow senders can't exhaust the budget.
@@ -191,7 +192,7 @@ func (r *Receiver) receive(w http.ResponseWriter, request *http.Request, p proto
 		held += bytes
 		return nil
 	}
-	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(time.Minute)) // not all servers support it
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(time.Minute)) // fails only if the server doesn't support deadlines
 	buffer := bodies.Get().(*[]byte)
 	defer bodies.Put(buffer)
 	body := (*buffer)[:0]

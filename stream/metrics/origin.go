@@ -36,8 +36,9 @@ func (p *point) isHistogramPart() bool {
 	return strings.HasSuffix(name, "_bucket") || strings.HasSuffix(name, "_count") || strings.HasSuffix(name, "_sum")
 }
 
-// hasFewEvents reports whether a point's counter or whole histogram is known to be small. Remote write spreads the parts of a
-// histogram over several requests, so only OTLP can show that for a classic histogram.
+// hasFewEvents reports whether a point's counter or histogram is known to have counted fewer than fewEvents events.
+// For a classic histogram, that is only known with OTLP, because remote write may send its count and its buckets in
+// different requests.
 func (p *point) hasFewEvents() bool {
 	switch {
 	case p.Histogram != nil:
@@ -95,7 +96,7 @@ func (seen instruments) judge(q *request) {
 			p.Origin = metric.MayHaveCounted
 		case isOfKnownProcess && p.hasFewEvents():
 			p.Origin = metric.Appeared
-		case p.isHistogramPart() && p.Time-p.Start > remembered: // otherwise partitions could judge its series differently
+		case p.isHistogramPart() && p.Time-p.Start > remembered: // decide here, or partitions could treat one histogram's series differently
 			p.Origin = metric.MayHaveCounted
 		}
 	}

@@ -166,7 +166,7 @@ func (t *translator) ownLabels() []pair {
 	for _, p := range t.own {
 		if last := len(labels) - 1; last < 0 || labels[last].name != p.name {
 			labels = append(labels, p)
-		} else if len(labels[last].value) <= metric.MaxLabelBytes { // otherwise the series is refused in any case
+		} else if len(labels[last].value) <= metric.MaxLabelBytes { // stop joining once the label is too long, since the series will be refused
 			labels[last].value += ";" + p.value
 		}
 	}

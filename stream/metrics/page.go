@@ -112,7 +112,7 @@ func exposed(s rollup.Sample) (*dto.Metric, dto.MetricType) {
 		return m, dto.MetricType_HISTOGRAM
 	}
 	side := func(buckets []rollup.Bucket) ([]*dto.BucketSpan, []float64) {
-		out := []*dto.BucketSpan{{Offset: new(int32(0)), Length: new(uint32(0))}} // it marks an empty histogram as native
+		out := []*dto.BucketSpan{{Offset: new(int32(0)), Length: new(uint32(0))}} // without a span, an empty histogram wouldn't be recognized as native
 		spans, counts := spansOf(buckets)
 		for i, span := range spans {
 			out = append(out[:i], &dto.BucketSpan{Offset: &span.Offset, Length: &span.Length})

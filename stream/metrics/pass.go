@@ -94,7 +94,8 @@ func (q *request) pass(p *point) {
 // so a rescale keeps each series in order.
 const passKeys = 16
 
-// passSpan limits the milliseconds between a record's oldest and newest sample, because a sink can only put whole records in time order.
+// passSpan limits the time between a record's oldest and newest sample, in milliseconds. A sink orders whole records,
+// so a wider record would deliver some samples far out of order.
 const passSpan = 60_000
 
 // writePassing writes the samples that pass through.

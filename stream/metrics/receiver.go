@@ -89,7 +89,8 @@ type Receiver struct {
 	buffered *budget
 	decoding *semaphore.Weighted
 
-	// failing is set at the start and after a failed write, until a write has reached all partitions. See topology/rollup/event_time.go.
+	// failing tells the rollup that senders may have a backlog to retry. It is set at startup and after a failed write,
+	// until a write has reached all partitions. See topology/rollup/event_time.go.
 	failing atomic.Bool
 
 	series            seriesTable
@@ -134,7 +135,8 @@ const (
 	// bytes across the receiver and the rollup. The reserve for small jobs and the unselected series can more than double
 	// the series count.
 	bytesPerSeries = 1000
-	// writeTimeout is shorter than senders' default request timeouts.
+	// writeTimeout limits a write to the topic. It is shorter than senders' default timeouts, so that they receive an
+	// error response instead of timing out.
 	writeTimeout = 9 * time.Second
 )
 
@@ -217,7 +219,7 @@ func (r *Receiver) write(ctx context.Context, q *request) error {
 		passing.Go(func() error { return r.writePassing(ctx, q) })
 	}
 	if err := cmp.Or(r.writer.WriteRecords(ctx, r.pack(q, failing)...), passing.Wait()); err != nil {
-		if !errors.Is(ctx.Err(), context.Canceled) { // a sender that hangs up says nothing about the cluster
+		if !errors.Is(ctx.Err(), context.Canceled) { // a sender that disconnects doesn't mean that the cluster is failing
 			r.failing.Store(true)
 		}
 		return err
@@ -288,7 +290,8 @@ func (r *Receiver) reportIdle(ctx context.Context) {
 	_ = r.writer.WriteRecords(ctx, records...) // on failure, later requests will close the windows
 }
 
-// findPartitions finds a key for each partition, once. A rollup stops if partitions are added later, because series would move.
+// findPartitions finds a record key that hashes to each partition. Once is enough, because a rollup stops if
+// partitions are added to its topic.
 func (r *Receiver) findPartitions(ctx context.Context) error {
 	r.mu.Lock()
 	found := r.keys != nil
@@ -341,7 +344,7 @@ func (r *Receiver) pack(q *request, failing bool) (records []*topology.Record[st
 		r.written[partition] = lastRecord{q.now, max(q.reached(), r.written[partition].newest)}
 	}
 	for partition, points := range byPartition {
-		marksEmptyRequest := partition == 0 && len(q.points) == q.leftOut // a refusal needs at least one record
+		marksEmptyRequest := partition == 0 && len(q.points) == q.leftOut // refusals reach the rollup in a record, so write one even without samples
 		needsEmptyBatch := len(points) == 0 && (failing || r.written[partition].needsUpdate(q) || marksEmptyRequest)
 		if needsEmptyBatch {
 			add(partition, nil)

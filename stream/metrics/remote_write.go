@@ -195,7 +195,7 @@ func decodeV1Label(label []byte) (p pair, err error) {
 
 // decodeV1Series fully decodes a TimeSeries message. key is the seriesTable key, or 0 to compute it from the labels.
 func decodeV1Series(series []byte, key uint64, q *request) (err error) {
-	var samples []byte // from the first field that is not a label
+	var samples []byte // the message from its first non-label field onward
 	var field easyproto.FieldContext
 	for rest := series; len(rest) > 0; series = rest {
 		if rest, err = field.NextField(series); err != nil {

@@ -24,7 +24,7 @@ import (
 // But c1 could also be out of order because someone else writes that series. So other series have to confirm the conclusion, and
 // each series' newest stored sample is sent again, to be accepted or reported.
 
-// witnesses is the number of series that have to confirm a probe.
+// witnesses is how many series must agree before we conclude that the server has stored part of a batch.
 const witnesses = 6
 
 // These patterns match the errors that Prometheus, Thanos and Mimir return for a sample that isn't newer than its
@@ -34,7 +34,8 @@ var (
 	duplicate  = regexp.MustCompile(`duplicate sample`)
 )
 
-// step holds the indexes of two consecutive samples in a series. The earlier sample is out of order once the later one is stored.
+// step holds the indexes of two consecutive samples in a series. If the server rejects the earlier sample as out of
+// order, it has probably stored the later one.
 type step struct {
 	earlier, later int
 	isFirst        bool
@@ -137,10 +138,10 @@ func (d *delivery) skipStored(ctx context.Context, tenant string, samples []outg
 	return append(rest, samples[stored:]...), err
 }
 
-// offerRecomputed sends the results that a reset has computed again, and returns the other samples.
+// offerRecomputed sends the results that were recomputed after a reset, and returns the remaining samples.
 //
-// Prometheus already has these results and rejects them, whereas a new server accepts them. Searching a day's history for the
-// rejected ones would delay the live results for hours, so a rejected request is given up as a whole.
+// A server that already has these results will reject them, whereas a new server will accept them. Bisecting a day's
+// history to find the rejected samples would delay live results for hours, so a rejected request is dropped entirely.
 func (d *delivery) offerRecomputed(ctx context.Context, samples []outgoing) ([]outgoing, error) {
 	var recomputed []outgoing
 	for i := range samples {

@@ -60,7 +60,8 @@ type request struct {
 type point struct {
 	metric.Point
 	key uint64
-	// isLeftOut is set if the sample is acknowledged but not written to the topic.
+	// class records how the rules match the series. isLeftOut is set if the sample is acknowledged but not written to the
+	// topic.
 	class     class
 	isLeftOut bool
 	// isNew is set if the receiver has never written this series. needsLabels is set if the labels must be written along

@@ -274,7 +274,7 @@ func (t *seriesTable) written(q *request) {
 // sweep removes the entries that have been idle for too long, once a minute.
 func (t *seriesTable) sweep(now time.Time) {
 	elapsed := now.Unix()/60 - t.swept
-	if elapsed <= 0 && elapsed > -seriesMinutes { // a slow request can be from an earlier minute
+	if elapsed <= 0 && elapsed > -seriesMinutes { // tolerate small steps back: a slow request can be from an earlier minute
 		return
 	}
 	t.swept += elapsed

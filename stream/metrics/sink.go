@@ -42,8 +42,8 @@ func AwaitResults(config rollup.Config) RemoteWriteOption {
 	return func(t *remoteTarget) { t.order.Delay = min(grace+grace/4+closingTime, lead/2) }
 }
 
-// lead is how far a sample may overtake others. By default, Prometheus accepts samples that are up to an hour older than its newest
-// one, which leaves 55 minutes for senders that lag.
+// lead is how far in sample time one partition may run ahead of the others. By default, Prometheus accepts samples up
+// to an hour older than its newest one, so this leaves 55 minutes for senders that lag.
 const lead = 5 * time.Minute
 
 // RemoteWrite returns a target for topology.Stream.ToSink that sends samples using remote write 1.0, which
@@ -147,7 +147,7 @@ func newRemoteTarget(address string, opts []RemoteWriteOption) *remoteTarget {
 	t.order.Lead = lead
 	t.order.Server = fmt.Sprintf("%s %v %p", address, t.header, t.client) // different credentials may select a different tenant
 	client := *t.client
-	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse } // a login page would answer 200
+	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse } // a redirect to a login page would look like success
 	t.client = &client
 	t.tenants.fixed = t.header.Get(tenantHeader)
 	return t

@@ -75,7 +75,7 @@ func (t *tenants) split(ctx context.Context, samples []outgoing) map[string][]ou
 // take rewrites a sample's tenant label for the server, and returns the X-Scope-OrgID value to send, or "".
 func (t *tenants) take(s *outgoing) string {
 	tenant := ""
-	if strings.Contains(string(s.Labels), metric.TenantLabel) { // faster than Get
+	if strings.Contains(string(s.Labels), metric.TenantLabel) { // a quick check that usually avoids the slower Get
 		tenant = s.Labels.Get(metric.TenantLabel)
 	}
 	switch {

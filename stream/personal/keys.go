@@ -143,7 +143,7 @@ func (k *keys) of(id string) (secret, error) {
 	}
 }
 
-// tombstones returns the tombstones that are missing.
+// tombstones returns the tombstones still needed to remove erased people's records from the topic.
 func (k *keys) tombstones() (records []plan.Record) {
 	k.mu.RLock()
 	defer k.mu.RUnlock()

@@ -25,7 +25,7 @@ func encode(pointer any) ([]byte, error) {
 	if field := shape.Omitted(t, "json()"); field != "" {
 		return nil, fmt.Errorf(`personal: a %v would come back without its field %s: remove the tag json:"-", or seal another type`, t, field)
 	}
-	plain, err := jsonv2.Marshal(pointer, json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false)) // a big.Int needs the pointer
+	plain, err := jsonv2.Marshal(pointer, json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false)) // a pointer, for marshal methods such as big.Int's
 	if err != nil {
 		return nil, fmt.Errorf("personal: JSON cannot encode this %v: use valid UTF-8 and finite numbers, and check its marshal methods", t)
 	}

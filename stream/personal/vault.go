@@ -166,7 +166,7 @@ func (v *Vault) Open[T any](ctx context.Context, data Data[T]) (value T, err err
 func (v *Vault) open(ctx context.Context, text string, value any) error {
 	person, sealed, _ := split(text)
 	s, err := v.secretOf(ctx, person)
-	if errors.Is(err, ErrNoKey) { // another process may have created it a moment ago
+	if errors.Is(err, ErrNoKey) { // another process may have just created the key
 		if err := v.topic.Sync(ctx); err != nil {
 			return fmt.Errorf("personal: look for a key: %w", err)
 		}
@@ -223,7 +223,8 @@ func (v *Vault) Close() {
 // secretOf returns a person's secret. It first renews an expired lease, so it never misses an erasure that is older
 // than v.lease.
 func (v *Vault) secretOf(ctx context.Context, person string) (secret, error) {
-	// The monotonic clock stops while a machine is suspended, and the wall clock can be set back. So both must agree.
+	// Treat the lease as expired if either clock says so. The monotonic clock stops while a machine is suspended, and the
+	// wall clock can be set back.
 	if at := v.renewed.Load(); at == nil || time.Since(*at) > v.lease || time.Since(at.Round(0)) > v.lease {
 		if _, err := v.heartbeats.Fresh(ctx); err != nil {
 			return secret{}, fmt.Errorf("personal: the vault cannot find out whether the person has been erased: %w", err)

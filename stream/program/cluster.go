@@ -58,7 +58,7 @@ func (o *options) connect(ctx context.Context, name string, log, appLog zerolog.
 		if o.given["listen"] {
 			log.Warn().Msg("--listen has no effect, because the program uses a cluster and starts no broker: to set the HTTP address, use --http")
 		}
-		// The state belongs to the cluster that holds its changelogs.
+		// Use a separate state directory per cluster, because stores are only valid with that cluster's changelogs.
 		c.config.StateDir = filepath.Join(c.dir, "cluster-"+fileName(strings.Join(to.Bootstrap, ",")), "state")
 	}
 	if err == nil {

@@ -160,7 +160,7 @@ func (o *options) checkConflicts() error {
 		return err
 	}
 	if err := o.checkReplay(); err != nil || o.given["replay"] {
-		return err // a replay runs no parts
+		return err // the remaining checks only apply to a running app
 	}
 	if o.drain && (o.reset || o.untilEnd) {
 		return errors.New("--drain leaves the input unread: leave out --reset and --until-end")

@@ -13,7 +13,7 @@ import (
 
 const (
 	pipeSampleInterval = 100 * time.Millisecond
-	// liveSamples is how many consecutive samples must find the program waiting for input.
+	// liveSamples is how many consecutive checks must find a read blocked before the pipe counts as live. See [inputPipe].
 	liveSamples = 10
 	// noticeSamples is how many samples to take before logging why no table has been printed yet.
 	noticeSamples = 300

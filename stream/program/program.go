@@ -86,13 +86,13 @@ type Part struct {
 	declare func(*topology.Topology)
 	// start is called before the app starts.
 	start func(context.Context, *Running) error
-	// run runs alongside the app. It can return errProcessed to end the program once all input is processed.
+	// run is called alongside the app. It can return errProcessed to end the program once all input is processed.
 	run func(context.Context, *Running) error
 	// adds records whether the part registers HTTP handlers.
 	adds adding
 	// end is called after the app has processed all input and has stopped.
 	end func(context.Context, *Running) error
-	// reload is set by Reload, and lasting by GoAcrossReloads.
+	// reload is set by Reload. lasting is the function passed to GoAcrossReloads.
 	reload  *reloader
 	lasting func(context.Context, *Running) error
 }

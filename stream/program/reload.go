@@ -131,7 +131,7 @@ func (l *reloader) runUntilReload(ctx context.Context, o *options, v version, r 
 				return &loaded, <-ended
 			}
 			l.fail(err)
-			reloaded = false // the metric describes the last attempt
+			reloaded = false // don't let an earlier reload's late success hide this failure
 		}
 	}
 }

@@ -59,7 +59,7 @@ func hasFiniteInput(p *plan.Physical) bool {
 			}
 		}
 	}
-	return len(p.Feeds) > 0 && len(p.Entities) == 0 // anybody can send commands to an entity
+	return len(p.Feeds) > 0 && len(p.Entities) == 0 // an entity's input never ends, since commands can arrive at any time
 }
 
 func (r *Running) restartSource(ctx context.Context, name string) error {

@@ -92,7 +92,7 @@ func (r *Running) logOtherSettings(ctx context.Context, topic string, partitions
 	if declared.Partitions > 0 && declared.Partitions != partitions {
 		differences = append(differences, fmt.Sprintf("%d partitions instead of %d", partitions, declared.Partitions))
 	}
-	declared.AppendTime = false // the app updates this setting itself
+	declared.AppendTime = false // don't report this setting, because the app corrects it
 	if want := declared.Config(); len(want) > 0 {
 		found, _ := r.client.TopicConfigs(ctx, topic) // best effort, since the program may lack permission
 		for _, name := range slices.Sorted(maps.Keys(want)) {

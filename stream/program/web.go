@@ -104,7 +104,7 @@ func (w *web) ServeHTTP(out http.ResponseWriter, request *http.Request) {
 	routed := request.WithContext(ctx)
 	w.route(response, routed)
 	request.Pattern = routed.Pattern             // the tracer names its span after the pattern
-	request.MultipartForm = routed.MultipartForm // the server removes the form's files
+	request.MultipartForm = routed.MultipartForm // copy it back, so that the server removes the form's temporary files
 }
 
 func (w *web) route(out http.ResponseWriter, request *http.Request) {
@@ -152,7 +152,7 @@ func (w *web) run(ctx context.Context, r *Running) error {
 	case <-ctx.Done():
 		return nil
 	case err := <-w.failed:
-		if errors.Is(err, http.ErrServerClosed) { // outlast has closed the port
+		if errors.Is(err, http.ErrServerClosed) { // expected: web.outlast closed the port for a graceful shutdown
 			<-ctx.Done()
 			return nil
 		}

@@ -127,7 +127,7 @@ func (t *Tracer) Handler(next http.Handler) http.Handler {
 		returned := false
 		defer func() {
 			span := trace.SpanFromContext(r.Context())
-			if !returned { // otelhttp describes only requests whose handlers return
+			if !returned { // the handler panicked, so otelhttp won't set the span's status or route
 				span.SetStatus(codes.Error, "the handler has panicked")
 				if path := strings.IndexByte(r.Pattern, '/'); path >= 0 {
 					span.SetName(r.Method + " " + r.Pattern[path:])
@@ -144,7 +144,8 @@ func (t *Tracer) Handler(next http.Handler) http.Handler {
 // Flush exports all finished spans. It does nothing unless the provider has a ForceFlush method, as the SDK's
 // provider does.
 func (t *Tracer) Flush(ctx context.Context) error {
-	// Until a global provider is set, OpenTelemetry gives out a stand-in, which passes spans on but cannot flush.
+	// If New was called before the global provider was set, t.provider is a stand-in that forwards spans but can't flush.
+	// So try the current global provider too.
 	for _, provider := range []trace.TracerProvider{t.provider, otel.GetTracerProvider()} {
 		if p, ok := provider.(interface{ ForceFlush(context.Context) error }); ok {
 			return p.ForceFlush(ctx)

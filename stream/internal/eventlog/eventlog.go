@@ -29,7 +29,7 @@ import (
 type Log struct {
 	Client *client.Client
 	Entity *entityinfo.Entity
-	// Partitions and Replication are for topics that do not exist yet.
+	// Partitions and Replication are used when an import has to create topics.
 	Partitions  int32
 	Replication int16
 	Logger      zerolog.Logger
@@ -276,7 +276,7 @@ func (l *Log) createTopics(ctx context.Context) (int32, error) {
 	return int32(len(events.Partitions)), err
 }
 
-// write writes the new events that check has seen, and the outcomes of the file's commands.
+// write writes the file's new events and their commands' outcomes. [importing.check] must have validated the file.
 func (im *importing) write(ctx context.Context, w *offline.Writer, lines io.ReadSeeker, partitions int32) (added int64, err error) {
 	errChanged := errors.New("the file has changed during the import")
 	outcomes, err := im.newOutcomeWriter(ctx, w, partitions)

@@ -20,7 +20,7 @@ const maxLineBytes = 8 << 20
 type lineRef struct {
 	offset int64
 	size   int
-	// timeMS is the event's time, or afterAllEvents for a note.
+	// timeMS is the sort key: the event's time, or afterAllEvents if the line is a [note].
 	timeMS int64
 }
 
@@ -36,7 +36,7 @@ func (im *importing) eachLine(ctx context.Context, file io.ReadSeeker, eachNote 
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return fmt.Errorf("the input is read twice, so it must be a seekable file: %w", err)
 	}
-	var start, end int64 // of the current line
+	var start, end int64 // byte offsets of the current line
 	s := bufio.NewScanner(file)
 	s.Buffer(nil, maxLineBytes)
 	s.Split(func(data []byte, atEOF bool) (int, []byte, error) {
@@ -63,10 +63,10 @@ func (im *importing) eachLine(ctx context.Context, file io.ReadSeeker, eachNote 
 	return nil
 }
 
-// eachLineByTime reads the lines that eachLine has found again, ordered by the events' times.
+// eachLineByTime rereads the file's lines in event time order. eachLine must have run first.
 //
 // A file may list one key's whole year before the next key's January. If the topic had that order, windows over the
-// events would drop January as late. Each key's events keep their order, because their times never go back.
+// events would drop January as late. Sorting preserves each key's order, because a key's times never decrease.
 func (im *importing) eachLineByTime(ctx context.Context, file io.ReadSeeker, eachNote noteFunc, each eventFunc) error {
 	slices.SortFunc(im.lines, func(a, b lineRef) int {
 		return cmp.Or(cmp.Compare(a.timeMS, b.timeMS), cmp.Compare(a.offset, b.offset))

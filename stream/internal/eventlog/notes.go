@@ -46,8 +46,10 @@ const useSavepoint = "to keep that work, move the app with a savepoint (--save a
 
 func (l *Log) pendingTopic() string { return l.Entity.Name + "-pending" }
 
-// exportNotes writes what an import has to know besides the events. before is the pending work at the start of the
-// export. A running app may have finished that work since, with events that came too late for the export.
+// exportNotes writes the outcomes of commands without events, and a count of the pending work.
+//
+// The before parameter is the work that was pending when the export started. It is reported even if a running app has
+// since finished all work, because the resulting events may have missed the export.
 func (l *Log) exportNotes(ctx context.Context, to io.Writer, before pendingWork) error {
 	if err := l.exportOutcomes(ctx, to); err != nil {
 		return err

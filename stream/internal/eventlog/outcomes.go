@@ -89,7 +89,7 @@ type outcomeWriter struct {
 	*importing
 	to         *offline.Writer
 	partitions int32
-	// known holds the rows so far, by the hash of their keys.
+	// known holds the rows that are already in the topic, keyed by a hash of the row key.
 	known map[uint64]outcome
 }
 

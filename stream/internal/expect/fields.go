@@ -30,15 +30,15 @@ const mostElements, mostMembers = 4, 200
 // The topic's earlier values must confirm that: see [history].
 type Fields struct {
 	root *shape.Object
-	// recent has the objects in each recent value, the oldest value first.
+	// recent holds the JSON objects found in each recent value, oldest value first.
 	recent [][]object
 	// added counts the values since the last call of Missing.
 	added int
-	// histories has the suspects that were already looked up.
+	// histories caches what older records showed about each suspected rename, so that they are searched only once.
 	histories map[suspect]*history
 }
 
-// mostHistories limits the memory if a producer keeps inventing names.
+// mostHistories caps Fields.histories, in case a producer keeps inventing field names.
 const mostHistories = 10_000
 
 // LookBack reads a bounded number of a topic's values, starting as far back as it can. It delivers each partition's
@@ -48,7 +48,7 @@ type LookBack func(each func(partition int, value []byte)) error
 // object is a JSON object that was decoded into a struct.
 type object struct {
 	of *shape.Object
-	// known says for each of the struct's fields whether the object has it. unknown has the object's other members.
+	// known[i] is set if the object contains the struct's ith field. unknown holds the JSON members that match no field.
 	known   []bool
 	unknown map[string]shape.Kind
 	tag
@@ -56,9 +56,9 @@ type object struct {
 
 // tag says which type of event an object belongs to.
 type tag struct {
-	// eventType has the values of the members that usually name a type of event, or is "".
+	// eventType is built from the values of discriminator members such as "type". It is "" if there are none.
 	eventType string
-	// typeIsRead is set if the program has a field for such a member.
+	// typeIsRead is set if the program's struct has a field for a discriminator member.
 	typeIsRead bool
 }
 
@@ -150,10 +150,10 @@ func byStruct(values [][]object) map[*shape.Object][]object {
 	return objects
 }
 
-// Missing describes each field that is misspelled or renamed. The values that were added since the last call come from several
-// partitions in no particular order, so all of them must lack the field.
+// Missing describes each field that is misspelled or renamed. A field counts as missing only if all values added
+// since the last call lack it, because those values come from several partitions and we can't tell which is newest.
 //
-// Missing calls lookBack only if it has a new suspect, and returns that call's error.
+// When Missing first suspects a field, it calls lookBack to check older values. Any error comes from that call.
 func (f *Fields) Missing(lookBack LookBack) (found []string, err error) {
 	latest := f.recent[max(0, len(f.recent)-max(f.added, absentFrom)):]
 	f.added = 0
@@ -194,7 +194,7 @@ func (f *Fields) noteReturns(recent map[*shape.Object][]object) {
 	}
 }
 
-// lookUp finds the histories of all new suspects, in one pass.
+// lookUp builds a history for each new suspect, in a single pass over the topic's older values.
 func (f *Fields) lookUp(suspects []suspect, recent map[*shape.Object][]object, lookBack LookBack) error {
 	if len(f.histories) > len(suspects)+mostHistories {
 		clear(f.histories)
@@ -238,10 +238,12 @@ func suspectsIn(recent map[*shape.Object][]object) (suspects []suspect) {
 	return suspects
 }
 
-// replacements returns the unknown members that may have taken a missing field's place.
+// replacements returns the unknown JSON members that may be a missing field's new name.
 //
-// A name that is nearly the same is enough evidence. Any other member must be in most objects of its event types, and must
-// have the field's JSON type or begin with the field's name.
+// A member qualifies if its name is nearly the same as the field's. Otherwise it must meet two conditions:
+//
+//   - It appears in most objects of the event types that use it.
+//   - It has the field's JSON type, or its name starts with the field's name.
 func replacements(field shape.Member, objects []object) (names []string) {
 	fitting := map[string]int{}
 	perType := map[string]int{}
@@ -289,7 +291,7 @@ func mayHaveSeveralShapes(objects []object) bool {
 		return slices.ContainsFunc(objects, func(o object) bool { return o.hasFieldBeyond(first) && first.hasFieldBeyond(o) })
 	}
 	typesDiffer := slices.ContainsFunc(objects, func(o object) bool { return o.eventType != first.eventType })
-	if !typesDiffer { // a program that reads the type probably expects others too
+	if !typesDiffer { // only one type was seen, but a program that reads the type probably expects more
 		return first.typeIsRead
 	}
 	return slices.ContainsFunc(objects, func(o object) bool {
@@ -327,7 +329,7 @@ func isMisspelling(a, b string) bool {
 		i++
 	}
 	if len(short) < len(long) {
-		addsLetter := long[i] >= 'a' // and not a digit, as in "address2"
+		addsLetter := long[i] >= 'a' // an added digit, as in "address2", isn't a typo
 		return addsLetter && short[i:] == long[i+1:]
 	}
 	return i+1 < len(long) && short[i] == long[i+1] && short[i+1] == long[i] && short[i+2:] == long[i+2:]

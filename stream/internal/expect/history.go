@@ -23,11 +23,12 @@ type history struct {
 	hasOtherTypes bool
 	// hadField is set if any object had the field, and hadBoth if one also had the replacement.
 	hadField, hadBoth bool
-	// stretches has each partition's current stretch.
+	// stretches holds each partition's current run of objects that lack the replacement.
 	stretches map[int]stretch
-	// replaced is set if the replacement has ended a long stretch in which the field was usual.
+	// replaced is set if a long run of objects mostly had the field, and then the replacement appeared.
 	replaced bool
-	// beginnings adds up the first stretches of all partitions. returned is set if the field has also occurred after them.
+	// beginnings counts the objects that precede the replacement's first appearance, summed over all partitions. returned
+	// is set if the field was seen again after that point.
 	beginnings stretch
 	returned   bool
 }
@@ -81,7 +82,8 @@ func (s stretch) with(hasField bool) stretch {
 	return s
 }
 
-// showsRename reports whether the field was usual until the replacement appeared. A few earlier objects are enough if the change was clean.
+// showsRename reports whether most objects had the field until the replacement appeared. If the field was never seen
+// again, a few earlier objects are enough evidence.
 func (h *history) showsRename() bool {
 	isClean := !h.returned && !h.hadBoth
 	isConclusive := isClean || h.beginnings.objects >= plan.FewestRecords
@@ -96,6 +98,6 @@ func (h *history) confirms(s suspect, recent []object) bool {
 	case isMisspelling(s.of.Members[s.field].Name, s.replacement):
 		return !h.hadBoth
 	}
-	// A field that has never occurred could still belong to a rare type of event.
+	// Report a field that has never occurred, unless it could belong to a rare event type that we haven't seen.
 	return !h.hadField && !h.hasOtherTypes && !mayHaveSeveralShapes(recent)
 }

@@ -62,7 +62,8 @@ func reaches(sub *plan.SubTopology, from, to string) bool {
 	return reached[to]
 }
 
-// Topics returns the topics whose ends a snapshot must have. It is empty if the app declares no expectations.
+// Topics returns the topics whose end offsets must be in the snapshots passed to Observe. It returns none if the app
+// declares no expectations.
 func (j *Judge) Topics() (topics []string) {
 	for _, c := range j.checks {
 		topics = append(topics, slices.Concat(c.upstream...)...)
@@ -91,8 +92,8 @@ func (j *Judge) Observe(s *progress.Snapshot) map[string][]string {
 	return unmet
 }
 
-// tallyIn adds up the latest tallies of all tasks. It finds none while some tasks still run a program without the expectation,
-// because the records may all be in their partitions.
+// tallyIn sums the latest tallies of all tasks. found is false while some tasks still run a version without the
+// expectation. Those tasks don't count their records, so the sum could raise a false alarm.
 func (c *check) tallyIn(s *progress.Snapshot) (sum checkpoint.Tally, found bool) {
 	var latest []*checkpoint.Task // by partition
 	for _, topic := range c.sources {
@@ -166,7 +167,8 @@ func (c *check) judgeSilence(s *progress.Snapshot, tally checkpoint.Tally) strin
 // the record became overdue. Those offsets are fixed, so the wait ends even if the app always has some lag.
 type silence struct {
 	since int64
-	// stages are the upstream topics that remain to be passed, and ends the offsets to reach in the first stage.
+	// stages lists the groups of upstream topics that the app has yet to catch up on, in data flow order. ends holds the
+	// offsets that it must reach in stages[0].
 	stages [][]string
 	ends   map[string][]int64
 }

@@ -49,9 +49,9 @@ const (
 	// readGap and longestPause are the minimum and maximum pause between snapshots while someone is waiting.
 	readGap      = 2 * time.Millisecond
 	longestPause = 256 * time.Millisecond
-	// snapshotLife is the time for which a snapshot is trusted to show the present layout.
+	// snapshotLife is how long a snapshot may be reused before checking again whether the plan or the topics have changed.
 	snapshotLife = time.Second
-	// keptProofs is the number of proofs that are kept for each route, and proofGap the time between them.
+	// keptProofs is how many finished waits are cached per route. The older entries are at least proofGap apart.
 	keptProofs = 8
 	proofGap   = time.Second
 )
@@ -152,7 +152,7 @@ func (t *Tracker) follow(ctx context.Context, at progress.Position, to []string)
 	r := route{at.Topic, strings.Join(to, " ")}
 	var p *proof
 	for began := time.Now(); ; {
-		if p == nil || p.layout != v.layout { // the offsets of another layout mean nothing
+		if p == nil || p.layout != v.layout { // start over if the plan or topics changed, since the old offsets no longer apply
 			if err := v.check(t.app, at); err != nil {
 				return nil, err
 			}
@@ -170,7 +170,7 @@ func (t *Tracker) follow(ctx context.Context, at progress.Position, to []string)
 			t.remember(r, p)
 			return p.Ends, nil
 		}
-		if len(p.Ends) > passed { // the next stage may be quick, however long the last one took
+		if len(p.Ends) > passed { // a stage has finished, so reset the backoff for the next one
 			began = time.Now()
 		}
 		pause.For(ctx, untilNextRead(began, time.Now()))

@@ -25,7 +25,7 @@ type Intake struct {
 	judge   Judge
 	inbox   *client.Inbox
 	feeds   map[*client.Cursor]*Feed
-	fetched []*client.Fetched // reused
+	fetched []*client.Fetched // scratch buffer for Take
 }
 
 // Judge decides what happens to unreadable batches.
@@ -84,10 +84,10 @@ type Feed struct {
 	next    int64         // offset after the last chunk
 	pause   time.Duration // current backoff for an unreadable batch, or 0
 	backlog []*client.Fetched
-	inUse   []*client.Fetched // records aliases their bytes
+	inUse   []*client.Fetched // kept alive because the decoded records point into them
 	records *client.Records   // nil without a chunk
-	held    int               // memory of records, and of the batch that is partly decoded
-	share   int               // the fetcher's Share when records was decoded
+	held    int               // bytes used by the decoded records and any partly decoded batch
+	share   int               // this feed's share of the fetch buffer at the last decode
 	chunk   worker.Chunk
 	// unreadable is set if the batch after the current chunk can't be read.
 	unreadable *client.UnreadableError

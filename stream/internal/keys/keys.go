@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	// falseName limits the probability that a sample names the wrong partitioner. It is low, because an app takes
-	// samples for years.
+	// falseName is the acceptable probability that a sample identifies the wrong partitioner. It is tiny because an app
+	// keeps sampling for years, and the chances add up.
 	falseName = 1e-11
 	// follows is the fraction of misplaced keys that the right partitioner is expected to predict. It is below 1 because
 	// producers may choose a few records' partitions explicitly.
@@ -55,7 +55,7 @@ type Sample struct {
 	seen       map[uint64]struct{} // hashes of the keys, because each key counts once
 	records    int
 	strays     int
-	weights    [len(others)]float64 // logarithms of the products
+	weights    [len(others)]float64 // log of each candidate partitioner's product of weights
 }
 
 // Add adds the key of a record, which can be nil, and reports whether the sample is complete. partitions is the number

@@ -66,7 +66,8 @@ func (w *Watch) conclude(now time.Time) {
 	} else {
 		w.others = 0
 	}
-	// When a topic gets more partitions, producers may use them before the app knows them.
+	// Report an unknown partitioner only after two samples in a row. A single sample can be wrong if producers start
+	// using added partitions before the app learns of them.
 	if by == plan.KafkaHash || (by == plan.OtherHash && w.others < 2) {
 		return
 	}

@@ -63,7 +63,7 @@ func (m *Member) removeFormer(ctx context.Context, path string) error {
 	}
 	if m.removeMember(ctx, former, "restarted") {
 		m.log.Info().Str("member", former.Member).Msg("removed this process's previous member from the group")
-		m.abortTransactions(ctx, former, m.cfg.Workers) // this process's workers have already aborted the lower-numbered ones
+		m.abortTransactions(ctx, former, m.cfg.Workers) // IDs below Workers were fenced when our own workers started
 	}
 	return nil
 }

@@ -65,7 +65,7 @@ func (l *LivenessListener) accept(ctx context.Context) {
 		select {
 		case watchers <- struct{}{}:
 			l.wait.Go(func() {
-				_, _ = io.WriteString(conn, l.token) // hold notices a broken connection
+				_, _ = io.WriteString(conn, l.token) // if the write fails, hold will fail too and close the connection
 				hold(ctx, conn)
 				<-watchers
 			})

@@ -41,7 +41,7 @@ type Config struct {
 	// Disk holds the stores. If it has checkpoints for a task, the group leader prefers to assign that task to this
 	// process.
 	Disk state.Backend
-	// Goal has the settings for assignments. The member adds the tasks.
+	// Goal configures the assignment algorithm. The Member fills in the list of tasks.
 	Goal assign.Goal
 	// FormerTimeout limits the wait for StateDir's previous user to answer, since its address may no longer exist.
 	FormerTimeout time.Duration
@@ -95,7 +95,7 @@ type Member struct {
 	updating  sync.Mutex
 	mu        sync.Mutex
 	process   string           // part of the transactional ids, see processID
-	placement assign.Placement // replaced, never changed
+	placement assign.Placement // copy-on-write
 	asked     uint64           // number of assignments that this process has requested
 }
 
@@ -111,7 +111,7 @@ func New(cfg Config) (m *Member, err error) {
 	}
 	m.open, m.close = context.WithCancel(context.Background())
 	read, _, _ := cfg.Plan.Topics(cfg.App)
-	for _, t := range cfg.Topics.Manifest().Repartitions { // a group expires the offsets of unsubscribed topics, but sinks need theirs
+	for _, t := range cfg.Topics.Manifest().Repartitions { // subscribe to sink topics too, or the group would expire their offsets
 		read = append(read, t.Topic)
 	}
 	m.Group = cfg.Client.NewGroup(client.GroupConfig{

@@ -21,7 +21,7 @@ func (m *Member) listenForPeers() error {
 	if m.cfg.LivenessListen == LivenessOff || m.cfg.InstanceID != "" {
 		return nil
 	}
-	host, port, _ := net.SplitHostPort(cmp.Or(m.cfg.LivenessListen, ":0")) // the configuration was checked
+	host, port, _ := net.SplitHostPort(cmp.Or(m.cfg.LivenessListen, ":0")) // can't fail: the address was already validated
 	host = cmp.Or(host, m.cfg.Client.LocalHost())
 	if host == "" {
 		m.log.Debug().Msg("no liveness port, because the connections to brokers do not use TCP")

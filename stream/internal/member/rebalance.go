@@ -26,7 +26,7 @@ func (m *Member) protocol() string {
 	for i := range m.cfg.Plan.SubTopologies {
 		var topics []string
 		for _, s := range m.cfg.Plan.SubTopologies[i].Sources {
-			if !s.Redrive { // another version of Leat may not know it
+			if !s.Redrive { // omit redrive topics, so that Leat versions without them compute the same hash
 				topics = append(topics, s.FullName(m.cfg.App))
 			}
 		}
@@ -64,7 +64,7 @@ func (m *Member) held() (standbys []plan.TaskID, out []assign.Restored) {
 		sum, followed := reached[id]
 		if !followed && disk != nil {
 			for _, spec := range specs {
-				// A checkpoint of a deleted changelog is useless.
+				// Ignore the checkpoint if the changelog has been recreated since.
 				log := m.cfg.Topics.LastID(plan.ChangelogTopic(m.cfg.App, spec))
 				if p, ok := disk.Held(id.String(), spec.Name); ok && !spec.InMemory && p.Log.Matches(log) {
 					sum += uint64(max(0, p.Offset))
@@ -184,7 +184,7 @@ func (m *Member) lead(ctx context.Context, joined []client.Member) ([]client.Ass
 	if err := m.settle(ctx, !slices.ContainsFunc(members, func(other assign.Member) bool { return len(other.Owned) > 0 })); err != nil {
 		return nil, err
 	}
-	soon, cancel := context.WithTimeout(ctx, endsTimeout) // all members wait for the leader
+	soon, cancel := context.WithTimeout(ctx, endsTimeout) // keep this short, because the whole group is waiting
 	defer cancel()
 	if _, err := m.cfg.Topics.Refresh(soon); err != nil {
 		m.cfg.Monitor.Fail(err)
@@ -267,7 +267,8 @@ func (m *Member) assigned(userData []byte) (rejoin bool, err error) {
 	return rejoin, nil
 }
 
-// settle records the plan if that is due, see [topics.Manager.Settle]. An error ends the app.
+// settle prepares for an assignment. It records the plan in the cluster if necessary (see [topics.Manager.Settle]),
+// and calls Config.BeforeTasks before the first task. An error stops the app.
 func (m *Member) settle(ctx context.Context, hasTasks bool) error {
 	err := m.cfg.Topics.Settle(ctx, hasTasks, m.wasAway.Load())
 	if err == nil && hasTasks && !m.prepared {

@@ -7,8 +7,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/status"
 )
 
-// maxDecisionLabels limits the number of metric series per entity. If a function forwards a rejection, the error name
-// comes from a record, so the set of names is unbounded.
+// maxDecisionLabels limits the number of metric series per entity. Error type names are used as labels. A saga can
+// pass on a rejection that it read from a record, so the program's own types don't bound the set of names.
 const maxDecisionLabels = 256
 
 // decisionFlow counts the messages of an entity with the same type and result.

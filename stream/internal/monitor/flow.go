@@ -15,15 +15,15 @@ import (
 )
 
 const (
-	// For observeFor after a status request, operators sample records at every opportunity. Otherwise they sample once
-	// per backgroundInterval, which is enough to find hot keys.
+	// Operators normally sample records once per backgroundInterval, which is enough to find hot keys. A status request
+	// means that someone is watching, so they then sample continuously until observeFor has passed.
 	observeFor, backgroundInterval = time.Minute, time.Second
 	// rateSeconds is the time over which rates are averaged.
 	rateSeconds = 5
 	// keptSamples and keptKeys limit the memory for an operator.
 	keptSamples = 20
 	keptKeys    = 64
-	// recentRecords is the number of sampled records at which the weight of all earlier samples is halved.
+	// recentRecords makes old samples fade: whenever the sample count reaches it, all weights are halved.
 	recentRecords = 1024
 )
 
@@ -202,7 +202,7 @@ func (f *flow) addTo(now time.Time, g *status.Graph) {
 		part := status.Operator{In: o.in.total, Out: o.out.total, InRate: o.in.rate(now), OutRate: o.out.rate(now), Decisions: o.decisionRates(now)}
 		part.Unmatched = o.unmatched
 		rate := part.InRate
-		if part.In == 0 { // it reads a repartition topic
+		if part.In == 0 { // a repartition's reader has no input count, so use its output rate
 			rate = part.OutRate
 		}
 		part.Busy = o.spent / max(1, o.timed) * rate

@@ -88,14 +88,16 @@ func (s *freshSource) offsetIn(p client.Partition) (offset int64, reads bool) {
 		return next, true
 	}
 	if p == own && s.split.Inherits(own.Partition) {
-		// A command that is retried after a rescale gets a position in its key's new partition, possibly at offset 0.
-		// Its events are among the inherited ones, so the task hasn't reached that position yet.
+		// The task is still reading the records that it inherited in a rescale, so report one less than its offset. Otherwise
+		// a wait for offset 0 would succeed too early. A command retried after the rescale can return that position even
+		// though its events are among the inherited records.
 		return s.committed - 1, true
 	}
 	return s.committed, p == s.partition
 }
 
-// offsets returns the offsets of a source, and the time at which the end was seen. The end comes with each fetch, so it costs no request.
+// offsets returns a source's committed and end offsets, and when the end was seen. It makes no request, because every
+// fetch reports the end.
 func (f *freshness) offsets(s *freshSource) (progress.Partition, time.Time) {
 	end, at, known := f.seen(s.partition)
 	if !known {

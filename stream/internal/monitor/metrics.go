@@ -161,7 +161,8 @@ func (m *Metrics) addTo(s *status.Status) error {
 				labels[l.GetName()] = l.GetValue()
 			}
 			value := metric.GetCounter().GetValue() + metric.GetGauge().GetValue()
-			// A dead letter can name an operator that the plan does not have any more, and redrive topics are not sources.
+			// These lookups may return nil: a dead letter can name a removed operator, and redrive topics aren't listed as
+			// sources.
 			operator := s.Operator(labels["operator"])
 			source := s.Source(labels["topic"])
 			store := s.Store(labels["store"])

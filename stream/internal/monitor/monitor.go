@@ -58,28 +58,28 @@ type Monitor struct {
 	mu         sync.RWMutex
 	state      report.State
 	assigned   bool // the group has settled
-	waits      bool // for the processes of another version
-	started    bool // the process has been running or waiting
+	waits      bool // waiting for another version's processes to stop
+	started    bool // the process has been ready at least once
 	full       bool // tasks wait for space on the disk
 	owned      []plan.TaskID
 	running    map[plan.TaskID]*RunningTask
 	restores   map[plan.TaskID]map[string]report.RestoreProgress
 	failures   map[plan.TaskID]*report.FailureHealth // of tasks that will try again
 	lastError  *report.HealthError
-	noted      map[string]*noted           // see Seldom
-	letters    map[string]status.Problem   // by topic
-	reported   map[string][]status.Problem // long streaks and entities' problems, by the task or sink partition that reported them
+	noted      map[string]*noted           // rate limits for log lines; see Seldom
+	letters    map[string]status.Problem   // dead-letter problems, by topic
+	reported   map[string][]status.Problem // problems that tasks and sink partitions report themselves, by reporter
 	workerOf   map[plan.TaskID]int
-	unreadable []status.Problem          // replaced, never changed
+	unreadable []status.Problem          // damaged batches; copy-on-write
 	checks     []func() []status.Problem // see AddCheck
 	catchUp    catchUp
 	crashes    crashes
 	offsets    offsets
 	globals    map[string][]symptom.Partition
-	misplaced  map[string]plan.Partitioner // by topic
+	misplaced  map[string]plan.Partitioner // each topic's unexpected partitioner
 	split      []status.Problem
 	findings   []status.Problem // see SetFindings
-	// symptoms and stalls are the last findings of Watch. They are replaced, never changed.
+	// symptoms and stalls hold the latest results of [Monitor.Watch]. Both slices are copy-on-write.
 	symptoms []status.Problem
 	stalls   []symptom.Stall
 }
@@ -228,7 +228,8 @@ func (m *Monitor) MissedDeletions(topic string, err error) {
 	m.Report(err)
 }
 
-// Expired reports results that are already older than the retention of their topic. The newest of them has the timestamp newest.
+// Expired reports results whose timestamps are already past their topic's retention, so the cluster may delete them
+// right away. newest is the latest of those timestamps.
 func (m *Monitor) Expired(topic string, records, newest int64, retention time.Duration) {
 	err := fmt.Errorf("a result has the time %s, and the topic keeps records for %v after their time", plan.TimeText(newest), retention)
 	m.incidents.note(time.Now(), status.ExpiredResults, topic, records, err)

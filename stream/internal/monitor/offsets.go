@@ -11,7 +11,7 @@ import (
 // offsets holds the measured offsets of every topic that the app reads, including partitions owned by other processes.
 type offsets struct {
 	symptom.Offsets
-	// waiting has an element for each partition, by topic.
+	// waiting tracks how long unprocessed records have been waiting, by topic and partition.
 	waiting map[string][]waitingSince
 }
 

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// lossLasts is how long records that were dropped, lost or out of order remain a problem after the last of them.
+	// lossLasts is how long a problem with dropped, lost or out-of-order records stays listed after the last such record.
 	lossLasts = time.Hour
 	// fewestOutOfOrder is the minimum number of out-of-order records to report as a problem. Smaller numbers are only
 	// logged and counted, because one slow produce request can cause a few, and the records are processed anyway.
@@ -32,7 +32,8 @@ const (
 	fewestSourceFailures = 6
 	// summaryInterval is the least time between two log lines about the late records of an operator.
 	summaryInterval = time.Minute
-	// longestGrace is the most additional grace that is worth suggesting.
+	// longestGrace limits the extra grace period that a message may suggest. A record that is even later probably has a
+	// wrong timestamp.
 	longestGrace = 365 * 24 * time.Hour
 )
 
@@ -290,7 +291,8 @@ func (m *Monitor) SetStreaks(owner string, streaks ...plan.Streak) {
 	}
 }
 
-// noteAgents replaces the problems of the entities in a task, and returns the number of their calls that wait.
+// noteAgents updates the problems reported for a task's entities. It returns how many of their calls are waiting to
+// run.
 func (m *Monitor) noteAgents(task string, agents []plan.AgentFigures) (waiting int) {
 	var problems []status.Problem
 	for _, f := range agents {
@@ -328,14 +330,14 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	for _, check := range checks {
 		recent = append(recent, check()...)
 	}
-	symptoms = slices.DeleteFunc(slices.Clone(symptoms), func(p status.Problem) bool { // a streak has already counted these records
+	symptoms = slices.DeleteFunc(slices.Clone(symptoms), func(p status.Problem) bool { // drop symptoms that are already reported as a streak of failures
 		return slices.ContainsFunc(reported, incidentKey{p.Kind, p.Subject}.matches)
 	})
 	recent = append(recent, crashes.problems(now)...)
 	present := status.Explain(slices.Concat(symptoms, h.standstills(), unreadable, reported, letters, recent, m.flow.hotKeys(now), m.flow.rollupProblems()))
 	problems := status.Explain(m.steady.hold(now, slices.DeleteFunc(present, m.isSilenced)))
 	for i := range problems {
-		problems[i].Detail = fmt.Sprintf("%.1000s", problems[i].Detail) // an error can quote a large record
+		problems[i].Detail = fmt.Sprintf("%.1000s", problems[i].Detail) // truncate, because an error can quote a large record
 	}
 	return problems
 }

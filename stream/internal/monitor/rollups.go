@@ -25,7 +25,7 @@ func (m *Monitor) Rollups() map[string][]*rollupinfo.Figures {
 	return all
 }
 
-// rollupProblems returns a problem for each metrics rollup whose windows wait for a sender that is far behind, and for each doubtful rule.
+// rollupProblems reports metrics rollups that are held back by a lagging sender, and rules that look misconfigured.
 func (f *flow) rollupProblems() (problems []status.Problem) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -14,7 +14,8 @@ func (m *Monitor) State() report.State {
 	return m.state
 }
 
-// update makes a change, derives the state from it and calls the listener.
+// update runs change under the lock and recomputes the lifecycle state. If the state has changed, it calls
+// Config.OnState.
 func (m *Monitor) update(change func()) {
 	m.listen.Lock()
 	defer m.listen.Unlock()
@@ -47,7 +48,8 @@ func (m *Monitor) SetState(to report.State) { m.update(func() { m.state = to }) 
 // SetAssigned sets whether the group has settled.
 func (m *Monitor) SetAssigned(assigned bool) { m.update(func() { m.assigned = assigned }) }
 
-// SetWaitsForOthers sets whether the group keeps this process out, because it has processes of another version.
+// SetWaitsForOthers records whether this process is waiting to join the group until another version's processes have
+// left.
 func (m *Monitor) SetWaitsForOthers(waits bool) { m.update(func() { m.waits = waits }) }
 
 // WasReady reports whether the process has ever been running, or waiting for another version to stop.

@@ -9,8 +9,11 @@ import (
 	"github.com/leatlog/leat/internal/engine/status"
 )
 
-// lasts returns how long a problem stays listed after its cause is gone. That must exceed the patience. If a service
-// answers only occasionally, a new stall begins right after each answer but takes that long to detect.
+// lasts returns how long a problem stays listed after its cause is gone. patience is the time needed to detect a
+// stall.
+//
+// The result must exceed patience. If a service answers only occasionally, each answer ends one stall and starts the
+// next, and the problem would otherwise vanish until the new stall was detected.
 func lasts(patience time.Duration) time.Duration { return patience * 3 / 2 }
 
 // measured lists the problem kinds that can come and go by themselves. Only these stay listed after their cause is

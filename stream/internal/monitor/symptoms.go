@@ -27,7 +27,7 @@ type watch struct {
 	*Monitor
 	patience time.Duration
 	finder   *symptom.Stalls
-	// losses is indexed by operator.
+	// losses tracks the fraction of records that each operator drops, by operator name.
 	losses map[string]*symptom.Losses
 	// logged holds the titles of the ongoing problems that have been logged.
 	logged map[incidentKey]string
@@ -59,17 +59,18 @@ func (w *watch) look(now time.Time) {
 	found = append(found, w.rules.stuckRules(now, &w.flow)...)
 	w.mu.Lock()
 	found = slices.DeleteFunc(append(found, w.findings...), w.isSilenced)
-	if stopping { // stopping doesn't resolve any problem
+	if stopping { // keep the earlier problems, or the log would claim that they have ended
 		found = withEarlier(found, w.symptoms)
 	}
 	w.stalls = stalls
 	w.symptoms = found
 	w.mu.Unlock()
-	w.logChanges(found, w.Health().Problems) // calling Health also keeps steady up to date if nobody else asks
+	w.logChanges(found, w.Health().Problems) // calling Health also refreshes the list of recently ended problems
 }
 
-// workDuringStop returns the work that a stopping process must still finish: its sinks, and the tasks that its workers are running.
-// The process no longer measures offsets, so their age says nothing about the cluster.
+// workDuringStop returns the work that a stopping process must still finish: its sinks, and the tasks that its
+// workers are running. It marks the offsets as fresh, because a stopping process no longer measures them and their
+// age would look like a cluster outage.
 func workDuringStop(now time.Time, all *symptom.Process) *symptom.Process {
 	busy := slices.DeleteFunc(all.Tasks, func(t symptom.Task) bool { return t.Trace == nil })
 	return &symptom.Process{Tasks: busy, Sinks: all.Sinks, Offsets: symptom.Offsets{At: now}}
@@ -143,7 +144,7 @@ func (w *watch) problemsOf(stalls []symptom.Stall, work *symptom.Process) (probl
 			continue
 		case s.Place == symptom.InInput && slices.ContainsFunc(unreadable, func(u status.Problem) bool { return u.Subject == s.Subject }):
 			continue
-		case lacksTopic && (s.Place == symptom.InTask || s.Place == symptom.InInput): // a worker cannot commit without its outputs
+		case lacksTopic && (s.Place == symptom.InTask || s.Place == symptom.InInput): // the missing topic blocks commits, and is reported on its own
 			continue
 		case s.Behind:
 			p.Kind = status.FallingBehind
@@ -243,7 +244,8 @@ func (w *watch) misplacedKeys() (problems []status.Problem) {
 	return problems
 }
 
-// logChanges logs the problems that have begun or ended, except for hints. symptoms are those that the watch has found itself.
+// logChanges logs the problems that have begun or ended, except for hints. The symptoms parameter lists the problems
+// that [Monitor.Watch] detected, whose details haven't been logged elsewhere.
 func (w *watch) logChanges(symptoms, problems []status.Problem) {
 	for _, p := range problems {
 		key := incidentKey{p.Kind, p.Subject}
@@ -251,7 +253,7 @@ func (w *watch) logChanges(symptoms, problems []status.Problem) {
 			continue
 		}
 		if !slices.ContainsFunc(symptoms, key.matches) {
-			p.Detail = "" // errors are logged where they happen
+			p.Detail = "" // the detail is an error that was already logged
 		}
 		w.logged[key] = p.Title
 		w.logProblem(p)

@@ -16,7 +16,7 @@ import (
 
 var _ worker.Observer = (*Monitor)(nil)
 
-// sizesInterval is the time between two updates of the sizes of stores, which are expensive.
+// sizesInterval is how often store sizes are measured. Measuring is expensive.
 const sizesInterval = 5 * time.Second
 
 // RunningTask is a task that runs in this process.
@@ -34,7 +34,8 @@ type RunningTask struct {
 	standings  int64
 	watermarks []plan.OperatorWatermark
 
-	// These are the values at the last update of the metrics. Only the worker of the task uses them.
+	// These fields hold the task's totals at the last metrics update, so that the next update can add the difference.
+	// Only the task's worker uses them.
 	records, emitted uint64
 	busy             time.Duration
 	caches           map[string]plan.CacheFigures
@@ -131,7 +132,7 @@ func (m *Monitor) Measure(t *worker.Task) {
 	x.calls.WithLabelValues(name).Set(float64(ops.PendingCalls() + m.noteAgents(name, ops.Agents())))
 	for i, p := range t.Sources {
 		if at := ops.Watermark(i); at >= 0 {
-			if r.isIdle(t.Sub.Sources[i].Operator) { // the operators no longer wait for it
+			if r.isIdle(t.Sub.Sources[i].Operator) { // an idle input holds nothing back, so don't show its watermark as lagging
 				at = max(at, ops.StreamTime())
 			}
 			x.watermark.WithLabelValues(name, p.Topic).Set(float64(at) / 1000)

@@ -47,7 +47,7 @@ func (m *Monitor) addWatermarks(now time.Time, g *status.Graph) {
 		if r != nil {
 			r.telling.Lock()
 			watermarks = append(watermarks, r.watermarks...)
-			behind = behind && r.standing.Awaits == "" // otherwise the cause is upstream
+			behind = behind && r.standing.Awaits == "" // a task that is waiting for upstream isn't the cause of the delay
 			r.telling.Unlock()
 		} else { // a task that isn't running holds back all downstream tasks
 			for _, s := range m.cfg.Plan.SubTopologies[id.SubTopology].Sources {

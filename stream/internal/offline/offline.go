@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/pause"
 )
 
-// CheckStopped returns an error if an app has members.
+// CheckStopped returns an error if the app's consumer group still has members.
 func CheckStopped(ctx context.Context, c *client.Client, app string) error {
 	if _, err := c.CommittedSoFar(ctx, app, nil); err != nil { // waits for the coordinator, which a new Kafka cluster creates on demand
 		return err
@@ -90,7 +90,7 @@ func DeleteTopics(ctx context.Context, c *client.Client, names ...string) error 
 // CreateTopic creates a topic as an app would, unless it exists, and waits until the cluster lists it.
 func CreateTopic(ctx context.Context, c *client.Client, t client.NewTopic) (*client.Topic, error) {
 	for err := client.ErrTopicExists; ; {
-		if err != nil { // Kafka also returns ErrTopicExists for a topic that it is still deleting
+		if err != nil { // retry after ErrTopicExists, which Kafka also returns while deleting a topic
 			if err = plantopic.Create(ctx, c, t); err != nil && !errors.Is(err, client.ErrTopicExists) {
 				return nil, err
 			}

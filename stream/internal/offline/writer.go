@@ -22,17 +22,18 @@ type WriterConfig struct {
 	Codec record.Codec
 	// TransactionalID fences an earlier writer with the same id. If it is "", there are no transactions.
 	TransactionalID string
-	// TransactionBytes is roughly the number of bytes that are read for one transaction. The default is 16 MiB.
+	// TransactionBytes is roughly how many bytes of input to copy per transaction. The default is 16 MiB.
 	TransactionBytes int
 	// Failpoint is called before and after each transaction, unless it is nil. Commit returns its error.
 	Failpoint func() error
 }
 
-// Writer copies records. Its transactions only serve to fence it, so they can end after any record.
+// Writer copies records. It uses transactions only so that a newer writer can fence it, not for atomicity, so a
+// transaction may end after any record.
 type Writer struct {
 	cfg      WriterConfig
 	producer *client.Producer
-	// written is set if there are records to commit. bytes counts what was read since the first of them.
+	// written is set if the open transaction contains records. bytes counts the input read since the transaction began.
 	written bool
 	bytes   int
 }
@@ -108,6 +109,6 @@ func (w *Writer) Close() {
 	if w.producer.InTransaction() {
 		ctx, cancel := context.WithTimeout(context.Background(), abortTimeout)
 		defer cancel()
-		_ = w.producer.EndTransaction(ctx, false) // otherwise the next writer or the cluster does it
+		_ = w.producer.EndTransaction(ctx, false) // if this fails, the next writer or the timeout will abort it
 	}
 }

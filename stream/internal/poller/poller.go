@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	// shortestTimeout ends a read, which could otherwise wait forever for a partition that has just lost its leader. The next
-	// read leaves that partition out, so only callers that need it are delayed. The timeout grows on a slow cluster.
+	// shortestTimeout is the initial timeout for a read, and grows on a slow cluster. Without it, a read could wait
+	// forever for a partition that has just lost its leader. The next read omits that partition, so only callers that
+	// need it are delayed.
 	shortestTimeout = 5 * time.Second
 	// retryPause is the time between two reads while a partition has no leader.
 	retryPause = 100 * time.Millisecond

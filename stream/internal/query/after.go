@@ -27,8 +27,8 @@ func (req *Request) Include(positions []progress.Position) {
 	}
 }
 
-// arrive waits until the results of the records before req.Positions are in the task's sources. It then replaces
-// req.Positions with req.After.
+// arrive waits until the records before req.Positions have made their way through the topology to the task's source
+// topics. It then clears req.Positions, and sets req.After to the corresponding offsets in those topics.
 func (q *Service) arrive(ctx context.Context, req *Request) error {
 	if len(req.Positions) == 0 {
 		return nil
@@ -49,7 +49,8 @@ func (q *Service) arrive(ctx context.Context, req *Request) error {
 	return nil
 }
 
-// explainWait converts an error of the [included.Tracker].
+// explainWait converts an error from the [included.Tracker] to a query error, marking it as temporary if a retry
+// could help.
 func explainWait(at progress.Position, err error) error {
 	switch {
 	case errors.Is(err, coalesce.ErrClosed):

@@ -47,9 +47,9 @@ type browsing struct {
 	// key is the encoded key to look up, or nil for all keys. prefix filters keys by their text form.
 	key    []byte
 	prefix string
-	// from and to are inclusive limits in milliseconds.
+	// from and to select an inclusive range of event time, in Unix milliseconds.
 	from, to int64
-	// cursor has the key and the partition of the first row, or is nil.
+	// cursor identifies the row at which this page starts. It is nil for the first page.
 	cursor *Row
 }
 

@@ -114,7 +114,8 @@ func (e entityReader) readState(ctx context.Context, partition int32, key string
 		return err
 	}
 	format := e.sub.RowFormat(e.name + status.StatesSuffix)
-	// If a different model computed the state, the serde decodes it as empty, because the entity must recompute it.
+	// Show the state only if the current code computed it. The serde decodes any other snapshot as empty, so look for the
+	// stored model in the decoded text.
 	if text, version, model := status.ParseState(value); format.Value != nil && strings.Contains(format.Value(value), strconv.Quote(model)) {
 		out.State = text
 		out.StateVersion = version

@@ -44,7 +44,8 @@ func (q *Service) beforeJoining(ctx context.Context, req Request) (page Page, er
 	if err == nil || errors.Is(err, ErrStale) || errors.Is(err, ctx.Err()) {
 		return page, err
 	}
-	// The cause isn't wrapped, because even a permanent error of another version ends with the cutover.
+	// Don't wrap the cause, so that the query is retried. Even a permanent error from the other version will go away once
+	// this version takes over.
 	return page, fmt.Errorf("%w: %s", errNotJoined, err.Error())
 }
 

@@ -44,7 +44,7 @@ func (q *Service) ownerElsewhere(id plan.TaskID) string {
 	if address := q.owners[id]; address != q.address {
 		return address
 	}
-	return "" // it has left this process, and the new owner is not known yet
+	return "" // the task has left this process, and its new owner isn't known yet
 }
 
 // askOwner sends a request to the process that runs its task. address is where the last assignment put the task, or "".
@@ -96,7 +96,7 @@ func (q *Service) currentMembers(ctx context.Context) []status.Process {
 	defer cancel()
 	members, err := q.members.Fresh(ctx)
 	if err != nil {
-		return nil // the query keeps its own error, and the app reports outages
+		return nil // the query's original error is more useful, and outages are reported elsewhere
 	}
 	return members
 }

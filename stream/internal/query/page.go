@@ -56,7 +56,7 @@ type Request struct {
 	After []progress.Position `json:",omitempty"`
 	// Here is true if other processes must not be asked.
 	Here bool `json:"-"`
-	// slices is set by the process that answers, if the rows of the store are slices.
+	// slices is set by the answering process if the store holds time slices, from which windows are merged.
 	slices *slicing.Store
 }
 
@@ -64,14 +64,15 @@ type Request struct {
 type Row struct {
 	Key   []byte `json:"key"`
 	Value []byte `json:"value"`
-	// partition is set by NextRow.
+	// partition is the partition that the row came from. NextRow sets it.
 	partition int32
 }
 
-// Page is a part of the requested rows, in order.
+// Page is one batch of the requested rows, in order.
 type Page struct {
 	Rows []Row `json:"rows"`
-	// More is true if there can be more rows. Then Next is the From of the next request, or its To in reverse order.
+	// More is set if further rows may follow. To fetch them, use Next as the next request's From, or as its To in a
+	// reverse scan.
 	More bool   `json:"more"`
 	Next []byte `json:"next,omitempty"`
 	// Clock is a versioned store's current time, as stored under statekey.VersionClockKey. It determines which versions

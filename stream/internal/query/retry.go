@@ -45,7 +45,7 @@ func Retry[T any](ctx context.Context, attempt func() (T, error)) (T, error) {
 		_, isTemporary := errors.AsType[temporaryError](err)
 		wasInterrupted := ctx.Err() != nil && errors.Is(err, ctx.Err())
 		switch {
-		case wasInterrupted && condition != nil: // the previous attempt has the better explanation
+		case wasInterrupted && condition != nil: // report why the previous attempt failed, not just the cancellation
 			return result, fmt.Errorf("%w: %w", condition, ctx.Err())
 		case wasInterrupted, !isTemporary, ctx.Value(noRetriesKey{}) != nil:
 			return result, err

@@ -67,7 +67,7 @@ type Config struct {
 	Port    Port
 	// Listener replaces the port's socket, unless it is nil.
 	Listener net.Listener
-	// Included follows the progress of the app.
+	// Included lets a query wait until the stores reflect a given input position.
 	Included *included.Tracker
 	// SecuredCluster reports whether the connections to brokers use TLS or SASL.
 	SecuredCluster bool
@@ -89,7 +89,8 @@ type Service struct {
 	http    http.Server
 	served  sync.WaitGroup
 	members *coalesce.Requests[[]status.Process]
-	// contact is the address that askAnyMember uses until a request fails, or nil.
+	// contact is the address of the process that answers queries for this one until it joins the group. askAnyMember
+	// picks another after a failure. It is nil if none is chosen.
 	contact atomic.Pointer[string]
 	closed  atomic.Bool
 	// listeners is nil unless the port sends replies to the clients of entities.
@@ -158,7 +159,8 @@ func (q *Service) serve(listener net.Listener) {
 	q.http = http.Server{
 		Handler: q.guard(mux), ErrorLog: log.New(serverLog{q}, "", 0), MaxHeaderBytes: 16 << 10,
 		ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute,
-		// Other processes retry by themselves, and the console shows why a store is unavailable.
+		// Don't retry incoming requests here. Other processes do their own retries, and the console needs to show why a store
+		// is unavailable.
 		BaseContext: func(net.Listener) context.Context { return WithoutRetries(context.Background()) },
 	}
 	q.serveReplies(mux)
@@ -170,7 +172,8 @@ func (q *Service) serve(listener net.Listener) {
 	q.cfg.Monitor.Log.Debug().Str("address", q.address).Msg("answering queries")
 }
 
-// serveReplies lets the clients of entities listen for their replies, unless that would bypass the cluster's login.
+// serveReplies lets entity clients receive their replies through the query port. It does nothing if the cluster
+// requires credentials and the port doesn't, because replies would then bypass authentication.
 func (q *Service) serveReplies(mux *http.ServeMux) {
 	secured := q.cfg.Port.secured()
 	bypassesLogin := q.cfg.SecuredCluster && !secured

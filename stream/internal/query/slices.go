@@ -12,14 +12,14 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// Rows yields the rows of a request to some partitions, in order. An error ends them.
+// Rows yields the matching rows from the given partitions, in order. It stops after an error.
 func (q *Service) Rows(ctx context.Context, req Request, partitions []int32) iter.Seq2[Row, error] {
 	rows := q.allRows(ctx, req, partitions)
 	began, added := q.cfg.Topics.Deployment().Began[req.Store]
 	if !added {
 		return rows
 	}
-	// A deploy has added the store, so its first windows lack records. See deploy.Start.
+	// The store was added by a deploy, so its earliest windows missed some records. Hide those windows. See deploy.Start.
 	operators := q.cfg.Plan.SubTopologies[req.Task.SubTopology].Operators
 	windows := operators[slices.IndexFunc(operators, func(o plan.Operator) bool { return o.Store == req.Store })].Windows
 	return func(yield func(Row, error) bool) {

@@ -17,7 +17,7 @@ func (q *Service) status(w http.ResponseWriter, _ *http.Request) {
 		Graph: status.NewGraph(q.cfg.Plan, h.App), Tasks: taskStatus(&h), Plan: q.cfg.Topics.Manifest(),
 	}
 	for _, s := range h.Sources {
-		s.Failure = nil // errors can quote records, so only the problems have them
+		s.Failure = nil // omit the error, which can quote records; it is listed under the problems
 		s.Warning = ""
 		if reader := out.Operator(s.Operator); reader != nil {
 			reader.Feed = &s

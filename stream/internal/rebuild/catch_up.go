@@ -30,9 +30,9 @@ type CatchUp struct {
 	// targets holds the offsets at which the current lap ends. lapPolls counts the lap's polls so far.
 	targets  Offsets
 	lapPolls int
-	// stillPolls counts the polls since a task in Status.Sorting last processed a record.
+	// stillPolls counts consecutive polls in which the tasks in Status.Sorting made no progress.
 	stillPolls int
-	// The rebuild was furthest behind at peakAt, by peak offsets.
+	// peak is the largest lag so far, in offsets, and peakAt is when it was seen. Progress is measured from there.
 	peak   int64
 	peakAt time.Time
 }
@@ -64,10 +64,11 @@ func (c *CatchUp) Observe(s Status, now time.Time) bool {
 	return s.Complete || c.shortLaps > c.Stages
 }
 
-// reachableTargets returns the lap's targets, except for those that the rebuild can't reach before the cutover.
+// reachableTargets returns the lap's target offsets, except for those that the rebuild can't reach before the cutover.
 //
-// If the serving program can't read an input record, the cut stays before that record. Later records from other
-// partitions then wait in the rebuild's sorters until that program drains. It only does so once this process is ready.
+// Suppose that the serving program is stuck at a record that it can't read. The rebuild can't pass that record
+// either, so it holds back later records from other partitions until the serving program stops. But the serving
+// program is only stopped once this process is ready. Waiting for those records would deadlock the deploy.
 func (c *CatchUp) reachableTargets() Offsets {
 	if !c.last.ServingIsOutdated || c.stillPolls < closePolls {
 		return c.targets

@@ -1,8 +1,10 @@
-// Package rebuild ties a rebuild to the app that it runs for.
+// Package rebuild coordinates a rebuild, which recomputes stores for a new version while the previous version keeps
+// serving.
 //
-// A rebuild is an ordinary app with its own ID, consumer group and topics. The one difference is that it follows the
-// offsets that the serving app has committed. Those offsets are called the cut. When the serving app stops, the rebuild
-// therefore ends with the records that the app has processed, and perhaps a head start that keeps them in order.
+// A rebuild is an ordinary app with its own ID, consumer group and topics. The one difference is that it reads only
+// up to the offsets that the serving app has committed. Those offsets are called the cut. When the serving app stops,
+// both have therefore processed the same input, and the new version can adopt the rebuilt stores. If the rebuild must
+// read slightly past the cut to keep records in order, the extra records are called its head start.
 //
 // Package cut makes the decisions, and docs/contributing/decisions/rebuilds.md describes the whole mechanism.
 package rebuild
@@ -26,7 +28,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// ErrOver means that the app has recorded a new structure. Usually it has adopted the rebuild.
+// ErrOver means that a program with different stores or topics has replaced the serving one, so there is nothing left
+// to follow. Usually, that program has adopted the rebuilt stores.
 var ErrOver = errors.New("the program that the rebuild follows has been replaced")
 
 // Config configures a [Follower].
@@ -46,9 +49,9 @@ type Follower struct {
 	app     string
 	rebuild *cut.Rebuild
 	cut     atomic.Pointer[task.Cut]
-	// reading is held while the cut is read, so that the cut never goes back.
+	// reading serializes reads of the cut, so that an older result can't overwrite a newer one.
 	reading sync.Mutex
-	// planRead is the offset up to which the serving app's plan topic has shown no new structure.
+	// planRead is how far checkServing has read the serving app's plan topic.
 	planRead int64
 }
 
@@ -86,8 +89,8 @@ func (f *Follower) ServingCommits(ctx context.Context) (deploy.Commits, error) {
 func (f *Follower) advance(ctx context.Context) (*cut.Position, *progress.Snapshot, error) {
 	f.reading.Lock()
 	defer f.reading.Unlock()
-	// Read the rebuild's offsets first. Then, unless it has a head start, they can be past the cut only if the serving
-	// app was rewound.
+	// Read the rebuild's offsets before the serving app's. In the opposite order, the rebuild could appear to be past the
+	// cut, which would look as if the serving app had been rewound.
 	own, err := f.snapshot(ctx, f.app, f.rebuild.OwnTopics, nil)
 	if err != nil {
 		return nil, nil, err
@@ -96,7 +99,8 @@ func (f *Follower) advance(ctx context.Context) (*cut.Position, *progress.Snapsh
 	if err != nil {
 		return nil, nil, err
 	}
-	// The manifest is read last. If it is unchanged even now, the next program can't have committed these offsets.
+	// Check the manifest last. If it is still unchanged, the offsets above came from the serving program and not from its
+	// successor.
 	if err := f.checkServing(ctx); err != nil {
 		return nil, nil, err
 	}
@@ -140,10 +144,11 @@ func (f *Follower) checkServing(ctx context.Context) error {
 	return nil
 }
 
-// EndAtCut returns a snapshot of the rebuild in which the inputs end at the cut, and true. If the cut isn't drained, it
-// returns the snapshot as it is, and ordered tasks keep waiting for the records beyond the cut.
+// EndAtCut makes the inputs in a rebuild's snapshot appear to end at the cut, so that ordered tasks stop waiting for
+// later records. That is only safe once the serving app has drained. Until then, EndAtCut returns s unchanged and
+// false.
 //
-// It reads the cut again, because the snapshot can include the results of another process that had a newer cut.
+// It rereads the cut, because s can include results from another process that has seen a newer cut.
 func (f *Follower) EndAtCut(ctx context.Context, s *progress.Snapshot) (*progress.Snapshot, bool) {
 	position, _, err := f.advance(ctx)
 	if err != nil || !position.Cut.Drained { // Poll reports the error
@@ -217,7 +222,7 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 
 // isPastCut reports whether a rebuild's checkpoint shows that it has followed a later cut than the current one.
 func isPastCut(current *task.Cut, p client.Partition, saved checkpoint.Checkpoint) bool {
-	if current.HeadStarts[p.Topic] != nil { // its offsets may be ahead
+	if current.HeadStarts[p.Topic] != nil { // with a head start, offsets may rightly be past the cut, so compare steps instead
 		return saved.Input.Step.Cut > current.Step.Cut
 	}
 	last := saved.Provenance.Last

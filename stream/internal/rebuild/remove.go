@@ -44,5 +44,5 @@ func Remove(ctx context.Context, c *client.Client, app, id string) error {
 	if err := offline.DeleteTopics(ctx, c, append(topics, plan.ProgressTopic(rebuildApp))...); err != nil {
 		return err
 	}
-	return offline.DeleteTopics(ctx, c, plan.ManifestTopicName(rebuildApp)) // last, because it lists the others
+	return offline.DeleteTopics(ctx, c, plan.ManifestTopicName(rebuildApp)) // delete the plan last, because a retry needs it to find the other topics
 }

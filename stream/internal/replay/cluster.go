@@ -31,7 +31,7 @@ func (e *engine) Bounds(context.Context, client.Partition) (changelog.Bounds, er
 }
 
 func (e *engine) Positions(_ context.Context, id plan.TaskID, partitions []client.Partition) (map[client.Partition]worker.Position, error) {
-	if e.opened[id] { // its stores would be empty
+	if e.opened[id] { // a reopened task would have lost its state
 		return nil, fmt.Errorf("a replay has no changelogs from which the task could recover: %w", e.problem)
 	}
 	e.opened[id] = true
@@ -49,7 +49,7 @@ func (e *engine) Positions(_ context.Context, id plan.TaskID, partitions []clien
 	return at, nil
 }
 
-// Processed frees the space of a scratch topic that is not an output.
+// Processed discards a scratch topic's processed records, unless the topic is an output that has yet to be examined.
 func (e *engine) Processed(p client.Partition, before int64) {
 	if l := e.scratch.log(p); l != nil && !e.isOutput(p.Topic) {
 		e.broken = errors.Join(e.broken, l.purge(before))
@@ -223,7 +223,7 @@ func (e *engine) finish(c returnedCall) {
 func (e *engine) Report(err error) { e.problem = err }
 
 func (e *engine) Failed(_ plan.TaskID, err error, _ int, retryAt time.Time) {
-	if errors.Is(err, plan.ErrOutdated) { // no other process will take the task over
+	if errors.Is(err, plan.ErrOutdated) { // an app would wait for a newer version, but a replay can only fail
 		e.broken = err
 	}
 	if retryAt.After(e.retryAt) {

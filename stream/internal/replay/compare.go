@@ -27,9 +27,9 @@ type comparison struct {
 	*output
 	summary *summary
 	loop    bool
-	// These fields describe the deployed app's output topic, by partition. written is the highest timestamp, and closed
-	// is the highest extent.closes among its records. deleted is the event time up to which retention may have deleted
-	// records.
+	// These fields describe each partition of the deployed app's output topic, to explain why a result may be absent.
+	// written is the highest record timestamp. closed is the highest watermark that the app must have reached to emit
+	// those records. deleted is the event time up to which retention may have deleted records.
 	written, closed, deleted []int64
 }
 
@@ -255,7 +255,7 @@ func (c *comparison) judge(old, replay *row) outcome {
 	case replay == nil:
 		return missing
 	}
-	// A record without a key can be in any partition.
+	// A record without a key can be in any partition, so start with the maximum over all partitions.
 	written := slices.Max(c.written)
 	closed := slices.Max(c.closed)
 	deleted := slices.Max(c.deleted)
@@ -278,9 +278,9 @@ func (c *comparison) judge(old, replay *row) outcome {
 	case c.topics[c.topic] == nil:
 	case !later:
 	case afterLastClosed && (c.deployed.unseen || e.closes > min(e.passed, c.deployed.watermark)):
-		return unwritten // the watermark of the deployed app may still wait for a quiet partition
+		return unwritten // a quiet partition may still be holding back the deployed app's watermark
 	case e.closes > max(0, e.passed, c.deployed.holding):
-		return unwritten // a quiet partition's task still holds it, although other tasks have written later results
+		return unwritten // a quiet partition's task may still hold this result, even if others have written later ones
 	case e.closes == 0 && replay.Timestamp >= written && c.deployed.unseen:
 		return unwritten
 	}

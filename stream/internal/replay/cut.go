@@ -67,7 +67,8 @@ func (c *cutter) add(r *plan.Record, eventTime int64, moves bool) {
 	}
 }
 
-// addSnapshotRow adds a row of a table's first snapshot. It precedes all other input, so it belongs to every range and moves no time.
+// addSnapshotRow adds a row from a table's initial snapshot. Such rows are loaded before all other input, so every
+// replay needs them, and they don't advance the partition time.
 func (c *cutter) addSnapshotRow(r *plan.Record) {
 	c.begun = true
 	c.since++

@@ -27,7 +27,7 @@ import (
 const (
 	// never disables the intervals and timeouts that a replay doesn't use.
 	never = 100 * 365 * 24 * time.Hour
-	// commitInterval limits the uncommitted writes, which are in memory.
+	// commitInterval is how often the worker commits, which bounds the memory used by uncommitted writes.
 	commitInterval = 100 * time.Millisecond
 	// quietPolls is how many consecutive polls must find no work before the tasks count as finished. A task needs two
 	// polls to advance its watermarks past idle partitions, and may have to do so twice in a row.
@@ -43,9 +43,10 @@ const (
 	reading phase = iota
 	// In the ending phase, the topics that the replay writes become idle too.
 	ending
-	// draining: ordered tasks stop waiting for windows that only the clock would close, see plan.Progress.ReplayEnded.
+	// In the draining phase, ordered tasks stop waiting for windows that only wall time would close. See
+	// plan.Progress.ReplayEnded.
 	draining
-	// provisional: the tasks emit the windows that are still open.
+	// In the provisional phase, the tasks emit results for the windows that are still open.
 	provisional
 )
 
@@ -60,7 +61,7 @@ type engine struct {
 	phase     phase
 	committed plantopic.Offsets
 	commits   int
-	// trackers and proven are by sub-topology.
+	// trackers computes each sub-topology's progress, and proven holds the latest results.
 	trackers map[int]*progress.Tracker
 	proven   map[int]plan.Progress
 
@@ -70,16 +71,16 @@ type engine struct {
 	slots    callslots.Pool
 	// moved is when any task last made progress. retryAt is when the last failed task will retry, or zero.
 	moved, retryAt time.Time
-	// problem is the last error from which the worker tries to recover. broken is an error of the scratch topics.
+	// problem is the worker's last recoverable error. broken is a scratch topic failure, which ends the replay.
 	problem, broken error
 }
 
-// process processes the cuts, and leaves the results in the scratch topics.
+// process runs the selected input through the topology, and leaves the results in the scratch topics.
 func (r *replay) process(ctx context.Context) error {
 	if err := r.createTopics(ctx); err != nil {
 		return err
 	}
-	inMemory := memory.New() // it has nothing to release
+	inMemory := memory.New() // needs no Close
 	globals, err := r.loadGlobals(ctx, inMemory)
 	if err != nil {
 		return err
@@ -96,7 +97,7 @@ func (r *replay) process(ctx context.Context) error {
 	e.worker = worker.New(&worker.Config{
 		App: r.App, Plan: r.Plan, ExactlyOnce: true, Now: time.Now, Topics: e, Observer: e, Globals: globals, Replay: true,
 		CommitInterval: commitInterval, TransactionTimeout: never, CheckpointInterval: never,
-		RestartTask: func(report.TaskFailure) bool { return false }, // the policies of the operators still retry
+		RestartTask: func(report.TaskFailure) bool { return false }, // operators' own error policies can still retry
 		CacheBytes:  func() int { return r.budget.Cache(r.Plan, r.layout.Tasks) },
 		SortBytes:   func() int { return r.budget.Sorter(r.Plan, r.layout.Tasks) },
 		Spill:       func() task.Spill { return &spill.Files{Dir: r.Dir} },
@@ -243,7 +244,7 @@ func (e *engine) step(ctx context.Context) (worked bool, err error) {
 	for len(e.returned) > 0 {
 		e.finish(<-e.returned)
 	}
-	if !time.Now().Before(e.retryAt) { // this step ends the pause
+	if !time.Now().Before(e.retryAt) { // the failed task's backoff is over
 		e.retryAt = time.Time{}
 	}
 	commits := e.commits
@@ -307,7 +308,7 @@ func (e *engine) poll() {
 				p := client.Partition{Topic: topic, Partition: i}
 				end := e.end(p)
 				if e.own[topic] && e.phase == reading {
-					end++ // as if another record were on its way
+					end++ // pretend that another record is coming, so that the partition doesn't go idle
 				}
 				snapshot.Add(topic, e.committed[p].Offset, e.committed.Checkpoint(p), end)
 			}

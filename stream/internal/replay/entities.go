@@ -92,7 +92,7 @@ func (r *replay) compareStates(ctx context.Context, e *entityinfo.Entity) error 
 	log := eventlog.Log{Client: r.Client, Entity: e, Logger: r.Log}
 	for _, p := range topics[events].All() {
 		keys := map[string]*folding{}
-		if topics[states] != nil { // first, so that no state is ahead of the events
+		if topics[states] != nil { // read the states before the events, so that every state's events are found
 			keys, err = r.deployedStates(ctx, e, client.Partition{Topic: states, Partition: p.Partition})
 			if err != nil {
 				return err

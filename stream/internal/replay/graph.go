@@ -32,7 +32,7 @@ type node struct {
 	graph *graph
 }
 
-// input is an input topic. The survey finds its times.
+// input is an input topic. [replay.survey] fills in its event times.
 type input struct {
 	plan.Source
 	codec *plan.Codec
@@ -235,7 +235,8 @@ func (o *output) mixesKeys() bool {
 	})
 }
 
-// isCompactedStream reports whether only the last record of each key counts, although the records are not the rows of a table.
+// isCompactedStream reports whether the output is a stream written to a compacted topic. Only each key's last record
+// survives there, so the output is compared like a table.
 func (o *output) isCompactedStream() bool {
 	return o.table && !all(o.writers, func(n *node) bool { return n.hasRows(o.codec.Windowed) })
 }
@@ -267,8 +268,8 @@ func (o *output) doubts() (doubts []string) {
 			add("it is not known how long the rules of %q wait, so the deployed app may not have emitted its last intervals", n.Name)
 		case n.spec.Topic != "":
 			add("the permanent store %q begins empty, and not with the records of topic %q", n.Store, n.spec.Topic)
-		case n.Holds == prop.HoldsTimers: // their processor has the same clock
-		case n.Clock != prop.NoClock && n.Holds != prop.HoldsUnmatched: // widen allows for the wait of such records
+		case n.Holds == prop.HoldsTimers: // the timers' processor is reported instead
+		case n.Clock != prop.NoClock && n.Holds != prop.HoldsUnmatched: // a join's wait for unmatched records is already covered by node.widen
 			add("%q uses the clock", n.Name)
 		case n.TTL.MS > 0:
 			add("the rows of %q expire, and the deployed app may have removed others by now", n.Name)

@@ -101,13 +101,13 @@ type replay struct {
 	layout *assign.Layout
 	// divided holds the starting positions in the event topics of rescaled entities.
 	divided plantopic.Offsets
-	// cuts are the offsets to process.
+	// cuts holds the range of offsets to replay in each input partition.
 	cuts     map[client.Partition]cut
 	deployed deployed
 	// skips lists the batches that the app may skip. skipsUnknown is set if the list couldn't be read.
 	skips        plantopic.Skips
 	skipsUnknown error
-	// unavailable is the first temporary error of a serde outside of the tasks.
+	// unavailable is the first temporary decoding error outside the tasks. It ends the replay; see [replay.failed].
 	unavailable error
 	logged      time.Time
 }

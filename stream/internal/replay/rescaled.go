@@ -18,7 +18,8 @@ import (
 // those keys' state too. The replay uses the current partitioning from the start, so it would process a key's old and
 // new records in different tasks.
 type movedKeys struct {
-	// partitions is 0 if the input was not rescaled, or no result depends on its partitions.
+	// partitions is the input's current partition count. It is 0 if there is nothing to check, because the input wasn't
+	// rescaled or its partitioning affects no result.
 	partitions int32
 	// last is the latest event time of any record with a moved key. It equals earliest if there is none.
 	last int64

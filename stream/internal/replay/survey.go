@@ -81,7 +81,7 @@ func (r *replay) findTopics(ctx context.Context) (err error) {
 	}
 	partitions := map[string]int32{}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(needed, read)))) {
-		found, err := r.Client.Topics(ctx, name) // one at a time, because the user may not see all of them
+		found, err := r.Client.Topics(ctx, name) // one at a time, so that one denied topic doesn't fail the other lookups
 		if err != nil && (slices.Contains(needed, name) || !errors.Is(err, client.ErrNotAuthorized)) {
 			return explainAccess(name, err)
 		}
@@ -91,7 +91,7 @@ func (r *replay) findTopics(ctx context.Context) (err error) {
 		}
 	}
 	for _, in := range slices.Clone(r.graph.inputs) {
-		if r.Diff && r.takesCommands(in) { // see entities.go
+		if r.Diff && r.takesCommands(in) { // a comparison never reruns commands; see entities.go
 			r.own[in.Name] = true
 			r.graph.feed(in)
 		} else if slices.Contains(written, in.Name) || (slices.Contains(changelogs, in.Name) && r.topics[in.Name] != nil) {
@@ -235,7 +235,7 @@ func (r *replay) surveyInput(ctx context.Context, in *input, until int64) error 
 	}
 	ends, err := r.offsets(ctx, in.Name, client.LatestOffset, true)
 	skips := starts
-	if err == nil && in.Guards.AheadMS > 0 && times.From > in.Guards.AheadMS { // earlier records can be in the range only by a wrong clock
+	if err == nil && in.Guards.AheadMS > 0 && times.From > in.Guards.AheadMS { // skip records stored so early that only a wrong clock could put them in the range
 		skips, err = r.offsets(ctx, in.Name, times.From-in.Guards.AheadMS, true)
 	}
 	if err != nil {
@@ -262,7 +262,7 @@ func (r *replay) surveyInput(ctx context.Context, in *input, until int64) error 
 				return nil
 			}
 			eventTime, moves, err := in.codec.Time(record)
-			if r.failed(err) { // the error policy of the source deals with the record
+			if r.failed(err) { // the source's error policy will handle the record during the replay
 				eventTime, moves = record.Timestamp, false
 			}
 			c.add(record, eventTime, moves)

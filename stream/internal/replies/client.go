@@ -31,7 +31,8 @@ const (
 // Config configures a [Client].
 type Config struct {
 	Credentials status.Credentials
-	// NeedsTLS and NeedsLogin say how the connections to the cluster are protected. Replies never take a weaker path.
+	// NeedsTLS and NeedsLogin are set if the cluster connections use encryption and authentication. The client only opens
+	// reply streams that are equally well protected.
 	NeedsTLS, NeedsLogin bool
 	// Take receives the replies. It must not block.
 	Take func(worker.Reply)
@@ -59,7 +60,7 @@ type Client struct {
 	redial time.Duration
 }
 
-// Stream is an open stream. The zero value stands for none, and never ends.
+// Stream is an open reply stream. The zero value means that there is no stream; its nil Ended channel blocks forever.
 type Stream struct {
 	// ID is the value for [worker.ListenerHeader].
 	ID string
@@ -138,7 +139,8 @@ func (c *Client) logFallback(err error) {
 	})
 }
 
-// listen runs one stream. Afterwards, the owner's next reply in the topic starts a new one.
+// listen reads one reply stream until it ends. It doesn't reconnect. The owner's next reply will arrive through the
+// topic, and [Client.Learn] will then open a new stream.
 func (c *Client) listen(address string) {
 	ended := make(chan struct{})
 	opened := false

@@ -35,7 +35,7 @@ func (r *rescale) runFirst(do string) string {
 	return do
 }
 
-// catchUpAdvice is the way out if an input has unprocessed records that can't be shared.
+// catchUpAdvice returns the remedy for unprocessed input records that can't be divided among the new tasks.
 func (r *rescale) catchUpAdvice() string {
 	if r.stuck {
 		return "put a Repartition after its source, or " + r.resetAdvice()
@@ -59,7 +59,7 @@ func (r *rescale) check(ctx context.Context) error {
 	for _, s := range r.work.Sources {
 		if s.Internal {
 			found = append(found, r.checkComplete(ctx, s.Topic, s.From, committed))
-		} else if worksByKey(r.reader(s.Topic)) { // the survey has checked the others
+		} else if worksByKey(r.reader(s.Topic)) { // surveyInput has already checked stateless tasks' inputs
 			found = append(found, r.checkUnread(ctx, s, committed))
 		}
 	}
@@ -116,7 +116,7 @@ func (r *rescale) checkComplete(ctx context.Context, topic string, count int32, 
 	return err
 }
 
-// checkUnread returns a [refusal] if the tasks of a family cannot share the unread records of an input.
+// checkUnread returns a [refusal] if an input's unread records can't be divided among the new tasks.
 func (r *rescale) checkUnread(ctx context.Context, s *source, committed plantopic.Offsets) error {
 	topics, err := r.Client.Topics(ctx, s.Topic)
 	if err != nil || topics[s.Topic] == nil {
@@ -139,7 +139,7 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed plantopi
 		case o.Offset < saved.Input.LoadedUntil():
 			return r.stillLoading(p)
 		}
-		if r.splitsEntity(s.Topic) { // an entity sorts nothing, and refuses commands that are in the wrong partition
+		if r.splitsEntity(s.Topic) { // no check needed: entities don't sort commands, and refuse misplaced ones
 			continue
 		}
 		sorted := o.Checkpoint.Input.ReadUntil()

@@ -83,7 +83,8 @@ func (r *rescale) checkEntities(ctx context.Context) error {
 	return nil
 }
 
-// entitySteps returns the steps that come between adding partitions and noting offsets.
+// entitySteps returns the extra steps needed to rescale entities. They run after partitions are added, and before the
+// tasks' offsets are recorded.
 func (r *rescale) entitySteps() []step {
 	if len(r.work.Entities) == 0 {
 		return nil

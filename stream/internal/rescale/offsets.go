@@ -105,7 +105,7 @@ func (r *rescale) heir(from, parent int32, key []byte) int32 {
 	return checkpoint.Split{From: from}.Heir(parent, client.PartitionOf(key, r.work.To))
 }
 
-// shareInput sets the offsets at which the family of a parent continues in an input topic.
+// shareInput computes the input offsets at which a parent task and the tasks split from it will resume.
 func (r *rescale) shareInput(ctx context.Context, s *source, parent int32) error {
 	before, err := r.parentCommit(s, parent)
 	if err != nil {

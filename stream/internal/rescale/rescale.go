@@ -37,7 +37,7 @@ type Config struct {
 	Stopped func(context.Context) error
 	// Failpoint is called before and after each transaction, unless it is nil. Its error interrupts the rescale.
 	Failpoint func() error
-	// TransactionBytes is roughly the number of bytes that are read for one transaction. The default is 16 MiB.
+	// TransactionBytes is roughly how many bytes of input to copy per transaction. The default is 16 MiB.
 	TransactionBytes int
 	// SenderDelay is how long the senders of commands may need to notice added partitions.
 	SenderDelay time.Duration
@@ -66,7 +66,8 @@ type work struct {
 	// Done is the number of completed steps. Next is the changelog position at which the current step resumes.
 	Done int    `json:"done"`
 	Next cursor `json:"next"`
-	// Since is a lower bound on when the current store's copy began, in milliseconds since the Unix epoch.
+	// Since is no later than the start of the current store's copy, in Unix milliseconds. It shows whether an interrupted
+	// copy is too old to resume; see copyLife.
 	Since int64 `json:"since"`
 }
 
@@ -81,7 +82,8 @@ type source struct {
 	Topic    string `json:"topic"`
 	From     int32  `json:"from"`
 	Internal bool   `json:"internal"`
-	// Before has the committed offsets of the parents, and Ends their ends before anything was copied.
+	// Before holds the original partitions' committed offsets, and Ends holds their end offsets before anything was
+	// copied.
 	Before []client.Offset `json:"before"`
 	Ends   []int64         `json:"ends"`
 	// After has the offsets at which the tasks continue.
@@ -108,7 +110,7 @@ func (w *work) topics() (names []string) {
 		names = append(names, e.events())
 	}
 	slices.Sort(names)
-	return slices.Compact(names) // the app may read its own events
+	return slices.Compact(names) // an event topic is listed twice if the app also reads it
 }
 
 // rescale is a Run in progress.
@@ -241,8 +243,9 @@ func (r *rescale) runSteps(ctx context.Context) error {
 	return r.finish(ctx)
 }
 
-// save commits the pending writes, and then stores the progress and the manifest, which may be nil. It needs two
-// transactions, because the plan topic's readers also see aborted records.
+// save commits the pending writes, and then stores the progress and the manifest, which may be nil. It uses two
+// transactions because the plan topic's readers also see aborted records. If a single transaction were aborted, the
+// progress record would claim writes that never happened.
 func (r *rescale) save(ctx context.Context, manifest []byte) error {
 	if err := r.out.Commit(ctx); err != nil {
 		return err
@@ -306,7 +309,7 @@ func (r *rescale) smallTopics(ctx context.Context) ([]string, error) {
 }
 
 func (r *rescale) commitOffsets(ctx context.Context) error {
-	if _, err := r.committed(ctx); err != nil { // new offsets would hide that the others have expired
+	if _, err := r.committed(ctx); err != nil { // fail if the offsets have expired, because new commits would hide the loss
 		return err
 	}
 	offsets := map[client.Partition]client.Offset{}

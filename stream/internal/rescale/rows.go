@@ -48,7 +48,8 @@ func (s *rows) ownerOf(p client.Partition, record *plan.Record) (owner plan.Owne
 	return owner, nil
 }
 
-// eachRow calls each with the records that the parents had before the rescale, from where the last attempt has stopped.
+// eachRow calls each for every record that was in the store's changelog before the rescale. It resumes where the
+// previous attempt stopped.
 func (r *rescale) eachRow(ctx context.Context, s *store, each func(parent int32, record *plan.Record, owner plan.Owner) error) error {
 	rows := r.rowsOf(s)
 	next := &r.work.Next

@@ -52,7 +52,7 @@ func (r *rescale) survey(ctx context.Context) error {
 		return slices.ContainsFunc(s.Sources, func(topic string) bool { return n.ran[topic] > 0 && n.now[topic] > n.ran[topic] })
 	})
 	var refusals []error
-	for i := range r.Plan.Entities { // first, because the readers of their events have to follow
+	for i := range r.Plan.Entities { // entities go first, because their partition counts determine those of their readers
 		refusals = append(refusals, r.surveyEntity(&r.Plan.Entities[i], n))
 	}
 	for i := range r.Plan.SubTopologies {
@@ -93,7 +93,7 @@ func (r *rescale) surveyTogether(sub *plan.SubTopology, sources []plan.Source, n
 	immovable := immovableIn(sub)
 	for _, s := range sources {
 		why := r.keeps(s, n)
-		if why != "" && immovable != nil { // more partitions would only stop the app
+		if why != "" && immovable != nil { // don't advise adding partitions, since the stores couldn't follow
 			why = immovable.Error()
 		}
 		switch {
@@ -171,7 +171,7 @@ func (r *rescale) surveySingly(ctx context.Context, sub *plan.SubTopology, sourc
 	for _, s := range sources {
 		name := s.FullName(r.App)
 		if s.Internal {
-			n.ran[name] = n.now[name] // such tasks follow added partitions while they run
+			n.ran[name] = n.now[name] // these tasks pick up added partitions without a rescale
 			refusals = append(refusals, r.surveyTogether(sub, []plan.Source{s}, n))
 		} else {
 			refusals = append(refusals, r.surveyInput(ctx, s, n))

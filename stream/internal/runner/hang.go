@@ -17,7 +17,8 @@ var ErrHung = errors.New("a function does not return")
 const (
 	// probeInterval is how often a stopping process checks that its workers respond.
 	probeInterval = time.Second
-	// hangMargin is added to Config.StopTimeout, so that a worker that only waits for the cluster is interrupted first.
+	// hangMargin is how long after Config.StopTimeout a worker counts as hung. The margin gives a worker that was only
+	// waiting for the cluster time to be interrupted and return.
 	hangMargin = 10 * time.Second
 )
 

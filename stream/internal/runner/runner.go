@@ -199,7 +199,7 @@ func (r *Runner) Open(ids []plan.TaskID) {
 	r.cfg.Monitor.SetWorker(r.index, ids)
 	r.do(func() {
 		if len(ids) > 0 && r.cluster.lookUpTopics(r.context(), r.cluster.producer.Load()) != nil {
-			r.worker.Reopen() // the next producer tries again, and the worker handles its error
+			r.worker.Reopen() // retry the lookup with a new producer, whose errors the worker handles
 		}
 		r.worker.Open(ids)
 	})
@@ -261,7 +261,7 @@ func (r *Runner) EmitOpen(sub int, results *task.Provisional) error {
 // AtRest asks the worker whether it is at rest (see [worker.Worker.AtRest]). It returns false if the worker has
 // stopped.
 func (r *Runner) AtRest() bool {
-	var rests atomic.Bool // an abandoned worker may still set it later
+	var rests atomic.Bool // atomic, because an abandoned worker may set it after we return
 	r.do(func() { rests.Store(r.worker.AtRest()) })()
 	return rests.Load()
 }

@@ -134,7 +134,8 @@ func (r *restore) write(ctx context.Context, p client.Partition, record *plan.Re
 	return r.out.Commit(ctx)
 }
 
-// noteSinks sets Mark.Sinks, from the offsets or else from the marks of an earlier restore.
+// noteSinks saves each sink partition's current checkpoint in Mark.Sinks, because the restore is about to replace the
+// offsets that hold it. It also carries over the checkpoints that an earlier restore saved there.
 func (r *restore) noteSinks() error {
 	r.sinks = map[client.Partition]checkpoint.Sink{}
 	r.mark.Sinks = map[string]string{}
@@ -210,7 +211,7 @@ func (r *restore) findInMirror(ctx context.Context, t *topic, partition int) err
 	}
 	if len(tail) == 0 {
 		r.places[p].pass(math.MaxInt64, start)
-		if at.Start == 0 { // it never had a record
+		if at.Start == 0 { // the partition had never held a record
 			return nil
 		}
 		return offline.EachRecord(ctx, r.Client, p, start, offline.ToEnd, func(*plan.Record) error {
@@ -272,8 +273,8 @@ type search struct {
 	partial bool
 
 	recent []uint64
-	// read counts the records scanned. matches holds that count at the first two matches of tail. last holds it at the
-	// latest occurrence of tail's final record.
+	// These fields are positions in the scan, counted in records. read is the current position. last is where tail's
+	// final record was last seen. matches lists where the first two full matches of tail ended.
 	read, last int
 	matches    []int
 }

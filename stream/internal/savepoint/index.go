@@ -132,7 +132,8 @@ type part struct {
 	From   int64 `json:"from"`
 	Unread int64 `json:"unread"`
 	End    int64 `json:"end"`
-	// Before has the fingerprints of the last records before Unread, and Since the timestamp of the first of them.
+	// Before holds fingerprints of the last processed records, which let a restore find the app's position in a mirror.
+	// Since is the first such record's timestamp.
 	Before []byte `json:"before,omitempty"`
 	Since  int64  `json:"since,omitempty"`
 	// Records is the number of saved records. At, Bytes and Sum are their position, length and SHA-256 in the topic's

@@ -59,7 +59,7 @@ func findKept(plans ...*deploy.Manifest) kept {
 			for _, from := range o.Inputs {
 				link(operatorKey(m, o.Name), operatorKey(m, from))
 			}
-			if o.Role == prop.Sink && slices.Contains(commands, o.Topic) { // m.Topics names only one of the writers of a topic
+			if o.Role == prop.Sink && slices.Contains(commands, o.Topic) { // check the operators, because m.Topics lists only one writer per topic
 				link(operatorKey(m, o.Name), o.Topic)
 			}
 		}
@@ -88,7 +88,8 @@ func findKept(plans ...*deploy.Manifest) kept {
 	return reach(slices.Concat(facts, commands, slices.DeleteFunc(calls, func(store string) bool { return !readers[store] }))...)
 }
 
-// mergeHeadStarts takes the kept stores and inputs from the present head start, and all others from the saved one.
+// mergeHeadStarts combines two [deploy.HeadStart] values. It uses present for the stores and inputs that aren't
+// rewound, and saved for the rest.
 func (k kept) mergeHeadStarts(saved, present deploy.HeadStart) deploy.HeadStart {
 	merged := deploy.HeadStart{Offsets: map[string][]int64{}}
 	take := func(from deploy.HeadStart, isKept bool) {
@@ -120,7 +121,7 @@ func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
 		m.Generation = max(m.Generation, present.Generation)
 		m.HeadStart = k.mergeHeadStarts(saved.HeadStart, present.HeadStart)
 	}
-	for _, start := range present.Starts { // the place of a store is its storeKey
+	for _, start := range present.Starts { // for a store, start.Place has the same format as storeKey
 		if k[start.Place] && !slices.ContainsFunc(m.Starts, func(s deploy.Start) bool { return s.Place == start.Place }) {
 			m.Starts = append(slices.Clip(m.Starts), start)
 		}

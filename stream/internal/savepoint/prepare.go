@@ -329,7 +329,8 @@ func (r *restore) checkInput(ctx context.Context, t *topic, now *client.Topic) e
 	return nil
 }
 
-// restoreElsewhere is the remedy if an existing topic is in the way. That topic may hold the only copy of some events or keys.
+// restoreElsewhere is the remedy if an existing topic is in the way. It doesn't suggest deleting the topic, which may
+// hold the only copy of some events or keys.
 const restoreElsewhere = "restore the savepoint on a cluster that doesn't have this topic"
 
 // remedyIfOccupied says what to do if the cluster has another topic with this name.

@@ -59,7 +59,8 @@ type present struct {
 	plantopic.History
 	manifest *deploy.Manifest // never nil
 	offsets  map[client.Partition]client.Offset
-	// decoded may have unreadable checkpoints, because a restore is one way to replace them.
+	// decoded holds the decoded offsets. Unreadable checkpoints are tolerated, because a restore is one way to replace
+	// them.
 	decoded plantopic.Offsets
 }
 
@@ -242,7 +243,7 @@ func (r *restore) commit(ctx context.Context) error {
 			return err
 		}
 		for _, key := range slices.Sorted(maps.Keys(a.Notes)) {
-			if r.report.Moved || key == plantopic.BeginningsKey(a.ID) { // on the same cluster, the others are still there
+			if r.report.Moved || key == plantopic.BeginningsKey(a.ID) { // on the same cluster, the other notes are still in the plan topic
 				if err := plantopic.Write(ctx, r.Client, a.ID, key, []byte(a.Notes[key]), r.Now()); err != nil {
 					return err
 				}
@@ -268,7 +269,7 @@ func (r *restore) commitOffsets(ctx context.Context, a *app) error {
 	offsets := map[client.Partition]client.Offset{}
 	rewound := r.mark.Rewound[a.ID]
 	var pastSinks checkpoint.NameSet
-	if len(a.plan().Operators) == 0 { // otherwise the restored manifest will list them
+	if len(a.plan().Operators) == 0 { // a manifest with operators already lists its past sinks
 		present := r.present[a.ID]
 		pastSinks = deploy.PastSinks(present.manifest, present.decoded.ByTopic())
 	}

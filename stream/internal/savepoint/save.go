@@ -199,7 +199,7 @@ func (s *save) copyPart(ctx context.Context, w *partWriter, t *topic, i int, p *
 	switch t.Kind {
 	case input, letters:
 		err = s.noteBefore(ctx, t, i)
-	case vault: // compaction may not have removed the keys of erased people yet
+	case vault: // don't save erased people's keys that compaction hasn't removed yet
 		err = s.read(ctx, t, i, p.From, p.End, func(r *plan.Record) error {
 			if r.Value == nil {
 				erased[string(r.Key)] = true
@@ -207,7 +207,7 @@ func (s *save) copyPart(ctx context.Context, w *partWriter, t *topic, i int, p *
 			return nil
 		})
 	}
-	var events catalog.Index // filters out stray records, which the restore's transactions would make authoritative
+	var events catalog.Index // omit stray records, which would look genuine once restored in a transaction
 	if err == nil && s.events[t.Name] {
 		err = s.read(ctx, t, i, p.From, p.End, func(r *plan.Record) error { events.Add(r); return nil })
 	}

@@ -78,9 +78,9 @@ func (s *save) findApps(ctx context.Context) ([]string, error) {
 				s.warn("the savepoint lacks the offsets of group %q, which is not an app", g.Group)
 			}
 		}
-		for name := range s.found { // the cluster forgets a group after a while
+		for name := range s.found { // also look for plan topics, because a stopped app's group expires
 			if id, ok := strings.CutSuffix(name, plan.ManifestTopicName("")); ok {
-				if m, _ := plantopic.ReadManifest(ctx, s.Client, id); m != nil { // otherwise it is an ordinary topic
+				if m, _ := plantopic.ReadManifest(ctx, s.Client, id); m != nil { // without a manifest, the name only looks like a plan topic's
 					more = append(more, id)
 				}
 			}
@@ -229,7 +229,7 @@ func (s *save) addApp(ctx context.Context, id string) error {
 		err = errors.Join(err, s.addPosition(ctx, id, name))
 	}
 	for _, t := range m.Topics {
-		if t.Role == "sink" && t.Value == "" { // dead letters have no serde
+		if t.Role == "sink" && t.Value == "" { // an output without a serde is a dead-letter topic
 			s.add(t.Topic, letters, id, s.WholeTopics)
 		} else if t.Role == "sink" {
 			s.add(t.Topic, other, id, s.WholeTopics)
@@ -295,7 +295,7 @@ func (s *save) findVaults(ctx context.Context, apps []string) error {
 		if len(s.found[name].Partitions) != 1 || s.found[name].Internal || hasKnownRole {
 			continue
 		}
-		settings, _ := s.Client.TopicConfigs(ctx, name) // anyone who may open a vault may also read its settings
+		settings, _ := s.Client.TopicConfigs(ctx, name) // if we can't read the settings, the topic isn't a vault that we may open
 		if settings[name]["cleanup.policy"].Value != "compact" || settings[name]["message.timestamp.type"].Value != "LogAppendTime" {
 			continue
 		}
@@ -451,7 +451,7 @@ func (s *save) noteUnread(ctx context.Context, a *app) error {
 		at := s.topic(p.Topic).Parts[p.Partition]
 		at.Unread = max(at.Start, min(at.Unread, offset))
 	}
-	for _, store := range m.Stores { // only window and session changelogs are truncated in normal operation
+	for _, store := range m.Stores { // a truncated changelog has lost state, unless it holds windows or sessions
 		if t := s.topic(store.Changelog); t != nil && store.Kind != "window" && store.Kind != "session" {
 			if i := slices.IndexFunc(t.Parts, func(p *part) bool { return p.Start > 0 }); i >= 0 && !s.AcceptLostRecords {
 				return lost(t.partition(i))

@@ -112,8 +112,8 @@ func (w *writer) writeFetched(ctx context.Context, fetched []*client.Fetched) er
 	return nil
 }
 
-// writeDecoded writes a batch of decoded records. end is the partition's end offset at the time of the fetch.
-// Announcing that offset covers a whole backlog with one commit.
+// writeDecoded writes a batch of decoded records. end is the partition's end offset at the time of the fetch. Passing
+// end to [writer.announce] lets one commit cover a whole backlog, instead of one commit per batch.
 func (w *writer) writeDecoded(ctx context.Context, batch *client.Records, end int64, memory *share) error {
 	if batch.Next <= w.position.Load() {
 		return nil
@@ -224,7 +224,7 @@ func (w *writer) letter(r plan.Record, cause error) plan.Record {
 	}
 	add(plan.HeaderTimestamp, r.Timestamp)
 	add(plan.HeaderApp, w.cfg.App)
-	r.Timestamp = w.cfg.Now().UnixMilli() // retention counts from the failure
+	r.Timestamp = w.cfg.Now().UnixMilli() // so that retention runs from the failure, not from the record's time
 	return r
 }
 
@@ -248,8 +248,8 @@ func (w *writer) store(ctx context.Context, records []plan.Record, to int64) err
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
 	if err := w.writeTraced(w.log.WithContext(ctx), from, to, records); err != nil {
-		// An ordered target is always retried with the same batch, so it must split large batches itself. Only a timeout
-		// shrinks them.
+		// Shrink future batches if their size may have caused the failure. For an ordered target, only a timeout counts. Such
+		// a target always receives the same batch again, so it must split large batches itself.
 		mayBeTooLarge := w.server == nil || ctx.Err() != nil
 		if mayBeTooLarge && !isRejection(err) && !errors.Is(err, sink.ErrFenced) {
 			w.size.failed(len(records))

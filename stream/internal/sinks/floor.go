@@ -116,7 +116,8 @@ func (g *goal) reachedBy(p progress.Partition) bool {
 	return p.Calling == 0 || p.Calling != g.calling
 }
 
-// observe takes the next view. It returns the floor that the round has proven, which is 0 before the last step.
+// observe advances the round using a new view. It returns the time to which the floor may safely be raised, or 0 if
+// the round is still waiting for upstream tasks.
 func (r *round) observe(v *view, own standing, now time.Time) (floor int64, done bool) {
 	if r.isFirst && own.Floor > 0 {
 		return 0, true

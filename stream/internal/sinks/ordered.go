@@ -17,7 +17,8 @@ import (
 const (
 	// viewGap is the least time between two views of a server's progress.
 	viewGap = 10 * time.Millisecond
-	// roundsPerLead makes a round begin when a fifth of the lead is used up. The rest is the time that the round may take.
+	// roundsPerLead determines when to start raising the floor: once a writer has used up a fifth of sink.Order.Lead. The
+	// writer can keep sending during the other four fifths, while the round completes. See floor.go.
 	roundsPerLead = 5
 )
 
@@ -54,7 +55,7 @@ func (s *server) readView(ctx context.Context) (*view, error) {
 	if i := slices.IndexFunc(topics, snapshot.Offline); i >= 0 {
 		return nil, fmt.Errorf("topic %q has a partition without a leader", topics[i])
 	}
-	if s.cfg.Drain { // the app won't process the input that it postpones
+	if s.cfg.Drain { // a drain leaves some input unread, so don't wait for it
 		snapshot, _ = snapshot.Draining(s.cfg.Plan, s.cfg.App)
 	}
 	var partitions []client.Partition
@@ -80,8 +81,9 @@ func (s *server) readView(ctx context.Context) (*view, error) {
 	return v, nil
 }
 
-// writeInOrder advances the position to an offset, in batches that stay within the lead. It commits the end of each batch before
-// writing it, so that whoever continues after a failure can repeat exactly that batch.
+// writeInOrder writes records and advances the position to the given offset, without getting more than
+// sink.Order.Lead ahead of the other partitions. It commits each batch's end offset before writing the batch, so that
+// exactly the same batch can be repeated after a failure.
 func (w *writer) writeInOrder(ctx context.Context, records []plan.Record, to int64, memory *share) error {
 	if w.position.Load() < w.repeat.until {
 		records = w.repeat.take(records)
@@ -96,7 +98,7 @@ func (w *writer) writeInOrder(ctx context.Context, records []plan.Record, to int
 	}
 	order := &w.metadata.Order
 	for len(records) > 0 {
-		now := w.cfg.Now().UnixMilli() // a time in the future must not lift the floor above all later backlogs
+		now := w.cfg.Now().UnixMilli() // cap times at now, or a future timestamp would disable ordering for later backlogs
 		order.Time = max(order.Time, min(records[0].Timestamp, now))
 		if err := w.awaitFloor(ctx, memory); err != nil {
 			return err
@@ -151,7 +153,7 @@ func (w *writer) awaitFloor(ctx context.Context, memory *share) error {
 	if w.withinLead(w.metadata.Order.Time) {
 		return nil
 	}
-	memory.releasePermit() // the partition that we wait for may need it
+	memory.releasePermit() // the partition that we're waiting for may need the permit to make progress
 	if err := w.commit(ctx); err != nil {
 		return err
 	}
@@ -173,7 +175,7 @@ func (w *writer) awaitFloor(ctx context.Context, memory *share) error {
 	}
 }
 
-// raiseFloorEarly works on the next round before a record has to wait for it.
+// raiseFloorEarly tries to raise the floor before the writer reaches its limit, so that records don't have to wait.
 func (w *writer) raiseFloorEarly(ctx context.Context) {
 	order := w.metadata.Order
 	isDue := order.Time-order.Floor > w.Target.Order.Lead.Milliseconds()/roundsPerLead

@@ -52,7 +52,7 @@ type writer struct {
 	id        sink.Partition
 	metadata  checkpoint.Sink
 	committed int64
-	inGroup   bool // the target stores no position
+	inGroup   bool // the target stores no position, so the consumer group's offset is used
 	replaced  bool // the topic was deleted and created again while the writer ran
 	size      batchSize
 	streak    plan.Streak
@@ -85,7 +85,7 @@ func (s *Sinks) startWriter(t *sinkTopic, p client.Partition) *writer {
 		defer w.cfg.Damages.Passed(w)
 		for ctx.Err() == nil {
 			if err := w.follow(ctx); errors.Is(err, errMoved) {
-				pause.For(ctx, assignInterval) // until the writer is stopped
+				pause.For(ctx, assignInterval) // avoid spinning while waiting to be stopped
 			} else {
 				w.backOff(ctx, err, 100*time.Millisecond, 10*time.Second)
 			}
@@ -130,7 +130,8 @@ func (w *writer) backOff(ctx context.Context, err error, first, longest time.Dur
 	w.failure.Store(failure)
 	w.cfg.Monitor.Metrics.SinkErrors.WithLabelValues(w.Operator).Inc()
 	w.cfg.Monitor.Report(w.explain(err))
-	// The monitor logs the beginning and the end of a lasting failure, unless the sink is paused.
+	// Log only the first failure, because the monitor logs when a lasting failure begins and ends. A paused sink is the
+	// exception, and logs each attempt.
 	if attempts == 1 || failure.PausedBy != "" {
 		w.cfg.Monitor.Seldom("sink "+w.Operator, func(times int) {
 			w.log.Warn().Err(err).Int("times", times).Msg("a sink has failed and will retry; its records are kept")
@@ -288,7 +289,7 @@ func (w *writer) handleLoss(ctx context.Context, err error) error {
 	if outside, ok := errors.AsType[*client.OffsetError](err); ok {
 		w.beyondEnd = outside.Offset > outside.End && !w.inGroup
 		if w.beyondEnd {
-			return err // findPosition deals with it
+			return err // findPosition will diagnose the loss when the writer reopens
 		}
 		lost.To = min(max(outside.Offset, outside.Start), outside.End)
 	} else if damaged, ok := errors.AsType[*client.UnreadableError](err); ok {

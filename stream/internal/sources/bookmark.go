@@ -16,8 +16,8 @@ import (
 
 const bookmarkFormat = 1
 
-// transactionTimeout limits the time between two checkpoints. It doesn't delay a failover, because the next owner aborts the
-// open transaction. Kafka allows up to 15 minutes by default.
+// transactionTimeout limits the time between a source's checkpoints. A long timeout doesn't delay a failover, because
+// the next owner aborts the open transaction. Kafka allows up to 15 minutes by default.
 const transactionTimeout = 10 * time.Minute
 
 // bookmark is what each commit writes to the source's position topic, as JSON.
@@ -29,8 +29,9 @@ type bookmark struct {
 	Position []byte `json:"position,omitempty"`
 	// Loaded is set once the first snapshot has ended.
 	Loaded bool `json:"loaded,omitempty"`
-	// ClearedAt is the timestamp of the last Clear's tombstones, until the snapshot that follows them has ended. The snapshot's
-	// rows get the same timestamp, even if it takes several attempts, so that no lookup falls in between and finds an empty table.
+	// ClearedAt is set while a table is being reloaded. It is the timestamp of the tombstones that cleared the table. The
+	// reloaded rows use the same timestamp, even across several attempts, so there is no event time at which a lookup
+	// would find the table empty.
 	ClearedAt time.Time `json:"cleared_at,omitzero"`
 	// CurrentAt is the last time at which a table is known to have been current. See timestamps.go.
 	CurrentAt time.Time `json:"current_at,omitzero"`
@@ -126,7 +127,7 @@ func Restart(ctx context.Context, c *client.Client, app, name string) error {
 		if err != nil {
 			return err
 		}
-		b = bookmark{Format: bookmarkFormat, App: app, Loaded: written} // marked rows must not follow unmarked ones
+		b = bookmark{Format: bookmarkFormat, App: app, Loaded: written} // if the topic has rows, the reload must not be marked as the first snapshot
 	}
 	b.Position = nil
 	return b.commit(ctx, producer, name, time.Now())

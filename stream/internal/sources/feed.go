@@ -40,7 +40,8 @@ type feed struct {
 	fedUntil atomic.Int64
 	// committedStreak counts the consecutive rejected records before the committed position. Only the session uses it.
 	committedStreak plan.Streak
-	// longestSession is the most records that one session has committed. Only the session uses it.
+	// longestSession is the most records that any session has committed. A retried snapshot counts as recovered once it
+	// gets further. Only the session uses this field.
 	longestSession int
 
 	mu sync.Mutex
@@ -126,7 +127,7 @@ func (f *feed) lastingFailure() error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.failure == nil || errors.Is(f.failure, client.ErrTimedOut) { // an app outlasts its cluster's outages
+	if f.failure == nil || errors.Is(f.failure, client.ErrTimedOut) { // a cluster outage isn't the source's fault, so keep waiting
 		return nil
 	}
 	if f.status.State == report.SourceStopped || f.status.Failure.Attempts >= limit {

@@ -8,7 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// noteFormat records in the bookmark that the topic has a record with the program's types.
+// noteFormat records in the bookmark that the topic contains records in this program's format, so that a later deploy
+// can check that it can read them.
 func (s *session) noteFormat() {
 	if s.formatNoted {
 		return
@@ -29,7 +30,8 @@ func (s *session) clearFormats() {
 	}
 }
 
-// forgetFormats removes the formats that were replaced before an expired arrival, once all of that arrival's records are deleted.
+// forgetFormats removes formats from the bookmark once no record in the topic uses them. That is the case if a format
+// was replaced before expired.At, and all records written by that time have been deleted.
 func (s *session) forgetFormats(expired arrival, deletedBelow map[client.Partition]int64) {
 	for i, end := range expired.Ends {
 		if deletedBelow[client.Partition{Topic: s.Topic, Partition: int32(i)}] < end {

@@ -13,10 +13,11 @@ import (
 )
 
 const (
-	// rememberedKeyBytes limits the memory with which Clear avoids deleting a key twice. keyOverhead is a map entry's size.
+	// rememberedKeyBytes limits the set of keys that Clear remembers to avoid duplicate tombstones. keyOverhead is the
+	// size of one map entry.
 	rememberedKeyBytes = 8 << 20
 	keyOverhead        = 48
-	// shortenedLetterBytes is what a dead letter keeps of input that is too large for its topic.
+	// shortenedLetterBytes is the length to which input is truncated if it doesn't fit in a dead letter.
 	shortenedLetterBytes = 16 << 10
 )
 
@@ -53,7 +54,8 @@ func (s *session) Emit(r source.Record[[]byte, []byte]) error {
 	})
 }
 
-// warnOfLaterSnapshot says that reloaded or appended rows, unlike a table's first snapshot, don't precede all other input.
+// warnOfLaterSnapshot warns that reloaded rows only apply from the given time on. Users may expect them to apply to
+// all input, as a table's first snapshot does.
 func (s *session) warnOfLaterSnapshot(at time.Time) {
 	s.log.Warn().Time("from", at).Msg("the table's new rows apply from this time on, so records with earlier event times will still " +
 		"join against its previous rows; to apply the new rows to all input, give the source a new name and start with --reset")
@@ -233,7 +235,7 @@ func (s *session) caughtUpUntil(until int64) error {
 		s.endSnapshot()
 		s.readUntil = until
 		s.saveCurrent(saveCurrentInterval)
-		caughtUpBefore := s.fedUntil.Load() > 0 // the first time, the end of the snapshot has to be committed too
+		caughtUpBefore := s.fedUntil.Load() > 0 // the first catch-up is only published once the snapshot's end is committed
 		if caughtUpBefore && s.open.records == 0 {
 			s.fedUntil.Store(until)
 		}

@@ -10,8 +10,9 @@ import (
 	"github.com/leatlog/leat/stream/internal/pause"
 )
 
-// The broker's retention can't be used for a stream's topic. It would delete unread records, and it goes by timestamps, so a
-// file from last year would be gone within minutes. Instead, the bookmark notes the topic's ends a few times per retention period.
+// A stream source deletes its own old records. The broker's retention would delete unread records too, and it goes by
+// timestamps, so records from last year's file would be gone within minutes. To know when records really arrived, the
+// bookmark notes the topic's end offsets a few times per retention period.
 
 const (
 	arrivalsPerRetention = 8

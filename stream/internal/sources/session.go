@@ -28,7 +28,8 @@ const stopTimeout = 5 * time.Second
 // commits for a source that has gone quiet.
 type session struct {
 	*feed
-	// reading ends when the source must stop, and its cause is the session's first error. writing lasts a little longer.
+	// reading is canceled when the source must stop, and its cause is the session's first error. writing is canceled a
+	// little later, to allow a final commit.
 	reading, writing context.Context
 	interrupt        context.CancelCauseFunc
 	// unconfirmed holds the last committed position until the source is told about it.
@@ -40,7 +41,8 @@ type session struct {
 	lock     sync.Mutex
 	producer *client.Producer
 	topic    *client.ProducerTopic
-	// bookmark, streak and readUntil include the open transaction. readUntil becomes feed.fedUntil at the commit.
+	// These fields include the open transaction's changes. readUntil is the time up to which the source has emitted all
+	// input. Each commit publishes it as feed.fedUntil.
 	bookmark  bookmark
 	streak    plan.Streak
 	readUntil int64
@@ -223,7 +225,7 @@ func (s *session) commit() error {
 	}
 	if done.moved {
 		select {
-		case <-s.unconfirmed: // the new position covers it
+		case <-s.unconfirmed: // drop the older position, since confirming the new one implies it
 		default:
 		}
 		s.unconfirmed <- bytes.Clone(s.bookmark.Position)

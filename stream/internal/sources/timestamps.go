@@ -15,7 +15,8 @@ import (
 const (
 	// saveCurrentInterval is how often an idle table commits bookmark.CurrentAt. A crash can set that time back by this much.
 	saveCurrentInterval = time.Minute
-	// maxClockLead is how far another system's clock may be ahead. A later timestamp doesn't move bookmark.CurrentAt.
+	// maxClockLead is how far another system's clock may be ahead of ours. Timestamps further in the future are assumed
+	// to be wrong, and don't advance bookmark.CurrentAt.
 	maxClockLead = time.Minute
 )
 
@@ -42,7 +43,8 @@ func (s *session) noteCurrent(at time.Time) {
 	}
 }
 
-// saveCurrent notes how far a table's source has caught up. It asks for a commit if the last one is at least this old.
+// saveCurrent records how far a table's source has caught up. If nothing has been committed for age, it also requests
+// a commit, so that an idle table saves its progress.
 func (s *session) saveCurrent(age time.Duration) {
 	if !s.Table || s.readUntil == 0 {
 		return

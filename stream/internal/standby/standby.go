@@ -138,7 +138,7 @@ func (s *Set) Settle(wanted []assign.Standby, coming assign.Placement) {
 // first.
 func (s *Set) Follow(wanted []assign.Standby) {
 	for _, w := range wanted {
-		s.closeStores(s.Claim(w.Task)) // the task has left again before it was opened
+		s.closeStores(s.Claim(w.Task)) // release stores that were held for a task that moved away before opening
 		s.mu.Lock()
 		b := s.copies[w.Task]
 		if b == nil && !s.closed {

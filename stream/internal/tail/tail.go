@@ -27,17 +27,18 @@ type Tail struct {
 	id      [16]byte
 	fetcher *client.Fetcher
 	inbox   *client.Inbox
-	refresh *time.Ticker // for new partitions
+	refresh *time.Ticker // triggers the check for new partitions
 	records client.Records
 	opened  time.Time
-	// partitions is the number of partitions, for other goroutines.
+	// partitions mirrors len(offsets), so that other goroutines can read it.
 	partitions atomic.Int32
 	// offsets holds the next offset to read in each partition. ends holds the partitions' end offsets when the Tail was
 	// opened.
 	offsets, ends []int64
 	// fetched is the number of partitions that are being fetched. The others wait, see [OpenInKeyOrder].
 	fetched int
-	// catchUpTo holds the end offsets as of the last time partitions were added. It is nil unless keys are kept in order.
+	// catchUpTo holds the offsets that older partitions must reach before newer partitions are read. It is nil unless the
+	// Tail was opened with [OpenInKeyOrder].
 	catchUpTo map[client.Partition]int64
 	// only, if not nil, restricts reading to these partitions.
 	only []int32

@@ -9,10 +9,11 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// announcements collects the commits that incremental snapshots would otherwise overlook, see plantopic.Series.
+// announcements collects the commits that incremental snapshots would otherwise miss (see plantopic.Series). It is
+// safe for concurrent use.
 //
-// Most commits need no announcement, because a task with unprocessed records is reread anyway. But a task also commits when
-// only its watermark has moved, or when a timer has fired. It is safe for concurrent use.
+// An incremental snapshot rereads a task's offsets if the task had unprocessed records, which catches most commits.
+// But a task also commits when its watermark moves or a timer fires. Those commits have to be announced.
 type announcements struct {
 	// due is signaled when an entry is added to unsent.
 	due chan struct{}
@@ -48,7 +49,7 @@ func (a *announcements) committed(p client.Partition, commit checkpoint.Commit) 
 	movedOffset := follows && previous.offset < commit.Offset
 	leavesUnprocessed := commit.Checkpoint.Input.ReadUntil() > commit.Offset
 	if movedOffset || leavesUnprocessed {
-		return // the series sees an offset below the end, and rereads the task
+		return // no announcement needed: the task had unprocessed records, so it will be reread
 	}
 	if a.unsent[p.Topic] == nil {
 		a.unsent[p.Topic] = map[int32]int64{}

@@ -44,8 +44,9 @@ func (c *consumed) all() map[string][16]byte {
 	return maps.Clone(c.ids)
 }
 
-// MarkConsumed calls [plantopic.MarkConsumed] after this process's first commit in each input, until ctx ends. End ctx
-// after the workers have stopped, because their last commit can be their first.
+// MarkConsumed records in the plan topic which inputs the app has read, so that a later start can detect expired
+// offsets. It marks each input after this process's first commit there, until ctx ends. Cancel ctx only after the
+// workers have stopped, because their final commit may also be their first.
 func (m *Manager) MarkConsumed(ctx context.Context) {
 	marked := map[string][16]byte{}
 	for ctx.Err() == nil {

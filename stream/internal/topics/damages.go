@@ -18,7 +18,7 @@ const (
 	skipsInterval = time.Second
 	// skipsTimeout limits a look-up, so that a cluster that does not answer cannot hide the problem.
 	skipsTimeout = 10 * time.Second
-	// stallsTimeout limits the writing of stalls, which can delay a stop.
+	// stallsTimeout limits how long writing a [plantopic.Stall] may delay a shutdown.
 	stallsTimeout = 3 * time.Second
 )
 
@@ -132,7 +132,7 @@ func (d *Damages) noteStalls(explained map[client.Partition]error) {
 	if slices.Equal(stalls, d.stalls) && (len(stalls) == 0 || now.Sub(d.noted) < plantopic.StallInterval) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), stallsTimeout) // it also runs when the process stops
+	ctx, cancel := context.WithTimeout(context.Background(), stallsTimeout) // not the caller's context, because this also runs at shutdown
 	defer cancel()
 	if err := plantopic.WriteStalls(ctx, m.client, m.app, stalls, now); err != nil {
 		m.monitor.Seldom("stalls", func(int) {

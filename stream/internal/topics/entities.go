@@ -17,7 +17,8 @@ func (m *Manager) isOwnEvents(topic string) bool {
 	return slices.ContainsFunc(m.plan.Entities, func(e entityinfo.Entity) bool { return topic == e.Name+entityinfo.EventsSuffix })
 }
 
-// assumeOwnEvents adds the partition counts with which Settle will create the missing event topics.
+// assumeOwnEvents fills in counts for the event topics that don't exist yet, using the partition counts that Settle
+// will give them.
 func (m *Manager) assumeOwnEvents(counts map[string]int32) {
 	for _, e := range m.plan.Entities {
 		events := e.Name + entityinfo.EventsSuffix

@@ -11,7 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// assumeFeeds adds the partition counts with which createFeeds will create the missing topics of feeds.
+// assumeFeeds fills in counts for the sources' topics that don't exist yet, using the partition counts that
+// createFeeds will give them.
 func (m *Manager) assumeFeeds(counts map[string]int32) {
 	for _, f := range m.plan.Feeds {
 		if counts[f.Topic] == 0 {
@@ -66,14 +67,15 @@ func (m *Manager) createFeeds(ctx context.Context) error {
 			Name: plan.PositionTopic(m.app, f.Name), Partitions: 1, Replication: m.cfg.ReplicationFactor, Config: plantopic.Config("compact"),
 		})
 	}
-	if err := m.createInternal(ctx, records); err != nil { // first, because checkFeeds refuses a position without records
+	if err := m.createInternal(ctx, records); err != nil { // create these first: a position topic alone would look as if its records had been deleted
 		return err
 	}
 	return m.createInternal(ctx, positions)
 }
 
-// withFeeds returns a copy of a snapshot that says how far the feeds are. before is the result of Fed from before the snapshot
-// was read. A feed may have failed since, so the lower value counts.
+// withFeeds returns a copy of s that includes the time up to which each source has committed its input. The before
+// parameter holds those times from before s was read. A source may have failed since, so withFeeds uses the lower of
+// the earlier and the current time.
 func (m *Manager) withFeeds(s *progress.Snapshot, before map[string]int64) *progress.Snapshot {
 	fed := *s
 	fed.Fed = m.Fed()

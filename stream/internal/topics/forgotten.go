@@ -43,7 +43,8 @@ func (m *Manager) checkOffsets(ctx context.Context) error {
 func (m *Manager) checkNeverCommitted(ctx context.Context) error {
 	changelogs := m.guardedChangelogs()
 	startOver := fmt.Sprintf("start the app over with `leat app reset %s`", m.app)
-	// State proves nothing if an input was recreated, because all of it may have come from the deleted topic.
+	// Existing state normally proves that the app has committed offsets. But if an input was recreated, its offsets may
+	// rightly have been deleted with it, so skip this check.
 	if len(changelogs) > 0 && !m.inputChanged() {
 		written, err := plantopic.FirstWritten(ctx, m.client, m.app, changelogs, m.lastSettled().endsAtRecreation)
 		if err != nil {
@@ -55,7 +56,8 @@ func (m *Manager) checkNeverCommitted(ctx context.Context) error {
 	}
 	manifest := m.Manifest()
 	inputs, _, _ := m.plan.Topics(m.app)
-	// A reset keeps Permanent stores, so it is no remedy for their inputs. Entities recognize the commands that they have handled.
+	// Don't check the inputs of Permanent stores. The error would advise a reset, which keeps those stores and so
+	// wouldn't help. Entities are safe anyway, because they deduplicate their commands.
 	inputs = slices.DeleteFunc(inputs, func(topic string) bool { return m.Internal(topic) || len(manifest.StoresOfKeptInput(topic)) > 0 })
 	consumed, err := plantopic.FirstConsumed(ctx, m.client, m.app, inputs)
 	if err != nil || consumed == "" {

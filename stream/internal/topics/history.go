@@ -182,7 +182,7 @@ func (m *Manager) continueInput(ctx context.Context, p client.Partition, at work
 		done := m.admit(ctx)
 		lost, err := plantopic.CheckInput(ctx, m.client, p, checkpoint.Commit{Offset: at.Offset, Checkpoint: at.Checkpoint})
 		done()
-		if err != nil && !errors.Is(err, client.ErrUnknownTopic) { // the task waits for a deleted topic
+		if err != nil && !errors.Is(err, client.ErrUnknownTopic) { // a deleted topic isn't fatal: the task will wait for it to be recreated
 			return at, err
 		}
 		if lost == nil {
@@ -227,7 +227,7 @@ type input struct {
 	fetched    []checkpoint.Witness
 }
 
-// Fetched notes records that a task is about to process.
+// Fetched fingerprints the first and last of the records that a task is about to process. See [inputs].
 func (m *Manager) Fetched(p client.Partition, records []plan.Record) {
 	if len(records) == 0 || m.Internal(p.Topic) {
 		return

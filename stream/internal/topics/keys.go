@@ -52,8 +52,8 @@ func OldestKeys(ctx context.Context, c *client.Client, topic string, partitions 
 	return oldest, nil
 }
 
-// misplacedKeys returns a difference for each input that the app would begin to read although its keys are in the wrong partitions.
-// A rebuild, which may be nil, begins at the start of its inputs.
+// misplacedKeys checks the inputs that the app is about to read for the first time, and reports those whose keys are
+// in the wrong partitions. If rebuild isn't nil, its inputs are checked too, from their beginning.
 func (m *Manager) misplacedKeys(ctx context.Context, commits deploy.Commits, rebuild *deploy.Rebuild) []deploy.Difference {
 	if found := m.misplacedKeysOf(ctx, m.plan, commits); found != nil || rebuild == nil {
 		return found
@@ -70,7 +70,7 @@ func (m *Manager) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits
 		})
 	}
 	for i := range p.SubTopologies {
-		if p.SubTopologies[i].Answers() { // an entity refuses each command that is in the wrong partition
+		if p.SubTopologies[i].Answers() { // no check needed: an entity refuses misplaced commands itself
 			continue
 		}
 		for _, group := range keyedSources(&p.SubTopologies[i]) {
@@ -85,7 +85,7 @@ func (m *Manager) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits
 					continue
 				}
 				next := m.nextKeys(ctx, s, commits[s.Name])
-				if m.plan.FeedOf(s.Name) != nil { // only Leat writes this topic, so a single moved key is proof
+				if m.plan.FeedOf(s.Name) != nil { // only Leat writes this topic, so one misplaced key proves that partitions were added
 					isRescaled = next.MayBeResized()
 				}
 				if begins(s) && (isRescaled || next.IsResized()) {
@@ -150,7 +150,7 @@ func resizedInput(s plan.Source) deploy.Difference {
 	}
 }
 
-// partitionerNames has the names of the constants in package topology.
+// partitionerNames maps each partitioner to its constant's name in package topology, for error messages.
 var partitionerNames = map[plan.Partitioner]string{plan.SaramaHash: "SaramaHash", plan.LibrdkafkaHash: "LibrdkafkaHash", plan.OtherHash: "OtherHash"}
 
 // otherPartitioners returns a difference for each source that uses a non-default partitioner and disagrees with

@@ -15,7 +15,7 @@ import (
 // lagMeter reports this process's lag, and its share of the app's input, to the monitor.
 type lagMeter struct {
 	*Manager
-	// reported has the partitions that the metric lag_records has a value for.
+	// reported holds the partitions in the lag_records metric, so that their series can be removed when tasks move.
 	reported map[client.Partition]lag
 	// stable holds the last stable offsets. recent holds each partition's count of new records, with exponential decay.
 	stable map[client.Partition]int64

@@ -28,7 +28,8 @@ const (
 
 var errUndivided = errors.New("the task that had its keys before the rescale has yet to hand them over: check that this task is running")
 
-// lineages caches the catalogs, which all tasks of a topic need. A lineage changes only with its topic's ID or size.
+// lineages caches each event topic's rescale history, so that tasks don't all have to read the catalog. The history
+// changes only if the topic's ID or partition count does.
 type lineages struct {
 	mu sync.Mutex
 	of map[topicVersion]checkpoint.Lineage
@@ -105,8 +106,8 @@ func (m *Manager) divide(ctx context.Context, lineage checkpoint.Lineage, s *pla
 	if err != nil {
 		return at, err
 	}
-	// If the second lookup has the rescale, an ancestor has committed this task's position since the first lookup.
-	// The next attempt will find that position.
+	// If the checkpoint that we just reread reflects the rescale, a parent task has committed this task's position since
+	// the caller read it. Fail, so that the next attempt picks up that position.
 	wasJustDivided := lineage.IsKnownTo(commits[partition].Checkpoint)
 	if wasJustDivided || lineage.AwaitsParent(commits, partition) {
 		return at, fmt.Errorf("partition %d of topic %s: %w", partition, s.Name, errUndivided)
@@ -122,8 +123,8 @@ func (m *Manager) divide(ctx context.Context, lineage checkpoint.Lineage, s *pla
 	return at, nil
 }
 
-// positionsIn returns where the app continues in each partition of a source. One request reads them all, so it sees
-// either all of a division or nothing of it.
+// positionsIn returns the app's position in each of a source's partitions. It uses a single request, so that a parent
+// task's handover to its new tasks is seen either completely or not at all.
 func (m *Manager) positionsIn(ctx context.Context, s *plan.Source, partitions int32) ([]checkpoint.Commit, error) {
 	committed, err := plantopic.ReadOffsets(ctx, m.client, m.app)
 	if err != nil {

@@ -109,7 +109,7 @@ func (m *Manager) checkPermanentStores(ctx context.Context, program *deploy.Mani
 		if err != nil {
 			return err
 		}
-		if len(found) > 0 { // otherwise the user has deleted the rows
+		if len(found) > 0 { // if the topics were deleted, there are no rows to misread
 			return refusal(unreadable)
 		}
 	}
@@ -139,7 +139,7 @@ type verdict struct {
 	// previous is the manifest from which this one takes over, and commits are the offsets at that moment.
 	previous *deploy.Manifest
 	commits  deploy.Commits
-	// rebuild must be complete before the manifest is recorded. It is usually nil.
+	// rebuild, if not nil, is the rebuild that must finish before the manifest can be recorded.
 	rebuild *deploy.Rebuild
 }
 
@@ -151,8 +151,9 @@ func (m *Manager) lastManifests(ctx context.Context, topicExists bool) (found []
 	return plantopic.Values(ctx, m.client, m.app, m.app, 0)
 }
 
-// settlePlan compares the plan with the recorded one again, and records it if it has changed. A process without tasks
-// records the plan only if no task could run without it. topicExists says whether the plan topic exists.
+// settlePlan repeats the comparison with the recorded plan, and records this program's plan if it differs. If
+// hasTasks is false, recording is postponed unless the app's structure has changed. topicExists says whether the plan
+// topic exists.
 //
 // If several programs start at once, the order of their records in the topic decides. After writing its manifest,
 // each program checks whether another manifest got in first, and if so, compares again.
@@ -256,7 +257,7 @@ func (m *Manager) judge(ctx context.Context, found [][]byte, commits deploy.Comm
 	if old == nil {
 		old, err = m.withoutPlan(ctx, commits, admitted, &v)
 		v.restructures = true
-		if err == nil && (len(found) > 0 || commits.FollowReset()) { // a restore or a reset has removed the manifest
+		if err == nil && (len(found) > 0 || commits.FollowReset()) { // a restore or reset replaced the sink topics on purpose
 			old.Renew(mine.SinkTopics()...)
 		}
 	} else {
@@ -343,7 +344,8 @@ func (m *Manager) withoutPlan(ctx context.Context, commits deploy.Commits, admit
 	return m.Manifest(), m.checkNeverRebuilt(ctx, commits)
 }
 
-// checkNeverRebuilt refuses to continue without a plan if only that plan could tell which changelogs are current.
+// checkNeverRebuilt returns an error if the plan topic was lost after a rebuild. A rebuild replaces changelogs, and
+// only the plan recorded which ones are current.
 func (m *Manager) checkNeverRebuilt(ctx context.Context, commits deploy.Commits) error {
 	if read, _, _ := m.plan.Topics(m.app); !slices.ContainsFunc(read, commits.HasRead) {
 		return nil
@@ -358,8 +360,9 @@ func (m *Manager) checkNeverRebuilt(ctx context.Context, commits deploy.Commits)
 	return err
 }
 
-// statelessPredecessor returns an empty manifest if the program adds the first state to an app that has already read
-// input, and otherwise nil. It is for an app whose plan topic was deleted.
+// statelessPredecessor handles an app that has read input but has no recorded plan. If the program has state but none
+// of its internal topics exist, the previous version must have been stateless, and the result is an empty manifest
+// that stands in for it. Otherwise the result is nil.
 func (m *Manager) statelessPredecessor(ctx context.Context, commits deploy.Commits) (*deploy.Manifest, error) {
 	read, _, _ := m.plan.Topics(m.app)
 	if !m.Manifest().Durable() || !slices.ContainsFunc(read, commits.HasRead) {

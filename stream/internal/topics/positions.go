@@ -19,7 +19,8 @@ import (
 	"github.com/leatlog/leat/stream/internal/pause"
 )
 
-// settleBeginnings determines where the sources with plan.Latest begin. That depends on the first start of the app.
+// settleBeginnings returns the offsets at which sources with plan.Latest begin. These are the topics' end offsets at
+// the app's first start, so they are recorded once and then reused.
 func (m *Manager) settleBeginnings(ctx context.Context) (plantopic.Beginnings, error) {
 	ids := make(map[string]string)
 	for i := range m.plan.SubTopologies {
@@ -182,8 +183,8 @@ func (m *Manager) Bounds(ctx context.Context, p client.Partition) (b changelog.B
 	if err != nil {
 		return b, err
 	}
-	// Look up the id last. If the topic was deleted and created again in the meantime, the store has the new id and the
-	// ends of the old topic. Then the restore fails and is repeated.
+	// Look up the ID last. If the topic was recreated in the meantime, the new ID is paired with the old topic's offsets.
+	// That is safe, because the restore will fail and be retried.
 	b.Log, err = m.ID(ctx, p.Topic)
 	return b, err
 }

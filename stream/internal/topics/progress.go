@@ -31,10 +31,10 @@ const (
 	outageAfter = 5 * time.Second
 	// reportsLateAfter is how long a process waits for an overdue report before it measures for itself.
 	reportsLateAfter = 2 * time.Second
-	// probesFor is the longest time between full snapshots. Probes read only end offsets, so they miss another process's
-	// commit if its notification is lost.
+	// probesFor is the longest time between full snapshots. In between, an idle app only probes the inputs' end offsets.
+	// A probe can't see commits, so a full snapshot is needed in case a commit notification was lost.
 	probesFor = time.Minute
-	// commitVisibleWithin is the time that we allow a cluster to show a commit's offsets after it has confirmed the commit.
+	// commitVisibleWithin is how long a cluster may keep returning the old offsets after it has confirmed a commit.
 	commitVisibleWithin = time.Second
 	// manyTasks is the minimum number of tasks for using incremental snapshots.
 	manyTasks = 16
@@ -87,7 +87,8 @@ func (m *Manager) Announce(p client.Partition, commit checkpoint.Commit) {
 	}
 }
 
-// hasManyTasks reports whether incremental snapshots are worth their fetch sessions.
+// hasManyTasks reports whether the app is large enough for incremental snapshots to pay off. They need fetch sessions
+// on the brokers.
 func hasManyTasks(layout *assign.Layout) bool { return len(layout.Tasks) >= manyTasks }
 
 // Hurry requests an early snapshot.
@@ -255,7 +256,8 @@ func (t *meter) forget() {
 	}
 }
 
-// ring asks the reporting process for an early report, if this process has a sign that the last report asked to hear about.
+// ring asks the reporting process for an early report if a local task has committed or is waiting. Each report lists
+// which of those events its sender wants to hear about.
 func (t *meter) ring() {
 	signs := t.signs.peek()
 	urgent := (signs.Committed && t.heeds.Committed) || (signs.Hurried && t.heeds.Hurried)
@@ -351,8 +353,9 @@ func (t *meter) measure(ctx context.Context, probe bool) *progress.Report {
 	return r
 }
 
-// knowsCommits reports whether the committed offsets that were read last are good enough for a probe, which doesn't read them.
-// A read directly after a commit can miss that commit. If the commit has only moved a watermark, the app would then look idle.
+// knowsCommits reports whether the cached committed offsets are reliable enough to probe only the end offsets. They
+// aren't if they were read right after a commit, because that read may have missed it. If the missed commit only
+// moved a watermark, no end offset would change, and the app would look idle.
 func (t *meter) knowsCommits() bool {
 	return t.readAt.Sub(t.committedAt) >= commitVisibleWithin && time.Since(t.readAt) < probesFor
 }
@@ -428,7 +431,8 @@ func (t *meter) findsIdle(s *progress.Snapshot) bool {
 	return false
 }
 
-// noticeAdded asks for a check of the topics if a snapshot has partitions that no task reads yet. Watermarks wait for them.
+// noticeAdded triggers an immediate topic check if a snapshot shows new partitions. Watermarks can't advance until
+// tasks read those partitions.
 func (t *meter) noticeAdded(s *progress.Snapshot, layout *assign.Layout) {
 	for topic := range s.IDs {
 		if known, used := layout.Partitions[topic]; used && len(s.Topics[topic]) > int(known) {

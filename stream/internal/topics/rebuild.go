@@ -25,7 +25,7 @@ func (m *Manager) PendingRebuild() (*deploy.Rebuild, *deploy.Manifest, error) {
 	if m.atStart.rebuild == nil {
 		return nil, nil, nil
 	}
-	if m.atStart.recorded == nil { // see statelessPredecessor
+	if m.atStart.recorded == nil { // the previous version was stateless and left no plan
 		return m.atStart.rebuild, &deploy.Manifest{App: m.app}, nil
 	}
 	serving, err := deploy.DecodeManifest(m.atStart.recorded)
@@ -37,7 +37,7 @@ func (m *Manager) AdoptedRebuilds() []string {
 	return slices.Compact(slices.Sorted(maps.Values(m.atStart.manifest.Rebuilds())))
 }
 
-// useRecordedChangelogs gives the plan the changelogs that earlier rebuilds have left to the app.
+// useRecordedChangelogs points the plan's stores at the changelogs that the app adopted from earlier rebuilds.
 func (m *Manager) useRecordedChangelogs(ctx context.Context) error {
 	recorded, err := plantopic.ReadManifest(ctx, m.client, m.app)
 	if err != nil && !errors.Is(err, deploy.ErrManifest) { // the comparison will report an unreadable manifest
@@ -47,9 +47,9 @@ func (m *Manager) useRecordedChangelogs(ctx context.Context) error {
 	return nil
 }
 
-// CheckRebuild returns a [report.PlanError] if the deploy would be refused by now, for example because a dead letter
-// has arrived during the rebuild. A process should find that out before it lets the serving processes go. Call it between
-// Prepare and Settle.
+// CheckRebuild returns a [report.PlanError] if the deploy would now be refused, for example because a dead letter has
+// arrived during the rebuild. The process must find that out before it reports ready, because the serving processes
+// will then be stopped. Call it between Prepare and Settle.
 func (m *Manager) CheckRebuild(ctx context.Context) error {
 	commits, err := plantopic.ReadCommits(ctx, m.client, m.app, false)
 	if err != nil {
@@ -64,7 +64,7 @@ func (m *Manager) CheckRebuild(ctx context.Context) error {
 		return err
 	}
 	v, err := m.judge(ctx, found, commits, false)
-	if err != nil && m.isChanging(ctx, v.recorded) { // as in Prepare
+	if err != nil && m.isChanging(ctx, v.recorded) { // another copy of this program may be taking over, so the refusal isn't final
 		return errors.New("the app's group or plan is changing")
 	}
 	if err == nil && !m.hasChangelogsOf(v) {
@@ -75,7 +75,7 @@ func (m *Manager) CheckRebuild(ctx context.Context) error {
 
 var errOtherRebuild = errors.New("the app or its input has changed since this process started, and now needs a different rebuild: start the process again")
 
-// hasChangelogsOf reports whether a verdict has the changelogs that the process chose at its start.
+// hasChangelogsOf reports whether v's manifest uses the same rebuilt changelogs that this process chose at startup.
 func (m *Manager) hasChangelogsOf(v verdict) bool {
 	inUse := &deploy.Manifest{Stores: v.manifest.Stores}
 	return maps.Equal(inUse.Rebuilds(), m.Manifest().Rebuilds())
@@ -110,7 +110,7 @@ func (m *Manager) refuseDeadLetters(ctx context.Context, compared *deploy.Compar
 		topics = compared.Program.Topics
 	}
 	for _, t := range topics {
-		if t.Role != "sink" || t.Value != "" { // dead letters have no serde
+		if t.Role != "sink" || t.Value != "" { // only outputs without a serde are dead-letter topics
 			continue
 		}
 		letters := redrive.Counter{App: m.app, Topic: t.Topic}

@@ -48,7 +48,8 @@ func (w *deltaWriter) record(report []byte, now time.Time) (key string, value []
 	return deltaKey, w.encoder.EncodeAll(report, nil), nil
 }
 
-// errOtherBase is normal for a process that has just connected, and while two programs send reports.
+// errOtherBase means that a delta refers to a full report that this process doesn't have. That is normal right after
+// connecting, and while two programs are sending reports.
 var errOtherBase = errors.New("the delta's base has not arrived")
 
 // applyDelta returns the encoded report that a delta stands for.

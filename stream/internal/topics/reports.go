@@ -39,7 +39,8 @@ type reports struct {
 	rings             signs
 	// leads is set while this process sends the reports.
 	leads atomic.Bool
-	// connected is set while the topic is being read. base is the last whole report from there.
+	// connected is set while the topic is being read. base is the last full report received, which is needed to decode
+	// deltas.
 	connected atomic.Bool
 	base      []byte
 	stop      func()
@@ -108,7 +109,7 @@ func (r *reports) run(ctx context.Context) {
 			r.log.Debug().Err(err).Str("topic", plan.ProgressTopic(r.app)).Msg("sharing the progress of the app failed; trying again")
 			continue
 		}
-		wait = 5 * time.Minute // each denial is a line in the audit log of the cluster
+		wait = 5 * time.Minute // retry rarely, because each denial is written to the cluster's audit log
 		r.log.Warn().Err(err).Str("topic", plan.ProgressTopic(r.app)).Msg("the processes of the app cannot share its progress, so each asks the " +
 			"cluster for all offsets, which costs more requests: allow Create, Read and Write on the topic")
 	}

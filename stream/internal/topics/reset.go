@@ -59,7 +59,7 @@ func (m *Manager) findReset(ctx context.Context, ran bool) (ResetTopics, error) 
 		}
 		if !byHand {
 			_, _, changelogs := m.plan.Topics(m.app)
-			now.Reset = ResetTopics{now.Plan} // stores without a changelog belong to the plan topic
+			now.Reset = ResetTopics{now.Plan} // stores without a changelog are tagged with the plan topic's ID
 			for _, name := range changelogs {
 				now.Reset = append(now.Reset, plantopic.TopicID(m.LastID(name).Topic))
 			}

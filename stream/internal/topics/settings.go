@@ -82,7 +82,7 @@ func (m *Manager) settleConfigs(ctx context.Context, wanted []client.NewTopic) e
 					"and the app may not correct them: run\n\t%s\n%w", t.Name, alterCommand(t.Name, required), err)
 			}
 			level := zerolog.WarnLevel
-			if permanent { // others may create such a topic, and cannot know these settings
+			if permanent { // not worth a warning: whoever created the topic couldn't know these settings
 				level = zerolog.InfoLevel
 			}
 			m.log.WithLevel(level).Str("topic", t.Name).Any("settings", required).Any("before", valuesOf(found[t.Name], required)).

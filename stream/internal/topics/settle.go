@@ -147,11 +147,11 @@ func (m *Manager) Settle(ctx context.Context, hasTasks, wasAway bool) (err error
 		return err
 	}
 	ran := m.PlanID().Topic != [16]byte{}
-	if before == nil { // the process may have waited for a long time
+	if before == nil { // check again, because Prepare may have run long ago
 		if ran, err = m.layOut(ctx); err != nil {
 			return m.explainLayout(ctx, err)
 		}
-	} else if !ran { // a zero ID may only mean that the brokers don't support topic IDs
+	} else if !ran { // older brokers report no topic IDs, so check for the topic by name
 		found, err := m.client.Topics(ctx, plan.ManifestTopicName(m.app))
 		ran = len(found) > 0
 		if err != nil {

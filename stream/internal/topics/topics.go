@@ -90,12 +90,12 @@ type Manager struct {
 	signs     signs
 	announced *announcements
 	// offsetChecks shares one run of checkOffsets among all waiting tasks. lookups is the semaphore for admit.
-	offsetChecks interface { // not the generic type, whose methods every user's program would recompile
+	offsetChecks interface { // an interface, because the generic type would slow down every user's build
 		Fresh(context.Context) (struct{}, error)
 		Close()
 	}
 	lookups    chan struct{}
-	ending     atomic.Int32 // counts the calls of EndInput that have not resumed
+	ending     atomic.Int32 // number of EndInput calls whose resume hasn't been called yet
 	drainBegun atomic.Bool  // set by BeginDrain
 	// Each of these fields has its own lock. Acquire watched's lock first, and never hold two of the others at once.
 	watched  watched
@@ -163,7 +163,7 @@ func (m *Manager) layOut(ctx context.Context, assumed ...string) (ran bool, err 
 		if err != nil {
 			return false, err
 		}
-		topics = maps.Collect(maps.All(topics)) // other callers may share the map
+		topics = maps.Collect(maps.All(topics)) // copy before modifying, because other callers may share the map
 		maps.Copy(topics, late)
 	}
 	_, ran = topics[manifest]
@@ -187,7 +187,7 @@ func (m *Manager) layOut(ctx context.Context, assumed ...string) (ran bool, err 
 	m.ids.note(topics)
 	layout, err := assign.NewLayout(m.plan, m.app, counts)
 	if err != nil {
-		return ran, err // a process that has started needs its previous layout in order to stop
+		return ran, err // keep the previous layout, which a running process needs in order to shut down
 	}
 	m.layout.Store(layout)
 	return ran, nil

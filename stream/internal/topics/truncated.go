@@ -15,8 +15,9 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// leaveOutTruncated makes a rebuild, or an app that was reset, leave out the windows whose input is partly gone. The reset can't do
-// this itself, because only the program can read a record's event time.
+// leaveOutTruncated makes a rebuild, or an app that was reset, skip the windows whose input retention has partly
+// deleted. Recomputing them would replace correct results with wrong ones. The reset can't do this itself, because
+// only the program can read a record's event time.
 func (m *Manager) leaveOutTruncated(ctx context.Context, old, mine *deploy.Manifest, commits deploy.Commits) error {
 	if m.cfg.Follower != nil {
 		var err error
@@ -88,7 +89,7 @@ func (m *Manager) truncations(ctx context.Context, source *plan.Source, commits 
 			return nil, err
 		}
 		lostUntil := cmp.Or(commit.Checkpoint.Provenance.LostUntil, plan.NoTime)
-		if clock := commit.Checkpoint.Input.Clock; clock != nil { // the app has seen the lost records
+		if clock := commit.Checkpoint.Input.Clock; clock != nil { // the app once read the lost records, so its checkpoint bounds their times
 			lostUntil = max(lostUntil, clock.Time.Time)
 		}
 		found = append(found, deploy.Truncation{LostUntil: lostUntil, Retained: retained})

@@ -77,8 +77,8 @@ const deletedAfter = 2
 // Watch checks the topics at an interval until ctx ends. It calls reassign if the group has to assign new tasks. static
 // reports whether this process is a static member.
 func (m *Manager) Watch(ctx context.Context, interval time.Duration, static bool, reassign func()) {
-	// A static member that returns gets its previous assignment without a rebalance. If the topics changed while it was
-	// away, it is possible that no process has noticed.
+	// A restarted static member gets its previous assignment without a rebalance. Partitions that were added while it was
+	// away may therefore have no task, so check for that.
 	mayLack := static
 	for checks := 0; ; checks++ {
 		select {
@@ -185,8 +185,8 @@ func (m *Manager) refresh(ctx context.Context, used []string) (changed bool, err
 		if int32(len(t.Partitions)) > now[name] && m.ignoresAddedPartitions(name) {
 			continue
 		}
-		// A lower number comes from a broker that does not know the new partitions yet, or from a topic that was deleted
-		// and created again.
+		// Accept a lower partition count only if the topic was recreated. Otherwise it comes from a broker that doesn't know
+		// the new partitions yet.
 		if n := int32(len(t.Partitions)); n > now[name] || !w.ids[name].Matches(state.LogID{Topic: t.ID}) {
 			now[name] = n
 		}
