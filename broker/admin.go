@@ -33,7 +33,7 @@ func (b *Broker) startAdmin(context.Context) error {
 	if err != nil {
 		return fmt.Errorf("admin address %s: %w", b.cfg.Admin, err)
 	}
-	private := http.NewServeMux() // its handlers can use callerOf
+	private := http.NewServeMux() // requests reach this mux only after login, so its handlers can use callerOf
 	private.HandleFunc("GET /metrics", b.serveMetrics)
 	if b.cfg.AdminHandler != nil {
 		private.HandleFunc("/", b.serveAdminHandler)

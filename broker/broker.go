@@ -50,17 +50,17 @@ type Broker struct {
 
 	listeners []*clientListener
 	advertise advertised      // the first listener's advertised address
-	local     *MemoryListener // for dialAs
+	local     *MemoryListener // accepts the in-memory connections of admin port users
 	logins    logins
 	metrics   *metrics
 	audit     *audit.Log
 	quotas    *limit.Meter
 	admin     *adminServer
-	disk      *vfs.Watched // the same as env.FS
+	disk      *vfs.Watched // env.FS, with its concrete type
 	directory *storage.Directory
 	node      *node.Node
 	tasks     tasks           // the node's goroutines
-	stopped   context.Context // ends when goroutines must stop waiting
+	stopped   context.Context // canceled at shutdown, to release goroutines that are waiting
 	stop      context.CancelFunc
 	unfenced  chan struct{} // closed when the broker is unfenced for the first time
 
@@ -88,7 +88,7 @@ type Broker struct {
 	closed   chan struct{} // closed when all parts have stopped
 	closeErr error
 
-	limitLogs sync.Map // the loggers of logLimit
+	limitLogs sync.Map // rate-limited loggers, cached by logLimit
 }
 
 // part is a running component that Shutdown must stop.
@@ -202,7 +202,7 @@ func (b *Broker) Err() error {
 	}
 }
 
-// fail notes that the broker has failed.
+// fail records the broker's first fatal error and closes the Done channel.
 func (b *Broker) fail(err error) {
 	b.failOnce.Do(func() {
 		if errors.Is(err, quorum.ErrOutdated) {

@@ -311,7 +311,8 @@ func (c *Config) Set(name, value string) error {
 		}
 	}
 	if name == "broker.rack" && value == "" {
-		// This usually comes from a variable that is unset, such as the zone in our Kubernetes manifest.
+		// An empty rack usually comes from an unset variable, such as the zone in our Kubernetes manifest. Treat it as no
+		// rack.
 		c.emptyRack = true
 		return nil
 	}
@@ -389,7 +390,7 @@ func (c *Config) complete() error {
 		c.Gossip = defaultGossip
 	}
 	var mistakes []error
-	checked := map[any]bool{} // some fields have two names
+	checked := map[any]bool{} // two setting names can share a field, which should be checked only once
 	for _, s := range c.settings() {
 		if !checked[s.field] {
 			checked[s.field] = true
@@ -443,7 +444,7 @@ func (c *Config) gossipKeys() [][]byte {
 	return keys
 }
 
-// hidden stands for a value that may be a secret.
+// hidden is shown in place of a value that may be a secret.
 const hidden = "(hidden)"
 
 func invalid(name, value, problem string) error {

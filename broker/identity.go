@@ -51,8 +51,8 @@ func (i identity) admit(c *Config) error {
 	return nil
 }
 
-// keep writes the node's identity into its data directory. It fails if the directory belongs to
-// another node or cluster, because the metadata log in it contains the id of its node.
+// keep writes the node's identity to its data directory. It fails if the directory belongs to another node or
+// cluster. A directory can't change owners, because its metadata log contains the node's ID.
 func (i identity) keep(files vfs.FS, dir string, o *quorum.Outcome) error {
 	switch {
 	case i.node > 0 && i.node != o.Node:

@@ -41,7 +41,7 @@ func (b *Broker) createInitialUsers(ctx context.Context) error {
 		case <-ctx.Done():
 			return fmt.Errorf("start the broker: %w", ctx.Err())
 		case response := <-answered:
-			// readUsers has checked the names, so all users have the same result.
+			// readUsers has already validated each name, so an error here applies to all users alike.
 			if err := wire.ErrorOf(response); err != nil {
 				return fmt.Errorf("create the users of %s: %w", file, err)
 			}

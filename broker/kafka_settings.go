@@ -27,7 +27,8 @@ type ignoredSetting struct {
 	names  string // separated by white space; * stands for any text
 }
 
-// ignoredSettings are searched in order, after the settings of Leat and unsupportedSettings.
+// ignoredSettings lists the Kafka settings that are accepted but have no effect. It is searched in order, for names
+// that are neither Leat settings nor in unsupportedSettings.
 var ignoredSettings = []ignoredSetting{
 	{"Leat has no share groups", `group.share.* share.coordinator.* share.fetch.purgatory.purge.interval.requests errors.deadletterqueue.*`},
 	{"Leat has no streams groups: Kafka Streams needs group.protocol=classic", `group.streams.*`},
@@ -171,7 +172,7 @@ func (c *Config) setForeign(fullName, name, value string) error {
 		}
 	}
 	if strings.HasPrefix(name, "ssl.") || strings.HasPrefix(name, "sasl.") || name != fullName {
-		shown = hidden // the name of a secret may be mistyped
+		shown = hidden // hide the value, in case the name is a mistyped secret setting
 	}
 	return invalid(fullName, shown, "unknown setting: see docs/reference/configuration.md")
 }

@@ -46,7 +46,7 @@ func (b *Broker) followLimits(s *server.Server) {
 				func(*metadata.Image) { close(changed) })
 			select {
 			case <-changed:
-				apply() // on this goroutine, because it may have to resolve names
+				apply() // not in the callback, which must not block on DNS lookups
 			case <-ctx.Done():
 				return
 			}
@@ -103,7 +103,7 @@ func (b *Broker) serverLimits(ctx context.Context, l *limitSettings) (server.Lim
 		}
 		return int(*l.ConnectionsPerIP)
 	}
-	connections := min(int(*l.Connections), openFilesLimit()/4*3) // the logs need the rest
+	connections := min(int(*l.Connections), openFilesLimit()/4*3) // leave a quarter of the file descriptors for the logs
 	return server.Limits{RequestBytes: int(l.RequestBytes), Idle: l.ConnectionIdle, RequestTime: l.RequestReadTimeout, Memory: int(l.RequestMemory),
 		Connections: &connections, ConnectionsOfIP: ofIP, Reached: b.limitReached, Waited: b.clientWaited}, nil
 }
@@ -183,7 +183,8 @@ func (b *Broker) clientWaited(setting string, client wire.Client, wait time.Dura
 		Msg("client slowed down at a limit: raise the setting if this happens often")
 }
 
-// idsExpired counts ids that expired early, and begins their log line.
+// idsExpired adds to the metric of IDs that were evicted early because of a limit. It returns a log event for the
+// caller to complete.
 func (b *Broker) idsExpired(setting string, ids int) *zerolog.Event {
 	b.metrics.expired.WithLabelValues(setting).Add(float64(ids))
 	return b.logLimit(zerolog.WarnLevel, "expired", setting).Int("ids", ids)
@@ -197,7 +198,7 @@ func (b *Broker) logLimit(level zerolog.Level, event, setting string) *zerolog.E
 
 func withClient(e *zerolog.Event, client wire.Client) *zerolog.Event {
 	if client == (wire.Client{}) {
-		return e // the IDs' records don't name a client
+		return e // the client is unknown, because the stored records didn't name one
 	}
 	return e.Str("principal", client.Principal).Stringer("ip", client.IP)
 }

@@ -34,7 +34,7 @@ func endpoints(list string) []endpoint {
 	return all
 }
 
-// listenerName must not match node.InterNode.
+// listenerName matches valid listener names. It excludes dots, so that no client listener can be named node.InterNode.
 var listenerName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,100}$`)
 
 func isListenerList(list string) bool {
@@ -63,7 +63,7 @@ type clientListener struct {
 	policy *login.Policy // nil for PLAINTEXT
 }
 
-// protocolOf returns the security protocol of a listener, which may be invalid.
+// protocolOf returns a listener's configured security protocol, without validating it.
 func (c *Config) protocolOf(listener string) string {
 	protocol := listener
 	for _, item := range c.tuning.ListenerProtocols {
@@ -147,7 +147,7 @@ func (b *Broker) openListeners(context.Context) (err error) {
 			}
 		}
 		b.started("listener", func(context.Context) error {
-			_ = l.socket.Close() // the server has closed it
+			_ = l.socket.Close() // ignore the error: the server has usually closed the socket already
 			return nil
 		})
 		l.advertise = cmp.Or(l.advertise, l.socket.Addr().String())

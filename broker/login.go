@@ -46,13 +46,13 @@ func (b *Broker) newPolicy(listener, protocol string) (p *login.Policy, err erro
 	ownAuth := false
 	for _, o := range c.overrides {
 		if o.listener == listener {
-			_, _ = o.apply(&c) // setOverride has checked it
+			_, _ = o.apply(&c) // can't fail: setOverride has already validated the override
 			ownAuth = ownAuth || o.name == "ssl.client.auth"
 		}
 	}
 	auth := strings.ToLower(c.tuning.TLS.ClientAuth)
 	asksForCertificate := auth == "requested" || auth == "required"
-	if protocol == "SASL_SSL" && !ownAuth && asksForCertificate { // KIP-684
+	if protocol == "SASL_SSL" && !ownAuth && asksForCertificate { // as in Kafka, SASL_SSL honors only the per-listener setting (KIP-684)
 		b.logger.Warn().Str("listener", listener).Msg("ssl.client.auth has no effect on a SASL_SSL listener: set " + override{listener: listener, name: "ssl.client.auth"}.fullName())
 		auth = "none"
 	}

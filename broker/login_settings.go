@@ -128,6 +128,6 @@ func (c *Config) setOverride(rest, value string) error {
 	case !known:
 		return c.setForeign(overridePrefix+rest, name, value)
 	}
-	c.overrides = append(slices.Clip(c.overrides), o) // copies of the Config share the array
+	c.overrides = append(slices.Clip(c.overrides), o) // Clip forces a copy, because copies of the Config share the array
 	return nil
 }

@@ -213,7 +213,7 @@ func (c *courier) deliver(to string) {
 		}
 		c.queues[to] = queue[1:]
 		c.mu.Unlock()
-		_ = c.send(to, queue[0]) // a lost message is sent again
+		_ = c.send(to, queue[0]) // ignore the error: the membership protocol retries
 	}
 }
 

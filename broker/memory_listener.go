@@ -47,7 +47,7 @@ func (l *MemoryListener) Dial(ctx context.Context, network, address string) (net
 	return l.dial(ctx, network, func(c net.Conn) net.Conn { return c })
 }
 
-// dial passes the server's end of the connection through wrap.
+// dial opens an in-memory connection. It applies wrap to the server's end before handing that end to Accept.
 func (l *MemoryListener) dial(ctx context.Context, network string, wrap func(net.Conn) net.Conn) (net.Conn, error) {
 	client, server := net.Pipe()
 	refused := func(err error) (net.Conn, error) {

@@ -28,8 +28,8 @@ type metrics struct {
 	waited      *prometheus.CounterVec
 	expired     *prometheus.CounterVec
 	syncs       prometheus.Histogram
-	// took observes the duration of requests in seconds, by API key. A series exists after the
-	// first request.
+	// took returns the request duration histogram, in seconds, for each API key. The series are created lazily, so unused
+	// APIs export nothing.
 	took [apiKeys]func() prometheus.Observer
 }
 
@@ -64,7 +64,7 @@ func newMetrics(b *Broker) *metrics {
 func (m *metrics) bySetting(name, help string, settings ...string) *prometheus.CounterVec {
 	counters := prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "leat", Name: name, Help: help}, []string{"setting"})
 	for _, setting := range settings {
-		counters.WithLabelValues(setting) // an alert sees the first event only if the series was 0 before
+		counters.WithLabelValues(setting) // create the series at 0, or alerts would miss its first increase
 	}
 	m.registry.MustRegister(counters)
 	return counters

@@ -30,7 +30,7 @@ func (m healthMetrics) Collect(out chan<- prometheus.Metric) {
 		gauge("unclean_election_timestamp_seconds", nil, unixSeconds(at), "When this node last elected a leader that may lack committed records.")
 	}
 	if b.node.Disk.Hung() != nil {
-		return // everything else is unknown
+		return // the health report is empty while the disk is hung
 	}
 
 	report := b.node.Health()

@@ -55,7 +55,8 @@ func (b *Broker) startNode(context.Context) error {
 		b.tasks.wait()
 		return nil
 	}
-	// While the replicas close, new goroutines handle the last appends of the coordinators.
+	// Parts stop in reverse order, so this waits for goroutines after the replicas have closed. Closing them completes
+	// the coordinators' last appends, which starts new goroutines.
 	b.started("goroutines", func(context.Context) error { return wait() })
 	b.started("replicas", func(context.Context) error { return b.node.Replicas.Close() })
 	b.started("coordinators", func(context.Context) error {

@@ -57,7 +57,8 @@ func (r *quorumRecovery) lockAndRead(dir string) (recovery.Survivor, error) {
 	if _, err := readIdentity(disk, dir); err != nil { // checks the format of the files
 		return recovery.Survivor{}, err
 	}
-	// A lock file in an extracted backup would make a broker refuse it, see checkRestored.
+	// Lock the directory only if a broker has used it. Locking an extracted backup would create a lock file, and
+	// checkRestored would then reject the backup.
 	if storage.WasOpened(disk, dir) {
 		lock, err := storage.Lock(disk, dir)
 		if errors.Is(err, vfs.ErrLocked) {

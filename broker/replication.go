@@ -57,7 +57,8 @@ func (b *Broker) warnAboutMinInSync() {
 		b.logger.Warn().Msgf("this node's min.insync.replicas has no effect, because all nodes use the cluster's value. "+
 			"Change it with `leat config set brokers min.insync.replicas=%s`", own)
 	case !configured && inForce == "1" && b.cfg.clustered():
-		// Pre-release versions stored their default of 1, which looks the same as an operator's choice.
+		// Pre-release versions stored their default of 1. We can't tell that from an operator's choice, so warn instead of
+		// changing it.
 		b.logger.Warn().Msg("the cluster has min.insync.replicas=1, so an acknowledged record may be on only one disk. " +
 			"Return to the default with `leat config set brokers --unset min.insync.replicas`")
 	}

@@ -16,8 +16,8 @@ import (
 // setting describes one named setting, and points to the Config field that stores it.
 type setting struct {
 	name string
-	// field points to the field. The field is itself a pointer if its zero value is a valid
-	// setting but not the default.
+	// field points to the Config field that stores the setting. That Config field is itself a pointer if zero is a valid
+	// value but not the default, so that nil can mean unset.
 	field    any
 	standard any // the default; nil if there is none
 	rule     rule
@@ -98,7 +98,7 @@ func (s *setting) kind() reflect.Type {
 
 func (s *setting) assign(v reflect.Value) {
 	field := reflect.ValueOf(s.field).Elem()
-	if field.Kind() == reflect.Pointer { // copies of the Config may share the old value
+	if field.Kind() == reflect.Pointer { // allocate a new value, because copies of the Config may share the old one
 		field.Set(reflect.New(v.Type()))
 		field = field.Elem()
 	}
@@ -128,7 +128,7 @@ func (s *setting) format(v reflect.Value) string {
 		return strconv.FormatInt(int64(v/s.unit()), 10)
 	case string:
 		if first, _, _ := strings.Cut(v, ","); strings.Contains(first, "://") {
-			return v // a listener with a name
+			return v // the listener already has a name, so don't add the default prefix
 		}
 	case []string:
 		return strings.Join(v, ",")

@@ -64,8 +64,8 @@ func (b *Broker) openDirectory(context.Context) error {
 	if _, err := readIdentity(b.env.FS, b.cfg.DataDir); err != nil {
 		return err
 	}
-	// A quarter of the file descriptors is reserved for logs. Each of the two journal files may keep a tenth of all
-	// descriptors in use.
+	// Each log with records in a journal file keeps a descriptor open. Allow each of the two journal files a tenth of all
+	// descriptors, which fits within the quarter reserved for logs.
 	journaled := max(openFilesLimit()/10, storage.DefaultJournalLogs)
 	directory, err := storage.OpenDirectory(storage.Env{FS: b.env.FS, Now: b.env.Now, Logger: b.logger, JournalLogs: journaled,
 		Synced: b.metrics.synced, KeepFree: *b.cfg.tuning.MinFree}, b.cfg.DataDir)

@@ -32,7 +32,7 @@ func loopback(port int) string { return fmt.Sprint("127.0.0.1:", port) }
 
 // reserve reserves a port until the test ends, and reports whether it succeeded.
 func reserve(t testing.TB, port int) bool {
-	// The reservation comes first, because isFree would disturb the test that owns the port.
+	// Reserve the port before probing it. isFree briefly binds the port, which would break another test that owns it.
 	reservation, err := net.ListenPacket("udp", loopback(port+portCount))
 	if err != nil {
 		return false
@@ -59,8 +59,8 @@ func isFree(address string) bool {
 	p.Close()
 	l.Close()
 
-	// If another goroutine has just started a program, the new process has copies of these sockets
-	// until its exec. Checking for the TCP socket is enough, because it was open for longer.
+	// A subprocess forked just now holds copies of both sockets until it calls exec, which keeps the port busy. Dial the
+	// port to detect that. Checking TCP is enough, because the TCP socket was open whenever the UDP socket was.
 	c, err := net.Dial("tcp", address)
 	if err == nil {
 		c.Close()

@@ -60,7 +60,8 @@ type Shard interface {
 	NextDeadline() (time.Time, bool)
 	// Expire handles the deadlines that have passed.
 	Expire(now time.Time) Result
-	// Nothing returns a record that has no effect.
+	// Nothing returns a no-op record. The runtime appends it to confirm that this node is still the coordinator (see
+	// Result.Certain).
 	Nothing() Record
 	// Unload answers all waiting requests. The shard is not used afterwards.
 	Unload()
@@ -70,8 +71,9 @@ type Shard interface {
 type Transaction struct {
 	ProducerID int64
 	Epoch      int16
-	// Ended is the count that Runtime.TransactionState returned before the transaction was verified
-	// with its coordinator.
+	// Ended is how many of the producer's transactions had ended in this partition before this one was verified with its
+	// coordinator (see Runtime.TransactionState). If the count has changed by the time of the append, the verification
+	// may be stale.
 	Ended uint32
 }
 

@@ -114,7 +114,7 @@ func (r *Runtime) Lead(partition, epoch int32, log Log) {
 	if old != nil {
 		old.unload()
 	}
-	// The old shard appends nothing after this point.
+	// Read the log's end only now, when the old shard can no longer append to it.
 	h.next, h.end = log.Offsets()
 	if h.next < h.end {
 		h.loadingSince.Store(new(r.cfg.Now()))
@@ -270,8 +270,8 @@ func (h *host) replayBatch(batch record.Batch) error {
 
 // outcome is the pending result of an event.
 type outcome struct {
-	follows bool // it fails if an earlier one failed
-	lazy    bool // see Result.Lazy
+	follows bool // the outcome depends on earlier records, and fails if they do
+	lazy    bool // the records' sync may be delayed; see Result.Lazy
 	settled bool
 	err     error
 	done    func(time.Time, error) Result
@@ -454,7 +454,7 @@ func (h *host) settled() *outcome {
 }
 
 func (h *host) release(o *outcome) {
-	if o.err == nil && !h.gone { // once the shard is gone, reload owns the counter
+	if o.err == nil && !h.gone { // success resets the reload backoff, unless a reload has already taken the counter over
 		h.reloads = 0
 	}
 	switch {
@@ -462,9 +462,9 @@ func (h *host) release(o *outcome) {
 		h.drop(o.err, o.done)
 	case o.done == nil:
 	case h.failed != nil && o.follows:
-		o.done(h.runtime.cfg.Now(), h.failed) // it depends on lost records
+		o.done(h.runtime.cfg.Now(), h.failed) // this outcome depends on earlier records, whose append failed
 	case h.gone:
-		// The records are committed, but only the next shard can continue.
+		// The records are committed, so report success. Discard the follow-up result, because this shard has been unloaded.
 		o.done(h.runtime.cfg.Now(), nil)
 	default:
 		h.take(o.done(h.runtime.cfg.Now(), nil))
@@ -475,7 +475,7 @@ func (h *host) release(o *outcome) {
 func (h *host) drop(err error, done func(time.Time, error) Result) {
 	h.failed = err
 	if done != nil {
-		done(h.runtime.cfg.Now(), err) // the result of a failed outcome cannot be appended
+		done(h.runtime.cfg.Now(), err) // discard the follow-up result: this shard may not append any more
 	}
 	if h.gone {
 		return
@@ -486,7 +486,8 @@ func (h *host) drop(err error, done func(time.Time, error) Result) {
 		r.cfg.Go(func() { r.reload(h) })
 		return
 	}
-	// Without a pause, each request would load the log again while too few replicas are in sync.
+	// Back off after repeated failures. Otherwise, while too few replicas are in sync, every request would trigger a
+	// reload.
 	r.cfg.AfterFunc(min(tailPoll<<min(h.reloads, 10), maxReloadPause), func() { r.cfg.Go(func() { r.reload(h) }) })
 }
 
@@ -532,7 +533,7 @@ func (h *host) arm() {
 	}
 	if h.stop != nil {
 		if !at.Before(h.alarm) {
-			return // the timer fires earlier and is then set again
+			return // the timer is already set to fire sooner, and will be rearmed then
 		}
 		h.stop()
 	}

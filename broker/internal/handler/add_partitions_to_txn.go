@@ -55,7 +55,7 @@ func addPartitionsToTxn(h *Handler, _ context.Context, request *wire.Request, re
 // enlist adds partitions to a transaction or verifies them. If one of them does not exist, none is
 // added.
 func (h *Handler) enlist(r *kmsg.AddPartitionsToTxnRequestTransaction, version int16, done func(err *kerr.Error, each []*kerr.Error)) {
-	if r.VerifyOnly { // the topics need not be known here
+	if r.VerifyOnly { // verifying adds nothing, so skip the check that the topics exist
 		h.enlistIn(r, version, h.Image(), done)
 		return
 	}

@@ -174,7 +174,7 @@ func eachAccessChange(request kmsg.Request, response kmsg.Response, note changeF
 			}
 			f := &r.Filters[i]
 			all := new("ANY")
-			if len(result.MatchingACLs) == 0 { // an earlier attempt may have removed them
+			if len(result.MatchingACLs) == 0 { // audit the filter itself, since an earlier attempt may have removed its matches
 				noteACL(result.ErrorCode, "remove what matches", metadata.ACL{Resource: f.ResourceType, Pattern: f.ResourcePatternType, Operation: f.Operation,
 					Permission: f.PermissionType, Name: *cmp.Or(f.ResourceName, all), Principal: *cmp.Or(f.Principal, all), Host: *cmp.Or(f.Host, all)})
 			}
@@ -183,7 +183,7 @@ func eachAccessChange(request kmsg.Request, response kmsg.Response, note changeF
 		for i, result := range unless(r.ValidateOnly, response.(*kmsg.AlterClientQuotasResponse).Entries) {
 			var entity metadata.QuotaEntity
 			for _, part := range result.Entity {
-				_ = entity.Add(part.Type, part.Name) // the controller refuses an invalid entity
+				_ = entity.Add(part.Type, part.Name) // ignore the error: the controller has already rejected an invalid entity
 			}
 			for _, op := range r.Entries[i].Ops {
 				if op.Remove {

@@ -25,7 +25,7 @@ func deleteRecords(h *Handler, _ context.Context, request *wire.Request, respond
 		for i := range body.Topics {
 			t := &body.Topics[i]
 			topic := kmsg.DeleteRecordsResponseTopic{Topic: t.Topic}
-			var starts []byte // one line for each topic, because stream apps delete records all the time
+			var starts []byte // new start offsets, audited in one line per topic because stream apps delete records constantly
 			for j := range t.Partitions {
 				p := &t.Partitions[j]
 				low, deleted, err := h.deleteBefore(image, t.Topic, p)

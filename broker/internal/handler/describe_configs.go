@@ -136,7 +136,7 @@ func brokerConfigs(settings []BrokerSetting, broker, cluster map[string]string) 
 	}
 	for _, layer := range []map[string]string{broker, cluster} {
 		for _, name := range metadata.ConfigNames(layer) {
-			if !shown[name] { // a setting in another unit, such as log.retention.hours
+			if !shown[name] { // set at run time under a synonym, such as log.retention.hours
 				shown[name] = true
 				configs = append(configs, dynamicConfig(name, broker, cluster))
 			}

@@ -45,7 +45,7 @@ func describeLogDirs(h *Handler, _ context.Context, request *wire.Request, respo
 	}
 	wanted := wantedLogs(body)
 	cordoned := h.Image().Cordoned(h.NodeID)
-	h.workers.submit(respond, func() { // finding the sizes may need the disk
+	h.workers.submit(respond, func() { // use a worker, because finding the sizes may block on the disk
 		for _, dir := range h.LogDirs() {
 			described := describeDir(&dir, wanted)
 			described.IsCordoned = cordoned

@@ -154,7 +154,7 @@ func (item *fetchItem) read(op *fetchOp, who authorize.Caller, image *metadata.I
 		item.partition, err = op.h.Partitions.Partition(id, item.fetchKey.partition)
 	}
 	if err == kerr.UnknownTopicOrPartition && partitionExists(image, id, item.fetchKey.partition) {
-		err = kerr.NotLeaderForPartition // as in Kafka; apps rely on the distinction to detect new partitions
+		err = kerr.NotLeaderForPartition // as in Kafka, so that clients can tell a partition on another broker from a missing one
 		item.leaderID, item.result.LeaderEpoch = leaderOf(image, id, item.fetchKey.partition)
 	}
 	if err != nil {
@@ -190,7 +190,7 @@ type fetchWait struct {
 }
 
 func (op *fetchOp) wait(ctx context.Context, missing int64, deadline time.Time) {
-	releaseItems(op.items) // they are read again later
+	releaseItems(op.items) // the partitions will be reread after the wait
 	w := &fetchWait{op: op, tokens: make([]uint64, len(op.items))}
 	w.missing.Store(missing)
 	w.mu.Lock()

@@ -77,7 +77,8 @@ func (s *fetchSession) items(dst []fetchItem, view fetchView, now time.Time) []f
 	return dst
 }
 
-// await calls wake when an idle partition changes, or has changed since the fetch got its items. wake must not block.
+// await arranges for wake to be called when an idle partition changes. If one has already changed since the fetch
+// listed its partitions, wake is called immediately. wake must not block.
 func (c *fetchContext) await(wake func()) {
 	if !c.incremental {
 		return
@@ -101,7 +102,7 @@ func (c *fetchContext) again(items []fetchItem, view fetchView, now time.Time) [
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.epoch != c.epoch {
-		return items // the fetch will fail
+		return items // the session has moved on or ended, so this fetch will fail anyway
 	}
 	clear(items)
 	return s.items(items[:0], view, now)

@@ -83,7 +83,7 @@ type followerItem struct {
 	awaiting  bool                // omit the partition until the follower requests it again
 	told      int64               // the high watermark that the follower knows
 	partition partition.Partition // the partition being watched, or nil
-	tail      uint64              // tokens of the registrations
+	tail      uint64              // tail and high are the tokens to pass to Unwait
 	high      uint64
 	dirty     bool
 }
@@ -96,7 +96,8 @@ type followerFetch struct {
 	cancel  func() // cancels the deadline
 }
 
-// tailWaiter and highWaiter wait for records and for the high watermark of an item.
+// tailWaiter and highWaiter let a followerItem register with its partition twice. tailWaiter is woken by new records,
+// and highWaiter by a new high watermark.
 type (
 	tailWaiter followerItem
 	highWaiter followerItem
@@ -242,7 +243,7 @@ func (s *followerSession) update(body *kmsg.FetchRequest) {
 			key := followerKey{t.TopicID, p}
 			if item := s.items[key]; item != nil {
 				item.unregister()
-				item.awaiting = true // it may still be in dirty
+				item.awaiting = true // makes serve skip the item if it is still queued in s.dirty
 				delete(s.items, key)
 			}
 		}
@@ -299,7 +300,7 @@ func (f *followerFetch) serve(wait bool, deadline time.Time) {
 		tell, withheld := item.look(left, first)
 		if withheld {
 			postponed = append(postponed, item)
-			if !first { // the first batch always fits, so only a throttle withholds it
+			if !first { // the response is full; a first batch always fits, so it can only have been throttled
 				left = 0
 			}
 		}

@@ -68,7 +68,7 @@ type cachedPartition struct {
 	logStart      int64
 	prev, next    *cachedPartition // nil after it was removed
 	session       *fetchSession
-	idle          bool              // see fetch_idle.go
+	idle          bool              // read to its end, so fetches skip it until it changes; see fetch_idle.go
 	watched       partition.Watched // the partition that will call Changed, or nil
 }
 
@@ -300,7 +300,7 @@ func (s *fetchSessions) resized(session *fetchSession) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.sessions[session.id] != session {
-		return false // it was replaced
+		return false // the session has already been removed
 	}
 	size := int32(len(session.partitions))
 	s.partitions += int(size - session.size.Swap(size))

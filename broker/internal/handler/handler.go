@@ -40,7 +40,7 @@ type Dependencies struct {
 	Transactions Transactions
 	// LostController reports whether there has been no controller for longer than an election takes. It may be nil.
 	LostController func() bool
-	// ProducerIDs can be shared, for example with the transaction coordinator.
+	// ProducerIDs allocates producer IDs. It may be shared with the transaction coordinator.
 	ProducerIDs *ProducerIDs
 	// Nodes is set if the handler serves the inter-node listener, which has additional APIs. Controller must then be this
 	// node's own controller, because other nodes locate the active controller themselves.
@@ -104,7 +104,7 @@ type Handler struct {
 	creating      creating
 	verifying     verifying
 	refusedFirsts refusedFirsts
-	copied        atomic.Int64 // see maxCopied
+	copied        atomic.Int64 // record bytes buffered in unsent Fetch responses; see maxCopied
 	cached        atomic.Pointer[cachedMetadata]
 }
 
@@ -121,7 +121,7 @@ func New(d Dependencies) *Handler {
 	for i, a := range served {
 		rows[i] = wire.API{Key: a.key, Min: a.min, Max: a.max}
 		if a.key == wire.ProduceKey {
-			rows[i].Advertised = new(int16) // KIP-896; see apis
+			rows[i].Advertised = new(int16) // advertise Produce from version 0; see apis for why
 		}
 		for len(h.serve) <= int(a.key) {
 			h.serve = append(h.serve, nil)
@@ -130,7 +130,7 @@ func New(d Dependencies) *Handler {
 		h.serve[a.key] = func(ctx context.Context, request *wire.Request, respond wire.Responder) {
 			serve(h, ctx, request, respond)
 		}
-		if !d.Nodes { // nodes trust each other
+		if !d.Nodes { // only client requests are checked, because nodes trust each other
 			h.serve[a.key] = h.authorizer.Guard(a.key, h.serve[a.key])
 		}
 	}

@@ -36,7 +36,7 @@ type produceOp struct {
 	acks      int16
 	response  *kmsg.ProduceResponse
 	flat      []kmsg.ProduceResponseTopicPartition // results for all topics; an append's tag is its index in this slice
-	waiting   atomic.Int32                         // appends without a result, plus one until all were started
+	waiting   atomic.Int32                         // appends still waiting for a result, plus one while appends are being started
 	asking    unverified                           // collects batches to verify until all appends have started
 	unwritten atomic.Int32                         // transactional batches that wait to be verified, plus one until all appends were started
 }
@@ -67,7 +67,7 @@ func produce(h *Handler, _ context.Context, request *wire.Request, respond wire.
 			op.flat[tag].Partition = p.Partition
 			at := sequencePlaceOf(body.Version, t, p, now)
 			switch target := op.check(err, name, id, p, tag); {
-			case err == kerr.TopicAuthorizationFailed, err == kerr.TransactionalIDAuthorizationFailed: // an unauthorized client must not be able to block a producer
+			case err == kerr.TopicAuthorizationFailed, err == kerr.TransactionalIDAuthorizationFailed: // not noted in refusedFirsts, or an unauthorized client could block a producer
 			case target == nil:
 				h.refusedFirsts.note(at, nil)
 			case record.Batch(p.Records).IsTransactional():

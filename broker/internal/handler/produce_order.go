@@ -88,7 +88,7 @@ type refusedFirsts struct {
 type refusedFirst struct {
 	sequence int32
 	when     time.Time
-	behind   int // number of later batches that this batch has blocked
+	behind   int // number of later batches that were rejected because of this one
 }
 
 // isOvertakenBy reports whether a batch comes after the rejected batch r and may have been in flight along with it.
@@ -143,7 +143,7 @@ func (op *produceOp) refuseOvertaking(at sequencePlace, p partition.Partition, t
 	if !at.tracked || !op.h.refusedFirsts.blocks(at, p) {
 		return false
 	}
-	// All producers retry after this error.
+	// Use NOT_ENOUGH_REPLICAS, because every client library retries it.
 	op.refuse(tag, kerr.NotEnoughReplicas, "an earlier batch of the producer may be missing: send all unacknowledged batches again, in order")
 	return true
 }

@@ -214,9 +214,9 @@ func (a *transactionalAppend) refusal(err *kerr.Error) *kerr.Error {
 		}
 		return kerr.NotEnoughReplicas
 	case kerr.NetworkException, kerr.CoordinatorLoadInProgress, kerr.CoordinatorNotAvailable, kerr.NotCoordinator:
-		return kerr.NotEnoughReplicas // all producers retry after this error
+		return kerr.NotEnoughReplicas // chosen because every client library retries it
 	case kerr.OperationNotAttempted:
-		return kerr.NotEnoughReplicas // another partition in the request is unknown to the coordinator
+		return kerr.NotEnoughReplicas // retriable, because a different partition in the request caused the failure
 	case kerr.TransactionAbortable:
 		if a.op.response.Version < 11 {
 			return kerr.InvalidTxnState

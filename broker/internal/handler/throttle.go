@@ -130,7 +130,7 @@ func mutation(strictSince int16, serve serveFunc) serveFunc {
 	}
 }
 
-// maxMutation bounds the charge for a topic. The controller refuses to create more partitions.
+// maxMutation caps the partitions charged for one topic. The controller would reject a larger topic anyway.
 const maxMutation = 10_000
 
 // mutationOp charges the quota for each topic before the request is forwarded, so that concurrent requests see the

@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/logcheck"
 )
 
-// These rules check nothing before the handler.
+// These are nil rules, which let every request through to its handler. The names say why that is safe.
 var (
 	everyone  rule // the API needs no permission
 	inHandler rule // the handler asks the [Caller] about each resource

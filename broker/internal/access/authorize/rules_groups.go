@@ -23,7 +23,7 @@ func screenFindCoordinator(s *screening, r *kmsg.FindCoordinatorRequest) *kerr.E
 		return check(&r.CoordinatorKey)
 	}
 	wire.Sift(&s.Screening, &r.CoordinatorKeys, check)
-	s.NothingLeft = len(r.CoordinatorKeys) == 0 // the handler would create the internal topic
+	s.NothingLeft = len(r.CoordinatorKeys) == 0 // if every key was denied, skip the handler, which would create the internal topic
 	return nil
 }
 
@@ -111,7 +111,7 @@ func screenOffsetDelete(s *screening, r *kmsg.OffsetDeleteRequest) *kerr.Error {
 		}
 	})
 	wire.Sift(&s.Screening, &r.Topics, func(t *kmsg.OffsetDeleteRequestTopic) *kerr.Error { return s.Needs(Read, OnTopic, t.Topic) })
-	s.NothingLeft = false // a group-level error takes precedence
+	s.NothingLeft = false // run the handler even if every topic was denied, so that it can report a group-level error
 	return nil
 }
 
@@ -144,7 +144,7 @@ func (c Caller) hideOffsets(g *kmsg.OffsetFetchResponseGroup, allTopics bool) {
 	}
 	for _, t := range g.Topics {
 		if t.Topic == "" {
-			continue // an unknown id
+			continue // the topic ID is unknown, so there is no name to authorize
 		}
 		if err := c.Needs(Describe, OnTopic, t.Topic); err != nil {
 			for i, p := range t.Partitions {

@@ -23,7 +23,7 @@ func screenInitProducerID(s *screening, r *kmsg.InitProducerIDRequest) *kerr.Err
 
 // screenAddPartitionsToTxn is all-or-nothing: if any topic is denied, no partitions are added.
 func screenAddPartitionsToTxn(s *screening, r *kmsg.AddPartitionsToTxnRequest) *kerr.Error {
-	if r.Version >= 4 { // only for brokers
+	if r.Version >= 4 { // only brokers send these versions
 		return s.Needs(ClusterAction, OnCluster, TheCluster)
 	}
 	if err := s.Needs(Write, OnTransaction, r.TransactionalID); err != nil {
@@ -49,7 +49,7 @@ func screenAddOffsetsToTxn(s *screening, r *kmsg.AddOffsetsToTxnRequest) *kerr.E
 
 func screenTxnOffsetCommit(s *screening, r *kmsg.TxnOffsetCommitRequest) *kerr.Error {
 	err := cmp.Or(s.Needs(Write, OnTransaction, r.TransactionalID), s.Needs(Read, OnGroup, r.Group))
-	if err == nil && r.Version < 6 { // later versions have topic ids, which the handler checks
+	if err == nil && r.Version < 6 { // later versions identify topics by ID, so the handler authorizes them
 		wire.Sift(&s.Screening, &r.Topics, func(t *kmsg.TxnOffsetCommitRequestTopic) *kerr.Error { return s.Needs(Read, OnTopic, t.Topic) })
 	}
 	return err

@@ -23,7 +23,7 @@ const (
 //
 // The zero value is an empty lobby. It is safe for concurrent use.
 type Lobby struct {
-	cpu sync.Mutex // see Conn.Handshake
+	cpu sync.Mutex // lets only one TLS handshake use the CPU at a time
 
 	mu    sync.Mutex
 	conns []*Conn // oldest first
@@ -73,7 +73,7 @@ func (l *Lobby) evict(compare func(a, b *Conn) int) {
 	c := slices.MaxFunc(l.conns, compare)
 	l.remove(c)
 	if tcp, ok := c.Conn.(*net.TCPConn); ok {
-		_ = tcp.SetLinger(0) // otherwise the kernel keeps the socket until the peer closes it too
+		_ = tcp.SetLinger(0) // reset the connection, or the kernel would keep the socket until the peer closes it too
 	}
 	c.Conn.Close()
 }
@@ -94,7 +94,7 @@ func (l *Lobby) remove(c *Conn) {
 // Await waits for the peer's first byte. Call it before the first Read, so that no handshake buffers are allocated
 // for idle connections. The timeout also covers later reads and writes.
 func (c *Conn) Await(timeout time.Duration) error {
-	_ = c.SetDeadline(time.Now().Add(timeout)) // if this fails, so does the read
+	_ = c.SetDeadline(time.Now().Add(timeout)) // ignore the error: the read below would fail too
 	first := make([]byte, 1)
 	n, err := io.ReadFull(c, first)
 	c.first = first[:n]

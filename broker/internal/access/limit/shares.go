@@ -46,7 +46,7 @@ func (s *Shares[K]) AllowsDespiteExcess(client K, amount, total int) bool {
 	var heavier []int
 	others := s.used
 	for _, held := range s.held {
-		if held > max(wanted, total/1024) { // the second bound keeps the list short
+		if held > max(wanted, total/1024) { // skip tiny holders, so that the list to sort stays short
 			heavier = append(heavier, held)
 			others -= held
 		}

@@ -14,9 +14,9 @@ import (
 type Rules []rule
 
 type rule struct {
-	whole, pattern *regexp.Regexp // nil for DEFAULT
+	whole, pattern *regexp.Regexp // nil for the rule DEFAULT, which keeps the subject unchanged
 	replacement    string
-	letters        string // "L", "U" or ""
+	letters        string // "L" lowercases the result, "U" uppercases it, and "" keeps its case
 }
 
 var (

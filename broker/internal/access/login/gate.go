@@ -80,7 +80,7 @@ type Ticket struct {
 	network netip.Prefix
 	host    *host
 	entered time.Time
-	working time.Time   // zero during a pause
+	working time.Time   // when the current stretch of CPU work began; zero while paused
 	release *time.Timer // frees the worker; nil before the first Work
 	cancel  context.CancelCauseFunc
 	timer   *time.Timer
@@ -90,7 +90,8 @@ type Ticket struct {
 	waited time.Duration // total wait in earlier calls to Work
 }
 
-// networkOf returns the addresses that count as one host. An IPv6 host can choose its last 64 bits.
+// networkOf returns the address range that counts as one host. For IPv6 that is a /64, because a host can choose the
+// last 64 bits of its address.
 func networkOf(client net.Addr) netip.Prefix {
 	address, _ := netip.ParseAddrPort(client.String())
 	ip := address.Addr().Unmap()

@@ -81,7 +81,7 @@ func (l *httpListener) Accept() (net.Conn, error) {
 					l.policy.Report(Attempt{Client: socket.RemoteAddr(), Err: fmt.Errorf("TLS handshake: %w", err)})
 				}
 				if err != nil {
-					socket.Close() // a Write would start a handshake without the gate
+					socket.Close() // close it now, or a later Write would start a TLS handshake that bypasses the gate
 				}
 				return err
 			})

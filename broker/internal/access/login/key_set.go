@@ -110,7 +110,7 @@ func (s *KeySet) load(ctx context.Context) error {
 			keys = append(keys, key)
 		}
 	}
-	if set.Keys != nil { // an issuer may withdraw all of its keys
+	if set.Keys != nil { // store even an empty list, because an issuer may withdraw all of its keys
 		s.keys.Store(&keys)
 	}
 	if len(keys) == 0 {

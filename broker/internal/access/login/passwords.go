@@ -28,7 +28,7 @@ func (p *Policy) credential(user string, m scram.Mechanism) (c scram.Credential,
 		return c, errPassword
 	}
 	sum := sha256.Sum256([]byte(decoySeed + m.String() + user))
-	salt := base32.StdEncoding.AppendEncode(nil, sum[:])[:len(decoySeed)] // like the salts of `leat user`
+	salt := base32.StdEncoding.AppendEncode(nil, sum[:])[:len(decoySeed)] // make the decoy look like a real salt from `leat user`
 	return scram.Credential{Mechanism: m, Iterations: scram.MinIterations, Salt: salt}, errUnknownUser
 }
 

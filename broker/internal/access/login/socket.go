@@ -71,6 +71,6 @@ func (s *Socket) Write(p []byte) (int, error) {
 	}
 	s.ticket.Pause()
 	n, err := s.Conn.Write(p)
-	s.ticket.working = time.Now() // TLS may have read the next request already
+	s.ticket.working = time.Now() // resume charging now: if TLS has buffered the next request, no Read will follow
 	return n, err
 }

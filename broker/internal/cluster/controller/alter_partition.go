@@ -78,7 +78,7 @@ func (c *Controller) alterISR(leader int32, topic *metadata.Topic, rules partiti
 	}
 	switch {
 	case asked.LeaderEpoch > p.LeaderEpoch || asked.PartitionEpoch > p.PartitionEpoch:
-		// The broker has applied more of the metadata log than this controller.
+		// The broker knows a newer epoch than this controller does, so this controller must be out of date.
 		return nil, kerr.NotController
 	case asked.LeaderEpoch < p.LeaderEpoch:
 		return nil, kerr.FencedLeaderEpoch

@@ -111,7 +111,7 @@ func (c *Controller) registerBroker(request *kmsg.BrokerRegistrationRequest, res
 	left := logsKept
 	switch {
 	case mutant.Is(mutant.LostLogKeptInSync):
-	case !known: // it has no replicas
+	case !known: // a new broker has no replicas to lose
 	case next.Directory != b.Directory:
 		left = logsLost
 	case request.PreviousBrokerEpoch < b.LogsEpoch || request.PreviousBrokerEpoch > b.Epoch || shutdownOf(request) == CrashWithoutSync:

@@ -75,7 +75,7 @@ func SetLogReports(request *kmsg.BrokerHeartbeatRequest, reports []LogReport) {
 	}
 	data, err := binary.Append(nil, binary.BigEndian, reports)
 	if err != nil {
-		panic(err) // all fields have a fixed size
+		panic(err) // encoding fixed-size fields can't fail
 	}
 	request.UnknownTags.Set(logReportsTag, data)
 }
@@ -160,7 +160,8 @@ func (c *Controller) compareLogs(broker int32, s *session, reports []LogReport) 
 		case len(logs) == 0:
 			continue
 		case w.heard > 0 && len(w.absent) == 0 && enoughEvidence:
-			// A quorum recovery drops the lost replicas, so w.absent is empty even though they never reported.
+			// After a quorum recovery, w.absent is empty only because the lost replicas were dropped without reporting. If all
+			// survivors are doubtful, the election must still count as unclean.
 			justRecovered := p.LeaderEpoch == c.image.Generation().FirstEpoch
 			onlyDoubtfulSurvivors := justRecovered && w.sound == 0
 			e.mayLose = logs[e.mostComplete].End < w.committed || onlyDoubtfulSurvivors
@@ -227,8 +228,8 @@ type witnesses struct {
 	heard  int     // how many have reported their logs
 	sound  int     // how many have reported a log with no known loss
 	absent []int32 // brokers that are still registered but haven't reported
-	// othersAbsent counts the out-of-sync replicas that haven't reported. They matter only if the sole witness has lost
-	// so many records that it is now behind them.
+	// othersAbsent counts the out-of-sync replicas that haven't reported. They are worth waiting for unless two sound
+	// witnesses have reported, because a lone witness may have lost so many records that it is now behind them.
 	othersAbsent int
 	committed    int64 // highest offset that any witness knows to be committed
 }

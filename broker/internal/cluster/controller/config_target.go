@@ -109,7 +109,7 @@ func (c *Controller) normalizeTargetConfig(t *configTarget, next map[string]stri
 	_, kept := next[metadata.MinInSyncKey]
 	_, had := t.was[metadata.MinInSyncKey]
 	_, static := c.cfg.TopicDefaults[metadata.MinInSyncKey]
-	if removed := had && !kept; removed && static { // minInSyncDefault would store it again
+	if removed := had && !kept; removed && static { // refuse, because minInSyncDefault would just store the setting again
 		return nil, wire.Errorf(kerr.InvalidConfig,
 			"Cluster-level %s cannot be removed while the controller is started with it. Remove it from the settings of all nodes first.", metadata.MinInSyncKey)
 	}

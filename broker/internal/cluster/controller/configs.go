@@ -163,7 +163,7 @@ func (t *configTarget) alter(ops []kmsg.IncrementalAlterConfigsRequestResourceCo
 		}
 		seen[op.Name] = true
 		if _, known := t.resource.LookupKey(op.Name); !known && op.Op == kmsg.IncrementalAlterConfigOpDelete {
-			continue // Kafka's tools remove throttles even if none are set
+			continue // not an error: Kafka's tools remove throttles even if none are set
 		}
 		list, otherwise, err := t.key(op.Name)
 		if err != nil {

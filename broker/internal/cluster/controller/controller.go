@@ -101,8 +101,8 @@ func New(cfg Config) *Controller {
 // Active reports whether this node is the active controller.
 func (c *Controller) Active() bool { return c.active }
 
-// Step handles an event that happened at now, and returns what the shell must do. now must not
-// decrease. The caller owns the result.
+// Step handles an event and returns the actions that the caller must carry out. now is the event's time, and must not
+// decrease between calls. The caller owns the result.
 func (c *Controller) Step(now time.Time, event Event) Effects {
 	var out Effects
 	c.out = &out
@@ -215,7 +215,7 @@ func (c *Controller) committed(e Committed) {
 	c.waiting = slices.Delete(c.waiting, 0, n)
 }
 
-// note adds an event that the shell logs.
+// note adds a notice to this step's effects, for the caller of Step to log.
 func (c *Controller) note(n Notice) { c.out.Notices = append(c.out.Notices, n) }
 
 // propose adds changes to the speculative image and to the proposals of this step.
@@ -233,7 +233,7 @@ func (c *Controller) propose(changes []metadata.Change) {
 func (c *Controller) speculate(changes []metadata.Change) {
 	image, _, err := c.image.Apply(c.image.Offset(), c.epoch, changes)
 	if err != nil {
-		// The changes were derived from this image.
+		// The changes were derived from this very image, so a failure is a bug.
 		panic(fmt.Sprintf("controller: own changes do not apply: %v", err))
 	}
 	c.image = image

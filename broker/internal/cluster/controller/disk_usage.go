@@ -32,14 +32,14 @@ func SetDiskUsage(request *kmsg.BrokerHeartbeatRequest, usage DiskUsage) {
 	data := binary.BigEndian.AppendUint64(nil, uint64(usage.Free))
 	data, err := binary.Append(data, binary.BigEndian, usage.Logs)
 	if err != nil {
-		panic(err) // all fields have a fixed size
+		panic(err) // encoding fixed-size fields can't fail
 	}
 	request.UnknownTags.Set(diskUsageTag, data)
 }
 
 // disk is the last measurement that a broker has sent in its session.
 type disk struct {
-	room  int64 // see balance.Room
+	room  int64 // bytes available for new replicas; see balance.Room
 	sizes map[partitionID]int64
 }
 

@@ -42,7 +42,7 @@ type Failed struct {
 	Image *metadata.Image // the metadata applied so far
 }
 
-// Tick reports that time has passed. The shell sends one at [Controller.NextDeadline].
+// Tick reports that time has passed. The caller must send a Tick at [Controller.NextDeadline].
 type Tick struct{}
 
 // BrokerGone reports that a broker appears to be dead: it refuses connections or has long been unreachable, and it
@@ -62,7 +62,7 @@ func (Failed) event()       {}
 func (Tick) event()         {}
 func (BrokerGone) event()   {}
 
-// Effects are what the shell has to do after a Step.
+// Effects lists the actions that the caller of Step must carry out.
 type Effects struct {
 	Proposals []Proposal // to commit in this order, after those of earlier steps
 	Answers   []Answer   // to send now

@@ -106,7 +106,8 @@ func (c *Controller) leaveLevel(name string, level int16) []metadata.Change {
 			}
 			change := p.Change(t.ID)
 			if len(p.ISR) == 0 {
-				// Without eligible replicas, only replicas in sync can lead.
+				// Once eligible leader replicas (ELR) are disabled, only ISR members can lead. Move the ELR into the ISR, so that
+				// those replicas can still be elected.
 				change.ISR = p.ELR
 			}
 			change.ELR = nil

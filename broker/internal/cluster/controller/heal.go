@@ -35,7 +35,7 @@ type healing struct {
 
 type absence struct {
 	since    time.Time
-	spedUp   bool     // see speedUpMoves
+	spedUp   bool     // speedUpMoves has already raised the throttle during this absence
 	obstacle Obstacle // the most recently reported obstacle, if any
 }
 

@@ -50,7 +50,7 @@ func (c *Controller) deactivate(broker int32, left logs) []metadata.Change {
 	}, func(e *partitionEdit) { e.remove(broker, left) })
 }
 
-// remembers reports whether an out-of-sync replica is still a candidate for election.
+// remembers reports whether p still lists an out-of-sync broker as a possible leader, in ELR or LastKnownELR.
 func remembers(p *metadata.Partition, broker int32) bool {
 	return slices.Contains(p.ELR, broker) || slices.Contains(p.LastKnownELR, broker)
 }

@@ -29,7 +29,7 @@ import (
 type election int
 
 const (
-	online    election = iota // keep the leader, else the first replica in sync, else an eligible one
+	online    election = iota // keep the current leader; failing that, elect from the ISR, and then from the ELR
 	preferred                 // like online, but the first replica takes precedence over the leader
 	unclean                   // like online, but any active replica can lead if no other can
 )
@@ -95,7 +95,8 @@ type partitionEdit struct {
 	logs    logs
 	// resigned is a broker that must not become the leader, -1 for none.
 	resigned int32
-	// mostComplete is the replica that leads if none is eligible, -1 for none.
+	// mostComplete is the replica that won the log comparison, or -1. It becomes leader if no replica is in sync or
+	// eligible.
 	mostComplete int32
 	// mayLose marks the election as unclean: the new leader may be missing records that an absent replica holds.
 	mayLose bool
@@ -108,7 +109,7 @@ func editPartition(topic metadata.UUID, p *metadata.Partition, rules partitionRu
 	return e
 }
 
-// remove takes a broker out of the in-sync replicas. left describes what remains of its log.
+// remove takes a broker out of the ISR. The left argument says how much of the broker's log has survived.
 func (e *partitionEdit) remove(broker int32, left logs) {
 	e.next.ISR = without(e.was.ISR, broker)
 	e.suspect = broker

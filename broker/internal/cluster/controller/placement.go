@@ -87,8 +87,8 @@ func (c *Controller) checkAssignment(partition int, replicas, has []int32, width
 // can't miss any committed records, so they start out eligible to lead.
 func (c *Controller) newPartition(topic metadata.UUID, partition int, replicas []int32, rules partitionRules) *metadata.PartitionChange {
 	p := metadata.Partition{ID: int32(partition), Replicas: replicas}
-	// The same partition may have existed in metadata that was lost with a previous generation. If an old disk returns
-	// with its log, the epochs must tell the old records from the new ones.
+	// Start at the first epoch reserved by the latest quorum recovery, if any. This partition may also have existed in
+	// the metadata that was lost. If an old disk returns with that log, its lower epochs will identify the records as old.
 	p.LeaderEpoch = c.image.Generation().FirstEpoch
 	p.UncleanEpoch = p.LeaderEpoch
 	for _, id := range replicas {

@@ -80,8 +80,8 @@ func (c *Controller) reassign(name string, asked *kmsg.AlterPartitionAssignments
 	// stay in Adding.
 	original := withoutAll(p.Replicas, p.Adding)
 	removing := withoutAll(p.Replicas, asked.Replicas)
-	// Drop half-copied replicas immediately if the new target omits them. In Removing, they would be mistaken for
-	// original replicas.
+	// If the new target omits a half-copied replica, drop that replica immediately. If it were listed in Removing
+	// instead, it would be mistaken for an original replica.
 	unfinished := withoutAll(p.Adding, slices.Concat(p.ISR, p.ELR, p.LastKnownELR))
 	removing = withoutAll(removing, unfinished)
 	slices.Sort(removing)

@@ -39,12 +39,15 @@ type AddressPage struct {
 	BrokerEpoch *int64 `json:"broker_epoch,omitempty"`
 	// Unsynced is true if the process that registered with BrokerEpoch acknowledged records before syncing them.
 	Unsynced bool `json:"unsynced,omitempty"`
-	// LogsOwner is the identity under which this broker last started its replicas.
+	// LogsOwner is the directory ID and metadata generation with which this broker last started its replicas.
+	// startReplicas uses it to detect a rejoin or a quorum recovery.
 	LogsOwner logsOwner `json:"logs_owner,omitzero"`
 	// Voted is set to the data directory's ID once this node has been a voter in the metadata quorum. It keeps the node
 	// from asking to be a voter again after an operator has demoted it.
 	Voted quorum.Directory `json:"voted,omitempty"`
-	// History is this data directory's history. Seen maps each other node's ID to the latest point seen in its history.
+	// History and Seen are used to detect a node that runs from an old copy of its data directory. History is this
+	// directory's history. Seen maps each other node's ID to the latest point that this node has seen in that node's
+	// history.
 	History peer.History       `json:"history,omitempty"`
 	Seen    map[int32]sighting `json:"seen,omitempty"`
 }
@@ -59,7 +62,7 @@ type storedPage struct {
 func (p AddressPage) sum() uint32 {
 	data, err := json.Marshal(p)
 	if err != nil {
-		panic(err) // plain data
+		panic(err) // marshaling a plain struct can't fail
 	}
 	return crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli))
 }

@@ -36,7 +36,7 @@ func (c *clusterTopic) grown() {
 	c.waiters = map[uint64]partition.Waiter{}
 	c.mu.Unlock()
 	for _, w := range waiters {
-		w.Readable(1 << 30) // the exact number of bytes is unknown
+		w.Readable(1 << 30) // the size is unknown, so report enough bytes to wake any fetch
 	}
 }
 
@@ -51,7 +51,7 @@ func (c *clusterTopic) TransactionState(int64, int16) storage.TransactionState {
 	return storage.TransactionState{}
 }
 
-// Validate implements partition.Partition. Append refuses every batch.
+// Validate implements partition.Partition. It checks nothing, because Append will reject the batch anyway.
 func (c *clusterTopic) Validate(record.Batch, *sync.Mutex) *kerr.Error { return nil }
 
 // LeadsNewLog implements partition.Partition.

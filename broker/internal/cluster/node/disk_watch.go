@@ -38,7 +38,7 @@ const (
 type DiskWatch struct {
 	node  *Node
 	hung  atomic.Pointer[error]
-	usage atomic.Pointer[controller.DiskUsage] // nil once a heartbeat has taken it
+	usage atomic.Pointer[controller.DiskUsage] // the latest measurement, or nil if a heartbeat has already sent it
 }
 
 // Hung returns an error that names the stuck operation, or nil if the disk is responsive.

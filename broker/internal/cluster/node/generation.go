@@ -32,9 +32,11 @@ func (m *MetadataLog) CompareGeneration(other *metadata.Generation) int {
 	return own.Compare(*other)
 }
 
-// enterGeneration is called for each checkpoint. The first one decides which generation this node belongs to. A newer
-// generation can still reach the node afterwards, over a connection that was opened while the node was empty. An older one
-// can't, because raft ignores a checkpoint with a lower offset.
+// enterGeneration records the generation of a checkpoint that is being restored. The first checkpoint decides which
+// generation this node belongs to, and a later checkpoint from a newer generation fails with ErrOldGeneration.
+//
+// Such a checkpoint can arrive over a connection that was opened while this node had no metadata, and so passed the
+// generation check. A checkpoint from an older generation never gets here: its offset is lower, so raft ignores it.
 func (m *MetadataLog) enterGeneration(g metadata.Generation) error {
 	if m.CompareGeneration(&g) < 0 {
 		return ErrOldGeneration
@@ -67,7 +69,8 @@ func (n *Node) startReplicas(image *metadata.Image) error {
 	return n.Replicas.Start(image)
 }
 
-// setAsideUnassigned waits for space if the disk is full, because starting the replicas anyway could delete the logs.
+// setAsideUnassigned moves aside the logs that the metadata doesn't assign to this broker. If the disk is full, it
+// retries until there is space, because starting the replicas first could delete those logs.
 func (n *Node) setAsideUnassigned() error {
 	for warned := false; ; warned = true {
 		err := n.Replicas.SetAsideUnassigned(n.Log.Published())

@@ -26,7 +26,7 @@ func (n *Node) Health() health.Report {
 		if r.UnderMinISR() {
 			report.UnderMinISR[r.Topic()]++
 		}
-		blocked := r.ObserveStableOffset() // on followers too, so that a new leader doesn't start from zero
+		blocked := r.ObserveStableOffset() // followers track this too, so that a failover doesn't reset the time blocked
 		if r.Role() == replica.Leader && blocked > n.cfg.Transactions.MaxTimeout {
 			report.Stuck[r.Topic()]++
 		}
@@ -83,7 +83,8 @@ func assessCluster(image *metadata.Image, defaultReplicas int) *health.Cluster {
 		if !online {
 			c.Offline++
 		}
-		// Count replicas that are still being added, since the operator has nothing left to do.
+		// TargetFactor includes replicas that are still being added, so a partition that is already being fixed isn't
+		// reported.
 		if p.TargetFactor() < defaultReplicas {
 			c.FewReplicas[topic.Name]++
 		}
@@ -96,8 +97,8 @@ func assessCluster(image *metadata.Image, defaultReplicas int) *health.Cluster {
 			}
 		}
 	}
-	// Replicas move a few at a time, so a single move shows that the broker is being taken care of. If that move
-	// stalls, its leader reports the lack of progress.
+	// Don't report stranded replicas on a broker that is being evacuated. Replicas move a few at a time, so one move in
+	// progress is enough evidence. If that move stalls, the partition's leader reports it.
 	for id := range evacuating {
 		c.Stranded[id] = 0
 	}
@@ -140,7 +141,7 @@ func (n *Node) canVote(learner quorum.ReplicaStatus) bool {
 // KnowsController reports whether this node is in contact with a leader of the metadata log.
 func (n *Node) KnowsController() bool {
 	leader, _ := n.Log.Leader()
-	// A learner starts no elections, so it would remember a dead leader forever.
+	// A learner starts no elections, so it would remember a dead leader forever. Check that it still hears from a voter.
 	return leader >= 0 && !n.Quorum.Unheard()
 }
 
@@ -148,7 +149,7 @@ func (n *Node) KnowsController() bool {
 // normally takes less than a second.
 const electionPatience = 3 * time.Second
 
-// countLeaderlessTick is called at each tick of raft.
+// countLeaderlessTick counts consecutive raft ticks without a controller. It is called on every tick.
 func (n *Node) countLeaderlessTick() {
 	if n.KnowsController() {
 		n.leaderlessTicks.Store(0)

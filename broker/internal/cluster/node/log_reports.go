@@ -57,8 +57,8 @@ func (n *Node) askWithReports(request kmsg.Request) (kmsg.Response, error) {
 	controller.SetLogReports(heartbeat, reports)
 	n.Disk.reportUsage(heartbeat)
 	response, err := n.ask(request)
-	// A log stays doubtful until this broker has applied the controller's reaction to the report. Older metadata could
-	// still name this broker as the leader.
+	// Keep treating the logs as doubtful (possibly missing records) until this broker has applied the metadata that
+	// resulted from the report. Older metadata could still name this broker as their leader.
 	if err == nil && slices.ContainsFunc(logs, func(l replica.Report) bool { return l.Doubtful }) && n.awaitPublished(response) {
 		n.Replicas.Reported(logs)
 	}

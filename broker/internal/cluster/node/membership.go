@@ -247,7 +247,8 @@ func (m *Membership) tick() error {
 	if err := m.cfg.Book.remember(members, m.cfg.Gossip.Address()); err != nil {
 		return err
 	}
-	// If this node lost its disk, gossip may still be spreading its previous metadata.
+	// Announce this node's description again. If the node lost its disk, gossip may still be spreading the old
+	// description.
 	m.cfg.Gossip.SetMeta(m.Meta())
 	if err := m.noteVote(); err != nil {
 		return err

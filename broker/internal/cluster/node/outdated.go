@@ -13,7 +13,8 @@ import (
 type sighting struct {
 	Directory string `json:"directory"`
 	At        int64  `json:"at"`
-	// Generation limits the sighting to one generation, because a recovery may make an old copy current again.
+	// Generation is the other node's metadata generation at the time. The sighting is ignored in any other generation,
+	// because a quorum recovery may deliberately restart a node from an old copy.
 	Generation metadata.Generation `json:"generation,omitzero"`
 }
 

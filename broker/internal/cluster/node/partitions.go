@@ -58,7 +58,7 @@ func (n *Node) checkLogs(action logcheck.Action, partitions []metadata.TopicPart
 	if len(partitions) == 0 {
 		report.Health = new(n.Health())
 	}
-	truncated, _ := n.cfg.Directory.Truncated() // DescribeLogDirs reports a failed disk
+	truncated, _ := n.cfg.Directory.Truncated() // ignore the error: DescribeLogDirs already reports a failed disk
 	for _, t := range truncated {
 		report.Truncated = append(report.Truncated, logcheck.Truncated{Topic: t.Topic, Partition: t.Partition, Dir: absolute(t.Dir)})
 	}

@@ -70,7 +70,8 @@ func (n *Node) awaitPublished(response kmsg.Response) bool {
 // CatchUp waits until this node has caught up with the active controller's current metadata. It returns false if the
 // node stops first.
 func (n *Node) CatchUp() bool {
-	// The request changes nothing, but needs a timeout, because the quorum must confirm the response.
+	// Send a no-op request, because every response carries the controller's metadata offset. The request still needs a
+	// timeout, since the controller confirms its leadership with the quorum before responding.
 	nothing := &kmsg.ElectLeadersRequest{TimeoutMillis: int32(attemptTimeout.Milliseconds()), Topics: []kmsg.ElectLeadersRequestTopic{}}
 	for {
 		if response := n.search(nothing, attemptTimeout); wire.ErrorOf(response) == nil && n.awaitPublished(response) {

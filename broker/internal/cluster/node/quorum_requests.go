@@ -55,8 +55,8 @@ func refuse(request kmsg.Request, err *kerr.Error, reason string) kmsg.Response 
 	return wire.Refuse(request, wire.Errorf(err, "%s", reason))
 }
 
-// searchQuorum asks the leader to describe the quorum. It waits for an election, but not for the end of an outage: if there
-// is no leader, it answers with the members that this node knows.
+// searchQuorum asks the leader to describe the quorum. If there is no leader, it waits about as long as an election
+// takes, and then answers with this node's own view of the members.
 func (n *Node) searchQuorum(request *kmsg.DescribeQuorumRequest) kmsg.Response {
 	for end := n.cfg.Now().Add(controllerTimeout); !n.lostController(); {
 		response, err := n.try(request, electionPatience)

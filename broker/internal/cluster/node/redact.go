@@ -24,7 +24,7 @@ func redact(slice storage.Slice) (storage.Slice, error) {
 	for rest := data; err == nil && len(rest) > 0; {
 		var batch record.Batch
 		if batch, rest, err = record.Parse(rest); err == nil {
-			err = batch.ValidateChecksum() // a new CRC must not hide damage
+			err = batch.ValidateChecksum() // redacting recomputes the CRC, which would hide existing damage
 		}
 		if err == nil && metadata.Redact(batch.Records()) {
 			batch.SetCRC()

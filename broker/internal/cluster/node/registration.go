@@ -55,7 +55,7 @@ type Registration struct {
 	epoch   atomic.Int64              // -1 while the broker is not registered
 	heard   atomic.Pointer[time.Time] // send time of the last heartbeat that was answered with "not fenced", or nil
 	leaving atomic.Bool
-	left    atomic.Bool // this broker leads no partition
+	left    atomic.Bool // set once Leave has handed over every partition that this broker led
 	started bool
 }
 
@@ -194,8 +194,8 @@ func (r *Registration) beat() (*kmsg.BrokerHeartbeatResponse, error) {
 	return answer, nil
 }
 
-// hear stores the time of a heartbeat unless the broker is fenced. A fenced broker may not know yet
-// which brokers lead its partitions.
+// hear renews the lease that Current checks, unless the response says that the broker is fenced. A fenced broker may
+// have been replaced as leader without knowing it yet.
 func (r *Registration) hear(answer *kmsg.BrokerHeartbeatResponse, sent time.Time) {
 	if !answer.IsFenced {
 		r.heard.Store(&sent)

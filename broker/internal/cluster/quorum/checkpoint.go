@@ -15,7 +15,7 @@ import (
 
 const (
 	checkpointSuffix = ".checkpoint"
-	// keptCheckpoints is the number of checkpoints on disk. The second one is used if the newest is
+	// keptCheckpoints is the number of checkpoints to keep on disk. The older one is the fallback if the newest is
 	// damaged.
 	keptCheckpoints = 2
 )

@@ -437,14 +437,14 @@ const (
 	commitKind  formationKind = "commit"  // proposer to voter: all voted, the cluster is formed
 	abortKind   formationKind = "abort"   // proposer to voter: withdrawn, it will never succeed
 	askKind     formationKind = "ask"     // voter to proposer: what is the state of this proposal?
-	yieldKind   formationKind = "yield"   // proposer to proposer of Held: this proposal comes first
+	yieldKind   formationKind = "yield"   // proposer to rival proposer: withdraw Held, because this proposal outranks it
 )
 
 func (f *Formation) send(to Directory, m formationMessage) {
 	m.From = f.saved.Directory
 	data, err := json.Marshal(m)
 	if err != nil {
-		panic(err) // plain data
+		panic(err) // marshaling a plain struct can't fail
 	}
 	f.cfg.Send(to, data)
 }

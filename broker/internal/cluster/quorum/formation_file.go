@@ -17,7 +17,7 @@ func (r formationRecord) sum() uint32 {
 	r.Checksum = 0
 	data, err := json.Marshal(r)
 	if err != nil {
-		panic(err) // plain data
+		panic(err) // marshaling a plain struct can't fail
 	}
 	return crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli))
 }

@@ -32,7 +32,7 @@ type disk struct {
 	log *storage.Log
 	end *logEnd
 
-	term, vote uint64 // as in quorum-state
+	term, vote uint64 // the values last written to the quorum-state file
 }
 
 // openDisk opens or creates the directory. It returns the checkpoint from which to start.
@@ -97,7 +97,7 @@ const logName = Topic + "-0"
 func openLog(env storage.Env, dir string, maxEntryBytes int) (*storage.Log, error) {
 	cfg := storage.DefaultConfig()
 	cfg.MaxBatchBytes = maxEntryBytes + record.HeaderSize + 64
-	cfg.SegmentAge = math.MaxInt64 // raft's own entries have no timestamp, and would look old
+	cfg.SegmentAge = math.MaxInt64 // never roll by age: raft's own entries have no timestamp, and would look old
 	return storage.Open(env, path.Join(dir, logName), cfg)
 }
 

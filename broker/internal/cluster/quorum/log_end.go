@@ -27,7 +27,7 @@ const EndFile = "metadata-log-end"
 // and require free disk space.
 type logEnd struct {
 	file    vfs.File
-	entries uint64 // as in the file
+	entries uint64 // the count currently stored in the file
 }
 
 // readLogEnd returns the entry count in the EndFile. found is false if the file is missing or damaged.

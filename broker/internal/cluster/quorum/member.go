@@ -41,7 +41,7 @@ type Member struct {
 	lastAtTick    uint64         // last index of the log at the last tick
 	changing      *voterChange   // the voter change in progress, or nil
 	checkpointDue bool
-	outdated      error // see ErrOutdated
+	outdated      error // wraps ErrOutdated once the log is found to have lost entries
 
 	// Proposals start in queued, and move to waiting once raft assigns them an index. Both lists are in order.
 	queued  []proposal
@@ -319,7 +319,7 @@ func (m *Member) tellLeader() {
 	self := status.Lead == m.self().raftID()
 	if self {
 		if term, err := m.disk.Term(m.applied); err != nil || int32(term) != epoch {
-			leader, self = -1, false // not yet
+			leader, self = -1, false // report no leader until that entry has been applied
 		}
 		if leader == m.leader && epoch == m.epoch {
 			return

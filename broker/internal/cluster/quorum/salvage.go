@@ -36,7 +36,8 @@ type Log struct {
 	// has never received any metadata.
 	End       int64
 	LastEpoch int32
-	// Seats are the voters and the vacant seats at End, sorted by node.
+	// Seats lists the voters as of End, plus placeholders for lost voters that may return (see seats.go). It is sorted by
+	// node.
 	Seats []Replica
 }
 

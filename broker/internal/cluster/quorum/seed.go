@@ -102,7 +102,8 @@ func readOrigin(disk vfs.FS, dir string) (origin Log, found bool, err error) {
 	return stored.Log, true, nil
 }
 
-// removeOrigin is called when a member starts. From then on its log can grow, so a recovery must read the log again.
+// removeOrigin deletes the saved pre-recovery log when a member starts. From then on the member's real log can grow,
+// so any later recovery must read the real log instead.
 func removeOrigin(disk vfs.FS, dir string) error {
 	err := disk.Remove(path.Join(dir, originFile))
 	if errors.Is(err, fs.ErrNotExist) {

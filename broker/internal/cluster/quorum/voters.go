@@ -47,7 +47,7 @@ func (m *Member) self() Replica { return Replica{m.cfg.NodeID, m.cfg.Directory} 
 // Role is the role of a replica in the quorum.
 type Role int32
 
-// The roles are in increasing order.
+// The roles, from least to most privileged.
 const (
 	Outsider Role = iota // not a member, as far as it knows
 	Learner              // replicates the log but doesn't vote

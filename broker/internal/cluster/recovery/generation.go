@@ -15,12 +15,13 @@ const (
 	minEpochJump = 10_000
 	// maxFirstEpoch leaves room for the elections of the new generation.
 	maxFirstEpoch = math.MaxInt32 - 100_000_000
-	// countsPerEpoch scales the jump of the 64-bit counters. With one epoch per second, it allows for 100,000 producer
-	// IDs, broker registrations or metadata entries per second.
+	// countsPerEpoch is how far a recovery advances the 64-bit counters for each leader epoch that it skips. One epoch
+	// stands for one second (see nextGeneration), so this allows for 100,000 producer IDs, broker registrations or
+	// metadata entries per second.
 	countsPerEpoch = 100_000
 )
 
-// epochOrigin is a time before the first Leat cluster was formed.
+// epochOrigin is the time from which nextGeneration counts seconds. It predates every Leat cluster.
 var epochOrigin = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // nextGeneration returns a generation whose leader epochs have never been used.
@@ -47,7 +48,7 @@ func (p *Plan) startGeneration(now time.Time) error {
 	if err != nil {
 		return err
 	}
-	// The counters skip what the previous generation could have used in its lifetime.
+	// Advance the 64-bit counters past any value that the previous generation could have reached in its lifetime.
 	jump := int64(generation.FirstEpoch-p.image.Generation().FirstEpoch) * countsPerEpoch
 	generation.FirstProducerID = p.image.NextProducerID() + jump
 
@@ -84,7 +85,7 @@ func (p *Plan) asAfterCrash(topic metadata.UUID, partition *metadata.Partition, 
 	next.ISR = nil
 	next.ELR = nil
 
-	// The controller waits for the replicas in LastKnownELR, so that list must have no lost ones.
+	// The controller waits for every replica in LastKnownELR before it elects a leader, so list only survivors.
 	copies := p.survivingCopies(partition)
 	if len(copies.inSync) > 0 {
 		next.LastKnownELR = copies.inSync

@@ -150,7 +150,7 @@ func assignEvenly(members []assignee, topics []assignedTopic) []map[int][]int32 
 			over = append(over, i)
 		}
 	}
-	for _, i := range over { // these members keep the partitions that do not divide evenly
+	for _, i := range over { // give the remainder to members that already own those partitions, so that fewer move
 		before := load[i]
 		if extra > 0 {
 			keep(i, quota+1)

@@ -117,7 +117,7 @@ type consumerMember struct {
 	state                memberState
 	assigned             assignment
 	revoking             assignment // partitions that the member must revoke
-	// left is when a static member left temporarily, according to its record.
+	// left is when a static member left with the intent to return. It is taken from the time of the member's record.
 	left time.Time
 }
 
@@ -165,8 +165,8 @@ type liveness struct {
 // resolvedRegex is a regular expression with its matching topics.
 type resolvedRegex struct {
 	topics    []string // sorted
-	version   int64    // version of the metadata
-	timestamp int64    // ms
+	version   int64    // metadata version in which the topics were matched
+	timestamp int64    // when the topics were matched, in Unix milliseconds
 }
 
 // consumerGroup is the state of a group that uses the consumer protocol (KIP-848). Apart from alive, checked and
@@ -174,7 +174,7 @@ type resolvedRegex struct {
 type consumerGroup struct {
 	epoch           int32
 	assignmentEpoch int32
-	metadataHash    int64 // hash of the subscribed topics
+	metadataHash    int64 // hash of the subscribed topics' metadata, to detect changes that need a new assignment
 	members         map[string]*consumerMember
 	static          map[string]string     // instance id to member id
 	targets         map[string]assignment // by member id
@@ -182,7 +182,7 @@ type consumerGroup struct {
 	owners          map[partitionID]string // the member that holds each partition, or has yet to revoke it
 
 	alive map[string]*liveness // by member id
-	// checked is the version of the last metadata that was compared with the subscriptions.
+	// checked is the metadata version against which the subscriptions were last checked for topic changes.
 	checked int64
 	// assigned is when this coordinator last computed the target assignment.
 	assigned time.Time

@@ -27,7 +27,7 @@ type edit struct {
 	targets                map[string]assignment
 	regexes                map[string]resolvedRegex
 	owners                 map[partitionID]string // partition owners before the edit
-	owned                  bool                   // members, targets and regexes have been copied
+	owned                  bool                   // members, targets and regexes are private copies, which the edit may modify
 
 	// newcomer is the ID of a member whose regex subscription has not yet been filtered by its permissions.
 	newcomer    string
@@ -51,7 +51,7 @@ func (s *Shard) edit(g *group, now time.Time) *edit {
 	return e
 }
 
-// own copies the maps before the first change.
+// own copies the group's maps before the edit first modifies them, so that the group itself stays unchanged.
 func (e *edit) own() {
 	if !e.owned {
 		e.members = maps.Clone(e.members)
@@ -192,7 +192,7 @@ func (e *edit) topicsOf(m *consumerMember) []string {
 	return slices.DeleteFunc(names, func(name string) bool { _, ok := e.image.Topic(name); return !ok })
 }
 
-// subscribesLike reports whether two members have the same subscription. Most members of a group do.
+// subscribesLike reports whether two members have the same subscription.
 func (m *consumerMember) subscribesLike(other *consumerMember) bool {
 	return other != nil && m.regex == other.regex && slices.Equal(m.topics, other.topics)
 }

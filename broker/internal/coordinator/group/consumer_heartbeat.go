@@ -206,7 +206,7 @@ func (e *edit) staticMember(instanceID string) *consumerMember {
 		}
 		return nil
 	}
-	for _, m := range e.members { // empty for a classic group
+	for _, m := range e.members { // the group is still classic and has no index of static members, so scan the edit's members
 		if m.instanceID != nil && *m.instanceID == instanceID {
 			return m
 		}

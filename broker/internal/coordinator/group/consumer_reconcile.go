@@ -7,10 +7,12 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// reconcile moves a member one step towards its target assignment (KIP-848). The member first
-// revokes partitions that it must give up, then gets the new epoch, and then the partitions that no
-// other member has. owned is what the member says it has, or nil if it does not say. owner reports
-// whether a partition has an owner.
+// reconcile moves a member one step toward its target assignment (KIP-848). The member first revokes the partitions
+// that it must give up. It then advances to the new epoch, and receives each new partition once no other member owns
+// it.
+//
+// owned lists the partitions that the member claims in its heartbeat, or is nil if the heartbeat omits them. owner
+// reports whether a partition currently has an owner.
 //
 //	Stable ----newer target----> Unrevoked --revoked--> Stable or Unreleased
 //	   \---nothing to revoke---> Unreleased --others revoked--> Stable

@@ -72,7 +72,7 @@ func memberRecord(groupID string, m *consumerMember) coordinator.Record {
 	if m.classic == nil {
 		return coordinator.Record{Key: consumerKey(memberKind, groupID, m.id), Value: noTags(b)}
 	}
-	classic := []byte{1} // not null
+	classic := []byte{1} // the leading 1 marks the nullable struct as present
 	classic = kbin.AppendInt32(classic, int32(m.classic.sessionTimeout.Milliseconds()))
 	classic = kbin.AppendCompactArrayLen(classic, len(m.classic.protocols))
 	for _, p := range m.classic.protocols {
@@ -140,7 +140,7 @@ func (r *recordReader) count(size int) int {
 	if n < 0 || n > len(r.Src)/size {
 		if n > 0 {
 			r.Src = nil
-			r.Int8() // reads beyond the end, which sets the error
+			r.Int8() // deliberately read past the end, to put the reader in its error state
 		}
 		return 0
 	}
@@ -304,7 +304,7 @@ func (r *recordReader) member(id string) *consumerMember {
 		c.tags(nil)
 		if c.Complete() != nil {
 			r.Src = nil
-			r.Int8() // reads beyond the end, which sets the error
+			r.Int8() // deliberately read past the end, to put the reader in its error state
 		}
 	})
 	return m

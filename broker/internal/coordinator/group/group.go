@@ -27,7 +27,7 @@ const (
 type group struct {
 	id           string
 	state        State
-	stateSince   int64 // ms since the epoch; durable
+	stateSince   int64 // when the group entered its current state, in Unix milliseconds; durable
 	generation   int32
 	protocolType string
 	protocol     string
@@ -36,16 +36,18 @@ type group struct {
 	members map[string]*member
 	static  map[string]string    // instance id -> member id
 	pending map[string]time.Time // member ids that were issued but have not joined (KIP-394), with their deadlines
-	joined  int64                // number of members that have joined, for member.order
+	joined  int64                // total joins so far; used to assign member.order
 	// joining counts the members that are waiting for a JoinGroup response. supporters counts the members that support
 	// each protocol. These counters save a join from scanning the whole group.
 	joining    int
 	supporters map[string]int
-	// recorded is the value of the group's latest record. It is only kept if the group has static members.
+	// recorded is the value of the group's latest record, which withNewID rewrites when a static member restarts. It is
+	// kept only if the group has static members.
 	recorded []byte
 	offsets  map[metadata.TopicPartition]Offset
 	unstable map[metadata.TopicPartition]int // number of open transactions with a pending offset for each partition
-	// unstableMetadata is the length of the longest metadata string seen on a pending transactional offset.
+	// unstableMetadata is the length of the longest metadata string seen on a pending transactional offset. It is used to
+	// estimate the group's memory use.
 	unstableMetadata int
 	// consumer is set for a group of the consumer protocol. The fields above then describe an empty
 	// group, except for the offsets.
@@ -171,7 +173,7 @@ func (g *group) update(m *member, r *JoinRequest) {
 func (g *group) countProtocols(m *member, change int) {
 	for i, p := range m.protocols {
 		if slices.ContainsFunc(m.protocols[:i], func(earlier Protocol) bool { return earlier.Name == p.Name }) {
-			continue // a client can name a protocol twice
+			continue // count a protocol once, even if the client lists it twice
 		}
 		g.supporters[p.Name] += change
 		if g.supporters[p.Name] == 0 {

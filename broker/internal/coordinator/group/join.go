@@ -118,7 +118,8 @@ func (s *Shard) joinKnown(g *group, r *JoinRequest, now time.Time, respond func(
 	case g.state == Empty || g.state == Dead:
 		return fail(kerr.UnknownMemberID, r.MemberID)
 	case g.state == CompletingRebalance && same,
-		// The leader is excluded, because rejoining a stable group is its way of requesting a rebalance.
+		// A member that rejoins unchanged is just sent the current generation again. The exception is a stable group's
+		// leader, which rejoins in order to request a rebalance.
 		g.state == Stable && same && m.id != g.leader:
 		m.heard(now)
 		respond(g.joinAnswer(m))
@@ -213,7 +214,7 @@ func (s *Shard) joinWithNewID(g *group, m *member, now time.Time, respond func(*
 			case s.unloaded:
 				refusal = kerr.NotCoordinator
 			case m.joining != nil:
-				refusal = kerr.UnknownMemberID // this is the older of two requests
+				refusal = kerr.UnknownMemberID // a newer JoinGroup from this member is already waiting, so reject this one
 			default:
 				g.awaitJoin(m, respond)
 				return s.maybeRebalance(g, now)
@@ -222,7 +223,7 @@ func (s *Shard) joinWithNewID(g *group, m *member, now time.Time, respond func(*
 			if !m.isNew || m.joining != nil || g.members[id] != m {
 				return coordinator.Result{}
 			}
-			g.remove(m) // no other member knows it
+			g.remove(m) // the new member never entered a generation, so it can simply be dropped
 			return s.afterRemoval(g, now)
 		},
 	}

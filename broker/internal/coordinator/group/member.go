@@ -27,13 +27,13 @@ type member struct {
 	syncing func(*kmsg.SyncGroupResponse)
 	// syncPending reports that the member has not sent SyncGroup since the join phase ended.
 	syncPending bool
-	// order is the position in the order of joins. It determines the next leader.
+	// order numbers the members in the order they joined. It is used to choose the next leader.
 	order int64
 }
 
 func (m *member) waiting() bool { return m.joining != nil || m.syncing != nil }
 
-// heard extends the session.
+// heard renews the member's session, after a request has shown that the member is alive.
 func (m *member) heard(now time.Time) { m.expires = now.Add(m.sessionTimeout) }
 
 // sameProtocols reports whether the protocols have not changed.

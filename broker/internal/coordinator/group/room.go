@@ -80,7 +80,8 @@ type account struct {
 	measured time.Time
 }
 
-// overdraft returns the bytes that come from the reserve.
+// overdraft returns by how many bytes the group exceeds its reservation. These bytes are drawn from the Room's
+// reserve.
 func (a account) overdraft() int { return max(a.size-a.Bytes, 0) }
 
 // replace updates the totals when an account changes from old to next. The caller must hold mu.
@@ -115,7 +116,7 @@ func (r *Room) grow(a account, client wire.Client, bytes, led int, exists bool) 
 	defer r.mu.Unlock()
 	total := r.budget(led)
 	taken := account{Charge: coordinator.Charge{Client: client, Bytes: a.Bytes}}
-	r.replace(a, taken) // the client's share must cover the whole group
+	r.replace(a, taken) // tentatively move the reservation to this client, whose share must cover the whole group
 	pays := r.shares.AllowsDespiteExcess(client, next.size-a.Bytes, total)
 	r.replace(taken, a)
 	if pays {
@@ -134,7 +135,7 @@ func (r *Room) heaviest() wire.Client {
 	return client
 }
 
-// sweepDue reports whether all groups may be measured now.
+// sweepDue reports whether sweepPause has passed since all groups were last remeasured.
 func (r *Room) sweepDue(now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -169,7 +170,8 @@ func (s *Service) Admit(groupID string, client wire.Client, clientID string, req
 		return admit(shard, now)
 	})
 	if isNew {
-		// Groups in shards that are still loading haven't been counted, so the client's usage may look too low.
+		// Groups in shards that are still loading haven't been counted, so the client's usage may look too low. Make the
+		// client retry.
 		if s.runtime.Loading(loadPatience) {
 			return kerr.CoordinatorLoadInProgress
 		}
@@ -177,7 +179,7 @@ func (s *Service) Admit(groupID string, client wire.Client, clientID string, req
 	}
 	if refusal != nil && room.sweepDue(at) {
 		for _, p := range slices.Sorted(slices.Values(s.runtime.Partitions())) {
-			_ = s.on(p, (*Shard).sweep) // a shard that is being loaded measures its groups anyway
+			_ = s.on(p, (*Shard).sweep) // ignore the error: a shard that is still loading will measure its groups anyway
 		}
 		err = s.do(groupID, admit)
 	}
@@ -203,7 +205,7 @@ func (s *Shard) admit(groupID string, client wire.Client, clientID string, reque
 	if exists && (g.items() <= cheapItems || now.Sub(a.measured).Abs() >= measurePause) {
 		a = s.measure(g, now)
 	} else if !exists {
-		bytes += g.size() - a.size // an earlier request may have failed, and left an account
+		bytes += g.size() - a.size // add the new group's base size, less what an earlier, failed request already reserved
 	}
 	next, ok := s.cfg.Room.grow(a, client, bytes, led, exists)
 	if !ok && g.growth(request, clientID, true) > 0 {

@@ -22,7 +22,7 @@ func (s *Service) ConsumerGroupHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, 
 		a := assignmentOf(owned)
 		beat.Owned = &a
 		if len(a) < len(owned) {
-			a[metadata.UUID{}] = nil // a topic without partitions is different from no topics
+			a[metadata.UUID{}] = nil // assignmentOf drops topics without partitions; this placeholder shows that the list wasn't empty
 		}
 	}
 	answer := func(a ConsumerHeartbeatResponse) {

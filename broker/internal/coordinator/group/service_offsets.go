@@ -25,7 +25,8 @@ func codes(n int, err *kerr.Error, each []*kerr.Error) []int16 {
 	return list
 }
 
-// add adds the offsets of a request. Clients send leader epochs only in later versions.
+// add appends the offsets in topics to the commit. hasEpochs is false for old request versions, which have no leader
+// epoch field.
 func (r *CommitRequest) add(topics []kmsg.OffsetCommitRequestTopic, hasEpochs bool) {
 	for _, t := range topics {
 		for _, p := range t.Partitions {
@@ -172,7 +173,7 @@ func (s *Service) OffsetDelete(r *kmsg.OffsetDeleteRequest, respond func(*kmsg.O
 // already return false for these topics, because shards that are still loading rely on it to do the same cleanup.
 func (s *Service) DeleteTopics(topics []string) {
 	for _, p := range s.runtime.Partitions() {
-		// On an error, the shard is being loaded or belongs to another node.
+		// Ignore the error. The shard is either loading or on another node, and will do this cleanup itself.
 		_ = s.on(p, func(shard *Shard, _ time.Time) coordinator.Result {
 			return shard.DeleteTopics(func(topic string) bool { return slices.Contains(topics, topic) })
 		})

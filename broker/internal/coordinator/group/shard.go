@@ -112,7 +112,7 @@ func (s *Shard) heard(g *group, m *member, now time.Time) {
 	s.sooner(g, m.expires)
 }
 
-// Nothing implements coordinator.Shard: a tombstone for an offset that cannot exist.
+// Nothing returns the no-op record that coordinator.Shard requires: a tombstone for an offset that can't exist.
 func (s *Shard) Nothing() coordinator.Record {
 	return coordinator.Record{Key: offsetKey("", metadata.TopicPartition{})}
 }

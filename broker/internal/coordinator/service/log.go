@@ -54,8 +54,8 @@ func (l partitionLog) Read(dst []byte, offset int64, maxBytes int) ([]byte, erro
 	return l.replica.Log().Read(dst, offset, end, maxBytes, true)
 }
 
-// Offsets returns the end of the log, not the high watermark. The high watermark of a new leader
-// may be behind, and everything in its log will be committed.
+// Offsets returns the log's start and end offsets. It ignores the high watermark, which may lag on a new leader.
+// Everything in a leader's log will be committed, so the coordinator must load all of it.
 func (l partitionLog) Offsets() (start, end int64) {
 	return l.replica.Log().StartOffset(), l.replica.Log().EndOffset()
 }

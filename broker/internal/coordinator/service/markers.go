@@ -33,7 +33,7 @@ func (t *Transactions) prepared(partition int32, p txn.Prepared) {
 		w.left[tp] = true
 	}
 	if t.register(w) {
-		t.cfg.Go(w.round) // the caller holds the lock of the shard
+		t.cfg.Go(w.round) // on a new goroutine, because the caller holds the shard's lock
 	}
 }
 
@@ -99,7 +99,7 @@ func (w *markerWork) round() {
 	}
 	byNode := w.byLeader()
 	w.mu.Lock()
-	w.waiting = 1 // 1 for this function, until it has sent all requests
+	w.waiting = 1 // this extra count keeps the round open until all requests have been sent
 	for node, partitions := range byNode {
 		if node == w.cfg.NodeID {
 			w.waiting += len(partitions)

@@ -31,7 +31,7 @@ func (w *markerWork) refused(leader int32, tp metadata.TopicPartition, refusal *
 		}
 		w.answered()
 	}
-	w.cfg.Go(func() { // the caller may hold the partition's lock
+	w.cfg.Go(func() { // on a new goroutine, because the caller may hold the partition's lock
 		if leader == w.cfg.NodeID {
 			decide(w.hasEndedLocally(tp))
 		} else {

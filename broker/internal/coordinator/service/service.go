@@ -93,7 +93,7 @@ func (c *Coordinators) RoleChanged(r *replica.Replica, role replica.Role, epoch 
 		follow(c.groups, r, leads, epoch)
 	case metadata.TransactionsTopic:
 		if leads {
-			c.Transactions.lead(r.Index(), epoch) // before the shard needs it
+			c.Transactions.lead(r.Index(), epoch) // record the epoch first, because loading the shard may start writing markers
 		} else {
 			c.Transactions.resign(r.Index())
 		}

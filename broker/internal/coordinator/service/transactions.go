@@ -24,7 +24,7 @@ type Transactions struct {
 	mu     sync.Mutex
 	closed bool
 	epochs map[int32]int32        // leader epochs of the partitions of __transaction_state that this broker leads
-	ending map[string]*markerWork // by transactional id
+	ending map[string]*markerWork // transactions whose markers are being written, by transactional ID
 }
 
 var _ handler.Transactions = (*Transactions)(nil)

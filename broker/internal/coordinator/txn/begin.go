@@ -45,7 +45,7 @@ func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client
 	case t == nil:
 		tombstones, ok := s.makeRoom(client, *r.TransactionalID)
 		if !ok {
-			return refuse(kerr.CoordinatorLoadInProgress) // the client tries again, until one of its transactions has ended
+			return refuse(kerr.CoordinatorLoadInProgress) // a retriable error: there will be room once an open transaction ends
 		}
 		result := s.give(transaction{id: *r.TransactionalID, producerID: fresh, epoch: s.cfg.FirstEpoch, previousID: -1, nextID: -1, timeout: timeout,
 			state: Empty, started: -1, updated: now.UnixMilli(), client: client}, answer)
@@ -148,7 +148,7 @@ func (s *Shard) AddPartitions(r *Partitions, byBroker bool, now time.Time, answe
 	}
 	stored := func(err *kerr.Error) {
 		if err != nil && needsFirstRecord {
-			t.joined = nil // this coordinator still has to write its first record
+			t.joined = nil // the first record wasn't stored, so make the next request write it again
 		}
 		answer(err)
 	}

@@ -12,7 +12,7 @@ import (
 
 // Description describes a transactional id.
 type Description struct {
-	Err             *kerr.Error // TRANSACTIONAL_ID_NOT_FOUND
+	Err             *kerr.Error // nil, or TRANSACTIONAL_ID_NOT_FOUND
 	TransactionalID string
 	State           State
 	ProducerID      int64

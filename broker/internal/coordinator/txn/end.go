@@ -101,7 +101,8 @@ func (s *Shard) checkEndV2(t *transaction, r *kmsg.EndTxnRequest) (endsNow bool,
 	hasEnded := isPrevious && complete && t.version >= V2
 	switch {
 	case hasEnded && r.Commit && t.state == CompleteAbort:
-		// The coordinator's abort came first. Applications recover from this error, but not from INVALID_TXN_STATE (KAFKA-20785).
+		// The producer wants to commit, but the coordinator has already aborted. Return PRODUCER_FENCED, because applications
+		// recover from that error but not from INVALID_TXN_STATE (KAFKA-20785).
 		return false, kerr.ProducerFenced
 	case hasEnded && t.state == CompleteAbort && !t.resumable:
 		// A successor has aborted the transaction, so this producer must not learn the new epoch.
@@ -172,8 +173,8 @@ func (s *Shard) Complete(p *Prepared, now time.Time, done func(*kerr.Error)) coo
 	if t.nextID >= 0 {
 		next.replaceID(t.nextID)
 	}
-	// A busy producer's next transaction would queue up behind this record's sync, so the two share one. If a crash loses the
-	// record, the next coordinator writes the markers again.
+	// Delay this record's sync, so that it can be shared with the producer's next transaction instead of holding that
+	// transaction up. If a crash loses the record, the next coordinator just writes the markers again.
 	result := record(next, done)
 	result.Lazy = true
 	return result

@@ -58,7 +58,7 @@ type listing struct {
 	usualUntil time.Time
 }
 
-// knowsMembers reports whether this coordinator has begun to track which partitions join the open transaction.
+// knowsMembers reports whether this coordinator is tracking which partitions have joined the open transaction.
 func (t *transaction) knowsMembers() bool { return t.joined != nil }
 
 // members returns the partitions that need a marker. The caller must not change the result.
@@ -67,7 +67,8 @@ func (t *transaction) members() partitionSet {
 		return t.partitions
 	}
 	members := maps.Clone(t.joined)
-	// A joined partition can be unlisted if the record that added it was too large to write.
+	// Drop partitions that joined but aren't in the stored record. That happens if the record that added them was too
+	// large to write.
 	maps.DeleteFunc(members, func(p metadata.TopicPartition, _ struct{}) bool { return !t.lists(p) })
 	return members
 }

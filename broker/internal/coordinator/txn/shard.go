@@ -26,7 +26,7 @@ type Config struct {
 	ExpirationCheck time.Duration
 	// FirstEpoch is the epoch of a new transactional id. It is 0, except in simulations that start near [LastUsableEpoch].
 	FirstEpoch int16
-	// Generation is the generation of the cluster's metadata.
+	// Generation identifies the cluster's latest quorum recovery. Producer IDs allocated before that recovery are fenced.
 	Generation metadata.Generation
 	// Room enforces max.transactional.ids.
 	Room Room
@@ -71,8 +71,8 @@ func (s *Shard) Loaded(now time.Time) coordinator.Result {
 		case t.state == Ongoing && s.predatesRecovery(t.producerID):
 			s.deadlines.Set(&t.due, now) // its producer is fenced, so it can only be aborted
 		case t.state == Ongoing:
-			// The start time may come from the clock of another coordinator, or from before a clock
-			// change.
+			// Clamp the time left to between 0 and the timeout, because the start time may come from another coordinator's clock
+			// or predate a clock change.
 			left := time.Duration(t.started-now.UnixMilli())*time.Millisecond + t.timeout
 			s.deadlines.Set(&t.due, now.Add(min(max(left, 0), t.timeout)))
 		}
@@ -80,10 +80,11 @@ func (s *Shard) Loaded(now time.Time) coordinator.Result {
 	return coordinator.Result{}
 }
 
-// Unload implements coordinator.Shard. No requests wait here.
+// Unload implements coordinator.Shard. It does nothing, because this shard never parks requests.
 func (s *Shard) Unload() {}
 
-// Nothing implements coordinator.Shard: a tombstone for an id that cannot exist.
+// Nothing returns the no-op record that coordinator.Shard requires: a tombstone for a transactional ID that can't
+// exist.
 func (s *Shard) Nothing() coordinator.Record { return coordinator.Record{Key: recordKey("")} }
 
 // NextDeadline implements coordinator.Shard.

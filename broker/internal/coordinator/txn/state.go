@@ -55,11 +55,12 @@ type transaction struct {
 	state      State
 	version    int16        // the client's protocol version; in a Prepare state, V2 means that the epoch was bumped
 	partitions partitionSet // while Ongoing, may include partitions that haven't joined; see listing.go
-	started    int64        // ms, or -1 without a transaction
-	updated    int64        // ms
+	started    int64        // when the transaction began, in Unix milliseconds, or -1 if there is none
+	updated    int64        // time of the last state change, in Unix milliseconds
 
-	// resumable reports that the producer with the previous epoch still owns the transactional id. It may have missed the
-	// current epoch, for example because an answer was lost, and InitProducerID or an abort will tell it.
+	// resumable is set if a producer that still uses the previous epoch remains the ID's owner. Such a producer has
+	// missed the last epoch bump, for example because a response was lost. It learns the current epoch when it calls
+	// InitProducerID or aborts.
 	resumable bool
 	// client is the client that created the ID, and whose share the ID counts against. See makeRoom.
 	client wire.Client
@@ -69,10 +70,11 @@ type transaction struct {
 	due timerqueue.Item[*transaction] // when the transaction times out or listing.usual expires, on the monotonic clock
 }
 
-// with returns a copy with a new state, to be changed and written.
+// with returns a copy of t in the given state. The caller may modify the copy before writing it to the log.
 func (t *transaction) with(state State, now time.Time) transaction {
 	next := *t
-	// The update time identifies a decision, so it must increase even if the clock is set back.
+	// The update time tells a producer's transactions apart (see Prepared.Decided), so it must increase even if the clock
+	// is set back.
 	next.state = state
 	next.updated = max(now.UnixMilli(), t.updated+1)
 	return next

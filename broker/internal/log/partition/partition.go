@@ -139,9 +139,10 @@ type ReadResult struct {
 	// producer's batches starting at FirstOffset.
 	Aborted     []storage.AbortedTxn
 	LeaderEpoch int32
-	// Position is an argument for [Partition.Wait].
+	// Position records how much data was readable during this read. Pass it to [Partition.Wait] to wait for more.
 	Position int64
-	// DivergingEpoch is -1 if the reader's log matches this log.
+	// DivergingEpoch is -1 if the reader's log matches this log. Otherwise it is the latest epoch that the logs may
+	// share, and DivergingEnd is the offset at which that epoch ends in this log.
 	DivergingEpoch int32
 	DivergingEnd   int64
 	// Preferred is the broker to read from instead, or 0. If it is set, nothing was read.
@@ -161,6 +162,6 @@ const RemovalsTag = 100
 // Listed is the result of [Partition.ListOffset]. Unknown values are -1.
 type Listed struct {
 	Offset      int64
-	Timestamp   int64 // ms
+	Timestamp   int64 // Unix milliseconds
 	LeaderEpoch int32
 }

@@ -6,8 +6,8 @@ import (
 )
 
 const (
-	// minGain is the fraction by which a follower must reduce its lag to count as making progress. If that takes it 15
-	// minutes, it would need ten days to catch up.
+	// minGain is the fraction by which a follower must reduce its lag to count as making progress. The bar is
+	// deliberately low: a follower that gains this much every 15 minutes needs ten days to catch up.
 	minGain = 0.001
 	// minRegain is the fraction by which lag must fall from a new peak to count as progress. Producers write in bursts,
 	// so even a follower that keeps falling behind gains a little now and then.

@@ -72,7 +72,7 @@ func (m *Manager) checkComplete(log *storage.Log, k key, replicas int) error {
 	case log.Unlisted() && replicas == 1:
 		return log.AcceptLoss()
 	case lost != nil:
-		_ = log.Fence(lost) // reported by Damaged
+		_ = log.Fence(lost) // callers learn of the error from log.Damaged
 		return log.Doubt()
 	case log.EndOffset() < committed && !log.Doubtful():
 		logger.Error().Int64("log_end", log.EndOffset()).Int64("committed", committed).

@@ -56,7 +56,7 @@ func (r *Replica) appendError(err error) *kerr.Error {
 // leadership from bouncing between brokers when all disks are full.
 const giveUpPause = time.Minute
 
-// giveUp asks for another leader.
+// giveUp asks the controller to move leadership to another replica, at most once per giveUpPause.
 func (r *Replica) giveUp() {
 	now := r.manager.clock.Now()
 	r.step(func(p *Partition, fx *Effects) {

@@ -283,8 +283,8 @@ func (f *fetcher) next(outstanding int) *kmsg.FetchRequest {
 			continue
 		}
 		if !p.replica.durable() {
-			// This broker led the partition, or followed another leader, a moment ago. Its log is
-			// not synced yet.
+			// A fetch acknowledges everything before its offset, so sync the log first. It has unsynced data because this broker
+			// was the leader, or followed another leader, a moment ago.
 			f.unsynced = append(f.unsynced, p)
 			continue
 		}
@@ -319,7 +319,8 @@ func (f *fetcher) next(outstanding int) *kmsg.FetchRequest {
 	return request
 }
 
-// throttled returns how long to hold the partition back. That is at most a second, because the limit may be raised.
+// throttled returns how long a replication throttle delays the partition's next fetch. The delay is capped at a
+// second, so that raising the limit takes effect promptly.
 func (f *fetcher) throttled(p *followed) time.Duration {
 	limit := p.replica.fetchThrottle()
 	if limit == nil {
@@ -372,7 +373,7 @@ func (f *fetcher) syncFirst() {
 func (f *fetcher) forget(request *kmsg.FetchRequest) {
 	for _, k := range f.forgotten {
 		if p := f.parts[k]; p != nil && p.session {
-			continue // it was added again
+			continue // the partition has since been re-added, so keep it in the session
 		}
 		t := kmsg.NewFetchRequestForgottenTopic()
 		t.TopicID = k.topic

@@ -44,7 +44,7 @@ type Followed struct {
 type FollowResult int8
 
 const (
-	FollowIdle    FollowResult = iota // nothing
+	FollowIdle    FollowResult = iota // nothing to do
 	FollowMoved                       // send the new fetch point
 	FollowGrew                        // sync the log, then send the new fetch point
 	FollowBackOff                     // fetch again later
@@ -291,7 +291,7 @@ func (r *Replica) copyAnew(a *Followed, leader int32, fx *Effects) FollowResult 
 	return FollowMoved
 }
 
-// syncFollowed syncs the log, updates the core, and then calls done.
+// syncFollowed syncs the log, reports the synced offset to the [Partition], and then calls done.
 func (r *Replica) syncFollowed(done func()) {
 	if mutant.Is(mutant.FollowerAckBeforeSync) {
 		done()

@@ -16,13 +16,13 @@ const DefaultLag = 30 * time.Second
 type follower struct {
 	id          int32
 	brokerEpoch int64 // the broker epoch in its last fetch, or -1
-	synced      int64 // exclusive; -1 before its first fetch
+	synced      int64 // offset below which its log is synced; -1 before its first fetch
 	lost        bool  // it reported its log as lost
 	refused     bool  // the controller refused it since the last Tick or BrokersJoined
 
 	caughtUp time.Time // when it last had all records
 	fetched  time.Time // time of its last fetch
-	endThen  int64     // end of the leader's log at that time
+	endThen  int64     // the leader's log end offset at the follower's last fetch
 
 	copied time.Time // when it last made progress recopying the log, or zero; see recopy.go
 
@@ -42,7 +42,7 @@ type Proposal struct {
 	LeaderEpoch    int32
 	PartitionEpoch int32 // the partition epoch that the proposal is based on
 
-	brokers uint64 // value of Partition.brokers when the proposal was made
+	brokers uint64 // Partition.brokers at proposal time, to detect brokers that became active since
 }
 
 // Alteration is the controller's answer to a [Proposal].

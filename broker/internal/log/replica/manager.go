@@ -54,7 +54,7 @@ type Config struct {
 	TopicDefaults map[string]string
 	// Producers provides max.producer.ids and producer.id.expiration.ms.
 	Producers ProducerLimit
-	// Cluster reaches the other brokers. Without it, nothing is replicated.
+	// Cluster sends requests to the other brokers. If it is nil, nothing is replicated.
 	Cluster Cluster
 	// Lag is replica.lag.time.max.ms. Default 30 s.
 	Lag time.Duration
@@ -257,7 +257,7 @@ func (m *Manager) Start(image *metadata.Image) error {
 	}
 	m.started = true
 	if m.early != nil && m.early.Offset() > image.Offset() {
-		image = m.early // its changes won't be passed to Apply again
+		image = m.early // use the newer image that Apply received before Start; it won't be delivered again
 	}
 	m.early = nil
 	m.loadCommitted()
@@ -350,7 +350,7 @@ func (m *Manager) become(t *metadata.Topic, p *metadata.Partition) {
 	m.reports.noteLeader(r, p.Leader)
 	m.follow(r)
 	m.tell(r, before, epoch)
-	if before == Offline { // visible only after its role is known
+	if before == Offline { // publish the replica only now that its role is known
 		m.mu.Lock()
 		m.replicas[key{t.ID, p.ID}] = r
 		m.mu.Unlock()
@@ -393,7 +393,7 @@ func (m *Manager) open(t *metadata.Topic, partition int32) *Replica {
 func (m *Manager) config(t *metadata.Topic) (storage.Config, metadata.TopicConfig) {
 	c, err := metadata.ParseTopicConfig(m.defaults, t.Config)
 	if err != nil {
-		// The controller validates configurations, so this one comes from a newer version.
+		// The controller validates configurations, so an invalid one must have been written by a newer version of Leat.
 		m.logger.Error().Err(err).Str("topic", t.Name).Msg("invalid topic configuration: using the broker's defaults")
 		if c, err = metadata.ParseTopicConfig(m.defaults); err != nil {
 			c, _ = metadata.ParseTopicConfig()

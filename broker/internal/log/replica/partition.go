@@ -113,8 +113,8 @@ type Partition struct {
 	proposal   *Proposal // sent to the controller, outcome unknown
 	hold       bool      // the controller refused: no proposal until the next Tick or BrokersJoined
 	oneByOne   bool      // the controller refused in this epoch: replicas join one at a time
-	brokers    uint64    // number of calls to BrokersJoined
-	resigned   uint64    // brokers+1 at the time a fault made this replica resign, or 0
+	brokers    uint64    // counts calls to BrokersJoined; a change means that a refused proposal may now succeed
+	resigned   uint64    // brokers+1 when a fault made this replica resign, or 0; it resigns again only after a broker joins
 	lag        time.Duration
 
 	end       int64 // end of the local log, exclusive
@@ -122,7 +122,7 @@ type Partition struct {
 	high      int64 // high watermark; decreases only when the log is truncated
 	followers []follower
 
-	readable  int64 // bytes that passed the high watermark since the start
+	readable  int64 // total bytes that the high watermark has passed; see Position
 	pending   []pending
 	head      int // index of the first used element of pending
 	waiters   []waiting
@@ -207,7 +207,7 @@ func (p *Partition) Become(meta *metadata.Partition, fx *Effects) {
 	was := p.role
 	wasEpoch := p.leaderEpoch
 	if meta.PartitionEpoch > p.partitionEpoch || meta.LeaderEpoch != wasEpoch {
-		p.proposal = nil // settled by this metadata, or invalid
+		p.proposal = nil // this metadata has either applied the proposal or made it obsolete
 	}
 	p.leader = meta.Leader
 	p.leaderEpoch = meta.LeaderEpoch

@@ -65,7 +65,7 @@ func (m *Manager) limitProducers(expired *time.Time) {
 	if total <= left {
 		return
 	}
-	left -= left / 8 // so that the next new producer does not cause another round
+	left -= left / 8 // evict an extra eighth, so that the next new producer doesn't trigger another eviction
 	slices.SortFunc(all, func(a, b usage) int { return cmp.Compare(a.ids, b.ids) })
 	for n, u := range all {
 		keep := min(u.ids, left/(len(all)-n)) // an equal share of what the smaller partitions have left

@@ -174,7 +174,7 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 		result.Err = kerr.OffsetNotAvailable
 	}
 	if result.Err == nil && r.log.Unlisted() {
-		result.LogStart = 0 // followers must not delete a segment that this log may have lost
+		result.LogStart = 0 // this log may have lost its first segment, so don't make followers delete theirs
 	}
 	if result.Err != nil || (throttled && r.manager.leading.wait(at) > 0) {
 		return result
@@ -208,7 +208,7 @@ func (r *Replica) ListOffset(timestamp int64, committed bool, currentLeaderEpoch
 	}
 	needsHighWatermark := timestamp == latestTimestamp || timestamp == maxTimestamp || timestamp >= 0
 	if now.behind && needsHighWatermark {
-		return none, kerr.OffsetNotAvailable // KIP-207
+		return none, kerr.OffsetNotAvailable // a new leader's high watermark may lag, and offsets must not appear to go backward (KIP-207)
 	}
 	limit := now.high
 	if committed {
@@ -283,7 +283,7 @@ func (r *Replica) readError(err error) *kerr.Error {
 	case errors.Is(err, storage.ErrDamaged), errors.Is(err, storage.ErrFenced):
 		r.damaged(err)
 	case errors.Is(err, storage.ErrUnreadableBatch):
-		return kerr.InvalidRecord // clients would retry CORRUPT_MESSAGE
+		return kerr.InvalidRecord // not CORRUPT_MESSAGE, which clients would retry in vain
 	case errors.Is(err, record.ErrCorrupt), errors.Is(err, record.ErrTruncated), errors.Is(err, record.ErrTooLarge), errors.Is(err, record.ErrCodec):
 		return kerr.CorruptMessage
 	default:

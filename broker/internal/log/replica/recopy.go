@@ -28,7 +28,8 @@ import (
 // The alternative is to keep each tombstone until all replicas have it. That avoids the copy, but a single dead
 // broker would then keep deleted keys on all other disks indefinitely.
 
-// copyStart identifies the leader's log at the start of a copy. The zero value means no copy.
+// copyStart records the leader's epoch and removal count when a follower began to recopy its log. If either changes,
+// the copy must start over. The zero value means that no copy is in progress.
 type copyStart struct {
 	begun       bool
 	leaderEpoch int32

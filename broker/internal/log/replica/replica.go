@@ -46,8 +46,8 @@ type Replica struct {
 	check     requestedCheck
 	source    sourceCheck
 	blockage  *blockage // nil if no open transaction was observed
-	// gotInvalid is set to the leader's epoch plus one when the leader sends an invalid batch. It is reset to 0 once the
-	// leader has verified its log.
+	// gotInvalid is nonzero after the leader has sent an invalid batch, which makes this follower ask the leader to
+	// verify its log. It holds the leader's epoch plus one, and is reset once that verification has passed.
 	gotInvalid int32
 	// askedToCompare is set once askToCompare has reported this log's damage to the controller.
 	askedToCompare bool
@@ -201,7 +201,7 @@ func (r *Replica) offer(batch []byte, startsAtZero bool, acks int16, deadline ti
 	return o
 }
 
-// tell calls the sink if the batch was refused, and runs the other effects.
+// tell finishes an append that offer began. It reports a rejection to the sink, and carries out the append's effects.
 func (r *Replica) tell(o *offered) {
 	if o.refused != nil {
 		o.sink.Appended(o.tag, o.refused, -1, -1, r.logStart())
@@ -359,8 +359,7 @@ func (r *Replica) synced(synced int64, err error) {
 	r.requestSync()
 }
 
-// noteSynced tells the core how far the log is synced. The log may have been truncated in the
-// meantime. The caller holds mu.
+// noteSynced tells p how far the log is synced, allowing for a truncation since the sync began. The caller holds mu.
 func (r *Replica) noteSynced(p *Partition, synced int64, fx *Effects) {
 	p.Synced(min(synced, r.log.SyncedOffset()), fx)
 }

@@ -137,7 +137,7 @@ func (r *Replica) report() Report {
 	if report.Damaged {
 		report.End = r.log.Reached()
 	}
-	if report.LastEpoch > report.LeaderEpoch { // a bit has flipped, see checkEpochs
+	if report.LastEpoch > report.LeaderEpoch { // possible only if the log's epoch is corrupt; see checkEpochs
 		report.LastEpoch = -1
 	}
 	return report

@@ -76,7 +76,7 @@ func (m *Manager) SetAsideUnassigned(image *metadata.Image) error {
 type claim int8
 
 const (
-	unknown claim = iota // nothing
+	unknown claim = iota // the metadata doesn't mention the log
 	claimed              // it belongs to a replica of this broker
 	deleted              // its replica was deleted or moved
 )

@@ -100,7 +100,8 @@ func (r *Replica) fetchThrottle() *throttle {
 	return nil
 }
 
-// fetchBytes returns how much this replica asks for in one fetch. A slow move takes small portions, to avoid bursts.
+// fetchBytes returns how many bytes this replica requests per fetch. A heavily throttled reassignment requests less,
+// to avoid bursts.
 func (r *Replica) fetchBytes() int32 {
 	if rate := r.moveRate.Load(); rate > 0 {
 		return int32(min(rate/10+1, followPartitionBytes))

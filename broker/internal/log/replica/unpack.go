@@ -28,7 +28,7 @@ var smallBuffers = sync.Pool{New: func() any { return new(make([]byte, 0, smallB
 // unpacker bounds the memory used to decompress batches. Each channel holds one element per free buffer.
 type unpacker struct {
 	small chan struct{}
-	large chan weak.Pointer[[]byte] // a sync.Pool would keep one buffer for each core
+	large chan weak.Pointer[[]byte] // not a sync.Pool, which would keep one large buffer per core
 }
 
 func newUnpacker() unpacker {

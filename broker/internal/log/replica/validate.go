@@ -14,7 +14,7 @@ import (
 // Validate implements [partition.Partition].
 func (r *Replica) Validate(batch record.Batch, line *sync.Mutex) (refusal *kerr.Error) {
 	if r.log == nil {
-		return nil // the append fails
+		return nil // leave it to Append to report the error
 	}
 	cfg := r.log.Config()
 	if len(batch) > min(cfg.MaxBatchBytes, record.MaxRecordsBytes) {
@@ -76,7 +76,7 @@ func (r *Replica) checkStartsAtZero(batch record.Batch) error {
 		return nil
 	}
 	if err := batch.ValidateChecksum(); err != nil {
-		return err // the sequence number may be damaged, and the producer will retry after this error
+		return err // corruption may explain the sequence number, so return this retriable error instead
 	}
 	return storage.ErrOutOfOrderSequence
 }

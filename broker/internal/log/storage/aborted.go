@@ -93,7 +93,7 @@ func (l *Log) loadAborted(s *segment) error {
 		s.aborted, err = decodeAborted(data)
 	}
 	switch missing := errors.Is(err, fs.ErrNotExist); {
-	case missing && s.size.Load() == 0: // it is written with the next checkpoint
+	case missing && s.size.Load() == 0: // nothing to rebuild for an empty segment; the next checkpoint writes the file
 		s.abortedDirty = true
 		err = nil
 	case missing, errors.Is(err, errAborted), errors.Is(err, vfs.ErrTooLarge):

@@ -105,7 +105,8 @@ func (l *Log) AppendFollower(batches []byte) error {
 		if base := batch.BaseOffset(); base < next {
 			return fmt.Errorf("%w: base offset %d, the log ends at %d", ErrInvalidBatch, base, next)
 		} else if base > next && !l.mayHaveGaps() {
-			// The leader compacted its log under an earlier configuration.
+			// The batch skips offsets, so the leader must have compacted its log under an earlier configuration. Allow gaps here
+			// too.
 			if err := l.allowGaps(); err != nil {
 				return l.failed("allow gaps in", err)
 			}
@@ -260,7 +261,7 @@ func (l *Log) write(batches []byte, first, next int64) error {
 	if err := s.pin(); err != nil {
 		return l.fence(err)
 	}
-	f := s.file.file // pinned
+	f := s.file.file // safe without acquire, because the file is pinned open
 	position := s.size.Load()
 	hadSyncPoint := s.hasSyncPoint
 	before := s.allocated
@@ -337,7 +338,7 @@ func (l *Log) rollIfDue(batches []byte, first, next int64) error {
 	}
 	limit := l.config().SegmentAge
 	if l.config().Compact {
-		// The active segment cannot be compacted.
+		// The active segment can't be compacted, so roll it in time to meet max.compaction.lag.ms.
 		limit = min(limit, l.config().MaxCompactionLag)
 	}
 	hasRoom := size+int64(len(batches)) <= l.config().SegmentBytes && size <= math.MaxInt32-int64(len(batches))

@@ -105,7 +105,7 @@ func (c *logBackup) begin() error {
 		}
 		c.segments = append(c.segments, segmentBackup{s, f, s.size.Load()})
 	}
-	// Recovery continues from the snapshot at the start of the last segment.
+	// Include the producer snapshot at the start of the last segment, because recovery of the restored log starts there.
 	return errors.Join(c.read(partitionMetadata), c.read(segmentName(l.active().base, snapshotSuffix)))
 }
 

@@ -47,9 +47,9 @@ type cleanable struct {
 	from, bound int64  // the range that is ready to be compacted for the first time
 	dirty       int64  // size of the full segments in that range
 	clean       int64  // size of the segments before that range
-	expired     int64  // clean bytes that count as dirty again
+	expired     int64  // bytes of compacted tombstones and markers that are due for another pass
 	overdue     bool   // max.compaction.lag.ms has passed
-	truncations uint32 // Log.truncations when the work was planned
+	truncations uint32 // Log.truncations when the work was planned, to detect a later truncation
 }
 
 // expiring tracks data that the last pass kept only temporarily: tombstones, and the markers of transactions that
@@ -169,7 +169,7 @@ func (l *Log) loadCleaned() error {
 		l.cleanedTo = offset
 		l.gaps.Store(true)
 	} else if _, err := l.fs.Stat(l.path(cleanerCheckpointName)); !errors.Is(err, fs.ErrNotExist) {
-		l.gaps.Store(true) // damaged: compact everything again
+		l.gaps.Store(true) // the checkpoint is damaged, so assume gaps and compact everything again
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ type Cleaner struct {
 	read, out []byte
 
 	runs, failures, bytesRead, bytesWritten, recordsRemoved, unreadable, postponed atomic.Int64
-	dirtiest                                                                       atomic.Int64 // ratio times 1,000,000
+	dirtiest                                                                       atomic.Int64 // CleanerStats.MaxDirtyRatio, in millionths
 	working                                                                        atomic.Bool
 }
 
@@ -272,8 +272,8 @@ type cleanPass struct {
 	view          *cleanedSegments
 	keys          *offsetMap
 	end           int64 // records from this offset on stay
-	now           int64 // ms
-	horizon       int64 // ms, the new delete horizon
+	now           int64 // when the pass began, in Unix milliseconds
+	horizon       int64 // when tombstones first seen in this pass may be removed, in Unix milliseconds
 	keepDeletions bool
 	// removedBelow is the offset after the last tombstone or marker that was removed from the current
 	// group of segments, or 0.
@@ -285,6 +285,6 @@ type cleanPass struct {
 	writer cleanWriter
 	// unreadable is the first batch that the pass could not read, or nil.
 	unreadable *unreadableBatch
-	expiring   int64 // see expiring.bytes
+	expiring   int64 // bytes of tombstones and markers that a later pass will remove
 	postponed  int64 // tombstones and markers kept only because of the unreadable batch
 }

@@ -11,7 +11,7 @@ import (
 // fenced, Close just closes its files. Calling it again has no effect.
 func (l *Log) Close() error {
 	if l.Damaged() == nil {
-		// A failure fences the log, which is then closed like any other fenced log.
+		// Ignore the error. A failed sync fences the log, and the code below handles fenced logs.
 		_ = l.Sync()
 	}
 	l.syncMu.Lock()

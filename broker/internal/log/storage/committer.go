@@ -186,7 +186,7 @@ func (d *Directory) Commit(requests []CommitRequest) {
 	d.bulk = bulk
 }
 
-// roundOf returns how many leading entries fit in one journal round. The result is at least one.
+// roundOf returns how many leading entries fit in one journal write. The result is at least one.
 func (d *Directory) roundOf(entries []entry) int {
 	head := 0
 	size := int64(0)
@@ -233,7 +233,8 @@ func (d *Directory) syncBulk(logs []*Log) {
 	done.Wait()
 }
 
-// tell answers the requests whose Log.inRound equals inRound.
+// tell answers the requests whose Log.inRound equals inRound. Commit calls it twice, so that journaled logs are
+// answered before the logs that need their own sync.
 func tell(requests []CommitRequest, inRound bool) {
 	for _, r := range requests {
 		if r.Log.inRound == inRound {
@@ -253,7 +254,7 @@ func (d *Directory) syncLogs(logs []*Log, done func(*Log, error)) {
 		}
 		return
 	}
-	// Two goroutines that lock many logs in different orders could deadlock.
+	// Admit one goroutine at a time. Two that lock many logs in different orders could deadlock.
 	d.syncAll.Lock()
 	defer d.syncAll.Unlock()
 	targets := make([]syncTarget, len(logs))

@@ -32,7 +32,7 @@ func parseDeleted(name string) (n uint32, ok bool) {
 	}
 	number, err := strconv.ParseUint(rest[max(0, len(rest)-deletedDigits):], 16, 32)
 	if err != nil {
-		return 0, true // made by Kafka
+		return 0, true // Kafka chose this name, so it has no counter
 	}
 	return uint32(number), true
 }

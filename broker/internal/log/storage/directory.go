@@ -250,7 +250,8 @@ func (d *Directory) Log(id LogID, cfg Config) (*Log, error) {
 	} else if err != nil && d.wasSynced(dir) {
 		illegible = err
 	} else if err != nil || found == [16]byte{} {
-		// The log was created as a standalone log, or the node crashed before its first batch was synced.
+		// The topic ID is missing, so write it now. Either the log was created as a standalone log, or the node crashed
+		// before its first batch was synced.
 		if err := d.writeTopicID(dir, id.TopicID); err != nil {
 			return nil, fmt.Errorf("storage: write %s of %s: %w", partitionMetadata, dir, err)
 		}
@@ -265,7 +266,7 @@ func (d *Directory) Log(id LogID, cfg Config) (*Log, error) {
 	l.generation = d.journal.generations.Add(1)
 	if illegible != nil {
 		l.owner = &id.TopicID
-		_ = l.fence(&DamageError{File: path.Join(dir, partitionMetadata), Offset: l.StartOffset(), Err: illegible}) // reported by Damaged
+		_ = l.fence(&DamageError{File: path.Join(dir, partitionMetadata), Offset: l.StartOffset(), Err: illegible}) // callers learn of the error from l.Damaged
 	}
 	if l.damage.Load() != nil {
 		l.doubtful.Store(true)

@@ -196,7 +196,7 @@ func syncParents(fsys vfs.FS, dir string) error {
 	}
 	for parent := path.Dir(dir); parent != path.Dir(parent); parent = path.Dir(parent) {
 		if err := fsys.SyncDir(path.Dir(parent)); errors.Is(err, fs.ErrPermission) {
-			return nil // we can't have created a directory that we may not open
+			return nil // we can't have created a directory that we may not open, so it needs no sync
 		} else if err != nil {
 			return err
 		}

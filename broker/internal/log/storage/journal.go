@@ -71,10 +71,10 @@ type journal struct {
 	generations atomic.Uint32 // the last generation assigned to any log
 
 	mu       sync.Mutex // held while the journal syncs; acquire after any log locks
-	settled  sync.Cond  // a file has been settled
+	settled  sync.Cond  // signaled when all logs with records in a full file have been synced
 	files    [2]journalFile
 	current  int    // the file that the next round is written to
-	id       uint64 // see header
+	id       uint64 // written to every round's header; see header.id
 	sequence uint64 // sequence number of the last round, counting from 1
 	oldest   uint64 // the rounds before this one are obsolete
 	previous []byte // the header of the last round
@@ -173,7 +173,7 @@ func (j *journal) write(entries []entry) error {
 	}
 	err = j.end(b, end)
 	if errors.Is(err, vfs.ErrNoSpace) {
-		return errNoJournal // some file systems need new blocks to overwrite a file
+		return errNoJournal // the disk is full; some file systems need new blocks even to overwrite a file
 	} else if err != nil {
 		return j.directory.fence(err)
 	}
@@ -314,7 +314,7 @@ func (j *journal) enlarge(f *journalFile, name string, size int64) error {
 func (j *journal) settle(f *journalFile, logs []*Log) {
 	if !mutant.Is(mutant.JournalReusedEarly) {
 		j.directory.syncLogs(logs, func(l *Log, err error) {
-			if err != nil && j.directory.Damaged() == nil { // only this log is fenced
+			if err != nil && j.directory.Damaged() == nil { // the log is fenced but the disk works, so sync its records anyway
 				l.syncDamaged()
 			}
 		})

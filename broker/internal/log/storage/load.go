@@ -57,7 +57,7 @@ func (l *Log) load() error {
 		if err := l.loadEmpty(start, snapshots); err != nil || incomplete == nil {
 			return err
 		}
-		_ = l.damaged(l.active(), 0, start, incomplete) // reported by Damaged
+		_ = l.damaged(l.active(), 0, start, incomplete) // callers learn of the error from l.Damaged
 		return nil
 	}
 	for i, base := range bases {
@@ -231,7 +231,7 @@ func (l *Log) remakeEpochs(below int64) error {
 		if err != nil {
 			return err
 		}
-		_, _, err = scan(f, 0, s.size.Load(), func(b record.Batch, _ int64) error { // readers report damage
+		_, _, err = scan(f, 0, s.size.Load(), func(b record.Batch, _ int64) error { // ignore invalid batches here; a later read will report them
 			l.epochs.assign(b.LeaderEpoch(), b.BaseOffset())
 			return nil
 		})
@@ -429,5 +429,5 @@ func (l *Log) pruneSnapshots(snapshots []int64) error {
 	if !beyond {
 		return nil
 	}
-	return l.fs.SyncDir(l.dir) // see removeSnapshots
+	return l.fs.SyncDir(l.dir) // a stale snapshot must not reappear after a crash
 }

@@ -66,10 +66,10 @@ type Log struct {
 	synced   atomic.Int64
 	fenced   atomic.Pointer[fencedError]
 	damage   atomic.Pointer[DamageError]
-	lost     atomic.Pointer[DamageError] // see LostSegment
-	unlisted atomic.Bool                 // see Unlisted
-	unread   atomic.Pointer[error]       // see Unreadable
-	doubtful atomic.Bool                 // see Doubtful
+	lost     atomic.Pointer[DamageError] // a full segment was missing or too short at open; see LostSegment
+	unlisted atomic.Bool                 // opened without a segment inventory; see Unlisted
+	unread   atomic.Pointer[error]       // a persistent read error; see Unreadable
+	doubtful atomic.Bool                 // acknowledged records may be missing; see Doubtful
 	gaps     atomic.Bool                 // offsets may be missing, whatever the configuration says
 
 	removedBelow, removals atomic.Int64 // see Removals
@@ -147,7 +147,7 @@ func open(env *Env, dir string, cfg Config) (*Log, error) {
 		}
 		return nil, fmt.Errorf("storage: open %s: %w", dir, err)
 	}
-	l.unstable.Store(true) // the first read will check
+	l.unstable.Store(true) // assume an open transaction until the first read has checked
 	return l, nil
 }
 
@@ -314,7 +314,7 @@ type Producer struct {
 	ID               int64
 	Epoch            int16
 	LastSequence     int32 // -1 if unknown
-	LastTimestamp    int64 // ms
+	LastTimestamp    int64 // Unix milliseconds
 	CoordinatorEpoch int32 // -1 if unknown
 	TxnStartOffset   int64 // -1 without an open transaction
 }

@@ -19,7 +19,7 @@ type producerBatch struct {
 	lastSequence int32
 	offsetDelta  int32
 	lastOffset   int64
-	timestamp    int64 // ms
+	timestamp    int64 // Unix milliseconds
 }
 
 func (b *producerBatch) firstSequence() int32 {
@@ -35,11 +35,11 @@ type producer struct {
 	batches          [rememberedBatches]producerBatch
 	coordinatorEpoch int32
 	txnStart         int64 // first offset of the open transaction, or -1
-	timestamp        int64 // ms, of the last batch or marker
+	timestamp        int64 // timestamp of the last batch or marker, in Unix milliseconds
 	// seen is the broker's time, in milliseconds, when the producer's last batch or marker was appended. seenAt is that
 	// batch's offset. Expiry can't rely on timestamp alone, or a producer could expire while it is writing old records.
 	seen, seenAt int64
-	// number of markers that were appended since the log was opened
+	// ended counts the producer's transaction markers since the log was opened. See TransactionState.Ended.
 	ended uint32
 }
 

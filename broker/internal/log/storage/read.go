@@ -318,7 +318,7 @@ func (l *Log) lookup(s *segment, w *window, offset, size int64) (int64, error) {
 			}
 		}
 		if s == l.active() {
-			return 0, nil // only the appender changes this index; the next start rebuilds it
+			return 0, nil // scan from the start: a reader may not rebuild the active segment's index
 		}
 		if err := l.rebuildIndexes(s, "an entry does not point at its batch"); err != nil {
 			return 0, err

@@ -58,7 +58,7 @@ func (l *Log) ReclaimSpace(now time.Time, highWatermark int64) (freed int64, err
 			return 0, err
 		}
 	}
-	// After a crash, the journal must not restore what is truncated.
+	// Cancel the log's journal entries, or crash recovery would restore the data that we are about to truncate.
 	if err := l.leaveJournal(); err != nil {
 		return 0, l.failed("reclaim space of", err)
 	}
@@ -93,7 +93,7 @@ func (l *Log) firstKept(s *segment, now time.Time, highWatermark int64) (piece, 
 	}
 	next := s.base
 	err := l.eachHeader(s, s.base, func(h record.Batch, position int64) (bool, error) {
-		// No checksum covers the base offset, and a wrong one could become the start of the log.
+		// Sanity-check the base offset. No checksum covers it, and a corrupt value could become the log's start offset.
 		base := h.BaseOffset()
 		unexplainedGap := base > next && !l.mayHaveGaps()
 		if base < next || unexplainedGap || h.NextOffset() > s.end.Load() {
@@ -186,7 +186,8 @@ func (l *Log) copyPiece(w *cleanWriter, s *segment, from vfs.File, p piece) erro
 	if err := w.finish(s.end.Load()); err != nil {
 		return err
 	}
-	// After a crash, the transaction index of s may also list pieces that were split off before.
+	// After a crash, the transaction index of s may still list transactions from pieces that were already split off. Drop
+	// those entries.
 	s.aborted = slices.DeleteFunc(s.aborted, func(t abortedTxn) bool { return t.lastOffset >= s.end.Load() })
 	w.segment.aborted = slices.DeleteFunc(slices.Clone(s.aborted), func(t abortedTxn) bool { return t.lastOffset < p.base })
 	return l.syncCleaned(w, abortedSuffix)

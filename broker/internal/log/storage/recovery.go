@@ -157,7 +157,8 @@ func (l *Log) recoverLast(s *segment, incomplete error) error {
 		l.end.Store(end)
 		l.setSynced(end)
 		l.damaged(s, size, end, cmp.Or(incomplete, r.bad, errors.New("the file is shorter than its synced part")))
-		// The sync point may be one sync behind, so more acknowledged batches can follow it.
+		// Find out how far the log once reached. The sync point may be one sync behind, so scan past it for more batches that
+		// may have been acknowledged.
 		l.hiddenEnd = r.durable
 		_, _, err := scan(f, max(size, r.durableSize), r.fileSize, func(b record.Batch, _ int64) error {
 			l.hiddenEnd = max(l.hiddenEnd, b.NextOffset())

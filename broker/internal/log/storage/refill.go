@@ -23,7 +23,7 @@ const (
 func (l *Log) refillProducers(at int64) error {
 	wanted := make(map[int64]*recentBatches)
 	for id, p := range l.producers.byID {
-		// The first batch of an epoch has no predecessor.
+		// Skip a producer whose last batch has sequence number 0, because it has no earlier batches to find.
 		if p.count == 1 && p.batches[0].firstSequence() != 0 {
 			wanted[id] = &recentBatches{producer: p}
 		}
@@ -132,8 +132,8 @@ func (l *Log) bytesBefore(s *segment, offset int64) (int64, error) {
 	if s != l.active() {
 		return s.size.Load(), nil
 	}
-	// While the log is being opened, the end of the last segment is unknown. The index ends where
-	// the segment is durable.
+	// While the log is being opened, the active segment's size is unknown. Estimate it from the index, which covers the
+	// segment's durable part.
 	entry, ok, err := s.index.search(make([]byte, windowBytes), func(e []byte) bool {
 		relative, _ := indexEntry(e)
 		return s.base+int64(relative) >= offset

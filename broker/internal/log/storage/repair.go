@@ -85,7 +85,8 @@ func Repair(env Env, root, name string, options RepairOptions) (result Repaired,
 	if err != nil || options.DryRun || !result.Damaged() {
 		return result, err
 	}
-	// The high watermark checkpoint lists only logs that have other replicas.
+	// Refuse to leave holes if the log has other replicas. It does if it appears in the high watermark checkpoint, which
+	// lists only replicated logs.
 	if len(result.Missing) > 0 && !options.AcceptLoss && slices.ContainsFunc(d.ReadCommitted(), func(c Committed) bool {
 		return fmt.Sprintf("%s-%d", c.Topic, c.Partition) == name
 	}) {

@@ -69,7 +69,7 @@ func openSalvage(env *Env, dir string) (*salvage, error) {
 	if err := l.loadCleaned(); err != nil {
 		return nil, err
 	}
-	l.end.Store(math.MaxInt64) // what loadRemoved assumes if its checkpoint is damaged
+	l.end.Store(math.MaxInt64) // if its checkpoint is damaged, loadRemoved assumes removals up to this offset
 	if err := l.loadRemoved(); err != nil {
 		return nil, err
 	}
@@ -184,7 +184,8 @@ func (w *salvageWalk) reach(offset int64, skipped []byte, endOfLog bool) error {
 		return nil
 	}
 	if len(skipped) >= record.HeaderSize {
-		// Both Count and LastOffsetDelta give the number of offsets, so one of them survives a single flipped bit.
+		// Check whether the invalid bytes were a single data batch that spans the hole. Both Count and LastOffsetDelta give a
+		// batch's number of offsets, so one of them survives a flipped bit.
 		b := record.Batch(skipped)
 		offsets := h.to - h.from
 		largerThanMarker := len(skipped) > record.MarkerSize && b.Size() > record.MarkerSize

@@ -59,7 +59,7 @@ type segment struct {
 	allocated      int64 // size of the file, with the preallocated tail
 	syncedSize     int64 // size of the durable part
 	journaled      int64 // bytes that are durable thanks to the journal; ignored if below syncedSize
-	created        int64 // ms, when the segment was created or opened
+	created        int64 // when the segment was created or opened, in Unix milliseconds
 	sinceIndex     int   // bytes since the last index entry
 	firstTime      int64 // largest timestamp of the first batch, or -1 if unknown
 	pinned         bool  // the file stays open because it has unsynced data
@@ -102,7 +102,7 @@ func (l *Log) newSegment(base int64) *segment {
 // createSegment creates a new segment's file. If durably is true, it also syncs the directory.
 func (l *Log) createSegment(base int64, durably bool) (*segment, error) {
 	s := l.newSegment(base)
-	// A failed attempt or a reset log may have left these files.
+	// Remove any files left behind by a failed attempt or a log reset.
 	for _, suffix := range []string{logSuffix, indexSuffix, timesSuffix, abortedSuffix} {
 		if err := l.fs.Remove(l.path(segmentName(base, suffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("storage: create segment: %w", err)
@@ -177,7 +177,7 @@ func (s *segment) reserve(f vfs.File, need, limit, room int64) {
 	target = roundUp(target)
 	s.hasSyncPoint = false
 	failed := f.Preallocate(target)
-	// Not all file systems can preallocate, and the file may have grown only in part.
+	// Check the file's actual size. Not all file systems can preallocate, and the file may have grown only in part.
 	if length, err := f.Size(); err == nil {
 		s.allocated = length
 		s.hasSyncPoint = failed == nil && length >= size+need+syncPointSize

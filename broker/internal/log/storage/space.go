@@ -14,6 +14,8 @@ import (
 //	half        group offsets, transaction state and markers, so that consumers can keep reading
 //	a quarter   temporary files written by compaction and ReclaimSpace, which end up freeing space
 //	none        the metadata log, so that an operator can delete a topic or lower its retention
+//
+// The constants are the corresponding divisors of KeepFree.
 const (
 	keepForRecords   = 1
 	keepForEssential = 2

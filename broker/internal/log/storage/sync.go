@@ -119,7 +119,7 @@ func (l *Log) beginCommit() (entry, bool) {
 	}
 	f, err := s.file.acquire()
 	if err != nil {
-		return entry{}, false // Sync returns the error
+		return entry{}, false // fall back to a direct Sync, which will report the error
 	}
 	return entry{log: l, segment: s, file: f, generation: l.generation, position: position, size: size, end: l.end.Load()}, true
 }
@@ -150,7 +150,7 @@ func (l *Log) syncDamaged() {
 		l.mu.Unlock()
 		return
 	}
-	f, err := s.file.acquire() // it is open
+	f, err := s.file.acquire() // the file is already open, so this does no I/O
 	l.mu.Unlock()
 	if err == nil {
 		err = f.Sync()

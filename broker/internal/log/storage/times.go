@@ -199,7 +199,7 @@ func (l *Log) indexedByTime(s *segment, after func(timestamp, offset int64) bool
 			return h, nil
 		}
 		if s == l.active() {
-			break // only the appender changes this index
+			break // a reader may not rebuild the active segment's index
 		}
 		if err := l.rebuildIndexes(s, "a time index entry does not match its batch"); err != nil {
 			return nil, err

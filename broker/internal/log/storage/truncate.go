@@ -370,7 +370,8 @@ func (l *Log) reset(what string, offset int64, keep string) error {
 	return l.fence(fmt.Errorf("storage: %s %s: %w", what, l.dir, err))
 }
 
-// prepareReset makes sure that a later recovery does not expect the removed data.
+// prepareReset lowers the log's durability markers before a reset, so that crash recovery won't report the removed
+// data as lost.
 func (l *Log) prepareReset() error {
 	if err := l.settleNames(); err != nil {
 		return err

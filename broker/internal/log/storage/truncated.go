@@ -70,12 +70,12 @@ func (l *Log) keeping(remove func(dir string) error) (string, error) {
 	dir := path.Join(parent, path.Base(l.dir))
 	err = makeDir(disk, dir)
 	if err == nil && l.Damaged() == nil {
-		err = l.Sync() // the journal will not restore the moved files
+		err = l.Sync() // sync first, because the journal can't restore records to files that have moved
 	}
 	if err == nil {
 		err = remove(dir)
 	}
-	// These fail unless the directories are empty.
+	// Clean up if nothing was saved. Removing a non-empty directory fails harmlessly.
 	_, _ = disk.Remove(dir), disk.Remove(parent)
 	return dir, err
 }
@@ -131,7 +131,7 @@ func ListTruncated(disk vfs.FS, root string) (list []Truncated, err error) {
 	}
 	for _, at := range times {
 		parent := path.Join(root, TruncatedName, at)
-		names, _ := disk.List(parent) // an operator may be removing it
+		names, _ := disk.List(parent) // ignore the error: an operator may be removing the directory
 		for _, name := range names {
 			if topic, partition, ok := parseLogDir(name); ok {
 				list = append(list, Truncated{topic, partition, path.Join(parent, name)})

@@ -35,7 +35,7 @@ func (t *transport) bind(ip string, port int) (err error) {
 	}
 	size := receiveBuffer
 	if t.cfg.TLS != nil {
-		size = 1 // the minimum: packets are only read to report a node without TLS
+		size = 1 // with TLS, UDP packets are read only to report nodes without TLS, so use the smallest buffer
 	}
 	_ = t.udp.SetReadBuffer(size) // the default size works too
 	return nil

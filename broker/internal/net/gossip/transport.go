@@ -168,7 +168,7 @@ func (c *guardedConn) Read(p []byte) (int, error) {
 	switch header := c.head[len(c.head)-streamHeader:]; {
 	case header[streamHeader-1] == 0:
 		err = errOldEncryption
-	case binary.BigEndian.Uint32(header[1:]) > limit.LobbyBytes: // the lobby would close it after reading that much
+	case binary.BigEndian.Uint32(header[1:]) > limit.LobbyBytes: // reject it now, since it would exceed the limit for unauthenticated connections anyway
 		err = errLargeStream
 	default:
 		return n, err

@@ -114,7 +114,8 @@ func (t *transport) serveTLS(guest *limit.Conn) {
 		if _, err := io.ReadFull(conn, packet); err != nil {
 			return
 		}
-		// Answers go to the address in the packet, not to From.
+		// From is an ephemeral TCP address that nobody listens on. That is fine, because memberlist replies to the address
+		// inside the packet.
 		t.takePacket(&memberlist.Packet{Buf: packet, From: conn.RemoteAddr(), Timestamp: time.Now()})
 	}
 }

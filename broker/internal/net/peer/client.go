@@ -28,7 +28,8 @@ type Config struct {
 	Keys func() [][]byte
 	// TLS encrypts the connections, and must verify that the other end is a node. Default: none.
 	TLS *tls.Config
-	// Lineage describes the data directory. Judged is called if a node doesn't accept it. Both are optional.
+	// Lineage returns this node's data directory history and metadata generation, which are sent in the handshake. Judged
+	// is called if the other node rejects them. Both are optional.
 	Lineage func() Lineage
 	Judged  func(by int32, verdict Verdict)
 	Logger  zerolog.Logger

@@ -35,8 +35,8 @@ type hello struct {
 	APIs      []API  `json:"apis,omitempty"`
 	Proof     []byte `json:"proof,omitempty"`
 	Error     string `json:"error,omitempty"`
-	// These fields are sent only after the initial hellos. A node that didn't recognize a field in a hello would compute
-	// a different proof.
+	// These fields are sent only in the frames that follow the initial hellos. The authentication proof covers those
+	// hellos, so a node that didn't recognize one of their fields would compute a different proof.
 	Lineage
 	Verdict Verdict `json:"verdict,omitempty"`
 }
@@ -118,7 +118,7 @@ func newHello(self Identity, cluster string, to int32) (hello, error) {
 func marshalHello(h hello) []byte {
 	data, err := json.Marshal(h)
 	if err != nil {
-		panic(err) // plain data
+		panic(err) // marshaling a plain struct can't fail
 	}
 	return data
 }

@@ -43,7 +43,8 @@ func (h History) Extend(now int64) History {
 	return h
 }
 
-// Lacks reports whether a time is between two runs.
+// Lacks reports whether a time falls in a gap between two runs. If another node saw this node running at that time,
+// this history must come from an old copy of the directory.
 func (h History) Lacks(at int64) bool {
 	next := slices.IndexFunc(h, func(r Run) bool { return at <= r.To })
 	return next > 0 && at < h[next].From

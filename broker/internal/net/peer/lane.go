@@ -67,7 +67,7 @@ func (l *lane) request(ctx context.Context, request kmsg.Request) (kmsg.Response
 		return k.response, nil
 	case <-ctx.Done():
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			// The connection may be broken.
+			// The timeout may mean that the connection is broken. Drop it, so that the next request reconnects.
 			l.dropSession(s, fmt.Errorf("%w: timeout", ErrUnreachable))
 		}
 		return nil, ctx.Err()

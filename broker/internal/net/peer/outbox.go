@@ -160,7 +160,7 @@ func (o *outbox) serve(conn net.Conn) error {
 	}()
 	silence := time.NewTicker(ackTimeout)
 	defer silence.Stop()
-	overdue := int64(0) // number of frames that were sent before the last tick
+	overdue := int64(0) // frames sent as of the last tick, which must be acknowledged by the next tick
 	var buffer []byte
 	for {
 		select {

@@ -57,7 +57,7 @@ type conn struct {
 	completeBy time.Time    // deadline for the request being read; zero until the reader blocks on it
 	reading    *hold        // memory reserved for the request being read, or nil
 	progress   int          // bytes received since that hold was last extended
-	unread     wire.Request // see awaitQuotaToRead
+	unread     wire.Request // stands in for a large request that hasn't been read yet; see awaitQuotaToRead
 
 	clientKey uint64      // a hash of its wire.Client; set before the first request
 	budgeted  atomic.Bool // whether it has ever used a budget
@@ -86,7 +86,7 @@ type pending struct {
 	response   wire.Response
 	answered   bool
 	sent       int  // size of the response
-	read, work hold // its memory in the two budgets
+	read, work hold // memory reserved from Server.reading and Server.working
 }
 
 // peerConn is an authenticated connection from another node. Peer returns that node's ID, and Inner returns the
@@ -167,7 +167,7 @@ func (c *conn) drain() {
 func (c *conn) read() {
 	defer c.survive("panic while decoding a request or encoding a response")
 	defer c.handOver()
-	defer c.releaseBuffer() // a waiting request can keep the connection in memory
+	defer c.releaseBuffer() // release it explicitly, because a waiting request can keep c alive long after the reader exits
 	if err := c.awaitConnectionQuota(); err != nil {
 		c.refuse(err)
 		return
@@ -186,7 +186,7 @@ func (c *conn) read() {
 			return
 		}
 		if c.start == c.end {
-			c.releaseBuffer() // the request may wait long for a quota or for memory
+			c.releaseBuffer() // don't hold the buffer while the request waits for a quota or for memory
 		}
 		if err := c.awaitQuota(p.request); err != nil {
 			p.releaseFrame()
@@ -376,7 +376,7 @@ func (c *conn) next() (*pending, error) {
 		return nil, fmt.Errorf("%w: %s has %d bytes, the limit is %d", errTooLarge, wire.Name(key), size, limit)
 	}
 	c.start += 4
-	// A client must fill the buffer before it gets more memory.
+	// Read as much as fits in the buffer first, so that a client can't reserve memory just by claiming a large size.
 	if err := c.fill(min(size, readBufferBytes-4), false); err != nil {
 		return nil, err
 	}
@@ -480,7 +480,7 @@ func (c *conn) receive(b []byte, between bool) (int, error) {
 			return 0, err
 		}
 		now = time.Now()
-		if timed && !now.Before(until) { // drain also interrupts a read
+		if timed && !now.Before(until) { // check the clock, because drain also causes a timeout error
 			return 0, c.exceeds(timeSetting)
 		}
 		until = c.lastMove(now).Add(idle)

@@ -93,7 +93,7 @@ func (c *conn) sasl(socket net.Conn, ticket *login.Ticket) error {
 		if bare {
 			reply := s.authenticate(&kmsg.SASLAuthenticateRequest{SASLAuthBytes: frame}, ticket).SASLAuthBytes
 			if s.err != nil {
-				return s.err // there is no field for an error
+				return s.err // this old framing can't carry an error, so just close the connection
 			}
 			out = append(binary.BigEndian.AppendUint32(nil, uint32(len(reply))), reply...)
 		} else {
@@ -136,7 +136,8 @@ func (c *conn) answerBeforeLogin(frame []byte, ticket *login.Ticket) (request *w
 	case *kmsg.SASLAuthenticateRequest:
 		response.Body = s.authenticate(body, ticket)
 	default:
-		// The handler gets a copy, because it may rely on a principal that never changes.
+		// Give the handler a copy of the connection info. It assumes that the principal never changes, but the login is about
+		// to set it.
 		request.Conn = &wire.Conn{ID: c.info.ID, RemoteAddr: c.info.RemoteAddr, Listener: c.info.Listener, Peer: -1, Principal: login.Anonymous}
 		answered := make(chan wire.Response, 1)
 		c.server.cfg.Handle(ticket.Context, request, func(r wire.Response) { answered <- r })

@@ -22,7 +22,8 @@ const (
 	freeBytes = readBufferBytes
 	// deferredBytes is the total size of deferred requests at which the reader stops reading.
 	deferredBytes = 64 << 10
-	// wideBytes is the largest decoded Produce request that is pipelined. It allows for a few thousand partitions.
+	// wideBytes is the largest decoded size at which a Produce request may still be handled concurrently with other
+	// Produce requests. It allows for a few thousand partitions.
 	wideBytes = 1 << 20
 	// guessBytes is reserved for a response until its size is known. Otherwise all connections of a
 	// client could build large responses at the same time.
@@ -50,7 +51,7 @@ func (c *conn) readFrame(p *pending, size int, pooled bool) (*frame, error) {
 	c.completeBy = time.Time{}
 	f, err := c.frame(size, pooled)
 	c.reading = nil
-	p.read.extend(c.limits().RequestTime) // it may wait for earlier requests or for a quota
+	p.read.extend(c.limits().RequestTime) // allow time to wait for earlier requests or for a quota
 	return f, err
 }
 
@@ -140,7 +141,7 @@ func (p *pending) encoded(size int) {
 	if size > firstFrameBytes {
 		p.conn.sendOnDemand()
 	}
-	memory := 4 * size // including the structs that it was encoded from
+	memory := 4 * size // an estimate that includes the structs from which the body was encoded
 	for i := range p.response.Chunks {
 		n := len(p.response.Chunks[i].Bytes)
 		size, memory = size+n, memory+n

@@ -29,7 +29,7 @@ func (c *conn) write() {
 	for {
 		batch = c.pop(batch[:0])
 		if len(batch) == 0 {
-			c.close(errDrained) // unless it is closed already
+			c.close(errDrained) // does nothing if the connection is already closed
 			return
 		}
 		if err := c.send(batch); err != nil {
@@ -95,7 +95,7 @@ type output struct {
 	head    []byte      // headers, encoded bodies, small chunks
 	sealed  int         // number of bytes of head that are in list
 	list    net.Buffers // in order: parts of head and large chunks
-	sending net.Buffers // list, while it is sent
+	sending net.Buffers // a copy of list for the write to consume
 	size    int         // number of collected bytes
 	limit   int         // size at which head is flushed
 }
