@@ -93,7 +93,8 @@ type aggregator[K, V, A any] struct {
 	traits
 	// serde is the default serde for the aggregates.
 	serde Serde[A]
-	// Exactly one of step and stepIn is set. See aggregate.Aggregation.
+	// step adds a record to an aggregate. An aggregation that needs access to its task sets stepIn instead, which creates
+	// a step for each task.
 	step   aggregate.Step[K, V, A]
 	stepIn func(*run.Instance) aggregate.Step[K, V, A]
 	// merge combines two sessions. For built-in aggregations, it also combines partial aggregates. It is nil if the user
@@ -278,7 +279,7 @@ func (g *windowedFlow) aggregation(name string, a traits, aggregates run.Format,
 	retention := max(o.retention, w.retention())
 	timing := w.run(retention)
 	sliced := n.Mergeable && o.onClose && w.kind != sessionWindows && w.advance < w.size
-	n.Mergeable = n.Mergeable && w.kind == timeWindows // the bounds of other windows depend on each record
+	n.Mergeable = n.Mergeable && w.kind == timeWindows // sessions and sliding windows need each record to find their bounds
 	n.Behind = timing.Behind
 	n.Expires = timing.Expires
 	n.Past = prop.InWindows

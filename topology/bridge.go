@@ -53,7 +53,7 @@ func extend(in flow, e run.Extension) flow {
 func (t *Topology) declareEntity(e entityinfo.Entity, expectations map[string][]Expectation) {
 	t.entities = append(t.entities, e)
 	node := slices.IndexFunc(t.graph.Nodes, func(n *graph.Node) bool { return n.Name == e.Name })
-	if node < 0 { // its name is invalid, which is already a mistake
+	if node < 0 { // the entity's name is invalid, which has already been reported
 		return
 	}
 	for _, message := range slices.Sorted(maps.Keys(expectations)) {

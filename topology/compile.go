@@ -49,7 +49,7 @@ func (t *Topology) checkKeySerdes(g *graph.Graph) (problems []pass.Problem) {
 				partner := g.Nodes[part.Sources[group[k]]]
 				remedy := "repartition with KeySerde, passing that topic's key serde"
 				if own.Role != prop.Repartition {
-					if partner.Role == prop.Repartition || group[k] > j { // the partner reports it
+					if partner.Role == prop.Repartition || group[k] > j { // report the mismatch only once, at the partner
 						continue
 					}
 					remedy += ", or use serde.WithName if both serdes write the same bytes"

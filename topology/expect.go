@@ -103,7 +103,7 @@ type expected struct {
 //go:noinline
 func (t *Topology) expect(place expected, expectations []Expectation) {
 	declaredAt := t.graph.Nodes[place.node]
-	declaredAt.Optional = true // a filter may exist only for its expectation
+	declaredAt.Optional = true // an expectation counts as a use, so don't report the result as unused
 	for _, expectation := range expectations {
 		e := place
 		e.Expectation = expectation
@@ -175,7 +175,7 @@ func (e expected) period(n *graph.Node) time.Duration {
 		return e.every
 	case e.over != nil:
 		return *e.over
-	case e.measure == plan.MatchedAtLeast && joinsStreams(n): // a miss is only known a window later than a match
+	case e.measure == plan.MatchedAtLeast && joinsStreams(n): // misses are counted a window late, so measure several windows
 		w := n.Windows
 		return max(usual, 5*time.Duration(max(w.BeforeMS, w.AfterMS)+w.GraceMS)*time.Millisecond)
 	}

@@ -126,7 +126,7 @@ func (s flow) processor(second *flow, n graph.Node, given bool, stores []Process
 	}
 	n.Detail = strings.Join(timers, ", ")
 	n.Lookups = len(parts.StoreNodes)
-	n.Optional = true // the function may have side effects
+	n.Optional = true // a processor may exist only for its side effects, so it needs no readers
 	o := collect(opts)
 	op := s.withoutStore(n, given, o)
 	s.t.setOrder(&op.node, o)

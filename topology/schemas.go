@@ -30,7 +30,7 @@ func (t *Topology) declareSchemas(operator, topic string, key, value run.Format,
 			continue
 		}
 		t.schemas = append(t.schemas, found)
-		if err := found.Schema.Check(); err != nil && !written { // every written topic is also declared
+		if err := found.Schema.Check(); err != nil && !written { // a written topic was already checked when it was declared
 			t.mistake(operator, "the serde %s of topic %q: %v", s.Name(), topic, err)
 		}
 	}

@@ -48,7 +48,7 @@ func from[K, V any](t *Topology, topic Topic[K, V], o *options) *Stream[K, V] {
 	}
 	declareTopic(t, name, &topic)
 	if serde.SchemaOf(topic.Key) != nil && o.partitioner == "" {
-		o.partitioner = OtherHash // the partition of a key depends on the version of its schema
+		o.partitioner = OtherHash // a key's partition depends on its schema version, so repartition
 	}
 	key := serdeOf[K](topic.Key)
 	value := serdeOf[V](topic.Value)

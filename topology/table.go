@@ -154,7 +154,7 @@ func transformTable[K, V, V2 any](from table, kind graph.Kind, given bool, f fun
 	op := from.out.stateless(pureStep(kind, prop.SameKeys, prop.MappedRows), given, opts)
 	to := from
 	op.node.Tables = []int{from.out.node}
-	op.node.Optional = from.whyNotQueryable() == nil // the result may be used only by queries
+	op.node.Optional = from.whyNotQueryable() == nil // the table may exist only to be queried, so it needs no readers
 	to.out = results[K, V2](from.out, op.add(tables.Transform(inputOf[K, V](from.out, op.policy), f, from.isFinal())))
 	to.hasStore = false
 	to.computed = func() (statekey.Rows[K, V2], error) {

@@ -88,7 +88,7 @@ func (t *Topology) declareTimers(store ProcessorStore, name string, o *options, 
 	n.Detail = clockText(wall)
 	n.Routing = processorRouting(o.sameKeys, timers.IndexOwner, key)
 	addTimers(&n, wall)
-	t.stores[store] = t.add(n, run.Code{Compile: run.NoRecords}) // its processor opens it
+	t.stores[store] = t.add(n, run.Code{Compile: run.NoRecords}) // the processor creates the store at run time
 	return t.stores[store]
 }
 
@@ -96,7 +96,7 @@ func (t *Topology) declareTimers(store ProcessorStore, name string, o *options, 
 func addTimers(n *graph.Node, wall bool) {
 	if wall {
 		n.Clock = prop.WallTimers
-	} else { // whether a record comes before a timer depends on the order of the records
+	} else { // timers fire between records, so the records must be in order
 		n.Time = prop.EventTimers
 		n.Order = prop.TimeOrder
 	}

@@ -87,7 +87,7 @@ func (t *Topology) setVersion(n *graph.Node, o *options) {
 func (t *Topology) planRebuild(whole *graph.Graph, operators []string) *plan.Physical {
 	isNamed := func(id int) bool { return slices.Contains(operators, whole.Nodes[id].Name) }
 	g := pass.Prune(whole, func(n *graph.Node) bool {
-		// A branch or a processor sends to all of its side outputs, whether or not they have readers.
+		// Keep all side outputs of a branch or processor, because it sends to them even if they have no readers.
 		return isNamed(n.ID) || (n.Role == prop.SideOutput && isNamed(n.Inputs[0]))
 	})
 	g.WithoutEffects = true

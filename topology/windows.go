@@ -76,9 +76,9 @@ func (w Windows) closing() time.Duration {
 // keep returns how long after its End the operator needs a session or sliding window.
 func (w Windows) keep() time.Duration {
 	if w.kind == slidingWindows {
-		// The oldest record that is still accepted may fall into the window that starts after an earlier record, up to size +
-		// 1 ms before it. The operator finds that earlier record through the window that ends with it, so that window must
-		// still exist.
+		// A new record may need a window that starts just after the previous record, which can be up to size + 1 ms older.
+		// The operator finds the previous record through the window that ends with it, so it keeps that window this much
+		// longer.
 		return run.Total(w.grace, w.size, time.Millisecond)
 	}
 	return w.closing()

@@ -42,7 +42,7 @@ func newFormat(goType reflect.Type, key bool) *format {
 	return f
 }
 
-// record is a key, an envelope or a row.
+// record is Avro data together with its type. It holds a key, a row, or the envelope in which Debezium wraps a change.
 type record struct {
 	*avro.Type
 	data []byte
@@ -128,7 +128,7 @@ func (r *record) text(name string) (string, error) {
 	return strings.Trim(string(text), `"`), err
 }
 
-// deletedField is how ExtractNewRecordState can mark a delete.
+// deletedField is the field that Debezium's ExtractNewRecordState transformation can add to mark a deleted row.
 const deletedField = "__deleted"
 
 var errNoRow = errors.New(`the change has no row in its field "after"`)
@@ -241,7 +241,7 @@ var placeholders = func() [][]byte {
 const maxBranches = 8
 
 func checkAvailable(column []byte) string {
-	const longest = 100 // a longer text only mentions the placeholder
+	const longest = 100 // a longer value is real data, even if it contains the placeholder
 	if len(column) > longest || !slices.ContainsFunc(placeholders, func(p []byte) bool { return bytes.Contains(column, p) }) {
 		return ""
 	}

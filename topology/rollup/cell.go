@@ -15,7 +15,8 @@ type cell struct {
 	end int64
 	// samples counts the samples that have a value, so that the merger can report them if they are late.
 	samples int64
-	// bounds records how the cell's series format their "le" label.
+	// bounds records which spellings of the "le" label the cell's series use, such as "1" or "1.0", so that the results
+	// can use the same one.
 	bounds kind
 	// increase is the combined increase of the counters.
 	increase float64
@@ -33,7 +34,7 @@ type cell struct {
 	histogram *metric.Histogram
 }
 
-// hasSeries reports whether the window has had a sample, or has a series at its end.
+// hasSeries reports whether the window received a sample, or a series was still live when the window ended.
 func (c *cell) hasSeries() bool { return c.count > 0 || c.series > 0 || c.histogram != nil }
 
 // takeBack subtracts growth that was added by mistake.
@@ -58,7 +59,7 @@ func (c *cell) addValue(value float64, quantiles bool) {
 	c.min = min(c.min, value)
 	c.max = max(c.max, value)
 	if quantiles {
-		_ = c.quantiles.Add(value) // quantiles leave out infinite values
+		_ = c.quantiles.Add(value) // the only error is for an infinite value, which quantiles ignore
 	}
 }
 
@@ -148,7 +149,7 @@ type cells []cell
 // upTo returns the subslice of cells whose windows end at or before time.
 func (cs cells) upTo(time int64) cells {
 	n := len(cs)
-	for n > 0 && cs[n-1].end > time { // most samples belong to one of the last windows
+	for n > 0 && cs[n-1].end > time { // search backward, since most samples belong to the latest windows
 		n--
 	}
 	return cs[:n]
@@ -167,7 +168,7 @@ func (cs *cells) at(end int64) *cell {
 // drop removes the first n cells.
 func (cs *cells) drop(n int) {
 	*cs = slices.Delete(*cs, 0, n)
-	if cap(*cs) > 4*len(*cs)+8 { // after a backlog
+	if cap(*cs) > 4*len(*cs)+8 { // free the capacity left over from a backlog
 		*cs = slices.Clone(*cs)
 	}
 }

@@ -74,7 +74,7 @@ func (w *slowest) note(s *series) {
 
 // takeCensus counts the series of each rule for the next report.
 func (c *collector) takeCensus() {
-	if c.head.isPaused() { // all series seem silent
+	if c.head.isPaused() { // after an outage all series look silent, so keep the previous counts
 		return
 	}
 	for _, r := range c.rules {
@@ -94,7 +94,8 @@ func (c *collector) takeCensus() {
 	}
 	for _, r := range c.rules {
 		r.presence.note(c.head.Clock, r.series > 0)
-		// The last value and the total do not depend on how many samples a window has. Intervals vary a little.
+		// Flag a series with fewer than about two samples per window, but only for outputs that depend on the sample count.
+		// The threshold is 1.8, to allow for jitter.
 		if 9*r.step > 5*r.every[0] && (len(r.Quantiles) > 0 || r.has(Sum, Count, Min, Max, Avg, Increase, Rate)) {
 			r.Sparse = cmp.Or(r.Sparse, c.head.Clock+1)
 		} else {
@@ -118,7 +119,7 @@ func (c *collector) isDelayed(r *collectedRule) bool {
 // three minutes without a break, and have now been absent for five minutes and for twice as long as ever before. All
 // times are moment.Clock values.
 type presence struct {
-	// If seen is set, the rule most recently had series during [since, until].
+	// seen is set once the rule has had any series. since and until then bound the latest period in which it had some.
 	seen, gone   bool
 	since, until int64
 	longestPause int64
@@ -159,7 +160,7 @@ type findings struct {
 	Twin string
 }
 
-// groupLabels returns the labels that findings has bits for.
+// groupLabels returns the label names that the bits in findings.Labels stand for.
 func (r *rule) groupLabels() []string {
 	names := slices.Sorted(slices.Values(slices.Concat(r.By, r.Without)))
 	return names[:min(len(names), 64)]
@@ -175,7 +176,7 @@ func (c *collector) findings(r *collectedRule) findings {
 			f.Labels |= 1 << i
 		}
 	}
-	if r.Sparse != 0 && c.head.Clock-r.Sparse >= 3*r.step { // one missed scrape is not an interval
+	if r.Sparse != 0 && c.head.Clock-r.Sparse >= 3*r.step { // wait three intervals, so that one missed scrape causes no warning
 		f.Step = r.step
 	}
 	return f
@@ -209,7 +210,7 @@ func (m *merger) doubt(r *mergedRule) string {
 		}
 	}
 	if alike < len(m.reports) {
-		if alike == 0 || !all.Settled { // a deploy takes some time
+		if alike == 0 || !all.Settled { // a rolling deploy may be in progress, so don't warn yet
 			return ""
 		}
 		return "not all processes have this version of it, so its results are incomplete: give all processes the same rules"

@@ -24,11 +24,12 @@ import (
 type collector struct {
 	i        *run.Instance
 	operator string
-	// configured is what the program asks for. While the state is restored, rules and head.Limits are as they were saved.
+	// configured holds the running program's rules and limits. They replace rules and head.Limits only after the state
+	// has been restored with its saved settings.
 	configured settings
 	rules      []*collectedRule
 	byID       map[uint32]*collectedRule
-	retired    []*collectedRule // see sendRetired
+	retired    []*collectedRule // removed rules whose last cells must still be sent, see retire.go
 	out        outbox
 	journal    journal
 	head       collectorHead
@@ -38,11 +39,14 @@ type collector struct {
 	pages []*page
 	slots metric.Index
 	free  []int32
-	// relabeled has the labels of the slots that have changed since the last flush, by page. Those of a freed slot are empty.
+	// relabeled holds the label changes that the next flush must write, by page number and index within the page. A freed
+	// slot has empty labels.
 	relabeled map[int32]map[int32]metric.Labels
-	// lastSlot is the slot of the previous sample in the current record.
+	// lastSlot is the slot of the previous sample in the current record. To save space, the journal stores each slot as
+	// the distance from it.
 	lastSlot int32
-	// hasRequests is set once rewind has seen a request.
+	// hasRequests is set once [collector.rewind] has seen a record with samples. Only the first such record can reveal a
+	// gap after a restore.
 	hasRequests bool
 
 	groupKey []byte
@@ -53,7 +57,8 @@ type collector struct {
 type collectorHead struct {
 	eventTime
 	Limits limits
-	// Reviewed is the Clock at the last review. HasNews is set if the next review must be a full one.
+	// Reviewed is the Clock at the last review (see review.go). HasNews is set if something has changed that requires the
+	// next review to cover all groups.
 	Reviewed int64
 	HasNews  bool
 	// Partitions is the partition count that the batches declare. Latest is the time of the newest accepted sample.
@@ -67,8 +72,8 @@ type collectorHead struct {
 // ruleTimes is the state of a rule that a collector writes whenever it has changed.
 type ruleTimes struct {
 	coverage
-	// Edited is the Clock at the last edit that affected the groups. Sparse is 1 plus the Clock at which a series became
-	// too sparse for the windows, or 0 if none is.
+	// Edited is the Clock at the last edit that affected the groups. Sparse is the Clock at which some series began to
+	// have too few samples per window. It is stored plus 1, so that 0 means there is no such series.
 	Edited, Sparse int64
 }
 
@@ -100,22 +105,24 @@ func (r *collectedRule) reviewed(full bool) iter.Seq[*group] {
 // group is a set of series in one partition that a rule aggregates together. The fields that every sample needs come
 // first.
 type group struct {
-	// alone is the list with only this group.
+	// alone is a one-element list of this group. All series that belong only to this group share it, which saves memory.
 	alone groupList
 	rule  *collectedRule
 	// cells holds the aggregates that haven't been sent to the merger yet.
 	cells cells
 	// hold is nil unless the group waits for one of its series.
 	hold *hold
-	// roundEndClock is the Clock at which the group's first round ended, or 0. See first_window.go.
+	// roundEndClock is the Clock at which one of the group's series first delivered a second sample after the rollup
+	// started, or 0. See first_window.go.
 	roundEndClock int64
 	labels        metric.Labels
 	members       int
-	// marks go to the merger with the next update.
+	// marks flags windows as incomplete. It is sent to the merger with the next update, and then cleared.
 	marks marks
 	// bound is an alternative spelling of the "le" value that some series uses, such as "1" for "1.0". It is usually "".
 	bound string
-	// id is the ID that a series with exactly the group's labels would have.
+	// id is the ID that a series with exactly the group's labels would have. It is used to detect input series that
+	// collide with the rule's results.
 	id uint64
 }
 
@@ -182,7 +189,7 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 	if ctx != nil && ctx.Rewound() > 0 {
 		c.rewind(ctx.Rewound(), min(b.Newest, r.Time.UnixMilli()))
 	}
-	if h.Received == 0 && c.i.Stamp.Offset > 0 { // the earlier records are deleted or were skipped
+	if h.Received == 0 && c.i.Stamp.Offset > 0 { // the collector has missed the topic's first records
 		c.missUntil(b.Newest)
 		h.Watching = r.Time.UnixMilli() + metric.LabelPeriod
 	}
@@ -191,7 +198,7 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 		h.HasNews = true
 	}
 	ticked := h.receive(r.Time.UnixMilli(), b, c.head.Limits)
-	if b.Refused > 0 && int(h.Task) < b.Partitions { // after a rescale, new tasks read their parent's records too
+	if b.Refused > 0 && int(h.Task) < b.Partitions { // after a rescale, several tasks read this record, so count it only once
 		c.drop(rollupinfo.DropRefusedSample, b.Refused, errors.New(b.Refusal))
 	}
 	c.logRecord()
@@ -272,13 +279,13 @@ func (c *collector) take(p *metric.Point) plan.DropReason {
 		c.logSample(slot, s, &p.Reading)
 		reason = c.apply(s, &p.Reading)
 	}
-	if s.groups == nil && reason != plan.DropDuplicate && reason != rollupinfo.DropReplica { // no result is affected
+	if s.groups == nil && reason != plan.DropDuplicate && reason != rollupinfo.DropReplica { // no rule uses the series, so the drop doesn't matter
 		return ""
 	}
 	return reason
 }
 
-// missUntil notes that samples are missing up to a time.
+// missUntil records that samples up to the given time are missing, so that the affected windows produce no results.
 func (c *collector) missUntil(time int64) {
 	for _, r := range c.rules {
 		r.Since = max(r.Since, r.windowEnd(time))
@@ -316,20 +323,21 @@ func (c *collector) apply(s *series, r *metric.Reading) (reason plan.DropReason)
 	return reason
 }
 
-// add adds a sample to its cell. Only the merger knows whether the window is still open, because any collector can hold it.
+// add adds a sample to its window's cell, even if the sample looks late. Another collector may be holding the window
+// open, and only the merger knows that.
 func (g *group) add(s *series, r *metric.Reading, v *verdict, h *collectorHead) {
 	rule := g.rule
 	for i := range v.mistaken {
 		g.cells.at(rule.windowEnd(v.mistaken[i].time)).takeBack(&v.mistaken[i])
 	}
-	// The server must receive either the raw sample or its growth, but not both.
+	// If the receiver passed the raw sample on to the server, skip it here. Otherwise queries would count it twice.
 	isLeftOut := rule.replacesInput && r.Passed
 	if hasNoValue(r) || isLeftOut {
 		return
 	}
 	g.noteFirstRound(s, r, h)
 	end := rule.windowEnd(r.Time)
-	if s.isBehind(h.Limits) { // the series may have caught up or ended by the next review
+	if s.isBehind(h.Limits) { // hold the window now, because the next review may no longer see the lag
 		start := end - rule.every[0]
 		if oldest := h.oldest(h.Limits); start < oldest {
 			start = rule.lastEnd(oldest)
@@ -442,7 +450,7 @@ func (c *collector) sweep() error {
 			continue
 		}
 		if s.groups != nil {
-			if min(h.Watermark-s.time, s.silence(&h.moment)) <= h.Limits.MaxDelay { // a lagging series is remembered just as long
+			if min(h.Watermark-s.time, s.silence(&h.moment)) <= h.Limits.MaxDelay { // keep a series that a rule uses for at least MaxDelay
 				continue
 			}
 			h.Forgotten = max(h.Forgotten, s.time)
@@ -465,7 +473,7 @@ func (c *collector) forget(slot int32) {
 
 // tidy cleans up after series have been forgotten. before is the number of series there were beforehand.
 func (c *collector) tidy(before int) error {
-	slices.SortFunc(c.free, func(a, b int32) int { return int(b - a) }) // so that new series fill few pages
+	slices.SortFunc(c.free, func(a, b int32) int { return int(b - a) }) // reuse the lowest slots first, so that new series fill few pages
 	for _, r := range c.rules {
 		maps.DeleteFunc(r.groups, func(_ metric.Labels, g *group) bool { return g.members == 0 && !g.hasUnsent() })
 	}

@@ -76,8 +76,9 @@ func (c *collector) nameOf(id uint64) string {
 	return "an unknown series"
 }
 
-// An entry in a collector's journal begins with a number. These odd numbers are followed by a moment. An even number is twice the
-// distance from the previous sample's slot, and is followed by a sample.
+// Each entry in a collector's journal begins with a number. These odd numbers mark a new record or a review, and are
+// followed by the [moment] at which it happened. An even number is followed by a sample, and is twice the distance
+// from the previous sample's slot.
 const (
 	recordEntry     = 1
 	reviewEntry     = 3
@@ -248,7 +249,7 @@ func (c *collector) loadSnapshot(d *metric.Decoder) error {
 	return d.End()
 }
 
-// replay repeats the samples and reviews in the journal, each at its own moment.
+// replay reapplies the journal's samples and reviews, each with the clock values that were recorded for it.
 func (c *collector) replay(d *metric.Decoder) error {
 	saved := c.head
 	defer func() { c.head = saved }()

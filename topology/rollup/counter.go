@@ -36,12 +36,13 @@ import (
 const (
 	// doubtTime is how long a doubt or collision lasts after the last sign of a second sender, in milliseconds.
 	doubtTime = lookback / 2
-	// maxCounted limits doubt.counted.
+	// maxCounted limits how many samples' growth a doubt remembers for a possible retraction.
 	maxCounted = 64
-	// largeCounter is the threshold for a large step. For a counter at least this large, a single return to the peak
-	// proves a collision.
+	// largeCounter is the size at which a jump or a counter counts as large. If a large counter falls and returns to its
+	// peak just once, it is assumed to have two senders.
 	largeCounter = 100
-	// startTolerance is how far two start times of the same counter can differ, in milliseconds. Some senders compute them from the uptime.
+	// startTolerance is how far two start times may differ and still belong to the same counter, in milliseconds. Some
+	// senders compute the start time from their uptime, so it varies slightly.
 	startTolerance = 4096
 )
 
@@ -59,11 +60,13 @@ type verdict struct {
 	first bool
 	// mistaken lists previously counted growth that must be retracted.
 	mistaken []growth
-	// reset and colliding say why the sample is lower than an earlier one.
+	// reset is set if the counter has restarted. colliding is set if the sample appears to come from a second sender with
+	// the same labels.
 	reset, colliding bool
 }
 
-// doubt is what a series remembers after a suspect sample.
+// doubt tracks a series that may have two senders, from the first suspicious fall or jump until the suspicion ends.
+// The comment at the top of this file explains the rules.
 type doubt struct {
 	// peak is the highest sample, as an absolute value. counted lists the growth counted since the doubt began.
 	peak    growth
@@ -76,7 +79,8 @@ type doubt struct {
 	since, holdUntil int64
 	// interval is the time within which the next sample is due, judging by the samples before the doubt.
 	interval int64
-	// returns is how often the series has reached the peak again. A jump counts twice.
+	// returns counts how often the series has climbed back to its peak. A return in one large jump is stronger evidence
+	// of two senders, so it counts twice.
 	returns int64
 	// samples counts the samples since the last return to the peak. uneven is set if any of their intervals was much
 	// longer or shorter than the one before.
@@ -100,7 +104,8 @@ func amountOf(r *metric.Reading) float64 {
 	return r.Value
 }
 
-// startCode returns a short form of a start time. It is 0 if there is none.
+// startCode compresses a counter's start time to 16 bits, which is enough to notice a change. It returns 0 if the
+// start time is unknown.
 func startCode(start int64) uint16 {
 	if start == 0 {
 		return 0
@@ -131,13 +136,13 @@ func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
 		s.endDoubt()
 	case s.isForeign(r):
 		s.endDoubt()
-		if !isRecent { // the series may have followed this sender before
+		if !isRecent { // an old counter's value may have been counted already, so add nothing
 			v.growth = nothingOf(r)
 		}
 	case r.Start > s.valueTime && r.Start < r.Time, s.hasOtherStart(r) && amountOf(r) < s.value:
-		v.reset = true // the counter may already have passed its previous value
+		v.reset = true // a new start time means a reset, even if the value hasn't fallen
 		s.endDoubt()
-	case r.Time-s.valueTime >= lookback && !s.isColliding(): // after a long pause, any value can come from the same sender
+	case r.Time-s.valueTime >= lookback && !s.isColliding(): // after a long pause, a fall or jump isn't suspicious
 		v.growth, v.reset = since(s.last(), r)
 		s.endDoubt()
 	default:
@@ -172,7 +177,7 @@ func isAllNew(r *metric.Reading, p *eventTime, isRecent bool) bool {
 	case r.Origin == metric.Appeared:
 		return true
 	}
-	// The counter has started while the collector was watching.
+	// The whole value is new if the counter started after the collector began watching.
 	return r.Start > p.Forgotten && (isRecent || (r.Start > p.Watching && r.Start < r.Time))
 }
 
@@ -239,7 +244,8 @@ func (s *series) isSuspect(r *metric.Reading, v *verdict) bool {
 	if !v.reset && (gain < largeCounter || gain < math.Ldexp(16, int(s.grew))) {
 		return false
 	}
-	// A second sender can come just before the first one is due. Only the next sample is early then.
+	// A large jump is suspect even if it is on time, because a second sender's sample can arrive just before the first
+	// sender's is due. In that case, only the next sample looks early.
 	return s.isOffBeat(r) || (gain >= largeCounter && s.kind&isStale == 0)
 }
 
@@ -263,7 +269,7 @@ func (s *series) examine(r *metric.Reading, v *verdict) {
 	isFirstEvidence := len(d.counted) == 1 || (len(d.counted) > 1 && isFirstFall)
 	switch {
 	case d.colliding:
-	case len(d.counted) == 1 && !v.reset && !wasBelow && 16*d.jump < d.base, // a busy counter that simply goes on
+	case len(d.counted) == 1 && !v.reset && !wasBelow && 16*d.jump < d.base, // the jump was small for this counter, which keeps rising
 		!s.isOffBeat(r) && isFirstEvidence:
 		s.endDoubt()
 		return
@@ -328,8 +334,8 @@ func (s *series) beginDoubt(r *metric.Reading, v *verdict) {
 	}
 	switch {
 	case v.amount() < largeCounter:
-	case !v.reset && s.step == 0 && r.Start != 0: // a busy new counter. A second sender would have another start time.
-	case isNear: // a real reset hardly ever looks like that
+	case !v.reset && s.step == 0 && r.Start != 0: // just a busy new counter: a second sender would have another start time
+	case isNear: // a slight dip is rarely a real reset, so hold the window longer
 		d.holdUntil = r.Time + doubtTime
 	default:
 		d.holdUntil = r.Time

@@ -35,9 +35,11 @@ type coverage struct {
 	Added int64
 	// Since is the time after which the collector has added all samples.
 	Since int64
-	// Length is the cells' window length. Before LengthSince, it may have been any divisor of FormerLength.
+	// Length is the cells' window length since the time LengthSince. Earlier cells had other lengths, all of which divide
+	// FormerLength.
 	Length, FormerLength, LengthSince int64
-	// QuantilesSince is when the cells started to include sketches. It equals never if they don't.
+	// QuantilesSince is when the cells started to include quantile sketches. If they have none, it is the constant
+	// [never].
 	QuantilesSince int64
 	// Version is the rule's version, which has applied since VersionSince.
 	Version      uint64
@@ -163,8 +165,8 @@ func (m *merger) edit() {
 	m.journal.outdated = true
 	for _, to := range m.configured.rules {
 		r := newMergedRule(to)
-		// If a collector got the new rule first, the merger has been ignoring its cells. Also, a removed rule may have
-		// produced the same series.
+		// A new rule's results begin after the latest watermark. Earlier windows may lack cells that arrived before this
+		// merger knew the rule, and a removed rule may already have emitted the same series for them.
 		begins := int64(0)
 		if m.head.Latest > 0 {
 			begins = m.head.Latest + 1
@@ -201,7 +203,7 @@ func (m *merger) carryOver(was, r *mergedRule) {
 	r.written = was.written
 	r.groups = was.groups
 	for _, g := range r.groups {
-		if !g.expectsSamples() && g.nextEnd(was, m.head.Watermark) > m.head.Watermark { // a server may refuse an old stale marker
+		if !g.expectsSamples() && g.nextEnd(was, m.head.Watermark) > m.head.Watermark { // date stale markers recently, or a server may refuse them
 			g.closed = max(g.closed, was.lastEnd(m.head.Watermark-lookback))
 		}
 		levels := make([]level, len(r.every))
@@ -246,11 +248,12 @@ func (m *merger) noteCellLengths(from *report) {
 // or never.
 type completeness struct {
 	levels []int64
-	// quantiles applies to quantiles of gauges. version applies to the groups that an edit changed.
+	// quantiles is when the quantiles of gauges become complete. version is when the groups that gained or lost series in
+	// an edit become complete.
 	quantiles, version int64
 	// totals is the time at which the totals start again.
 	totals int64
-	// added and began are the latest coverage.Added and report.began.
+	// added is when the last collector got the rule, and began is when the last collector started.
 	added, began int64
 }
 

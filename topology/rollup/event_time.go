@@ -24,20 +24,21 @@ import (
 // limits are the durations of a Config in milliseconds.
 type limits struct{ Grace, Silence, MaxDelay int64 }
 
-// leeway is how much the delays of punctual senders may differ. A series whose samples take longer to arrive is behind.
+// leeway returns how old a sample may be on arrival before its series counts as lagging.
 func (l limits) leeway() int64 { return l.Grace / 2 }
 
-// tick is the precision of all waiting.
+// tick returns the granularity of the collector's waits. It is also the usual minimum time between two reviews.
 func (l limits) tick() int64 { return l.Grace / 16 }
 
-// moment is the part of the event time that samples and reviews depend on. The journal records it for each of them.
-// All times are in milliseconds since the Unix epoch.
+// moment is a snapshot of a collector's clocks. The journal records one with each record and review, so that a replay
+// makes the same decisions. All times are in milliseconds since the Unix epoch.
 type moment struct {
 	// Received is the current record's timestamp. Clock follows the timestamps, but never goes back.
 	Received, Clock int64
 	// Requested is the Clock at the last request of a healthy receiver.
 	Requested int64
-	// Newest is the greatest time of a sample, in any partition. A sample from the future counts with its arrival time.
+	// Newest is the latest sample time seen in any partition. For a sample dated in the future, its arrival time is used
+	// instead.
 	Newest int64
 	// Watermark is the time up to which windows are closed, except in held groups. It never goes back.
 	Watermark int64
@@ -71,8 +72,9 @@ type eventTime struct {
 	// just before the other senders' requests arrive.
 	Reached trailingTime
 	Gaps    recentGaps
-	// SlowTimestamp is the greatest timestamp that was more than a grace before the Clock. It never goes back, so that
-	// the difference between two slow receivers counts only once.
+	// SlowTimestamp is the greatest record timestamp that lagged the Clock by more than the grace period. moveClock
+	// measures elapsed time by its increases. It never decreases, because alternating records from two slow receivers
+	// would otherwise look like passing time.
 	SlowTimestamp int64
 
 	// FirstClock and FirstNewest are Clock and Newest at the first request.
@@ -80,11 +82,12 @@ type eventTime struct {
 	// Watching is the time since which the collector has known all series. It equals FirstNewest, unless the topic's oldest
 	// records are missing. In that case, it is the time by which all series have repeated their labels.
 	Watching int64
-	// Forgotten is the greatest time of a sample whose series was selected and has been removed.
+	// Forgotten is the latest sample time among the forgotten series that a rule had selected. If a seemingly new series
+	// sends a sample that old, the sample may already have been counted.
 	Forgotten int64
 }
 
-// receive notes a record with a timestamp, and reports whether the Clock has moved.
+// receive updates the clocks for a new record, and reports whether the Clock has advanced.
 func (p *eventTime) receive(timestamp int64, b *metric.Contents, l limits) (ticked bool) {
 	before := p.Clock
 	p.moveClock(timestamp, l)
@@ -124,8 +127,8 @@ func (p *eventTime) noteRequest(failing bool, l limits) {
 		return
 	}
 	p.Requested = p.Clock
-	// An unusually long gap means that the senders were cut off. It doesn't extend a pause, because a rare sender's requests would
-	// then keep time paused.
+	// An unusually long gap means that the senders were cut off, so pause time. Don't extend an existing pause, though,
+	// or a sender with infrequent requests would keep time paused forever.
 	if usual := p.Gaps.longest(); usual > 0 && !p.isPaused() {
 		p.pause(gap-usual, l)
 	}
@@ -135,7 +138,8 @@ func (p *eventTime) noteRequest(failing bool, l limits) {
 // recentGaps remembers the longest gap between two requests for one to two minutes. A gap counts only up to longestRound, so that
 // one outage doesn't make the next one look usual.
 type recentGaps struct {
-	// Current covers the time from the Clock Since, and Previous the period before.
+	// Current is the longest gap in the period that began at the Clock value Since. Previous is the longest gap in the
+	// period before.
 	Current, Previous, Since int64
 }
 

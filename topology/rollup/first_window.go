@@ -14,7 +14,8 @@ import "github.com/leatlog/leat/internal/metric"
 // longestRound is the longest usual interval between two samples, in milliseconds.
 const longestRound = 60_000
 
-// noteFirstRound marks the group if a sample is the first one of a series that probably existed before the rollup.
+// noteFirstRound detects the first sample of a series that probably existed before the rollup started. It marks the
+// group's windows up to that sample as incomplete.
 func (g *group) noteFirstRound(s *series, r *metric.Reading, h *collectorHead) {
 	roundIsOver := g.roundEndClock != 0 && h.Clock > g.roundEndClock
 	if roundIsOver || h.Clock > h.FirstClock+longestRound {
@@ -25,7 +26,8 @@ func (g *group) noteFirstRound(s *series, r *metric.Reading, h *collectorHead) {
 		return
 	}
 	startedLater := r.Start > h.FirstNewest && r.Start < r.Time
-	// A backlog can deliver hours of samples in the first minute, with series that appeared along the way.
+	// A backlog can deliver hours of samples in the rollup's first minute. A series that begins partway through it is
+	// really new, so it doesn't extend the first round.
 	appearsInBacklog := r.Time > h.FirstNewest+longestRound && r.Time < h.FirstClock-longestRound
 	if !startedLater && !appearsInBacklog {
 		g.marks.firstRound = max(g.marks.firstRound, r.Time)

@@ -14,15 +14,17 @@ import "github.com/leatlog/leat/internal/metric"
 //
 // The rejected alternative is to follow senders. A request doesn't say which server or shard has sent it.
 
-// hold keeps a group's windows open. A time equal to never places no restriction.
+// hold keeps a group's windows open. Each field is a time up to which windows may close, or the constant [never] for
+// no limit.
 type hold struct {
-	// promised is the earliest promise among the group's series at the current review. behind follows it after a delay of
-	// one leeway, because a lagging sender may also introduce new series.
+	// promised is the time up to which all of the group's lagging series have delivered their samples, as of the current
+	// review. behind follows promised with a delay of limits.leeway, in case the lagging sender has further series that
+	// haven't arrived yet.
 	behind   trailingTime
 	promised int64
 	// doubted precedes the first window whose growth may have to be taken back. See counter.go.
 	doubted int64
-	// announced is the value that was last sent to the merger.
+	// announced is the hold time that was last sent to the merger, so that only changes are sent.
 	announced int64
 }
 
@@ -86,8 +88,8 @@ func (c *collector) updateHolds() (released bool) {
 	return released
 }
 
-// expireHolds replaces updateHolds while time is paused. The senders may not have returned yet, so it releases only the windows that
-// have become too old.
+// expireHolds is called instead of updateHolds while time is paused after an outage. The senders may not have
+// returned yet, so it releases only the windows that are older than MaxDelay.
 func (c *collector) expireHolds() (released bool) {
 	for _, r := range c.rules {
 		oldest := r.lastEnd(c.head.oldest(c.head.Limits))
@@ -100,7 +102,8 @@ func (c *collector) expireHolds() (released bool) {
 	return released
 }
 
-// holdGroups lowers the holds of the series' groups to what the series needs.
+// holdGroups keeps the series' groups open for the windows that it may still change, because it is lagging or its
+// growth is in doubt.
 func (s *series) holdGroups(now *moment, l limits) {
 	promise, isBehind := s.promise(now, l)
 	doubted, isDoubted := s.doubtedSample(now, l)

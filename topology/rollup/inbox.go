@@ -34,7 +34,7 @@ func readMessage(d *metric.Decoder) message {
 
 func (in inbox) add(m message) { in[m.collector] = append(in[m.collector], m) }
 
-// earliest returns the earliest Clock of a message, or never.
+// earliest returns the earliest Clock among the messages, or the constant [never] if the inbox is empty.
 func (in inbox) earliest() int64 {
 	clock := int64(never)
 	for _, queue := range in {

@@ -32,16 +32,16 @@ import (
 // Each store key is one of these bytes, followed by a number. Rows are compressed, because the store keeps them in
 // memory.
 const (
-	headRow     = 'h' // JSON with the small part of a collector's state, which is always up to date
-	timesRow    = 't' // the same for a part that changes less often
-	rulesRow    = 'r' // JSON with the rules of the snapshot and the journal
+	headRow     = 'h' // the collectorHead as JSON, updated at each commit
+	timesRow    = 't' // the collector's ruleTimes as JSON, which change less often
+	rulesRow    = 'r' // the rules that the snapshot and journal were written with, as JSON
 	snapshotRow = 's'
 	journalRow  = 'j'
-	labelsRow   = 'l' // see page
+	labelsRow   = 'l' // the labels of one page of series
 )
 
 const (
-	// rowBytes is far below the size that changelogs accept by default.
+	// rowBytes is the most data that one snapshot or journal row holds. It is far below a changelog's default size limit.
 	rowBytes = 256 << 10
 	// A snapshot is due when the journal reaches journalFactor times the snapshot's size, and at least minJournal bytes.
 	// Each row is charged an extra rowCost bytes, so that a quiet task doesn't accumulate many tiny rows.

@@ -15,15 +15,17 @@ type mergedGroup struct {
 	closed int64
 	// holds maps the partition of each collector that is holding the group open to the hold's time.
 	holds map[int64]int64
-	// cells haven't been added to the levels yet. Late cells wait here for the next window that closes.
+	// cells holds the received cells that haven't been added to a window yet. Late cells wait here for the next window
+	// that closes.
 	cells cells
 	// firstRound is the time at which the group's first round of samples ended, or 0. See first_window.go.
 	firstRound int64
-	// levels has an element for each interval.
+	// levels holds the open window for each of the rule's window lengths.
 	levels []level
 	// total is the sum of all cells' increases. Its time is the end of the last window that received a cell.
 	total growth
-	// needed is the end of the last window whose histogram was as coarse as the total's.
+	// needed is the end of the last window that needed the total's histogram to be as coarse as it is. Long enough after
+	// that, the total can return to a finer resolution. See regainsResolution.
 	needed int64
 	// bound is how results spell the "le" value, or "" for the canonical spelling. otherBound is an alternative spelling
 	// seen in the input.
@@ -47,7 +49,7 @@ type level struct {
 // isActive reports whether closing the window can emit a result or a stale marker, even without further cells.
 func (l *level) isActive() bool { return l.shown != 0 || l.cell.end != 0 || l.grown }
 
-// expectsSamples reports whether the group has cells, or a collector has announced some.
+// expectsSamples reports whether the group has unprocessed cells, or a collector is holding it open for more.
 func (g *mergedGroup) expectsSamples() bool { return len(g.cells) > 0 || len(g.holds) > 0 }
 
 // setHold notes up to which time a collector lets the windows close.
@@ -73,7 +75,7 @@ func (g *mergedGroup) limit(watermark int64) int64 {
 	return watermark
 }
 
-// nextEnd returns the end of the next window that needs closing, or never.
+// nextEnd returns the end of the next window that needs closing, or the constant [never] if there is none.
 func (g *mergedGroup) nextEnd(r *mergedRule, watermark int64) int64 {
 	next := g.nextCellEnd(r, watermark)
 	for i, length := range r.every {
@@ -84,7 +86,8 @@ func (g *mergedGroup) nextEnd(r *mergedRule, watermark int64) int64 {
 	return next
 }
 
-// nextCellEnd returns the end of the window by which the group should take its next cells, or never.
+// nextCellEnd returns the end of the next window that will consume some of g.cells, or the constant [never] if there
+// are no cells.
 func (g *mergedGroup) nextCellEnd(r *mergedRule, watermark int64) int64 {
 	if len(g.cells) == 0 {
 		return never
@@ -128,7 +131,7 @@ func (g *mergedGroup) addToTotal(c *cell, end int64) {
 	total := &g.total
 	h := c.histogram
 	if h != nil && total.histogram != nil && h.Count > 0 && !metric.SameBounds(h, total.histogram) {
-		total.histogram = nil // a reset, because the total would otherwise keep only the shared bounds for ever
+		total.histogram = nil // restart the total, which would otherwise keep only the shared bounds forever
 	}
 	bothHistograms := h != nil && total.histogram != nil
 	if bothHistograms && (swallows(total.histogram.Count, h.Count) || swallows(total.histogram.Sum, h.Sum)) {

@@ -21,10 +21,11 @@ type merger struct {
 	i        *run.Instance
 	operator string
 	next     *run.Outlet[string, Sample]
-	// configured is what the program asks for. While the state is restored, rules and head.Limits are as they were saved.
+	// configured holds the running program's rules and limits. They replace rules and head.Limits only after the state
+	// has been restored with its saved settings.
 	configured settings
 	rules      []*mergedRule
-	retired    []*mergedRule // see retire.go
+	retired    []*mergedRule // removed rules whose totals still need a final sample, see retire.go
 	journal    journal
 	head       mergerHead
 	inbox      inbox
@@ -36,7 +37,8 @@ type merger struct {
 	ended []ending
 	// relabeled collects the current window's relabeled results, to detect collisions.
 	relabeled map[metric.Labels]bool
-	// replaying is set while the journal is being replayed. The results have already been emitted.
+	// replaying is set while the journal is being replayed. It suppresses results and warnings, which were already
+	// emitted before the restart.
 	replaying bool
 	recent    recent
 }
@@ -64,11 +66,12 @@ type mergerHead struct {
 type mergedRule struct {
 	*rule
 	groups map[metric.Labels]*mergedGroup
-	// complete sums up what the reports say about the rule.
+	// complete records when the rule's results become complete, according to the collectors' reports.
 	complete completeness
 	// due has the groups whose next window can be closed, by that window's end.
 	due map[int64][]*mergedGroup
-	// earliestHold is at or before the hold of every group, or never. It is exact after scheduleAll.
+	// earliestHold is a lower bound on the times at which groups are being held open, and limits the output watermark.
+	// scheduleAll makes it exact. It is the constant [never] if no group is held.
 	earliestHold int64
 	// written is the end of the latest window with results. shown is the number of result series that haven't ended.
 	written, shown int64
@@ -187,7 +190,7 @@ func (m *merger) apply(messages []message) error {
 			continue
 		}
 		r := m.rule(uint32(d.Int()))
-		if r == nil { // it was removed, or a later version of the program has added it
+		if r == nil { // the rule was removed, or only a newer version of the program has it
 			continue
 		}
 		for d.More() {
@@ -211,7 +214,7 @@ func (m *merger) apply(messages []message) error {
 // update applies a collector's update to its group, and returns the group.
 func (m *merger) update(r *mergedRule, collector int64, u groupUpdate) *mergedGroup {
 	g := r.group(u.labels)
-	if !g.expectsSamples() { // no collector waits for older windows, and a forgotten group may have had results for them
+	if !g.expectsSamples() { // close windows older than MaxDelay, whose results may already have been emitted
 		g.closed = max(g.closed, r.lastEnd(m.head.Watermark-m.head.Limits.MaxDelay))
 	}
 	g.setHold(collector, u.held)
@@ -316,7 +319,7 @@ func (r *mergedRule) schedule(g *mergedGroup, watermark int64) {
 	}
 }
 
-// firstDue returns the end of the earliest window that can be closed, or never.
+// firstDue returns the end of the earliest window that can be closed, or the constant [never] if there is none.
 func (r *mergedRule) firstDue() int64 {
 	first := int64(never)
 	for end := range r.due {
@@ -389,7 +392,7 @@ func (m *merger) closeGroup(r *mergedRule, g *mergedGroup, end int64) error {
 	}
 	for i := 0; i < len(g.levels) && end%r.every[i] == 0; i++ {
 		if rival != nil {
-			g.levels[i].shown = 0 // a stale marker would end the series of the other rule
+			g.levels[i].shown = 0 // send no stale marker, because it would end the other rule's series
 		} else if err := m.emitWindow(r, i, g); err != nil {
 			return err
 		}

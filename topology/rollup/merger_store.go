@@ -20,7 +20,7 @@ func (m *merger) Flush() error {
 	if err := m.Punctuate(); err != nil {
 		return err
 	}
-	if len(m.reports) == 0 && len(m.journal.changes) == 0 { // a watermark can arrive without a record
+	if len(m.reports) == 0 && len(m.journal.changes) == 0 { // only a watermark has arrived so far, so there is no state to save
 		return nil
 	}
 	var rules []Rule
@@ -31,7 +31,7 @@ func (m *merger) Flush() error {
 }
 
 func (m *merger) appendSnapshot(dst []byte) []byte {
-	head, _ := json.Marshal(m.head) // it has only integers
+	head, _ := json.Marshal(m.head) // can't fail, because the head holds only integers
 	dst = m.inbox.append(metric.AppendText(dst, head))
 	dst = metric.AppendInts(dst, int64(len(m.reports)))
 	for collector, report := range m.reports {
@@ -93,7 +93,7 @@ func (m *merger) restore() error {
 		return err
 	}
 	m.split()
-	if !m.configured.equal(saved[:len(m.rules)], m.head.Limits) { // the retired rules come last
+	if !m.configured.equal(saved[:len(m.rules)], m.head.Limits) { // ignore the retired rules, which are saved last
 		m.edit()
 	}
 	m.sumUpReports()

@@ -165,7 +165,7 @@ func (c *collector) findTwin(r *collectedRule) (twin string) {
 		if !known || !r.leavesOut(c.at(slot)) || !c.at(slot).existsAt(max(c.at(slot).time, c.head.Watermark)) {
 			continue
 		}
-		// If the series is all that the group has, it has no results.
+		// If the passed-through series is the group's only member, the group has no results for it to collide with.
 		isAlone := g.members == 1 && slices.Contains(slices.Collect(c.at(slot).groups.all), g)
 		if text := clip(labels.String(), 300); !isAlone && (twin == "" || text < twin) {
 			twin = text

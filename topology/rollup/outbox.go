@@ -32,7 +32,7 @@ type groupUpdate struct {
 	labels metric.Labels
 	// bound is an alternative spelling of the "le" value, or "".
 	bound string
-	// held is the time after which the collector keeps the group's windows open, or never.
+	// held is the time after which the collector keeps the group's windows open, or the constant [never] if it holds none.
 	held  int64
 	marks marks
 	cells cells
@@ -54,7 +54,7 @@ func readMarks(d *metric.Decoder) marks { return marks{firstRound: d.Int(), regr
 
 func (u *groupUpdate) append(dst []byte) []byte {
 	dst = metric.AppendText(metric.AppendText(dst, u.labels), u.bound)
-	dst = metric.AppendInts(dst, never-u.held) // one byte if the group isn't held
+	dst = metric.AppendInts(dst, never-u.held) // the difference is 0 if the group isn't held, which takes one byte
 	return u.cells.append(u.marks.append(dst))
 }
 
@@ -68,7 +68,8 @@ type updateSender interface {
 	flush() error
 }
 
-// alreadySent discards the updates of a review that the journal repeats.
+// alreadySent is the updateSender for replaying the journal. It discards all updates, because they were sent before
+// the restart.
 type alreadySent struct{}
 
 func (alreadySent) add(uint32, groupUpdate) error { return nil }
@@ -82,11 +83,12 @@ type outbox struct {
 	// clock is the messages' Clock, and time is their records' timestamp.
 	clock, time int64
 	bodies      [messageKeys][]byte
-	// everyMerger has a key for each merger that gets cells.
+	// everyMerger holds one message key for each merger, so that a report can be broadcast to all of them.
 	everyMerger []int
 }
 
-// begin starts a review. The records carry the watermark as their time, which tells a reset how far the results have come.
+// begin sets the times for a review's messages. Their records use the watermark as their timestamp, so that a later
+// reset can tell how far the results had progressed.
 func (o *outbox) begin(clock, watermark int64) {
 	o.clock = clock
 	o.time = watermark
@@ -96,7 +98,7 @@ func (o *outbox) add(rule uint32, u groupUpdate) error {
 	if len(u.cells) == 0 {
 		return o.addPart(rule, u)
 	}
-	for i := range u.cells { // the cells of a backlog may not fit into one record
+	for i := range u.cells { // add cells one by one, since a backlog's cells may not fit into one record
 		part := u
 		part.cells = u.cells[i : i+1]
 		if err := o.addPart(rule, part); err != nil {

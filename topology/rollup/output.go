@@ -7,8 +7,9 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// of computes this result from a window's cell. It doesn't handle Total. It returns false if the result is undefined,
-// such as the average of no samples. If a group contains both floats and histograms, the histograms take precedence.
+// of returns this result's value for a window's cell. It handles every output except Total. It returns false if the
+// value is undefined, such as the average of no samples. If a group contains both floats and histograms, the
+// histograms take precedence.
 func (r *result) of(c *cell) (s Sample, exists bool) {
 	o := r.output
 	seconds := r.every.Seconds()
@@ -106,7 +107,8 @@ func (m *merger) emitWindow(r *mergedRule, level int, g *mergedGroup) error {
 		}
 		labels := r.labelsOf(result, g.spelled())
 		m.noteSeries(r, labels)
-		// PromQL sees only the differences between samples, so it would miss the growth in the first one. A server may refuse an old sample.
+		// PromQL sees only differences between samples, so send a new total's starting value first. Date it at most lookback
+		// before the result, because a server may refuse older samples.
 		if result.output == Total && !wasShown {
 			if err := m.send(labels, first, max(m.growthSince(r, level, g), g.closed-lookback)+startOffset, g.closed); err != nil {
 				return err
@@ -120,8 +122,9 @@ func (m *merger) emitWindow(r *mergedRule, level int, g *mergedGroup) error {
 	return nil
 }
 
-// growthSince returns the time since which a total has grown in the window that has just closed. A new rule's first window includes
-// the growth since the edit, so its rate would be too high if the total began with the window.
+// growthSince returns the time for a total's starting sample, which is normally the start of the window that has just
+// closed. A new rule's first window also includes the growth since the rule was added. Its total starts at that
+// earlier time, or the rate would look too high.
 func (m *merger) growthSince(r *mergedRule, level int, g *mergedGroup) int64 {
 	start := g.closed - r.every[level]
 	isFirstWindow := start == r.windowEnd(r.complete.added) && g.levels[level].before.time == 0
@@ -140,7 +143,7 @@ func (g *mergedGroup) totalOf(l *level) (now, before Sample, exists bool) {
 	}
 	h := cmp.Or(g.total.histogram, noObservations)
 	earlier := l.before.histogram
-	if earlier == nil || earlier.Count == 0 { // PromQL compares only histograms of the same layout
+	if earlier == nil || earlier.Count == 0 { // use h's layout, because PromQL can't compare different ones
 		earlier = &metric.Histogram{Schema: h.Schema, Bounds: h.Bounds, ZeroThreshold: h.ZeroThreshold}
 	}
 	return Sample{Histogram: (*Histogram)(h)}, Sample{Histogram: (*Histogram)(earlier)}, exists

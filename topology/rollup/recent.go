@@ -40,7 +40,8 @@ const (
 	// per metric name.
 	firstSeries, seriesPerName = 400, 3
 	maxWishes, maxGranted      = 8, 200
-	// wishLifetime is longer than most windows.
+	// wishLifetime is how long a wish lasts. A series is picked up only at its next result, so this allows for daily
+	// windows.
 	wishLifetime = 25 * time.Hour
 )
 
@@ -132,7 +133,7 @@ func (r *recent) find(now int64, match string) (*rollupinfo.Results, error) {
 	for i := range first.Series {
 		first.Series[i].Points = slices.Clone(first.Series[i].Points)
 	}
-	if !first.More { // one more than is shown, to learn whether there are more
+	if !first.More { // ask for enough series to fill the list, plus one to tell whether there are more
 		r.wishes = slices.DeleteFunc(r.wishes, func(w wish) bool { return w.match == match })
 		r.wishes = append(r.wishes[max(0, len(r.wishes)+1-maxWishes):], wish{match, selector, rollupinfo.ShownResults + 1 - len(first.Series), now + wishLifetime.Milliseconds()})
 	}

@@ -56,7 +56,7 @@ func newRelabeler(steps []Relabel) (r relabeler, err error) {
 		s.Separator = cmp.Or(s.Separator, new(";"))
 		s.Replacement = cmp.Or(s.Replacement, new("$1"))
 		step := relabelStep{Relabel: s}
-		if _, err = regexp.Compile(s.Regex); err == nil { // alone, so that the error shows only what the user wrote
+		if _, err = regexp.Compile(s.Regex); err == nil { // compile it without anchors first, so that errors show the user's own text
 			step.pattern, err = regexp.Compile("^(?s:" + s.Regex + ")$")
 		}
 		if err = cmp.Or(err, s.check()); err != nil {
@@ -86,7 +86,7 @@ func (r relabeler) String() string {
 	if len(r) == 0 {
 		return ""
 	}
-	text, _ := json.Marshal([]relabelStep(r)) // it has only plain fields
+	text, _ := json.Marshal([]relabelStep(r)) // can't fail, because the exported fields are strings and numbers
 	return string(text)
 }
 

@@ -22,7 +22,7 @@ func (c *collector) sendRetired() error {
 	if len(c.retired) == 0 {
 		return nil
 	}
-	c.out.begin(c.head.Clock+1, c.head.Watermark) // the mergers may have applied the messages up to the Clock
+	c.out.begin(c.head.Clock+1, c.head.Watermark) // +1, because the mergers may already be done with the current Clock
 	for _, r := range c.retired {
 		for _, g := range r.groups {
 			if err := c.out.add(r.id, groupUpdate{labels: g.labels, bound: g.bound, held: never, cells: g.cells}); err != nil {

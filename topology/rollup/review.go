@@ -15,7 +15,8 @@ import (
 //
 // There is at most one review for each value of the Clock, and its messages carry that value. See inbox.go for the reason.
 
-// reviewRate limits the reviews of a large collector, in series per millisecond. Each review looks at all series.
+// reviewRate spaces out a large collector's reviews, each of which visits all series. The collector waits 1 ms
+// between reviews for every reviewRate series.
 const reviewRate = 1000
 
 // reviewIfDue advances the watermark and runs a review, if it is time for one. Call it when the Clock has moved.
@@ -88,8 +89,9 @@ func (c *collector) countSeries() {
 	}
 }
 
-// closedUntil returns the latest time up to which a group of the series has stopped waiting for it. A series that is behind holds
-// all its groups, so any group that is held longer is waiting for some other series.
+// closedUntil returns the time up to which at least one of the series' groups may close its windows. A lagging series
+// holds all of its groups, so if one group is held at an earlier time than another, it is waiting for some other
+// series.
 func (s *series) closedUntil(watermark int64) int64 {
 	latest := int64(0)
 	hasGroup := false

@@ -21,7 +21,8 @@ import (
 // notices a gap before the first new ones. Each counter's next sample includes the growth during that gap, which the
 // server already has. So the totals wait for Config.Silence, which gives all senders time to reconnect.
 
-// shortestGap is longer than the interval of any usual sender, in milliseconds.
+// shortestGap is the shortest pause in the input that counts as lost samples after a restore, in milliseconds. It is
+// longer than any usual scrape interval.
 const shortestGap = 2 * 60 * 1000
 
 // rewind sets the time at which the totals restart. until comes from [plan.PartitionContext.Rewound], and newest is
@@ -55,6 +56,6 @@ func (g *mergedGroup) restartTotal(since int64) {
 	g.total = growth{time: g.total.time}
 	for i := range g.levels {
 		g.levels[i].before = growth{}
-		g.levels[i].shown &^= (&result{output: Total}).bit() // a stale marker would lie between the samples that the server has
+		g.levels[i].shown &^= (&result{output: Total}).bit() // send no stale marker, which would interrupt the server's existing samples
 	}
 }

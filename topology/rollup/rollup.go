@@ -160,9 +160,9 @@ func (sampleSerde) Decode(data []byte) (Sample, error) {
 const (
 	// lookback is how long a series' last value stays valid. It matches the Prometheus default.
 	lookback = int64(5 * time.Minute / time.Millisecond)
-	// forgetAfter is the minimum time that a collector remembers a silent series. If it forgot sooner, it could be left
-	// without the labels: they are resent only once per label period, possibly with a dropped sample that is up to
-	// lookback newer than the last accepted one.
+	// forgetAfter is the minimum time that a collector remembers a silent series. Receivers send a series' labels only
+	// once per label period, so a collector that forgot sooner could get samples without knowing their labels. The extra
+	// lookback covers labels that came with a dropped sample, which can be that much newer than the last accepted one.
 	forgetAfter = metric.LabelPeriod + lookback
 	never       = math.MaxInt64
 )

@@ -163,7 +163,7 @@ func (c Config) mistakes() (mistakes rollupinfo.Mistakes) {
 
 var validName = regexp.MustCompile(`^[a-zA-Z_][a-zA-Z0-9_]{0,99}$`)
 
-// maxLevels limits Rule.Every.
+// maxLevels is the maximum number of window lengths in Rule.Every.
 const maxLevels = 8
 
 func (r *Rule) check(complain func(field, format string, arguments ...any)) {

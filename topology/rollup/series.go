@@ -24,38 +24,43 @@ type series struct {
 	// lag is how old the series' oldest sample was when its last request arrived. It is 0 if there is no point in waiting
 	// for the series.
 	lag int32
-	// counted says that the series has been added to the windows that end before time+counted. See countUntil.
+	// counted keeps a window from counting the series twice. The series has already been added to all windows that end
+	// before time+counted. See countUntil.
 	counted int32
 	// replica identifies the sender of the last sample. step is its sample interval, or 0 if that isn't known yet.
 	replica uint32
 	step    int32
 	kind    kind
-	// The last sample's growth was less than 2^grew. start is that sample's start time, encoded by startCode.
+	// grew gives the magnitude of the last sample's growth, which was less than 2^grew, to detect unusual jumps. start is
+	// that sample's start time, encoded by startCode, to detect resets.
 	grew  uint8
 	start uint16
 	// groups lists the series' groups, one for each rule that selects it.
 	groups *groupList
-	// more is nil unless the series is a histogram, has deltas, or is in doubt.
+	// more holds the state that most series don't need. It is nil unless the series is a histogram, sends deltas, or may
+	// have two senders.
 	more *seriesMore
 }
 
 type seriesMore struct {
 	histogram *metric.Histogram
-	// deltas has the deltas that end after deltasSince, in order. Exporters send several requests at once, so deltas
-	// can overtake each other. Dropping one would lose its increase, whereas the next sample of a counter makes up for a dropped one.
+	// deltas lists the deltas seen since deltasSince, in order, to tell late arrivals from duplicates. Exporters send
+	// several requests at once, so deltas can arrive out of order. A late delta must be accepted, because no later sample
+	// includes its increase.
 	deltas      []delta
 	deltasSince int64
 	doubt       *doubt
 }
 
-// delta identifies a delta. Several processes with the same labels can send deltas with the same end.
+// delta identifies a sample that reports the increase during a period, rather than a running total. The end alone
+// isn't unique, because several processes may send the same labels.
 type delta struct{ end, start int64 }
 
 func compareDeltas(a, b delta) int {
 	return cmp.Or(cmp.Compare(a.end, b.end), cmp.Compare(a.start, b.start))
 }
 
-// maxDeltas bounds the work per sample, however closely a series' samples are spaced.
+// maxDeltas limits how many deltas a series remembers, which bounds the work per sample.
 const maxDeltas = 1024
 
 type kind uint8
@@ -67,7 +72,8 @@ const (
 	hasPassed
 	// wasEarly is set if the last sample came before it was due.
 	wasEarly
-	// mayRepeat is set while the samples are so old that they could have counted before the series was forgotten.
+	// mayRepeat is set while a seemingly new series sends old samples. The collector may have counted them already, and
+	// then forgotten the series.
 	mayRepeat
 	// The following flags are derived from the labels and the rules. isCounter is set if a rule uses the series' growth.
 	// The other two record whether the series spells its "le" value the same way as its group.
@@ -96,7 +102,7 @@ func (s *series) refuses(r *metric.Reading, p *eventTime, l limits) plan.DropRea
 		// Until the interval is known, all we can assume is that it is shorter than Silence. With a shorter wait, the series
 		// could switch replicas on every sample, and we would never learn the interval.
 		due := cmp.Or(int64(s.step)*9/10, min(l.Silence/2, lookback))
-		if hasNoValue(r) { // the scrape can have failed for that replica alone
+		if hasNoValue(r) { // only that replica's scrape may have failed, so don't switch to it yet
 			due = lookback
 		} else if s.kind&isStale != 0 {
 			due = 1
@@ -112,13 +118,15 @@ func (s *series) refuses(r *metric.Reading, p *eventTime, l limits) plan.DropRea
 	case elapsed == 0 && s.valueTime == s.time && !hasNoValue(r) && amountOf(r) != s.value:
 		return rollupinfo.DropCollision
 	case elapsed < 0 && -elapsed < int64(s.step) && s.replica == 0 && s.kind&isStale == 0:
-		// It lies between the last two samples, so it is not a repeated one. Older samples could be either.
+		// The sample lies between the last two, so it can't be a duplicate. For older samples, we can't tell.
 		return rollupinfo.DropUnorderedSample
 	case r.Time <= p.Received+l.Grace && s.time > p.Received+l.Grace:
-		// The last sample was from the future, and blocks the series until its time has come.
+		// The previous sample was dated in the future, so this one isn't a duplicate. Correct samples are dropped until that
+		// time.
 		return rollupinfo.DropUnorderedSample
 	case !p.isPaused() && min(-elapsed, s.silence(&p.moment)) > max(retryTime, 2*int64(s.step)):
-		// A retry repeats recent samples, or comes soon after them. So the clock of the sender was set back, which blocks the series too.
+		// The sample is too old, and comes after too long a silence, to be a retry. The sender's clock must have been set
+		// back.
 		return rollupinfo.DropUnorderedSample
 	default:
 		return plan.DropDuplicate
@@ -154,7 +162,7 @@ func (m *seriesMore) rememberDelta(r *metric.Reading, keepFrom int64) {
 // for ever.
 func hasNoValue(r *metric.Reading) bool { return r.Histogram == nil && math.IsNaN(r.Value) }
 
-// hear notes the arrival of a sample.
+// hear records when a sample arrived, and updates the series' lag.
 func (s *series) hear(r *metric.Reading, now *moment, l limits) {
 	isCatchingUp := s.time != 0 && r.Time-s.time > 2*(now.Clock-s.heardAt(now))
 	lag := int32(min(max(0, now.Received-r.Time), math.MaxInt32))
@@ -162,9 +170,9 @@ func (s *series) hear(r *metric.Reading, now *moment, l limits) {
 	case hasNoValue(r) && r.Time > now.Watermark:
 		s.lag = 0
 	case hasNoValue(r):
-		// The lag stays. Prometheus sends a removed target's stale markers late, which must not delay a punctual series. And if a
-		// series is far behind, one failed scrape must not close all the windows that it has yet to fill.
-	case r.Time < now.oldest(l) && !isCatchingUp: // its clock is probably wrong, so it would never reach an open window
+		// Keep the previous lag. Raising it would delay a punctual series, because Prometheus sends a removed target's stale
+		// markers late. Clearing it would let one failed scrape close all the windows that a lagging series has yet to fill.
+	case r.Time < now.oldest(l) && !isCatchingUp: // the sender's clock is probably wrong, so don't wait for it
 		s.lag = 0
 	case s.heard == uint32(now.Clock):
 		s.lag = max(s.lag, lag)
@@ -196,10 +204,10 @@ func (s *series) remember(r *metric.Reading, watermark int64) {
 	switch {
 	case s.time == 0 || hasNoValue(r):
 	case r.Replica == s.replica:
-		s.step = int32(min(r.Time-s.time, lookback, cmp.Or(2*int64(s.step), lookback))) // one gap is not a new interval
+		s.step = int32(min(r.Time-s.time, lookback, cmp.Or(2*int64(s.step), lookback))) // at most double it, since this may be a one-off gap
 	default:
-		// The previous replica may only seem overdue because the interval has grown. With the old step, the replicas would
-		// then alternate forever. The new replica's next sample corrects the step.
+		// The series has switched replicas, possibly just because the scrape interval has grown. With the old step, the
+		// replicas would then alternate forever, so double it. The new replica's next sample corrects the step.
 		s.step = int32(min(2*int64(s.step), lookback))
 	}
 	s.counted = int32(max(0, s.uncounted()-r.Time))
@@ -207,7 +215,7 @@ func (s *series) remember(r *metric.Reading, watermark int64) {
 	s.replica = r.Replica
 	if hasNoValue(r) {
 		s.kind |= isStale
-		if !s.isColliding() { // the target was down, which explains its resets
+		if !s.isColliding() { // the target was down, which explains a fall without a second sender
 			s.endDoubt()
 		}
 		return // the value stays, because a counter continues after a failed scrape

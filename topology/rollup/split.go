@@ -53,7 +53,7 @@ func (c *collector) split() error {
 			for _, g := range r.groups {
 				g.cells = nil
 			}
-			for _, g := range r.held { // the mergers know only the parent's holds
+			for _, g := range r.held { // resend the holds, which the mergers know only under the original task's number
 				g.hold.announced = never
 			}
 		}
@@ -85,6 +85,6 @@ func (m *message) updatesKey() (key int, ok bool) {
 	if d.Int() != updatesMessage {
 		return 0, false
 	}
-	d.Int() // the rule
+	d.Int() // skip the rule ID
 	return messageKey(readGroupUpdate(d).labels), true
 }

@@ -238,7 +238,7 @@ func mix(n uint64) uint64 {
 
 func (v *survey) result(partitions int) *rollupinfo.Survey {
 	for _, m := range v.metrics {
-		if m.Series > 0 { // its series can end between the passes
+		if m.Series > 0 { // skip a metric whose series all ended between the two passes
 			v.Metrics = append(v.Metrics, m.SurveyedMetric)
 		}
 	}

@@ -17,7 +17,7 @@ type trailingTime struct {
 // rise is a scheduled increase: when moment.Clock reaches At, the time advances to To.
 type rise struct{ To, At int64 }
 
-// lower notes that the other time is at most limit now.
+// lower caps Time and its scheduled increases at limit.
 func (t *trailingTime) lower(limit int64) {
 	if limit <= t.Time {
 		t.Time = limit
@@ -36,7 +36,7 @@ func (t *trailingTime) raise(limit int64) {
 	t.Rises = slices.DeleteFunc(t.Rises, func(r rise) bool { return r.To <= limit })
 }
 
-// follow notes the other time's current value, and applies the rises that are due.
+// follow records the current value of the time that t trails, and applies the scheduled increases that are due.
 func (t *trailingTime) follow(value, clock int64, l limits) {
 	t.lower(value)
 	for len(t.Rises) > 0 && t.Rises[0].At <= clock {
@@ -48,7 +48,7 @@ func (t *trailingTime) follow(value, clock int64, l limits) {
 	switch {
 	case value == t.Time:
 	case last >= 0 && value == t.Rises[last].To:
-	case last >= 0 && next.At-t.Rises[last].At < l.tick(): // keeps the list short
+	case last >= 0 && next.At-t.Rises[last].At < l.tick(): // combine rises within one tick, to keep the list short
 		t.Rises[last].To = value
 	default:
 		t.Rises = append(t.Rises, next)

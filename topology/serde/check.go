@@ -47,7 +47,7 @@ type jsonCheck struct {
 	dynamic, hasAny bool
 	hasTime         bool
 	substitutes     substitutes
-	// ownForm is set if plain encoding/json would misread one of the substitutes.
+	// ownForm is set if [For] writes some part in a form that plain encoding/json would misread. See plain_json.go.
 	ownForm bool
 }
 
@@ -123,7 +123,8 @@ func (c *jsonCheck) value(path string, t reflect.Type, addressable bool) {
 	}
 }
 
-// key checks the keys of a map. If they are strings, encoding/json calls their UnmarshalText, but not their MarshalText.
+// key checks a map's key type. For string-based keys, encoding/json calls UnmarshalText but not MarshalText, so a
+// round trip can change them.
 func (c *jsonCheck) key(path string, t reflect.Type) {
 	switch {
 	case t.Kind() != reflect.String || !implements[encoding.TextUnmarshaler](reflect.PointerTo(t)):
@@ -202,7 +203,7 @@ func (c *jsonCheck) fields(path string, t reflect.Type, addressable bool, names 
 		storedAsMessage := c.exact && embedsMessage(f)
 		switch {
 		case isLeftOut(declared):
-		case !declared.IsExported() && isMessage(t): // the caches of generated code
+		case !declared.IsExported() && isMessage(t): // protobuf's internal fields don't need to be stored
 		case f.Ignored() || unsettable:
 			c.lose("%s is not exported, so JSON leaves it out: export it, or tag it with `json:\"-\"` if it may be lost", place)
 		case f.Promotes() && !embedded[f.Embedded] && !storedAsMessage:
@@ -235,7 +236,7 @@ var errPanicked = errors.New("a method of the type has panicked")
 // marshalZero returns the JSON of a zero value whose embedded pointers are set.
 func marshalZero(t reflect.Type) (text []byte, err error) {
 	defer func() {
-		if recover() != nil { // the methods of a type need not support its zero value
+		if recover() != nil { // a marshal method may panic on the zero value
 			err = errPanicked
 		}
 	}()
@@ -253,7 +254,7 @@ func marshalZero(t reflect.Type) (text []byte, err error) {
 // unmarshalNew returns an error if JSON has the wrong form for a type. It ignores the errors of the type's own methods, which
 // may refuse a zero value.
 func unmarshalNew(t reflect.Type, text []byte) error {
-	defer func() { _ = recover() }() // as in marshalZero
+	defer func() { _ = recover() }() // the type's methods may panic on a made-up value
 	if err, ok := errors.AsType[*json.UnmarshalTypeError](json.Unmarshal(text, reflect.New(t).Interface())); ok {
 		return err
 	}
@@ -263,7 +264,7 @@ func unmarshalNew(t reflect.Type, text []byte) error {
 // changesSample reports whether a sample string or number changes in a JSON round trip. Like unmarshalNew, it ignores
 // errors from the type's own methods.
 func changesSample(t reflect.Type) bool {
-	defer func() { _ = recover() }() // as in marshalZero
+	defer func() { _ = recover() }() // the type's methods may panic on a made-up value
 	sample, back := reflect.New(t), reflect.New(t)
 	switch v := sample.Elem(); {
 	case v.Kind() == reflect.String:

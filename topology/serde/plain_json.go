@@ -37,7 +37,7 @@ func (s substitutes) addTo(options jsonv2.Options) jsonv2.Options {
 func (s substitutes) marshal(e *jsontext.Encoder, pointer any) error {
 	plain, found := s[reflect.TypeOf(pointer).Elem()]
 	if !found {
-		return errors.ErrUnsupported // which means to encode it as usual
+		return errors.ErrUnsupported // tells json/v2 to use its default encoding
 	} else if plain != nil {
 		return jsonv2.MarshalEncode(e, reflect.NewAt(plain, reflect.ValueOf(pointer).UnsafePointer()).Interface())
 	}
@@ -103,7 +103,7 @@ func plainType(t reflect.Type, outer ...reflect.Type) reflect.Type {
 			return reflect.TypeOf(basic)
 		}
 	}
-	return reflect.TypeFor[func()]() // JSON can store none of the other kinds, and refuses this one without reading it
+	return reflect.TypeFor[func()]() // JSON can't store the remaining kinds, so return a type that it rejects safely
 }
 
 // plainField converts a field for reflect.StructOf, which supports only exported, non-embedded fields. It adjusts the

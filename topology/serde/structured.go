@@ -63,7 +63,7 @@ func newJSON(t reflect.Type, exact bool) *jsonFormat {
 		f.options = onlyUTF8
 	}
 	if len(checked.substitutes) > 0 {
-		f.options = checked.substitutes.addTo(f.options) // which changes ordinary types, so a plan would write other bytes
+		f.options = checked.substitutes.addTo(f.options) // the fast path doesn't support substitutes, so it stays off
 	} else if f.garbled == nil {
 		f.plan = jsonplan.New(t, f.options)
 	}
@@ -132,7 +132,7 @@ func allocateString(text []byte) string { return string(text) }
 func (s *jsonSerde[T]) Decoder(newString func([]byte) string) func([]byte) (T, error) {
 	var scratch *T
 	return func(src []byte) (T, error) {
-		if scratch == nil || s.plan.Delegates() { // an unmarshal method may keep a pointer to its receiver
+		if scratch == nil || s.plan.Delegates() { // don't reuse the value if an unmarshal method might keep a pointer to it
 			scratch = new(T)
 		}
 		var zero T

@@ -57,7 +57,7 @@ func survivesJSON(v any) bool {
 
 func marshalAny(e *jsontext.Encoder, v *any) error {
 	if survivesJSON(*v) {
-		return errors.ErrUnsupported // which means to encode it as usual
+		return errors.ErrUnsupported // tells json/v2 to use its default encoding
 	}
 	for name, zero := range storable {
 		if reflect.TypeOf(zero) == reflect.TypeOf(*v) {

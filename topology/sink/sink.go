@@ -77,11 +77,12 @@ type Ordered interface {
 	Order() Order
 }
 
-// Order says how closely the partitions of an [Ordered] target stay together.
+// Order limits how far an [Ordered] target's partitions may drift apart in event time.
 type Order struct {
-	// Server identifies the system that stores the records. An app's sinks with the same Server stay together too.
+	// Server identifies the system that stores the records. If several of an app's sinks have the same Server, their
+	// records are ordered relative to each other too.
 	Server string
-	// Lead is the event time by which a record may overtake older records that are still waiting in the app.
+	// Lead is how much newer a delivered record may be, in event time, than the records that are still waiting in the app.
 	Lead time.Duration
 	// Delay is how long the server's other sinks may need to compute their records from the same input. If this sink's event time
 	// jumps by more than Lead, the sink waits that long for them. Keep Delay well below Lead.

@@ -48,7 +48,7 @@ func (d *Distinct) UnmarshalText(text []byte) error {
 		if err := decoded.UnmarshalBinary(encoded); err != nil {
 			return err
 		}
-		if err := decoded.Merge(hyperloglog.New14()); err != nil { // checks the precision
+		if err := decoded.Merge(hyperloglog.New14()); err != nil { // merging fails if the decoded sketch has a different precision
 			return err
 		}
 		d.sketch = decoded

@@ -9,7 +9,7 @@ import (
 	"github.com/DataDog/sketches-go/ddsketch/store"
 )
 
-// buckets assigns numbers to buckets. Stored sketches depend on its accuracy.
+// buckets maps numbers to buckets with 1% accuracy. Changing the accuracy would make stored sketches unreadable.
 var buckets, _ = mapping.NewLogarithmicMapping(0.01) // fails only for an invalid accuracy
 
 // Quantiles estimates quantiles, such as the median or the p99, with a relative error of at most 1%. It is a DDSketch
@@ -50,7 +50,7 @@ func (q Quantiles) Quantile(p float64) float64 {
 	if q.Count() == 0 {
 		return 0
 	}
-	// GetValueAtQuantile rounds the rank down, so this looks up the index among the sorted numbers itself.
+	// The library's GetValueAtQuantile rounds the rank down, but percentile_disc rounds it up. So compute the rank here.
 	index := max(0, math.Ceil(p*q.sketch.GetCount())-1)
 	negative := q.sketch.GetNegativeValueStore()
 	negatives, zeros := negative.TotalCount(), q.sketch.GetZeroCount()

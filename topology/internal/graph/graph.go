@@ -59,12 +59,12 @@ type Node struct {
 	// Name is unique in the topology.
 	Name string
 	Kind Kind
-	// Inputs are the nodes that it reads, in the order of its ports.
+	// Inputs holds the IDs of the nodes that this node reads. An input's index in this list is called its port.
 	Inputs []int
 	// Lookups is the number of trailing Inputs that the node only queries. Those inputs don't send it records.
 	Lookups int
 	// Tables lists the inputs whose rows the node looks up, whether or not it also receives their updates. Enriches is
-	// set if the node performs these lookups for each record of a stream, which is then its first input.
+	// set for a stream-table join, whose first input is the stream.
 	Tables   []int
 	Enriches bool
 	// Place determines the order in which sibling nodes receive each record from their shared input. It equals ID, except
@@ -80,9 +80,9 @@ type Node struct {
 	Durable bool
 	// Named is set if the user chose the name, but no store or topic is named after it.
 	Named bool
-	// Formerly is the name of the store or internal topic in the cluster, or "" if it is Name.
+	// Formerly is a renamed operator's previous name, which its store or internal topic still uses. It is usually "".
 	Formerly string
-	// These are described in [plan.Operator].
+	// These fields tell a deploy what to rebuild and backfill. They are documented in [plan.Operator].
 	Version                 int
 	VersionPast             plan.Past
 	WithHistory, AppendOnly bool
@@ -101,7 +101,8 @@ type Node struct {
 	HasSnapshot bool
 	// Disorder is the bound within which the records of a Source are sorted by event time, or 0.
 	Disorder time.Duration
-	// Handover is set for a Sink that writes a plan.Handover, and for a Source that uses it. A pass can clear it.
+	// Handover is set for a Sink that passes event time on to other apps in a record header, and for a Source that reads
+	// this header. See plan.Handover. The compiler clears the flag if a sink can't provide the time.
 	Handover bool
 	// Feedback is set for a Source that is part of a cycle: it reads results derived from its own records. Operators
 	// can't wait for such a source.
@@ -121,8 +122,8 @@ type Node struct {
 	// Expires returns the event time at which a record with the given timestamp becomes too old to take full effect,
 	// because its window has closed or the table history it needs has expired. It is nil if records never become too old.
 	Expires func(timestamp int64, input int) int64
-	// OutsideOfModel lists the operator's nondeterministic options, except for those that another attribute already
-	// implies.
+	// OutsideOfModel lists the operator's options that can make two runs differ, such as AnyOrder, so that Describe can
+	// show them. It omits options that the node's properties already reveal, such as wall-clock timers.
 	OutsideOfModel []string
 	// HasMerger is set for an aggregation with a user-supplied Merger.
 	HasMerger bool
@@ -138,9 +139,11 @@ type Node struct {
 	TopicDeadLetter string
 	// Mergeable is set for an aggregation whose partial aggregates can be merged in any order.
 	Mergeable bool
-	// Drops is set for an aggregation that can fail on a record, and whose policy then drops it.
+	// Drops is set for an aggregation that can fail on a record, and whose error policy then drops that record. Such an
+	// aggregation needs its records one by one, so they aren't pre-aggregated.
 	Drops bool
-	// Lossy is set for an aggregation with a Merger if the serdes of its records leave out a field.
+	// Lossy is set for an aggregation with a Merger if its input's serdes omit a field. Pre-aggregation would bypass the
+	// serdes and expose that field, so it is disabled.
 	Lossy bool
 	// Upserts is set for a Sink whose target replaces the earlier record of a key.
 	Upserts bool
@@ -151,7 +154,8 @@ type Node struct {
 	// Layout names a row layout that is shared with other kinds of operators, which allows them to take over the store.
 	// If it is empty, only the same kind of operator can use the store.
 	Layout string
-	// StoreSuffix, Fold and CopyOf are documented in [plan.Operator].
+	// StoreSuffix is the part of the store's name that Leat has appended to the user's name. Fold names the store's
+	// built-in aggregate, such as "count". CopyOf names the original store if the node is a copy of a table.
 	StoreSuffix, Fold, CopyOf string
 	// Types lists the user types that the node persists: in its store, in its internal topic, or in a topic that a pass
 	// may insert after it.
@@ -166,7 +170,8 @@ type Node struct {
 	Windows *plan.Windows
 	// TTL is the time to live for rows in the node's store.
 	TTL plan.TTL
-	// OrdersKeyless applies to a Grouping, and is documented in [plan.Sink].
+	// OrdersKeyless is set for a Grouping that sends all of a task's keyless records to one partition, to keep their
+	// order.
 	OrdersKeyless bool
 	// Optional allows a program to ignore the node's results. Normally, Build reports a node whose results are unused if
 	// it has no state and makes no calls.
@@ -184,19 +189,22 @@ type Node struct {
 
 	// Facts, set by the passes.
 
-	// MergedInto is the node that replaces this one, or None. A merged node has no readers, and
-	// Order leaves it out. A node that was removed without a replacement has its own ID here.
+	// MergedInto is the ID of the node that has replaced this one, or None. A node that was removed without a replacement
+	// has its own ID here. In both cases, the node has no readers and [Graph.Order] omits it.
 	MergedInto int
-	// KeyChangedBy is the node that changed the keys, so that records can be in the wrong partition, or None.
+	// KeyChangedBy is the node that re-keyed this node's records, if they haven't been repartitioned since. Such records
+	// can be in the wrong partition for their key. Otherwise it is None.
 	KeyChangedBy int
-	// Lags is set if records arrive when a cache is flushed, and not while their source record is processed.
+	// Lags is set if the node receives records when an upstream cache is flushed. By then the source record is no longer
+	// known, so the node's errors can't name it.
 	Lags bool
 	// Keyed is set for a Source if a keyed operator relies on how the topic's producers partitioned it.
 	Keyed bool
 	// Ordered is set if the node must receive its records in turn order. Eager is set if a table emits every update
 	// immediately, because a downstream operator observes individual updates.
 	Ordered, Eager bool
-	// Merged is set for a Source or Repartition that its tasks read in order, see plan.Source.Ordered.
+	// Merged is set for a Source or Repartition whose records a task merges with its other inputs in time order. See
+	// plan.Source.Ordered.
 	Merged bool
 	// InSequence is set for a Repartition whose records are derived from state, and must therefore be read in the order
 	// they were written. AsArrived is also set if that state was updated in arrival order, in which case the records'
@@ -207,8 +215,8 @@ type Node struct {
 	// HoldsResults is set if the node holds back results until the watermark passes them. Held is set if this node or an
 	// upstream node does so. See plan.Source.Held.
 	HoldsResults, Held bool
-	// Leaders holds the node IDs from which plan.Source.Leaders is built, for a Source or Repartition. Leads is set on
-	// each node that appears in such a list.
+	// Leaders lists the inputs whose time a Source or Repartition follows while it is idle, so that its windows still
+	// close. Leads is set on each node that appears in such a list. See findLeaders in package pass.
 	Leaders []int
 	Leads   bool
 	// Awaited is set if this node, or a downstream node in the same sub-topology, holds back results until the watermark
@@ -238,11 +246,12 @@ type Node struct {
 // Routing maps each row of a store to the record key that owns it, so that a rescale can move the row to the right
 // task.
 type Routing struct {
-	// Owner finds the key in a row, and KeyFormat is the name of its serde.
+	// Owner extracts the encoded record key from a store row. KeyFormat names the serde that encoded the key.
 	Owner     plan.RowOwner
 	KeyFormat string
 	// Whole is an alternative to Owner: each new task receives every row, and discards the rows that belong to other
-	// tasks. SharesInput is documented in [plan.Routing].
+	// tasks. SharesInput is set if one input record can hold data for several of the new tasks, so all of them must read
+	// it.
 	Whole, SharesInput bool
 	// Refusal explains why there is no Owner, and what the user can do.
 	Refusal string
@@ -266,9 +275,9 @@ func (n *Node) DeadLetters() []string {
 type SubTopology struct {
 	// Nodes lists the sub-topology's nodes in topological order, including the Repartitions that it reads.
 	Nodes []int
-	// Sources are the Source and Repartition nodes that it reads.
+	// Sources lists the Source and Repartition nodes whose topics the sub-topology reads.
 	Sources []int
-	// Sinks are the Sink and Repartition nodes that it writes.
+	// Sinks lists the Sink and Repartition nodes whose topics the sub-topology writes.
 	Sinks []int
 	// Stores are the nodes with a store.
 	Stores []int
@@ -285,7 +294,8 @@ type Graph struct {
 	WithoutEffects bool
 }
 
-// Add adds a node, sets its ID and Origin and clears its facts.
+// Add adds a node and returns its ID. It initializes the fields that refer to other nodes, such as Origin and
+// MergedInto.
 func (g *Graph) Add(n Node) int {
 	n.ID = len(g.Nodes)
 	n.Origin = n.ID
@@ -331,7 +341,8 @@ func (n *Node) DurableName() string {
 	return n.Name
 }
 
-// IndexStore returns the second store of a node, or nil if it has none. See plan.IndexSuffix.
+// IndexStore returns the auxiliary store in which a node tracks expiry times, window bounds or partial merges. It
+// returns nil if the node needs none. See plan.IndexSuffix.
 func (n *Node) IndexStore() *state.Spec {
 	windowsNeedIndex := n.Windows != nil &&
 		(n.Windows.Sliced || n.Windows.Kind == plan.SessionWindows || n.Windows.Kind == plan.SlidingWindows)

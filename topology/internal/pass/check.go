@@ -52,7 +52,7 @@ func checkFormerNames(g *graph.Graph, byName map[string]*graph.Node) []Problem {
 		}
 		other := byName[n.Formerly]
 		if other != nil && !other.Durable && other.Store == nil {
-			other = nil // it has no store or topic of that name
+			other = nil // no conflict, because that operator has no store or topic
 		}
 		if n.Store != nil && other == nil {
 			other = claim(stores, n)

@@ -10,9 +10,12 @@ import (
 // findLeaders determines whose time each source follows while it is idle, and sets Leaders and Leads.
 //
 // Suppose that sales are counted by the hour, and visits look up the latest count. If sales stop at 12:10, their own
-// time never closes that hour. But the model has a single time for all input, so a visit at 13:05 must find the
-// count. An idle source therefore follows its leaders: the sources whose records meet its held results downstream. It
-// ignores other sources, because an unrelated topic that is far ahead would close windows prematurely.
+// time never closes that hour. But results must be the same as if one thread read all input in time order, so a visit
+// at 13:05 must find the count.
+//
+// The idle sales source therefore follows the time of the visits source, its leader. A source's leaders are the
+// sources whose records wait downstream for its results. It ignores other sources, because an unrelated topic that is
+// far ahead would close windows prematurely.
 func findLeaders(g *graph.Graph) []Problem {
 	for _, id := range g.Order() {
 		n := g.Nodes[id]
@@ -44,13 +47,13 @@ func findLeaders(g *graph.Graph) []Problem {
 	return nil
 }
 
-// mergedWith returns the topics that the task of an operator merges.
+// mergedWith returns the sources and repartitions that n's task merges in time order.
 func mergedWith(g *graph.Graph, n *graph.Node) []int {
 	return slices.DeleteFunc(slices.Clone(g.SubTopologies[n.SubTopology].Sources), func(id int) bool { return !g.Nodes[id].Merged })
 }
 
-// nodesBefore returns the given nodes and everything upstream of them. If byTimers is set, it also includes the
-// inputs whose time fires timers in any of those nodes.
+// nodesBefore returns the given nodes and everything upstream of them. A timer can be fired by any input that its
+// task merges, so if byTimers is set, those inputs count as upstream of a node with timers.
 func nodesBefore(g *graph.Graph, ids []int, byTimers bool) (found []int) {
 	for next := slices.Clone(ids); len(next) > 0; next = next[1:] {
 		if slices.Contains(found, next[0]) {

@@ -167,7 +167,7 @@ func trackLag(g *graph.Graph) []Problem {
 			return before.Role != prop.Repartition && (before.Lags || before.Store != nil)
 		})
 		if len(n.Flows()) == 0 && n.Lookups > 0 {
-			n.Lags = g.Nodes[n.Inputs[0]].Lags // a side output
+			n.Lags = g.Nodes[n.Inputs[0]].Lags // a side output receives records whenever its operator does
 		}
 	}
 	return nil

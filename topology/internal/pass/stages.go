@@ -125,11 +125,12 @@ func orderThroughTopics(g *graph.Graph) (order []int) {
 	return order
 }
 
-// insertStages inserts the topics and the copies of tables, and sets Ordered and Eager.
+// insertStages inserts the topics and table copies that let each ordered operator receive its input in order. It also
+// sets Ordered and Eager.
 func insertStages(g *graph.Graph) []Problem {
 	s := stager{g: g, copies: map[copyOf]int{}}
 	for {
-		findOrdered(g) // the copy of a table sees all its updates
+		findOrdered(g) // repeat after each change, because a new copy needs every update of its table
 		reader, input := s.nextCut()
 		if reader == nil {
 			return trackKeys(g)
@@ -184,7 +185,7 @@ func (s *stager) isOutOfStep(n *graph.Node, input int) bool {
 	if !n.Ordered || s.paces[input] == merged || skippedByMutant {
 		return false
 	}
-	// Timers and shared stores advance in step with the task's input.
+	// Timers and shared stores advance with the task's input, so a node that uses them can't accept delayed results.
 	followsTask := firesTimers(n) || slices.ContainsFunc(n.Inputs, func(id int) bool {
 		store := s.g.Nodes[id]
 		return store.Role == prop.Store && (firesTimers(store) || len(s.g.Readers(id)) > 1)
@@ -339,7 +340,7 @@ func (s *stager) copy(reader *graph.Node, id int, reason string) int {
 	default:
 		name := table.Store.Name + "-for-" + reason
 		topic := s.topic(reader, id, name)
-		topic.Place = -1 // the table has the new row before any of its readers gets the update
+		topic.Place = -1 // update the copy before the table's other readers see the update
 		if mutant.Is(mutant.CopyUpdatedLast) {
 			topic.Place = len(s.g.Nodes)
 		}

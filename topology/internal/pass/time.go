@@ -65,7 +65,7 @@ func findOrdered(g *graph.Graph) {
 		n.Ordered = n.Ordered || n.Order == prop.TimeOrder || lookupsNeedOrder || updatesNeedOrder
 		sees := !n.SkipsUpdates
 		if n.Emits == prop.MappedRows || (n.Emits == prop.Rows && n.Store == nil) {
-			sees = seen[id] // it only passes on the updates of a table
+			sees = seen[id] // n only forwards updates, so they are observed only if n's own are
 		}
 		for _, input := range n.Flows() {
 			seen[input] = seen[input] || (sees && !(mutant.Is(mutant.ViewHidesUpdates) && n.Emits == prop.MappedRows))
@@ -117,11 +117,12 @@ func trackOrder(g *graph.Graph) (problems []Problem) {
 	return problems
 }
 
-// followsState reports whether a repartition's records come from a stateful operator, in an order that sorting must
-// preserve. A table-table join counts as stateful.
+// followsState reports whether the reader of a repartition must keep its records in the order they were written. That
+// is necessary if they come from a stateful operator or a table-table join, because swapping two updates would leave
+// a stale row. The results are for Node.InSequence and Node.AsArrived.
 //
-// An operator that processes records in arrival order always needs this. An ordered operator needs it only while its
-// results are in step with the task: downstream of a call, sorting is what restores their order.
+// The exception is an ordered operator whose results are then delayed, for example by a call. They are written out of
+// order, so the reader has to sort them.
 func followsState(g *graph.Graph, repartition *graph.Node, paces map[int]pace) (inSequence, asArrived bool) {
 	inStep, sources := paces[repartition.Inputs[0]] == merged, g.SourcesOf(repartition.ID)
 	inOrder := inStep && !slices.ContainsFunc(sources, func(id int) bool { return !g.Nodes[id].Merged && !g.Nodes[id].Feedback })
@@ -222,7 +223,8 @@ func trackTime(g *graph.Graph) []Problem {
 	return nil
 }
 
-// firesTimers reports whether an ordered node does something between two records, when event time reaches a certain point.
+// firesTimers reports whether a node acts when event time reaches a deadline, as it does for event-time timers or a
+// TTL.
 func firesTimers(n *graph.Node) bool {
 	return n.Time == prop.EventTimers || (n.Time == prop.TaskTime && !n.TTL.Wall)
 }

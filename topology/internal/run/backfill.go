@@ -14,8 +14,9 @@ type RowSource interface {
 	// EmitRows emits rows in order, starting at the encoded key from. It calls stop before each row, and returns early if
 	// stop returns true.
 	EmitRows(from []byte, stop func(key []byte) bool) error
-	// EmitDifferences is like EmitRows, but emits only the rows that differ from the store before a rebuild, and a
-	// removal for each key that only that store has. It calls stop for every key in either store.
+	// EmitDifferences is like EmitRows, but compares the table with previous, its store from before a rebuild. It emits
+	// new and changed rows, and a tombstone for each key that exists only in previous. It calls stop for every key in
+	// either store.
 	EmitDifferences(previous Previous, from []byte, stop func(key []byte) bool) error
 }
 

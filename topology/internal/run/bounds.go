@@ -6,7 +6,8 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// Bounds translates a watermark into an operator's event time. In a rebuild, it keeps that time within [plan.Bounds].
+// Bounds translates a watermark into an operator's event time. In a rebuild, it also limits that time, so that the
+// rebuilt operator closes the same windows as the program that is still serving. See [plan.Bounds].
 type Bounds struct {
 	lag Lag
 	// least and most are the lower and upper bounds, in event time.
@@ -31,7 +32,8 @@ func (b *Bounds) TimeAt(watermark int64) int64 {
 	return min(time, b.most)
 }
 
-// clamp returns the watermark by which the operator's timers fire. b may be nil.
+// clamp limits a watermark to the bounds, so that the operator's timers respect them too. If b is nil, it returns the
+// watermark unchanged.
 func (b *Bounds) clamp(watermark int64) int64 {
 	if b != nil && b.most != Never {
 		watermark = min(watermark, b.lag.When(b.most+1)-1)
@@ -62,9 +64,10 @@ func (i *Instance) Bound(store string, to plan.Bounds) {
 	}
 }
 
-// AddClock tells the instance where a node keeps the event time by which its windows close.
+// AddClock registers the variable that holds a node's event time, so that [Instance.Closed] can report which of the
+// node's windows have closed.
 func (i *Instance) AddClock(n *graph.Node, time *int64) {
-	isInnerJoin := n.Emits != prop.Rows && !n.Final() // nothing happens when its windows close
+	isInnerJoin := n.Emits != prop.Rows && !n.Final() // it emits nothing when a window closes, so it needs no tracking
 	if n.Windows != nil && n.Past == prop.InWindows && !isInnerJoin {
 		i.nodes.byID[n.ID].clock = time
 	}

@@ -18,7 +18,7 @@ func (i *Instance) Count(e plan.Expectation) plan.Count {
 	case e.Message != "":
 		n.collectDecisions()
 		count := n.decided[e.Message]
-		if !e.IsShare() { // a rejected command also shows that its sender is alive
+		if !e.IsShare() { // RecordsEvery counts rejected commands too, since they show that the sender is alive
 			count.Good = count.All
 		}
 		return count
@@ -42,7 +42,8 @@ func (all nodes) sentAsideBy(id int) (records uint64) {
 	return records
 }
 
-// collectDecisions takes an entity's new decisions, and adds them both to its figures and to its totals.
+// collectDecisions fetches the outcomes of the messages that an event-sourced entity has handled since the last call.
+// It adds them to the console's statistics and to the totals for expectations.
 func (n *node) collectDecisions() {
 	for _, s := range n.stateful {
 		if agent, ok := s.(interface{ TakeDecisions() entityinfo.Decisions }); ok {

@@ -34,10 +34,11 @@ type current struct {
 	backfill []route
 }
 
-// NextStep returns the step that the current record would get if it left the task now.
+// NextStep returns the number that would be appended to the current turn's path if a record were written or queued
+// now. These numbers order the results of one source record.
 func (c *current) NextStep() uint64 { return c.steps }
 
-// appendStep appends the next step to a path.
+// appendStep numbers another result of the current source record, and appends that number to a turn's path.
 func (c *current) appendStep(path []byte) []byte {
 	c.steps++
 	return plan.AppendStep(path, c.steps-1)

@@ -100,7 +100,7 @@ func (f *failure) addInput(l *deadLetter, hasSource bool) {
 // sources would work for now, but an upstream source will still be in the node's task if a later deploy splits the
 // sub-topology.
 func sourceBefore(i *Instance, node int) int {
-	for next := append([]int{node}, i.part.Sources...); ; { // a task reads at least one of its sources
+	for next := append([]int{node}, i.part.Sources...); ; { // the loop ends, because a task reads at least one of its sources
 		id := next[0]
 		next = next[1:]
 		if source := slices.Index(i.part.Sources, id); source < 0 {

@@ -44,7 +44,7 @@ func recordDecoder[K, V any](key func([]byte) (K, error), value func([]byte) (V,
 			r.Value, err = value(in.Value)
 			if err != nil {
 				return Wrap("value", err)
-			} else if eventTime != nil && !nullValue.IsNull(r.Value) { // a serde can decode a delete to nil
+			} else if eventTime != nil && !nullValue.IsNull(r.Value) { // a serde may decode a delete to nil, which has no event time
 				timestamp, err := TimestampOf(eventTime(r.Value))
 				if err != nil {
 					return Wrap("EventTime", err)

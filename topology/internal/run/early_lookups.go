@@ -18,7 +18,7 @@ type EarlyLookups struct {
 	i       *Instance
 	table   *graph.Node
 	started int64
-	// open is set from Watch until the table is known to have a row.
+	// open is set while the table may still be empty. Failed lookups are counted only during that time.
 	open bool
 	// missed has an entry for each join that has found the table empty.
 	missed []*plan.EarlyLookupsError
@@ -35,7 +35,8 @@ func (i *Instance) EarlyLookups(table *graph.Node) *EarlyLookups {
 	return i.earlyLookups[table.ID]
 }
 
-// Watch starts counting. The table's operator must then call RowArrived for each row.
+// Watch starts counting the lookups that find the table empty. The table's operator must then call RowArrived for
+// each row.
 func (e *EarlyLookups) Watch() { e.open = true }
 
 // RowArrived warns about the lookups that came before the table's first row.
@@ -62,7 +63,7 @@ func (e *EarlyLookups) countMiss(join string, timestamp int64) error {
 			return nil
 		}
 	}
-	// The store can have rows from before the task's start.
+	// No row has arrived since the task started, but the store may hold earlier ones. Check that it is really empty.
 	err := e.i.Ctx.Store(e.table.Store.Name).Scan(nil, nil, false, func(_, _ []byte) bool {
 		e.open = false
 		return false
@@ -81,9 +82,9 @@ func (i *Instance) MissCounter(join *graph.Node) func(timestamp int64) error {
 	for pending := slices.Clone(join.Tables); len(pending) > 0; pending = pending[1:] {
 		table := i.Graph.Nodes[pending[0]]
 		switch {
-		case table.Store == nil: // it is computed from other tables
+		case table.Store == nil: // a derived table: watch the tables it is computed from
 			pending = append(pending, table.Tables...)
-		case slices.ContainsFunc(i.Graph.SourcesOf(table.ID), feedsStream): // it can't be loaded before the stream
+		case slices.ContainsFunc(i.Graph.SourcesOf(table.ID), feedsStream): // the stream itself fills the table, so early misses are normal
 		case !slices.Contains(tables, i.EarlyLookups(table)):
 			tables = append(tables, i.EarlyLookups(table))
 		}

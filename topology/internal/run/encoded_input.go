@@ -57,7 +57,7 @@ func (at *site) encodeAny(s Format, encode func() ([]byte, error), pointer any) 
 		if own.lost == nil && at.I.Graph.Nodes[at.node].Role != prop.Sink { // a sink's serde would lose the same data anyway
 			own.lost = serde.Check(s)
 		}
-		if own.lost == nil || isTagged(s) { // JSON without a tag would be read as version 1
+		if own.lost == nil || isTagged(s) { // no JSON fallback for a versioned serde: it would be misread as version 1
 			return own
 		}
 	}
@@ -86,7 +86,7 @@ func jsonFormat(pointer any) string { return "json(" + reflect.TypeOf(pointer).E
 func decodeField[T any](s Serde[T], field encodedField, v *T) (err error) {
 	switch {
 	case field.bytes == nil:
-	case s != nil && s.Name() == field.format, isTagged(s): // the tag identifies the version
+	case s != nil && s.Name() == field.format, isTagged(s): // a serde with migrations can also read earlier formats
 		*v, err = s.Decode(field.bytes)
 	default:
 		err = field.decodeJSON(v)

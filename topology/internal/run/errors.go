@@ -29,7 +29,7 @@ func Broken(i *Instance, operator string, err error) error {
 		err = e.Err
 	}
 	e := &plan.OperatorError{Operator: operator, Partition: i.Ctx.Task().Partition, Offset: -1, Err: err}
-	if errors.Is(err, plan.ErrTemporary) { // from a store's serde
+	if errors.Is(err, plan.ErrTemporary) { // a store's serde can fail temporarily
 		e.RetryAfter = time.Second
 	}
 	var row *RowError

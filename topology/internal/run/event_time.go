@@ -24,8 +24,8 @@ type stage struct {
 	// idle is set if all upstream partitions were idle at the last SkipIdle.
 	idle bool
 	// takesDue is set if the stage waits for results that are held back upstream. addsDue is set if downstream stages
-	// wait for results held back here. These are the only cases in which the compiler guarantees that the results will
-	// arrive; see plan.Source.Leaders.
+	// wait for results held back here. Other stages must not wait for held results, because the compiler hasn't arranged
+	// for an idle source to release them. See plan.Source.Leaders.
 	takesDue, addsDue bool
 	// operators holds the node's stateful parts, and timed holds those that implement Timed.
 	node      int
@@ -38,7 +38,8 @@ type stage struct {
 type EventTime struct {
 	ctx plan.Context
 	at  *current
-	// deployment is nil for an app that has never changed.
+	// deployment describes the effects of earlier deploys, such as when each store was added. It is nil if the app's
+	// program has never changed.
 	deployment *plan.Deployment
 	// InputBusy is the Busy flag of the input watermark, for the operator that is being punctuated or flushed.
 	InputBusy bool
@@ -49,7 +50,7 @@ type EventTime struct {
 	// written holds the stages that publish watermarks: repartitions, and sinks with a handover. It is keyed by index in
 	// plan.SubTopology.Sinks.
 	written map[int]*stage
-	// lags holds the lag of each sink with a handover.
+	// lags converts watermarks to event time for each sink that passes time on to other apps. It is keyed like written.
 	lags map[int]*Lag
 	// due is the earliest time at which a held result is due, or 0. See plan.Holder.
 	due int64
@@ -120,7 +121,7 @@ func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]in
 			e.written[sinks[id]] = add(-1, from, nil)
 		case len(n.stateful) == 0:
 			n.stages = from
-		case len(from) == 0: // this task has no partition of its sources
+		case len(from) == 0: // the node's sources have no partition in this task
 			add(-1, nil, n.stateful)
 		default:
 			n.stages = []*stage{add(-1, from, n.stateful)}

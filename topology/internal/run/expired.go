@@ -30,7 +30,8 @@ func Expired(timestamp int64, why string) error {
 	return expiredError("the record of " + plan.TimeText(timestamp) + " was redriven too late: " + why)
 }
 
-// KeepsExpired reports whether the current record must stay a dead letter if it comes too late.
+// KeepsExpired reports whether the current record must be written back to a dead-letter topic, instead of being
+// dropped, if it is too late. That applies to redriven records.
 func (i *Instance) KeepsExpired() bool { return i.Stamp.Redriven && len(i.deadLetters) > 0 }
 
 // KeepsExpiredIn returns the dead-letter topic for redriven records that reach n too late. That is n's own topic or
@@ -100,7 +101,7 @@ func (f *failure) addExpiry(l *deadLetter) {
 			expires[by.Name] = lag.When(by.Expires(timestamp, next[j].input))
 		}
 		if n.Expires != nil || n.Emits == prop.Rows || n.Holds == prop.HoldsRecords {
-			continue // their results have times of their own
+			continue // stop here, because this operator's results get new timestamps
 		}
 		for _, reader := range g.Receivers(n.ID) {
 			if e := (edge{reader.ID, slices.Index(reader.Inputs, n.ID)}); !slices.Contains(next, e) {
@@ -109,7 +110,7 @@ func (f *failure) addExpiry(l *deadLetter) {
 		}
 	}
 	if len(expires) > 0 {
-		text, _ := json.Marshal(expires) // it has only strings and numbers
+		text, _ := json.Marshal(expires) // a map of strings to numbers always encodes
 		l.add(plan.HeaderExpires, string(text))
 	}
 }

@@ -16,7 +16,7 @@ type site struct {
 	I        *Instance
 	node     int
 	Operator string
-	// sink is the index of the dead-letter topic.
+	// sink is the dead-letter topic's index in plan.SubTopology.Sinks.
 	sink int
 	// lags reports that records reach the operator during a flush, when their source record is not
 	// known any more.
@@ -90,7 +90,8 @@ func (f *failure) countFailure() {
 	f.streak.update(f.I.nodes, f.node)
 }
 
-// extendStreak is called before a record is dropped. It returns an error if the task has to pause instead.
+// extendStreak counts another consecutive failure, just before its record is dropped. If the policy's PauseAfter
+// limit has been reached, it returns an error that pauses the task instead.
 func (f *failure) extendStreak() error {
 	if limit := f.Policy.PauseAfter; limit > 0 && f.streak.Length >= limit {
 		e := f.failed(plan.PausedError(limit, f.err))

@@ -34,7 +34,7 @@ func (s *stamper) handOver(r *plan.Record, stamp *plan.Stamp, step uint64) {
 		return
 	}
 	h := s.handover
-	at := max(0, h.lag.At(stamp.Time)) // as the reader counts it
+	at := max(0, h.lag.At(stamp.Time)) // the turn's time, converted to event time
 	h.order = plan.AppendStep(plan.AppendOrder(h.order[:0], &stamp.Turn, at), step)
 	value := plan.Handover{Time: at, Exempt: stamp.Origin == plan.Exempt, Order: h.order}
 	value.Early = at < r.Timestamp && r.Timestamp <= stamp.Time

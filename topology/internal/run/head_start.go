@@ -7,8 +7,11 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// hasHeadStart reports whether a node changes a store that already includes the records with [plan.Stamp.InHeadStart].
-// A combiner counts as its aggregation, because a partial aggregate no longer shows which records it has.
+// hasHeadStart reports whether a node writes to a store that is ahead of the task's input. Such a store already
+// includes the records marked with [plan.Stamp.InHeadStart], so the node must skip them.
+//
+// If the store belongs to an aggregation with a combiner, the combiner must skip the records, because they can't be
+// removed from a partial aggregate later.
 func (i *Instance) hasHeadStart(n *graph.Node) bool {
 	deployment := i.Time.deployment
 	switch {

@@ -81,7 +81,8 @@ func StandIn[K, V any](in *Inlet[K, V], result any, madeFrom **Record[K, V]) {
 	in.I.standIns[result] = func() encodedInput { return in.encode(*madeFrom) }
 }
 
-// NewUnguardedInlet returns the input of an operator that cannot panic, see [guarded].
+// NewUnguardedInlet creates an input for an operator that calls no user functions, and so doesn't need [guarded] to
+// catch panics.
 func NewUnguardedInlet[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *Inlet[K, V] {
 	return &Inlet[K, V]{site: newSite(i, n, spec.Policy), Key: spec.Key, Value: spec.Value, nullKey: NullCheck[K](), nullValue: NullCheck[V]()}
 }

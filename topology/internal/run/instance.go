@@ -23,11 +23,13 @@ type Instance struct {
 	Tracer plan.Tracer
 	// Tables holds the tables that operators can look up, by node ID.
 	Tables map[int]any
-	// LateCopies holds the callbacks registered with stores.OnLateCopy, by the copy's node ID.
+	// LateCopies holds the callbacks to run when a copy of a table receives a row out of order, by the copy's node ID.
+	// See stores.OnLateCopy.
 	LateCopies map[int][]any
 	// Unflushed is the number of cached entries that have changed since the last flush.
 	Unflushed int
-	// ReadsBack makes the caches decode each value after they write it. See plan.Cached.
+	// ReadsBack makes the caches decode each value after they write it, so that tests notice a serde that loses data. See
+	// plan.Cached.
 	ReadsBack bool
 	Time      EventTime
 	Timers    TimerService
@@ -51,7 +53,7 @@ type Instance struct {
 	// See [StandIn].
 	standIns   map[any]func() encodedInput
 	afterFlush []func() error
-	// earlyLookups is indexed by the node of the table.
+	// earlyLookups tracks the lookups that found a table still empty, by the table's node ID.
 	earlyLookups map[int]*EarlyLookups
 	// before holds the callbacks registered with BeforeRecords, by source.
 	before map[int]func(timestamp int64) (bool, error)

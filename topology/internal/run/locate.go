@@ -26,7 +26,8 @@ import (
 //
 // A trace has only names, so Locate matches functions by name. If you rename one of them, update Locate too.
 
-// inOperator is the marker for work that an operator does outside of its sink.
+// inOperator calls work, and leaves the operator's node ID on the stack for [Instance.Locate]. Use it for work that
+// doesn't go through the operator's sink, such as a flush.
 //
 //go:noinline
 func inOperator(node int, work func() error) error {
@@ -35,7 +36,7 @@ func inOperator(node int, work func() error) error {
 	return err
 }
 
-// toOperator is the marker for passing a record to an operator.
+// toOperator passes a record to an operator, and leaves the operator's node ID on the stack for [Instance.Locate].
 //
 //go:noinline
 func toOperator[K, V any](node int, to Sink[K, V], r *Record[K, V]) error {
@@ -64,9 +65,9 @@ func (i *Instance) Locate(stack string) plan.Location {
 			}
 		case function == "run.(*Outlet[...]).Send" && operator != nil:
 			operator = operator.onlyReader.pastForwards()
-		case function == "run.(*TimerService).Aside": // a timer fires before the record
+		case function == "run.(*TimerService).Aside": // a timer is running, so the record isn't to blame
 			at = plan.Location{}
-		case function == "task.taskContext.Emit": // the producer is waiting for the cluster
+		case function == "task.taskContext.Emit": // the task is waiting for the cluster, so no operator is stuck
 			return plan.Location{}
 		case strings.HasSuffix(line, "frames elided..."):
 			operator = nil
@@ -88,7 +89,8 @@ func (i *Instance) Locate(stack string) plan.Location {
 	return at
 }
 
-// pastForwards returns the operator that gets the records sent to n, which can be nil. A [Forward] node has no frame of its own.
+// pastForwards returns the first node at or downstream of n that isn't a [Forward] node, since those never appear in
+// a stack trace. Both n and the result can be nil.
 func (n *node) pastForwards() *node {
 	for n != nil && n.forwards {
 		n = n.onlyReader
@@ -96,8 +98,9 @@ func (n *node) pastForwards() *node {
 	return n
 }
 
-// parseFrame splits a line such as "example.com/a/b.f(0x1, 0x2?)" into "b.f" and its leading integer arguments. It ignores the
-// question mark for a doubtful value, because in a generic function the runtime also adds it to arguments that are kept alive.
+// parseFrame splits a stack trace line such as "example.com/a/b.f(0x1, 0x2?)" into "b.f" and its leading integer
+// arguments. The runtime marks a possibly inaccurate value with "?". parseFrame accepts such values, because in
+// generic functions the runtime marks accurate ones too.
 func parseFrame(line string) (function string, args []uint64) {
 	open := strings.LastIndexByte(line, '(')
 	if open < 0 {

@@ -18,7 +18,7 @@ type node struct {
 	outlet anyOutlet
 	// forwards is set for a [Forward] node.
 	forwards bool
-	// onlyReader is nil unless the outlet has exactly one reader.
+	// onlyReader lets [Instance.Locate] follow a chain of operators. It is nil unless the outlet has exactly one reader.
 	onlyReader *node
 	// stateful lists the operator's parts that have a store or timers, in the order they run.
 	stateful []Stateful

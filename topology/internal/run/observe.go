@@ -22,7 +22,8 @@ type probe struct {
 	left    int // number of results that the observation still wants
 	// decode decodes a value for a sample. It is set only if the source skips decoding values.
 	decode func([]byte) (any, error)
-	// passed is the number of records sent to each reader. Only Operators uses it.
+	// passed is the number of records sent to each reader. [observer.Operators] uses it to compute the readers' input
+	// counts.
 	passed uint64
 	// unmatched counts the results that a join emitted without a match. toldUnmatched is its value at the last call to
 	// Operators.
@@ -37,7 +38,8 @@ type observer struct {
 	at        *current
 	partition int32
 	elapsed   func() time.Duration
-	// reading is the cost of one call to elapsed, which exceeds the cost of a simple operator.
+	// reading is how long one call to elapsed takes. That is longer than a simple operator takes, so it is subtracted
+	// from the measurements.
 	reading time.Duration
 	// depth is the number of measured calls on the stack. others is the time that the innermost call has spent outside
 	// its own operator.
@@ -185,7 +187,7 @@ func (o *observer) Watermarks(tell func(plan.OperatorWatermark)) {
 	for _, n := range o.all.ordered {
 		for _, s := range n.stages {
 			w := plan.OperatorWatermark{Operator: n.Name, Time: s.out.Time, Needed: n.Timed, Idle: s.idle, Writer: -1}
-			if s.source < 0 && len(n.stateful) > 0 { // this is the node's own stage
+			if s.source < 0 && len(n.stateful) > 0 { // a stateful operator has its own stage, so show its input watermark
 				w.Time = s.in.Value().Time
 			}
 			tell(w)

@@ -10,7 +10,8 @@ import (
 // An observation examines records by temporarily replacing To, so all other records pay only for the counter.
 type Outlet[K, V any] struct {
 	sent, taken uint64
-	// To is the function that Send calls. It is set to either direct or examining.
+	// To is the function that Send calls. It is normally direct, which just calls the readers. During an observation it
+	// is examining, which also measures them.
 	To, direct, examining Sink[K, V]
 	// examined calls the readers and measures each of them.
 	examined Sink[K, V]
@@ -62,7 +63,7 @@ func (o *Outlet[K, V]) examine(r *Record[K, V]) error {
 // Next creates the outlet of a node.
 func Next[K, V any](i *Instance, n *graph.Node) *Outlet[K, V] {
 	o := newOutlet[K, V](i, n)
-	if n.State != prop.Stateless && n.Role != prop.Repartition { // another operator, a call or a backfill can make a store emit
+	if n.State != prop.Stateless && n.Role != prop.Repartition { // a store can emit while its operator isn't on the stack, as in a backfill
 		markReader(o)
 	}
 	return o
@@ -73,7 +74,7 @@ func Next[K, V any](i *Instance, n *graph.Node) *Outlet[K, V] {
 //
 //go:noinline
 func markReader[K, V any](o *Outlet[K, V]) {
-	if reader := o.node.onlyReader; reader != nil { // fanOut marks several readers
+	if reader := o.node.onlyReader; reader != nil { // with several readers, fanOut already adds the markers
 		id := reader.ID
 		direct := o.direct
 		o.direct = func(r *Record[K, V]) error { return toOperator(id, direct, r) }
@@ -177,7 +178,7 @@ func Forward[K, V any]() Compile {
 		i.nodes.byID[n.ID].forwards = true
 		o := newOutlet[K, V](i, n)
 		readers := o.direct
-		markReader(o) // for [Side]
+		markReader(o) // another operator may call this outlet as its side output, see [Side]
 		return readers
 	}
 }
@@ -198,7 +199,7 @@ func LateSink[K, V any](i *Instance, n *graph.Node) Sink[K, V] {
 		}
 	}
 	return func(r *Record[K, V]) error {
-		if i.Partial.isFor(n.Name) { // written by a previous version of the program, which didn't read late records
+		if i.Partial.isFor(n.Name) { // a partial aggregate left by a previous version has no records to pass on
 			return nil
 		}
 		for _, reader := range readers {

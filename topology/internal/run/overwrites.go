@@ -20,7 +20,7 @@ func Overwrites(g *graph.Graph, code []Code, operator int) string {
 	var getsUpdates func(id int) bool
 	getsUpdates = func(id int) bool {
 		inputs := g.Nodes[id].Flows()
-		if g.Nodes[id].Holds == prop.HoldsUnmatched { // the updates of its table only release records
+		if g.Nodes[id].Holds == prop.HoldsUnmatched { // a waiting join doesn't pass on its table's updates, so ignore that input
 			inputs = inputs[:1]
 		}
 		return slices.ContainsFunc(inputs, func(input int) bool {

@@ -32,9 +32,10 @@ import (
 // The alternative would be to always start at the source, and have stateful operators forward redriven records
 // unchanged. That can't work for a result derived from many records, or for a call whose result is gone.
 
-// RedrivesThrough returns a dead-letter topic used downstream of n, if n is a Repartition directly after a source. A
-// deploy may have inserted the Repartition, as we advise when a topic gains partitions. Older dead letters still
-// re-enter at the source, so the source's task needs a topic to return them to.
+// RedrivesThrough returns a dead-letter topic used downstream of n, if n is a Repartition directly after a source.
+//
+// A deploy may have inserted the Repartition, which moves the downstream operators to another task. Their older dead
+// letters still re-enter at the source. If one can't be redriven, the source's task needs a topic to write it back to.
 func RedrivesThrough(g *graph.Graph, n *graph.Node) (topics []string) {
 	if n.Role != prop.Repartition || !slices.ContainsFunc(n.Senders(), func(id int) bool { return g.Nodes[id].Role == prop.Source }) {
 		return nil
@@ -60,7 +61,7 @@ func (r redriver) process(source int, deadLetters []plan.Record) (int, error) {
 		processed := 1
 		process, err := r.open(source, &deadLetters[j])
 		switch {
-		case errors.Is(err, plan.ErrTemporary): // from a serde
+		case errors.Is(err, plan.ErrTemporary): // a serde failed temporarily, so retry instead of giving up
 			err = Broken(r.Instance, r.Graph.Nodes[r.Redrive.operator].Name, err)
 		case err != nil:
 			err = r.giveBack(&deadLetters[j], err)
@@ -137,7 +138,7 @@ func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (proc
 	if err := checkTimestamp(record.Timestamp); err != nil {
 		return nil, err
 	}
-	if n := r.Graph.Nodes[redrive.operator]; n.Role == prop.Sink && n.Durable { // its target can reject the record again
+	if n := r.Graph.Nodes[redrive.operator]; n.Role == prop.Sink && n.Durable { // if the target rejects it again, the dead letter needs the count
 		record.Headers = plan.WithRedrives(record.Headers, redrive.redrives)
 	}
 	defer RecoverTo(&err) // a serde may panic
@@ -163,9 +164,9 @@ func (r redriver) giveBack(deadLetter *plan.Record, reason error) error {
 	returned.Timestamp = r.Ctx.WallTime()
 	for _, h := range deadLetter.Headers[len(own):] {
 		switch h.Key {
-		case plan.HeaderApp: // the task adds it
+		case plan.HeaderApp: // omit it, because the task adds this header again
 			continue
-		case plan.HeaderID: // the next redrive would mistake the letter for a duplicate
+		case plan.HeaderID: // with the same ID, the next redrive would skip the letter as a duplicate
 			continue
 		case plan.HeaderError:
 			h.Value = []byte(reason.Error())
@@ -221,7 +222,7 @@ func (r redriver) canRepeat(n *graph.Node, first bool, path map[int]bool) bool {
 	readers := r.Graph.Readers(n.ID)
 	onPath := 0
 	if !first && (n.Role == prop.Repartition || !slices.Contains(r.part.Nodes, n.ID)) {
-		return len(readers) == 1 // a deploy inserted a topic, and the downstream task doesn't know the path
+		return len(readers) == 1 // the task that reads the topic doesn't know the path, so it must not fork
 	}
 	for _, reader := range readers {
 		for _, input := range r.Graph.Nodes[reader].Flows() {

@@ -53,7 +53,7 @@ func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
 		if err == nil || !errors.Is(err, plan.ErrRejected) {
 			return err
 		}
-		if stamps != nil && stamps.handover != nil { // the header is only valid for the original timestamp
+		if stamps != nil && stamps.handover != nil { // emitNow changes the timestamp, which invalidates the handover
 			out.Headers = plan.WithoutHandover(out.Headers)
 		}
 		if emitNow(in.site, to, out, err) {
@@ -73,7 +73,7 @@ type stamper struct {
 	// latest and latestStep are the previous record's turn and step. They are tracked only for InSequence nodes.
 	latest     plan.Turn
 	latestStep uint64
-	// handover is nil for a repartition topic.
+	// handover passes event time on to the apps that read an output topic. It is nil for a repartition topic.
 	handover *handover
 }
 
@@ -83,7 +83,7 @@ func newStamper(i *Instance, n *graph.Node) *stamper {
 		return nil
 	}
 	s := &stamper{i: i, node: n, latest: plan.Turn{Time: plan.NoTime}, handover: h}
-	if reached := i.Ctx.StreamTime(); n.AsArrived && reached != plan.NoTime { // an earlier run may have written any turn up to this time
+	if reached := i.Ctx.StreamTime(); n.AsArrived && reached != plan.NoTime { // sort after everything written before the restart
 		s.latest = i.Time.lastTurnAt(reached)
 	}
 	return s
@@ -119,7 +119,7 @@ func (s *stamper) keepSequence(stamp *plan.Stamp, step uint64) uint64 {
 		s.latestStep = 0
 	}
 	last := s.latest
-	if stamp.Offset == last.Offset && len(stamp.Path) > len(last.Path) { // it may have branched off before that step, as for a call
+	if stamp.Offset == last.Offset && len(stamp.Path) > len(last.Path) { // its path includes a step, so compare with the previous step too
 		last.Path = string(plan.AppendStep([]byte(last.Path), s.latestStep))
 	}
 	if order := stamp.Compare(&last); order < 0 {

@@ -41,7 +41,7 @@ func newSource(i *Instance, n *graph.Node, t *Topic, index int) *source {
 	s := &source{site: newSite(i, n, t.policy), index: index, blockSize: statelessBlock, internal: n.Role == prop.Repartition}
 	s.before = i.before[n.ID]
 	s.isolating = i.Ctx.Isolating()
-	s.lags = false // the records of a topic are source records
+	s.lags = false // errors here can always name their record, even if the topic's writer lags
 	if len(i.part.Stores) > 0 {
 		s.blockSize = statefulBlock
 	}
@@ -174,7 +174,7 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 			if errors.Is(err, plan.ErrTemporary) {
 				s.postponed = err
 			}
-			return plan.NoTime, s.postponed == nil // Process finds the error again, and applies the policy
+			return plan.NoTime, s.postponed == nil // Process will hit the same error and apply the policy
 		}
 		s.decoded = record
 		return t.info.eventTime, true
@@ -231,7 +231,7 @@ func processRecord[K, V any](index int, offset int64, t *typedSource[K, V]) (don
 	switch {
 	case err != nil:
 		err = s.undecodable(err)
-	case r.Time.UnixMilli() > t.allowed && r.Time.UnixMilli() > s.latest(): // the clock may have advanced
+	case r.Time.UnixMilli() > t.allowed && r.Time.UnixMilli() > s.latest(): // reread the clock, since t.allowed may be outdated
 		err = s.tooFarAhead(r.Time.UnixMilli())
 	default:
 		if s.before != nil || i.Timers.next != Never {

@@ -86,9 +86,9 @@ func ValueEncoder[V any](i *Instance, from int, values Serde[V]) func([]byte, V)
 	if t.Kind() != reflect.Struct || !strings.HasPrefix(format, "json(") || !hasSourceValues(i, from, format) || decodesItself(t, map[reflect.Type]bool{}) {
 		return values.Append
 	}
-	copies := 0 // how many of the next values need no encoding
+	copies := 0 // how many more values to copy before comparing again
 	return func(dst []byte, v V) ([]byte, error) {
-		if i.Redrive != nil || len(i.record.Value) > largestCopy { // a dead letter can re-enter downstream of the source
+		if i.Redrive != nil || len(i.record.Value) > largestCopy { // in a redrive, i.record may not hold this value
 			return values.Append(dst, v)
 		}
 		if copies > 0 {

@@ -18,7 +18,8 @@ type streak struct {
 	*plan.Streak
 	// failed counts the errors in this Instance. succeeded is the success count as of the last update.
 	failed, succeeded uint64
-	// entered counts the dead letters that were passed directly to the operator, and not by an outlet.
+	// entered counts the redriven records that were passed directly to the operator. The upstream outlets' counters miss
+	// them.
 	entered uint64
 	// byOutput means that successes are counted at the operator's output. It is set for sources, and for operators that
 	// can fail long after receiving a record.
@@ -40,7 +41,7 @@ func streakOf(ctx plan.Context, n *node, isSource bool) *streak {
 func (s *streak) update(all nodes, id int) {
 	succeeded := all.sentBy(id)
 	if !s.byOutput {
-		succeeded = max(all.receivedBy(id)+s.entered, s.failed) - s.failed // timers and flushes fail without a record
+		succeeded = max(all.receivedBy(id)+s.entered, s.failed) - s.failed // timers and flushes can fail too, so avoid an underflow
 	}
 	if succeeded > s.succeeded {
 		s.Length = 0

@@ -37,7 +37,8 @@ type TimerService struct {
 	// queues is in the order in which timers of the same time fire. No timer is due before next.
 	queues []rankedQueue
 	next   int64
-	// isBounded is set if a queue has bounds.
+	// isBounded is set if a rebuild has applied [Bounds] to any queue. A timer can then be due before the watermark
+	// reaches it.
 	isBounded bool
 	// unfinishedSince is the wall time at which due work was first left unfinished, or 0. yielded is set if the last
 	// punctuation left such work.
@@ -63,7 +64,7 @@ type rankedQueue struct {
 func (s *TimerService) Add(q TimerQueue, n *graph.Node, group int64) {
 	s.queues = append(s.queues, rankedQueue{TimerQueue: q, rank: s.time.Rank(n), group: group, node: n.ID})
 	slices.SortStableFunc(s.queues, func(a, b rankedQueue) int { return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.group, b.group)) })
-	s.Announce(0) // its store may have timers
+	s.Announce(0) // force a check, because the queue's store may already hold timers
 }
 
 // Announce tells the service that a queue has a new timer.
@@ -91,7 +92,7 @@ func (s *TimerService) Aside(node int, work func() error) error {
 	stamp := at.Stamp
 	record := at.record
 	redrive := at.Redrive
-	// neither errors nor results belong to the current record
+	// Hide the current record, so that the work's errors and results aren't attributed to it.
 	at.record = nil
 	at.Redrive = nil
 	err := inOperator(node, work)
@@ -139,8 +140,9 @@ type ClosingQueue interface {
 	ClosesAt() int64
 }
 
-// isBeyondPin reports whether the first timer would close a window that a rebuild must keep open. Its due time can't
-// tell: downstream of hourly windows, all timers within an hour are due at the same watermark.
+// isBeyondPin reports whether the queue's first timer would close a window that a rebuild must keep open (see
+// plan.Bounds.Pinned). It compares event times, because due times are too coarse: downstream of hourly windows, all
+// timers within an hour are due at the same watermark.
 func (q *rankedQueue) isBeyondPin() bool {
 	if q.bounds == nil {
 		return false
@@ -208,7 +210,7 @@ func (s *TimerService) noticeDue(watermark int64) error {
 // so only overdue timers hold back the watermark.
 func HoldForTimers(q TimerQueue, w plan.Watermark) plan.Watermark {
 	due, err := q.Due()
-	if err != nil { // the next punctuation reports it
+	if err != nil { // hold everything back; the next punctuation will report the error
 		return plan.Watermark{Time: plan.NoTime, Busy: true}
 	}
 	w = plan.Watermark{Time: min(w.Time, due-1), Busy: w.Busy || due <= w.Time}
@@ -247,7 +249,7 @@ func (s *TimerService) punctuate() error {
 	err := s.time.advance(s.fireUntil, Stateful.Punctuate)
 	if !s.yielded && s.unfinishedSince != 0 {
 		s.unfinishedSince = 0
-		s.ctx.Changed() // the last commit's metadata still reports unfinished work
+		s.ctx.Changed() // commit again, because the last commit still reports unfinished work
 	}
 	return err
 }

@@ -8,8 +8,9 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// wholeRecord is the element index of a record's only value. If a later program unpacks that record into several
-// values, a redrive must process all of them.
+// wholeRecord is the element index that a dead letter records if its source record held just one value. A later
+// version of the program may unpack the same record into several values, and this index makes a redrive process all
+// of them.
 const wholeRecord = -1
 
 // readUnpacked reads a topic whose records can each hold several values (see [plan.Unpacker]). The task still sees a
@@ -26,7 +27,8 @@ func readUnpacked[K, V any](s *source, n *graph.Node, keys Serde[K], unpacker pl
 		return first, err
 	}
 
-	// The user's functions can't be asked about a record without values, so such a record doesn't move the time.
+	// A record may unpack to no values. There is then nothing to pass to EventTime or MovesTime, so it must not advance
+	// time.
 	if movesTime, _ := s.movesTime.(func(V) bool); movesTime != nil || eventTime != nil {
 		s.movesTime = func(first V) bool { return len(values) > 0 && (movesTime == nil || movesTime(first)) }
 	}

@@ -125,7 +125,8 @@ func avroOf[T any](name string) (*strict.Schema, error) {
 // a library that follows the specification strictly.
 type avroCodec struct {
 	goType reflect.Type
-	// own is nil if the Go type has no schema, as with a field of type any. underivable then says why.
+	// own is the schema to register, from the Definition or derived from the Go type. It is nil if none can be derived,
+	// as for a field of type any. underivable then holds the reason.
 	own         *strict.Schema
 	underivable error
 	defined     *avro.Type // nil without a Definition
@@ -156,7 +157,7 @@ func (c *avroCodec) definition() (definition, error) {
 func (c *avroCodec) compare(t *schemas.Type, backward, forward bool) error {
 	old, err := strict.Parse(t.Text)
 	if err != nil {
-		return nil // it has references or flaws, so only the registry can tell
+		return nil // the old schema has references or is invalid, so leave the check to the registry
 	}
 	if backward {
 		err = strict.CheckCompatibility(old, c.own)

@@ -52,7 +52,8 @@ func fakeRegistry() (r *serde.Registry, stop func()) {
 	return &serde.Registry{URLs: []string{fake.URL()}}, fake.Close
 }
 
-// pass writes a value to one topic, and reads it as a record of another. Apps, readers and writers wait for the registry by themselves.
+// pass encodes a value with one topic's serde, and decodes it with another's. It retries until the registry has
+// answered, which apps, readers and writers do automatically.
 func pass[A, B any](r *serde.Registry, value A, from topology.Topic[string, A], to topology.Topic[string, B]) B {
 	for {
 		_, data, err := from.Using(r).Encode(&topology.Record[string, A]{Value: value})

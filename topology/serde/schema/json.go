@@ -52,7 +52,8 @@ func JSON[T any](opts ...Option) serde.Serde[T] {
 
 type jsonCodec struct {
 	goType reflect.Type
-	// text and own return the schema of the Go type. Only writing needs it.
+	// text returns the Go type's schema as text, and own returns it parsed. Both are lazy, because only writing needs the
+	// schema.
 	text func() (string, error)
 	own  func() (*jsonschema.Schema, error)
 }
@@ -78,7 +79,7 @@ func newJSONCodec(t reflect.Type, o options) *jsonCodec {
 		if err != nil {
 			return nil, err
 		}
-		parsed, err := schemas.Of(nil).Parse(context.Background(), sr.Schema{Type: sr.TypeJSON, Schema: text}) // it has no references
+		parsed, err := schemas.Of(nil).Parse(context.Background(), sr.Schema{Type: sr.TypeJSON, Schema: text}) // no references, so no registry is needed
 		if err != nil {
 			return nil, err
 		}
@@ -102,13 +103,13 @@ func correctJSONTypes(t reflect.Type, corrected map[reflect.Type]*infer.Schema, 
 		corrected[t] = &infer.Schema{Types: []string{"null", "boolean", "number", "string", "array", "object"}}
 	case pointer.Implements(reflect.TypeFor[encoding.TextMarshaler]()):
 		corrected[t] = &infer.Schema{Type: "string"}
-	case t.Kind() == reflect.Slice && t.Elem() == reflect.TypeFor[byte](): // base64
+	case t.Kind() == reflect.Slice && t.Elem() == reflect.TypeFor[byte](): // bytes are written as a base64 string
 		corrected[t] = &infer.Schema{Types: []string{"null", "string"}}
 	case t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice || t.Kind() == reflect.Array:
 		correctJSONTypes(t.Elem(), corrected, seen)
 	case t.Kind() == reflect.Map:
 		correctJSONTypes(t.Elem(), corrected, seen)
-		if s, err := infer.ForType(t, &infer.ForOptions{TypeSchemas: corrected}); err == nil { // the caller finds the error again
+		if s, err := infer.ForType(t, &infer.ForOptions{TypeSchemas: corrected}); err == nil { // the caller will hit and report the same error
 			s.Type = ""
 			s.Types = []string{"null", "object"}
 			corrected[t] = s
@@ -126,7 +127,7 @@ func (c *jsonCodec) definition() (definition, error) {
 }
 
 func (c *jsonCodec) decoder(t *schemas.Type, key bool) (decoder, error) {
-	s, _ := t.JSON() // JSON can be read with an invalid schema
+	s, _ := t.JSON() // ignore an invalid schema, because JSON is readable without it
 	if err := (nameCheck{}).value(nil, c.goType, s); err != nil {
 		return nil, err
 	}

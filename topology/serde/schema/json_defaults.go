@@ -19,7 +19,7 @@ import (
 func defaultsOf(t *schemas.Type) func(data []byte) []byte {
 	var s *jsonschema.Schema
 	if t.MayHaveDefaults {
-		s, _ = t.JSON() // JSON can be read with an invalid schema
+		s, _ = t.JSON() // if the schema is invalid, read the JSON without defaults
 	}
 	if s == nil {
 		return func(data []byte) []byte { return data }
@@ -33,7 +33,7 @@ func defaultsOf(t *schemas.Type) func(data []byte) []byte {
 	}
 }
 
-// maxApplying limits the work for one value.
+// maxApplying limits how many schemas [applying] collects for one value, so that a huge schema can't stall decoding.
 const maxApplying = 100
 
 // applying returns the given schemas plus all that apply with them through $ref and allOf, without duplicates. It
@@ -107,7 +107,7 @@ func (c *completer) members(missing map[string][]*jsonschema.Schema) error {
 	for _, name := range slices.Sorted(maps.Keys(missing)) {
 		all := applying(missing[name]...)
 		if i := slices.IndexFunc(all, func(s *jsonschema.Schema) bool { return s.Default != nil && *s.Default != nil }); i >= 0 {
-			object, _ := json.Marshal(map[string]any{name: *all[i].Default}) // it was JSON before
+			object, _ := json.Marshal(map[string]any{name: *all[i].Default}) // can't fail, because the default was parsed from JSON
 			c.out = append(append(c.out, c.data[c.copied:c.InputOffset()]...), comma...)
 			c.out = append(c.out, object[1:len(object)-1]...)
 			c.copied = c.InputOffset()

@@ -78,7 +78,7 @@ func (s *set) addTypes(t reflect.Type, types []interface{ Name() string }) error
 
 // pointerIn returns a pointer to the member's value in a OneOf struct field, allocating the value if needed.
 func (m *member) pointerIn(field reflect.Value) any {
-	if field.Type() == m.goType { // a protobuf message
+	if field.Type() == m.goType { // a protobuf member's Go type is itself a pointer
 		return field.Addr().Interface()
 	}
 	if field.IsNil() {

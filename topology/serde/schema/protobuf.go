@@ -115,7 +115,7 @@ var protoClasses = [][]protoreflect.Kind{
 }
 
 func sameProtoClass(a, b protoreflect.Kind) bool {
-	if b == 0 { // its type is in a file that the registry has built in
+	if b == 0 { // the kind is unknown, because the type comes from one of the registry's built-in files
 		return a == protoreflect.MessageKind || a == protoreflect.EnumKind
 	}
 	return a == b || slices.ContainsFunc(protoClasses, func(class []protoreflect.Kind) bool { return slices.Contains(class, a) && slices.Contains(class, b) })

@@ -211,7 +211,7 @@ func (s search) add(ctx context.Context, hasVersions bool) (*writer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if w, err := s.writerOf(parsed, nil); err != nil || s.dryRun { // a Definition may not fit
+	if w, err := s.writerOf(parsed, nil); err != nil || s.dryRun { // check before registering, since a Definition may not fit the Go type
 		return w, err
 	}
 	if found.ID == 0 && s.scratch {
@@ -293,7 +293,7 @@ func (s search) checkCompatible(ctx context.Context, own sr.Schema, complete boo
 		result := api.Compatibility(sr.WithParams(ctx, sr.DefaultToGlobal), s.subject)[0]
 		return result.Level, result.Err
 	})
-	if err == nil && level > sr.CompatNone { // reading the level needs an extra permission, which the check below doesn't
+	if err == nil && level > sr.CompatNone { // we may lack permission to read the level; the registry still checks below
 		latest, _, err := s.client.Version(ctx, s.subject, schemas.Latest)
 		if err != nil {
 			return err
@@ -303,7 +303,7 @@ func (s search) checkCompatible(ctx context.Context, own sr.Schema, complete boo
 			name := level.String()
 			err = s.compare(old, !strings.HasPrefix(name, "FORWARD"), !strings.HasPrefix(name, "BACKWARD"))
 		}
-		if err != nil && (old != nil || latest.Format != s.format) { // a protobuf file may get a new message
+		if err != nil && (old != nil || latest.Format != s.format) { // a missing type is fine: a protobuf file may gain a message
 			return fmt.Errorf("the schema is not compatible with the latest version under the rule %v: %w: %s", level, err, advice)
 		}
 	}

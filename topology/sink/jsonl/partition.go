@@ -35,7 +35,7 @@ import (
 //
 // A file lock would avoid the copy in rule 2, but a suspended process would keep holding it and block the partition.
 type partition struct {
-	public, private string // directories
+	public, private string // the directories for complete files, and for the checkpoint and the open file
 	name            string
 	limits          limits
 	// failpoint is called between the steps of a change, so that tests can crash or suspend a process there.
@@ -46,7 +46,7 @@ type partition struct {
 	mu         sync.Mutex
 	checkpoint checkpoint // as last seen
 	own        string     // the file that this process has created last
-	listed     []string   // the files besides the checkpoint that were in the directory when it was read
+	listed     []string   // the data files that load found; commit deletes the abandoned ones
 }
 
 // checkpoint is the state of a partition.
@@ -106,7 +106,7 @@ func (p *partition) write(from, to int64, text []byte, ends []lineEnd, now time.
 	}
 	if len(ends) == 0 {
 		next := p.checkpoint
-		if next.complete { // its public name must not change with the position
+		if next.complete { // forget the finished file, whose public name would change with the position
 			next = checkpoint{file: noFile}
 		}
 		next.position = to
@@ -162,7 +162,7 @@ func (p *partition) complete() error {
 }
 
 func (p *partition) tooOld(m checkpoint, now time.Time) bool {
-	return now.Sub(time.UnixMilli(m.began)).Abs() >= p.limits.age // the clock can jump back
+	return now.Sub(time.UnixMilli(m.began)).Abs() >= p.limits.age // Abs, because the clock can jump back
 }
 
 func (p *partition) completeIfDue(now time.Time) error {
@@ -292,7 +292,7 @@ func (p *partition) commit(next checkpoint) error {
 	// These files were created for checkpoints that no longer exist, so no process can commit them.
 	for _, name := range p.listed {
 		if name != next.file {
-			_ = os.Remove(filepath.Join(p.private, name)) // the next commit tries again
+			_ = os.Remove(filepath.Join(p.private, name)) // if this fails, the next commit tries again
 		}
 	}
 	p.listed = nil

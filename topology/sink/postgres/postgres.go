@@ -112,8 +112,8 @@ func parseConfig(url string) (*pgxpool.Config, error) {
 		return nil, err
 	}
 	c := config.ConnConfig
-	// The other modes prepare a statement in one round trip and run it in the next. PgBouncer can change the connection
-	// in between.
+	// Prepare and run each statement in one round trip. pgx's other modes take two, and PgBouncer can switch the server
+	// connection in between.
 	c.DefaultQueryExecMode = pgx.QueryExecModeExec
 	c.RuntimeParams["client_encoding"] = "UTF8" // the default is the encoding of the database
 	if c.ValidateConnect == nil {
@@ -159,7 +159,8 @@ func (t *target[K, V, R]) connect(ctx context.Context) (_ *pgxpool.Pool, err err
 func (t *target[K, V, R]) inTransaction(ctx context.Context, f func(pgx.Tx) error) error {
 	pool, err := t.connect(ctx)
 	if err == nil {
-		// Only errors from f can be a record's fault. Creating a table can violate a constraint too, but in the catalog.
+		// Only errors from f can reject a record. connect can also violate a constraint when it creates a table, but that
+		// isn't a record's fault.
 		if err = pgx.BeginTxFunc(ctx, pool, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, f); isInvalidRow(err) {
 			return fmt.Errorf("%w: %w", sink.ErrRejected, err)
 		}

@@ -18,7 +18,7 @@ import (
 type rows[K, V, R any] struct {
 	f           func(K, V) R
 	keys        columns
-	provisional []int // see table
+	provisional []int // the index of the field that marks provisional results, or nil
 	deletes     bool  // null values delete rows
 }
 
@@ -63,7 +63,7 @@ func (r rows[K, V, R]) call(key K, value V) (row reflect.Value, err error) {
 func (r rows[K, V, R]) checkKey(key K, row reflect.Value) error {
 	deleted, err := r.ofKey(key)
 	if err != nil {
-		return nil // a delete is then rejected, so it cannot miss the row unnoticed
+		return nil // a real delete would fail with this error, so it can't silently miss the row
 	}
 	for _, c := range r.keys {
 		if !reflect.DeepEqual(row.FieldByIndex(c.Field.Index).Interface(), deleted.FieldByIndex(c.Field.Index).Interface()) {
@@ -82,14 +82,14 @@ func (r rows[K, V, R]) check() error {
 	key := sample[K](1)
 	row, err := r.call(key, sample[V](2))
 	if err != nil {
-		return nil // the function needs real values
+		return nil // the function rejects synthetic values, so rely on the per-record check
 	}
 	return r.checkKey(key, row)
 }
 
 // sample returns a value whose exported fields are filled with non-zero data derived from n.
 func sample[T any](n int) (v T) {
-	const depth = 5 // ends recursive types
+	const depth = 5 // limits the nesting for recursive types
 	fill(reflect.ValueOf(&v).Elem(), n, depth)
 	return v
 }

@@ -38,7 +38,7 @@ func (c columnType) text(v reflect.Value) ([]byte, error) {
 		return nil, nil
 	}
 	v = addressable(v)
-	pointer := v.Addr().Interface() // it has the methods of both kinds of receivers
+	pointer := v.Addr().Interface() // a pointer has both the value-receiver and pointer-receiver methods
 	if valuer, ok := pointer.(driver.Valuer); ok {
 		value, err := valuer.Value()
 		if err != nil {

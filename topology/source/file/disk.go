@@ -55,7 +55,7 @@ func stageOf(path string) stage {
 	return live
 }
 
-// diskFile is a file in one listing.
+// diskFile describes a file as it was when its directory was listed.
 type diskFile struct {
 	path, family string
 	stage        stage
@@ -75,8 +75,8 @@ func newDiskFile(path string, info fs.FileInfo) *diskFile {
 	}
 }
 
-// isSucceededBy reports whether the file's writer has gone on to another file. A compressed file is no evidence, because
-// its modification time may be the time of the compression.
+// isSucceededBy reports whether f's writer has moved on to other, a newer file of the same log. It ignores compressed
+// files, whose modification time may only show when they were compressed.
 func (f *diskFile) isSucceededBy(other *diskFile) bool {
 	return other.family == f.family && other.stage != compressed && other.stamp.Modified >= f.stamp.Modified && oldestFirst(f, other) < 0
 }
@@ -141,7 +141,7 @@ func oldestFirst(a, b *diskFile) int {
 type content struct {
 	io.Reader
 	io.Closer
-	// tail holds up to tailBytes from before the offset.
+	// tail holds up to tailBytes from just before the offset, for comparison with cursor.Tail.
 	tail []byte
 }
 

@@ -28,7 +28,7 @@ const Stdin = "-"
 type Source[K, V any] struct {
 	options
 	format format[V]
-	// record adds the key to a value from the file with this name.
+	// record builds a keyed record from a value and the name of the file that it came from.
 	record func(name string, value V) source.Record[K, V]
 	// pipe is set by the first Read of standard input.
 	pipe atomic.Pointer[pipe]
@@ -44,10 +44,12 @@ type options struct {
 	csv        csvOptions
 }
 
-// Follow keeps reading as files grow and new files appear, like tail -F. It also reads the rotated copies of the files, such
-// as app.log.1 and app.log-20260131.gz, even if the pattern doesn't match them. Their records have the key "app.log" too.
+// Follow keeps reading as files grow and new files appear, like tail -F. It also reads the rotated copies of the
+// files, such as app.log.1 and app.log-20260131.gz, even if the pattern doesn't match them. Their records have the
+// key "app.log" too. A table doesn't read rotated copies.
 //
-// A table doesn't read rotated copies. For a table from [Stdin], Follow ends the first snapshot at the first pause in the input.
+// If a table comes from [Stdin], joins normally wait for the end of the input. With Follow, they wait only until the
+// input first pauses.
 func Follow() Option { return func(o *options) { o.follow = true } }
 
 // AcceptLoss logs a warning and continues if a file has disappeared before it was read to its end. Without this option,
@@ -181,7 +183,7 @@ func (o origin) String() string { return fmt.Sprintf("%s:%d", o.path, o.line) }
 // restoreHeader prepares the decoder for continuing in the middle of CSV input.
 func (in *input[K, V]) restoreHeader(text []byte) {
 	if in.src.format.isCSV() {
-		_, _ = in.decode(text) // the decoder reports an invalid header again with every row
+		_, _ = in.decode(text) // ignore errors: the decoder will report an invalid header with every row
 	}
 }
 

@@ -90,7 +90,7 @@ type csvDecoder[V any] struct {
 	text    bytes.Reader
 	buffer  *bufio.Reader // reads text
 	fields  *csv.Reader   // reads buffer
-	// The first entry sets either rows or badHeader.
+	// rows decodes the rows once the header has been read. If the header is invalid, badHeader holds the error instead.
 	rows      *csvutil.Decoder
 	badHeader error
 }

@@ -78,7 +78,7 @@ func decompress(in *bufio.Reader) (io.Reader, error) {
 	if start, err := in.Peek(1); err != nil || start[0] != magic[0] {
 		return in, err
 	}
-	if start, _ := in.Peek(2); string(start) != magic { // the next read repeats an error
+	if start, _ := in.Peek(2); string(start) != magic { // ignore errors, which the next read will return again
 		return in, nil
 	}
 	return gzip.NewReader(in)
@@ -141,7 +141,7 @@ func (s *Source[K, V]) readPipe(ctx context.Context, from pipePosition, out sour
 			return err
 		}
 		if len(entries) >= cap(p.incoming) {
-			held.update(nil) // a long load is no problem while the writer keeps the buffer full
+			held.update(nil) // rows are still pouring in, so don't warn about the wait
 		}
 		missing := s.missingFromPipe(p, out.Host().Table)
 		held.update(missing)

@@ -11,7 +11,8 @@ import (
 
 const (
 	positionVersion = 1
-	// headBytes and tailBytes say how much of a file's content a cursor verifies. Stored positions depend on them.
+	// A cursor recognizes its file by hashing the first headBytes and the last tailBytes that it has read. Changing these
+	// sizes would invalidate stored positions.
 	headBytes = 8 << 10
 	tailBytes = 1 << 10
 )
@@ -35,7 +36,8 @@ type cursor struct {
 	Stamp stamp
 	// Offset and Lines count the uncompressed bytes and the line endings that have been read.
 	Offset, Lines int64
-	// First covers the file's first entry, and Head covers up to headBytes of what has been read.
+	// First is the hash of the file's first entry. Head is the hash of up to headBytes from the start of what has been
+	// read.
 	First, Head prefix
 	// Tail is the hash of up to tailBytes before Offset.
 	Tail uint64

@@ -19,7 +19,8 @@ const (
 	pollInterval = 100 * time.Millisecond
 	// checkpointBytes is the amount of input between two checkpoints within a file.
 	checkpointBytes = 256 << 10
-	// stampResolution is the coarsest resolution of modification times. A younger file can change and keep its stamp.
+	// stampResolution is the coarsest resolution that file systems use for modification times. A file that was modified
+	// more recently than this can change again without getting a new time.
 	stampResolution = 2 * time.Second
 )
 
@@ -78,7 +79,7 @@ func (r *reader[K, V]) pass(ctx context.Context) error {
 		if err := r.out.Clear(time.Time{}); err != nil {
 			return err
 		}
-		r.stored = nil // the deletions need a checkpoint
+		r.stored = nil // force a checkpoint, so that the deletions are committed
 		files, err = r.tracker.scan()
 	}
 	if err != nil {
@@ -143,7 +144,7 @@ func (r *reader[K, V]) readFile(ctx context.Context, f *diskFile, listing []*dis
 	if xxhash.Sum64(rest.tail) != c.Tail {
 		return errRotated
 	}
-	if c.Offset == 0 { // there is no tail that would show a truncation since the scan
+	if c.Offset == 0 { // there is no tail to check yet, so detect a truncation by the head
 		if head, _ := split.in.Peek(len(f.head)); !bytes.Equal(head, f.head) {
 			return errRotated
 		}

@@ -12,9 +12,10 @@ import (
 )
 
 const (
-	// maxEntry leaves room for a key within the 1 MiB that brokers accept by default.
+	// maxEntry is the maximum size of a line or CSV row. It leaves room for a key within the 1 MiB that brokers accept by
+	// default.
 	maxEntry = 1_000_000
-	// excerptBytes is how much of a longer entry goes to the error policy.
+	// excerptBytes is how much of an oversized entry is passed to the error policy.
 	excerptBytes = 1 << 10
 	bufferBytes  = 64 << 10
 )
@@ -37,13 +38,14 @@ type entry struct {
 // splitter cuts a stream into entries.
 type splitter struct {
 	in        *bufio.Reader
-	separator byte // as in format
+	separator byte // the CSV separator, or 0 for other formats
 	// offset and lines count the bytes and line endings of all entries so far.
 	offset, lines int64
 	checksum      uint32 // of the bytes before offset
 	// raw is the last entry with its line ending. It holds only the start and the end of an entry that is too long.
 	raw []byte
-	// putBack is text that was taken from in, but must be split again. ended is set once in has returned io.EOF.
+	// putBack holds text that was already read from s.in, but must be split again. ended is set once s.in has returned
+	// io.EOF.
 	putBack []byte
 	ended   bool
 	// isComplete is asked at the end of the stream. It returns false if a writer may still add to the last entry.

@@ -52,7 +52,7 @@ type tracker struct {
 	scanned bool
 	// patternChanged is set while the cursors come from a run with a different pattern.
 	patternChanged bool
-	// copies holds the paths that have been reported as copies.
+	// copies holds the paths that have been skipped as copies, so that each is logged only once.
 	copies map[string]bool
 	// lost counts the files that were abandoned with a warning.
 	lost int
@@ -193,7 +193,7 @@ func (t *tracker) matchVanished(files []*diskFile) error {
 	_, err := match(t.vanished, files) // handleLost has already reported the files that don't return
 	for _, f := range files {
 		writtenAgain := f.cursor != nil && f.cursor.Stamp.Size == f.stamp.Size && f.cursor.Stamp.Modified != f.stamp.Modified
-		if writtenAgain { // today's export can be the same as yesterday's
+		if writtenAgain { // a new export with the same content is still new input
 			f.cursor = nil
 		}
 	}
@@ -427,11 +427,11 @@ func (t *tracker) verify(files []*diskFile) error {
 		case after == nil || after.stamp.Inode != f.stamp.Inode || after.stamp.Size < f.stamp.Size:
 			return errRotated
 		case after.stamp == f.stamp && f.age > stampResolution:
-			continue // any write to a file of this age would have changed its stamp
+			continue // unchanged: any write to a file this old would have changed its stamp
 		case after.stamp != f.stamp && f.cursor == nil && hasEarlierStage(f, files):
 			return errRotated // it may be a copy that we saw before it was complete
 		case f.cursor != nil && f.cursor.Settled && f.cursor.Stamp == f.stamp:
-			return errRotated // it was recognized only by its stamp
+			return errRotated // it was matched only by its stamp, which may no longer be valid
 		default:
 			if err := f.checkHead(); err != nil {
 				return err

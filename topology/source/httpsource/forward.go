@@ -25,11 +25,12 @@ const (
 	readerHeader = "Leat-Reader"
 	// proofHeader carries the server's secret (see position.Proof) in the response to a forwarded request.
 	proofHeader = "Leat-Proof"
-	// lookupInterval is the shortest time between two lookups of the reader.
+	// lookupInterval is the minimum time between two lookups of the process that runs Source.Read.
 	lookupInterval = 250 * time.Millisecond
 )
 
-// position says which process stores the requests.
+// position is the source's stored position. It identifies the process that runs Source.Read, called the reader, so
+// that other processes can forward their requests to it.
 type position struct {
 	Version int    `json:"http"`
 	Reader  string `json:"reader"`
@@ -61,7 +62,7 @@ func (o options) advertised(listening *net.TCPAddr) string {
 	own := *listening
 	if own.IP.IsUnspecified() {
 		own.IP = net.IPv4(127, 0, 0, 1)
-		addresses, _ := net.InterfaceAddrs() // if loopback isn't enough, a failed forward names the option Advertise
+		addresses, _ := net.InterfaceAddrs() // on error, use loopback; if forwarding then fails, its error suggests Advertise
 		for _, address := range addresses {
 			if network, ok := address.(*net.IPNet); ok && network.IP.IsGlobalUnicast() {
 				own.IP = network.IP
@@ -147,7 +148,7 @@ func (f *forwarder) send(ctx context.Context, reader position, key string, body 
 	}
 	r.Header.Set(readerHeader, reader.Reader)
 	r.Header.Set("Authorization", "Bearer "+forwardingToken(f.token, reader.Proof))
-	if key != "" { // net/http may repeat a request that has this header, even if it is empty
+	if key != "" { // never send an empty key, because net/http may retry any request with this header
 		r.Header.Set(keyHeader, key)
 	}
 	response, err := f.transport.RoundTrip(r)

@@ -130,7 +130,7 @@ func (s *Source[K, V]) Read(ctx context.Context, from []byte, out source.Output[
 	defer s.server.reading.Store(false)
 	err = s.commit(nil, keys, out) // tells the other processes where to forward their requests
 	for err == nil {
-		// A request only becomes input when this loop accepts it, so there is never a backlog.
+		// A request only becomes input when this loop accepts it, so the source is always caught up.
 		if err := out.CaughtUp(time.Now()); err != nil {
 			return err
 		}

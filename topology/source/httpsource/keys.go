@@ -37,7 +37,8 @@ type notebook interface {
 	Notes() (map[string][]byte, error)
 }
 
-// keyMemory remembers the most recent idempotency keys. It lasts for one Read, so a failed commit leaves nothing in it.
+// keyMemory remembers the most recent idempotency keys. Each Read reloads it from the committed notes, so keys from a
+// failed commit are forgotten.
 type keyMemory struct {
 	notes      notebook
 	limit      int

@@ -40,7 +40,7 @@ type request struct {
 	key     string
 	body    []byte
 	records int
-	done    chan answer // has room for the answer, because the client may have left
+	done    chan answer // buffered, so that answering doesn't block if the client has left
 }
 
 // answer is a response. Its text is JSON for status 200, and otherwise an explanation.
@@ -161,7 +161,7 @@ func (s *server) answer(w http.ResponseWriter, r *http.Request) answer {
 	meantFor := r.Header.Get(readerHeader)
 	switch {
 	case meantFor != "" && meantFor != s.id:
-		return noReader // it was forwarded to an earlier process at this address
+		return noReader // the request was meant for a previous process at this address
 	case !s.authorized(r):
 		w.Header().Set("WWW-Authenticate", "Bearer")
 		return answer{http.StatusUnauthorized, "the token is missing or wrong: send the header Authorization: Bearer TOKEN"}
@@ -190,7 +190,7 @@ func (s *server) answer(w http.ResponseWriter, r *http.Request) answer {
 	case meantFor == "":
 		return s.forwarder.forward(ctx, r.Header.Get(keyHeader), body)
 	}
-	return noReader // a request is forwarded only once
+	return noReader // never forward a request twice, to avoid loops
 }
 
 func (s *server) authorized(r *http.Request) bool {

@@ -21,7 +21,8 @@ import (
 // Stream returns a source that reads a stream from its oldest message on. A record's key is the message's subject, and its
 // time is when NATS stored the message. Use the options for credentials and TLS.
 func Stream[V any](url, stream string, values serde.Serde[V], options ...nats.Option) source.Source[string, V] {
-	// A server can come back with different messages. So Leat reconnects by calling Read, which verifies the position.
+	// Disable automatic reconnects, because a restarted server may have different messages. Leat calls Read again
+	// instead, which verifies the position.
 	return &jetStream[V]{url: url, name: stream, values: values, options: append(slices.Clip(options), nats.NoReconnect())}
 }
 
@@ -31,7 +32,8 @@ type jetStream[V any] struct {
 	options   []nats.Option
 }
 
-// position identifies the last message read. The time reveals a sequence number that was used again.
+// position identifies the last message read. A recreated stream reuses sequence numbers, so the position includes the
+// message's time to detect that.
 type position struct {
 	Version  int       `json:"nats"`
 	Sequence uint64    `json:"sequence"`
@@ -70,7 +72,7 @@ type reader[V any] struct {
 	stream   jetstream.Stream
 	consumer jetstream.Consumer
 	at       position
-	received uint64 // the number of messages from the consumer
+	received uint64 // messages received so far, to detect any that were lost in transit
 }
 
 func (r *reader[V]) subscribe(ctx context.Context, js jetstream.JetStream) (err error) {

@@ -31,7 +31,8 @@ type column struct {
 	Large     bool // values of this type are routinely stored out of line (TOAST)
 }
 
-// A deferrable primary key doesn't count, because two rows can have the same key in the middle of a transaction.
+// selectColumns lists a table's columns. It ignores a deferrable primary key, because two rows can then have the same
+// key in the middle of a transaction.
 const selectColumns = `SELECT attname, attnum, atttypid, a.xmin::text,
 		EXISTS (SELECT FROM pg_constraint WHERE conrelid = attrelid AND contype = 'p' AND NOT condeferrable AND attnum = ANY (conkey)),
 		attgenerated <> '', typstorage IN ('x', 'e')
@@ -68,8 +69,9 @@ type publication struct {
 	complete bool   // it publishes all changes of the table, and nothing else
 }
 
-// Changes must be published under the names of their partitions, because otherwise the server omits a partition's TRUNCATE.
-// to_jsonb reads the row filter and the column list, which older servers don't have.
+// selectPublication returns the publication's version, and whether it publishes exactly the table's changes. It
+// rejects pubviaroot, with which the server omits a partition's TRUNCATE. It reads the row filter and column list
+// through to_jsonb, because older servers lack those catalog columns.
 const selectPublication = `SELECT coalesce(string_agg(concat(p.xmin, ' ', r.oid), ' ' ORDER BY r.oid), ''),
 		bool_and(pubinsert AND pubupdate AND pubdelete AND pubtruncate AND NOT pubviaroot AND prrelid IS NOT DISTINCT FROM $2
 			AND to_jsonb(r) ->> 'prqual' IS NULL AND to_jsonb(r) ->> 'prattrs' IS NULL) IS TRUE

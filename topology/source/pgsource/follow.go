@@ -87,7 +87,8 @@ func (f *follower) start(ctx context.Context) error {
 		PluginArgs: []string{"proto_version '1'", "publication_names '" + f.slot + "'"},
 	}
 	startErr := pglogrepl.StartReplication(ctx, f.conn, f.slot, f.position.Last.CommitLSN, options)
-	// If the slot is ahead, the server silently starts there. Check that now, when nobody else can move the slot.
+	// If the slot is ahead of our position, the server silently starts there and skips changes. Check for that now that
+	// we hold the slot, so that nobody else can move it.
 	confirmed, err := f.checkSlot(ctx)
 	if err != nil {
 		return err

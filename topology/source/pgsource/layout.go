@@ -13,14 +13,15 @@ import (
 // value, or swapping in another table. The source detects them all in the same way. It keeps the layout in its position, and
 // compares it with the catalog when it starts and while it runs.
 type layout struct {
-	// Table, Publication and Columns must never change. Columns covers the primary key and the columns that the program reads.
+	// A change to Table, Publication or Columns requires a new snapshot. Columns covers the primary key and the columns
+	// that the program reads.
 	Table                uint32
 	Publication, Columns uint64
 	// Definitions changes with any ALTER COLUMN, such as SET DEFAULT. Files changes with any rewrite, such as VACUUM FULL.
 	// Either is harmless alone. Together they are the only trace of an ALTER COLUMN ... USING that keeps the type.
 	Definitions uint64
 	Files       members
-	// New partitions and enum values may appear, but existing ones must stay as they are.
+	// Adding a partition or an enum value is fine, but changing or removing an existing one requires a new snapshot.
 	Partitions, EnumValues members
 }
 

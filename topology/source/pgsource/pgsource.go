@@ -93,7 +93,8 @@ var sessionSettings = map[string]string{
 	// These fix the text format of values.
 	"client_encoding": "UTF8", "datestyle": "ISO", "timezone": "UTC", "intervalstyle": "postgres",
 	"extra_float_digits": "3", "bytea_output": "hex",
-	// A snapshot can take hours. If a policy would hide some of its rows, it must fail.
+	// Disable timeouts, because a snapshot can take hours. With row_security off, a query fails instead of silently
+	// hiding rows.
 	"statement_timeout": "0", "idle_in_transaction_session_timeout": "0", "row_security": "off",
 	// A suspended process holds the slot for this long, while its successor waits.
 	"wal_sender_timeout": "30s",

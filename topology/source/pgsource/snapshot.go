@@ -50,7 +50,7 @@ func (r *reader) snapshot(ctx context.Context) error {
 	if err := r.checkpoint(); err != nil {
 		return err
 	}
-	if err := r.out.CaughtUp(began); err != nil { // ends the snapshot, so that a TRUNCATE will keep its own time
+	if err := r.out.CaughtUp(began); err != nil { // end the snapshot, so that a later TRUNCATE isn't backdated to its start
 		return err
 	}
 	return r.out.Commit() // follow starts from a committed position

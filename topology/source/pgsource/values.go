@@ -45,7 +45,7 @@ func newParser(t reflect.Type, c pgmap.Type) parser {
 			v.Set(reflect.New(t.Elem()))
 			return v.Elem()
 		})
-	case t.PkgPath() == "database/sql" && strings.HasPrefix(t.Name(), "Null"): // their Scan methods would round
+	case t.PkgPath() == "database/sql" && strings.HasPrefix(t.Name(), "Null"): // bypass their Scan methods, which would round
 		return nullable(newParser(t.Field(0).Type, c), func(v reflect.Value) reflect.Value {
 			v.FieldByName("Valid").SetBool(true)
 			return v.Field(0)
@@ -325,7 +325,7 @@ func parseDuration(text []byte, v reflect.Value) error {
 // arrayParser returns the parser for a slice. Nested slices are further dimensions, unless they fit the element type, as
 // []byte fits bytea.
 func arrayParser(t reflect.Type, c pgmap.Type) parser {
-	if c.OID == pgtype.BoxOID { // boxes are separated by semicolons
+	if c.OID == pgtype.BoxOID { // unsupported, because box arrays use semicolons as separators
 		return nil
 	}
 	c.Array = false

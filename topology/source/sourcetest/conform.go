@@ -53,7 +53,7 @@ func (c Case[K, V]) crashAt(t testing.TB, step int) (reached bool, err error) {
 		state = r.State()
 		switch {
 		case errors.Is(err, errCrashed):
-			reached = !caughtUp // an idle source can take further steps forever
+			reached = !caughtUp // stop once caught up, because an idle source never runs out of steps
 		case err != nil:
 			return false, fmt.Errorf("run %d of the source has failed: %w", run, err)
 		case !c.matches(state.Records):

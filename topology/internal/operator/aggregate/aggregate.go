@@ -43,17 +43,18 @@ type Windows struct {
 	// windows.
 	Size, Advance, Grace int64
 	// Closing is how long a session or sliding window accepts records after its end. Keep is how long the operator needs
-	// the window after its end.
+	// the window after its end, which can be longer because new sliding windows are derived from closed ones.
 	Closing, Keep int64
 	// Retention is how long the store keeps rows.
 	Retention int64
 	// Idle is how long the input must be idle before windows close by wall time. Zero disables this.
 	Idle int64
-	// BehindClock is set if an upstream operator can emit records in response to wall time.
+	// BehindClock is set if an upstream operator can emit records in response to wall time. Empty input topics then don't
+	// prove that the aggregation is idle.
 	BehindClock bool
-	// Calendar is set for calendar windows. Size and Advance are then longer than any of them.
+	// Calendar is set for calendar windows. These vary in length, so Size and Advance are then only upper bounds.
 	Calendar *plan.Calendar
-	// Sessions or Sliding is set for these kinds of windows.
+	// Sessions is set for session windows, and Sliding for sliding windows.
 	Sessions, Sliding bool
 }
 
@@ -112,9 +113,10 @@ func Keyed[R, K, V, A any](spec Aggregation[R, K, V, A], i *run.Instance, n *gra
 	})
 }
 
-// ForTask returns a copy of spec with its functions bound to a task. The returned Step also merges partial
-// aggregates. In an isolating task (see plan.Context.Isolating), a failed step leaves the aggregate unchanged, and a
-// step fails if its result can't be stored.
+// ForTask returns a copy of spec with its functions bound to a task. The returned Step also merges partial aggregates.
+//
+// While the task is reprocessing records to find the one that failed (see plan.Context.Isolating), the Step is
+// stricter: it fails if its result can't be stored, and a failure leaves the aggregate unchanged.
 func ForTask[R, K, V, A any](spec Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) Aggregation[R, K, V, A] {
 	if spec.StepIn != nil {
 		spec.Step = spec.StepIn(i)

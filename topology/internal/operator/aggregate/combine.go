@@ -48,7 +48,7 @@ func Combine[K, V, A any](keys run.Serde[K], values run.Serde[A], step Step[K, V
 		}
 		single := write.(run.Sink[K, V])
 		null := run.NullCheck[A]()
-		var aggregates []A // by the index of the entry
+		var aggregates []A // parallel to the combiner's entries
 		c := newCombiner(i, n, w, int(unsafe.Sizeof(*new(A))))
 		c.encode = func(dst []byte, entry int) ([]byte, error) {
 			if null.IsNull(aggregates[entry]) {
@@ -82,15 +82,15 @@ func Combine[K, V, A any](keys run.Serde[K], values run.Serde[A], step Step[K, V
 type combiner struct {
 	i    *run.Instance
 	node *graph.Node
-	// encode appends the aggregate of an entry. It returns nil for a null aggregate, which adds nothing. forget removes all
-	// aggregates, see emptied.
+	// encode appends an entry's aggregate to dst, or returns nil if the aggregate is null. forget discards all
+	// aggregates, and also frees their memory if release is set.
 	encode func(dst []byte, entry int) ([]byte, error)
 	forget func(release bool)
 
 	windows Windows
 	lag     run.Lag
-	// pane is the pane that contains the most recent record. Records in this pane are late once partition time reaches
-	// closes.
+	// pane is the time span around the most recent record in which all records belong to the same windows. Those records
+	// are late once partition time reaches closes.
 	pane   run.Window
 	closes int64
 
@@ -101,7 +101,8 @@ type combiner struct {
 	entries []partialEntry
 	index   map[string]int
 	keys    []byte
-	// entrySize is an entry's size in memory. valueSize is the average size of an encoded aggregate at the last flush.
+	// The combiner flushes early when its estimated memory exceeds limit. The estimate uses entrySize, an entry's size in
+	// memory, and valueSize, the average size of an encoded aggregate at the last flush.
 	entrySize, valueSize, limit int
 
 	out   plan.Record
@@ -165,11 +166,11 @@ func (c *combiner) find() (entry int, found bool) {
 		return entry, c.entries[entry].records > 0
 	}
 	if len(c.entries) == 0 {
-		c.i.Ctx.Changed() // the record may come from a timer, which the task would not commit otherwise
+		c.i.Ctx.Changed() // request a commit, which a record from a timer wouldn't trigger by itself
 	}
 	c.keys = append(c.keys, c.key...)
 	kept := c.keys[len(c.keys)-len(c.key):]
-	c.index[unsafe.String(&kept[0], len(kept))] = len(c.entries) // the bytes stay as they are until the index is cleared
+	c.index[unsafe.String(&kept[0], len(kept))] = len(c.entries) // safe: these bytes don't change until the index is cleared
 	c.entries = append(c.entries, partialEntry{key: kept[:length]})
 	return len(c.entries) - 1, false
 }

@@ -26,7 +26,8 @@ type Timed[V any] struct {
 type position struct {
 	timestamp int64
 	turn      plan.Turn
-	// step is the number that would be appended to the turn's path if the record were written to a topic.
+	// step orders records with the same turn. It is the number that the task would add to the turn's path if it wrote the
+	// record to a topic.
 	step uint64
 }
 

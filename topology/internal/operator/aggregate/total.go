@@ -20,7 +20,7 @@ import (
 // (Demmel and Nguyen, "Parallel Reproducible Summation", 2015).
 type Total struct {
 	count int64
-	// places has the sums of the digits at top, top-1 and top-2.
+	// places holds the digit sums for the places top, top-1 and top-2. top is the highest place that any number has used.
 	places [3]int128
 	top    uint8
 	// special records whether +Inf, -Inf or NaN was added.
@@ -30,7 +30,7 @@ type Total struct {
 const (
 	hasPlusInf = 1 << iota
 	hasMinusInf
-	hasNaN = hasPlusInf | hasMinusInf // these two also add up to NaN
+	hasNaN = hasPlusInf | hasMinusInf // NaN needs no bit of its own, because +Inf plus -Inf is NaN
 )
 
 // leastExponent is the exponent of the smallest positive float64, which is the unit of place 0.
@@ -69,7 +69,7 @@ func (t *Total) AddInteger(magnitude uint64, negative bool) {
 	t.add(magnitude, -leastExponent, negative)
 }
 
-// add adds magnitude << shift units of place 0.
+// add adds magnitude × 2^shift times the smallest float64, or subtracts that amount if negative is set.
 func (t *Total) add(magnitude uint64, shift int, negative bool) {
 	t.count++
 	for n, digit := range [2]uint64{magnitude << (shift % 64), magnitude >> (64 - shift%64)} {
@@ -140,7 +140,7 @@ func (t *Total) rounded() (fraction float64, exponent int) {
 	zeros := bits.LeadingZeros64(words[3])
 	leading := words[3]<<zeros | words[2]>>(64-zeros)
 	if words[2]<<zeros|words[1]|words[0] != 0 {
-		leading |= 1 // keep the conversion from rounding this as a tie
+		leading |= 1 // nonzero bits were cut off, so the value must not be rounded as an exact tie
 	}
 	return sign * float64(leading), exponent - zeros
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
-// backlogPerCall limits the records in an asynchronous operator to a multiple of its concurrency.
-// The operator reads ahead to find other keys while some are busy.
+// backlogPerCall is how many records may wait for each concurrent call. Records with the same key are handled one at
+// a time, so the operator has to read ahead to find enough different keys.
 const backlogPerCall = 16
 
 // Async describes an operator whose function runs outside of the task.
@@ -27,8 +27,8 @@ type Async[K, V, R any] struct {
 	F           func(context.Context, *run.Record[K, V]) (R, error)
 }
 
-// caller keeps each record in its backlog until the result is emitted. So a commit contains either
-// the record or its result, and never waits for a call.
+// caller runs an [Async] operator in one task. It keeps each record in its backlog until the result is emitted. A
+// commit therefore contains either the record or its result, and never has to wait for a call.
 type caller[K, V, R any] struct {
 	*backlog.Backlog[K, V]
 	spec Async[K, V, R]
@@ -65,7 +65,7 @@ func (c *caller[K, V, R]) Open() error {
 func (c *caller[K, V, R]) Punctuate() error { return nil }
 
 func (c *caller[K, V, R]) Flush() error {
-	for e := c.All.Front(); e != nil; e = e.Next() { // an upstream call may have delivered these out of time order
+	for e := c.All.Front(); e != nil; e = e.Next() { // report every record, because the first one isn't always the oldest
 		c.ctx.Calling(e.Value.(*backlog.Waiter).WallTime)
 	}
 	return c.Backlog.Flush()

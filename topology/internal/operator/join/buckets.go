@@ -35,7 +35,7 @@ func (b *buckets) openBuckets(cache *stores.WindowCache) error {
 	return cache.OpenClock()
 }
 
-// flushBuckets writes the length and the clock, and deletes the buckets that have expired.
+// flushBuckets stores the bucket length and the join's clock, and deletes the buckets that have expired.
 func (b *buckets) flushBuckets(cache *stores.WindowCache) error {
 	if b.stored != b.bucket && len(cache.Pages) > 0 {
 		b.stored = b.bucket

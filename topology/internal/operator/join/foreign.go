@@ -81,7 +81,8 @@ func (SubscriptionSerde) Decode(src []byte) (Subscription, error) {
 	return Subscription{}, fmt.Errorf("%w: it has %d bytes", errSubscription, len(src))
 }
 
-// Rows creates the operator that subscribes the rows of A to their foreign keys. Its store has the foreign key of each row.
+// Rows creates the operator that sends each row of A to the task that owns its foreign key. It stores each row's
+// foreign key, so that it can notify the previous owner when that key changes or the row is deleted.
 func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) any {
 	next := run.Next[FK, Subscription](i, n)
 	out := new(run.Record[FK, Subscription])

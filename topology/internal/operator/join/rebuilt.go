@@ -9,9 +9,11 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// An outer join owes each record a result, even across a rebuild. Suppose that the join is widened from 10 to 20 minutes,
-// and an order's payment came 15 minutes before the order. At the cutover, the previous join was still waiting for a
-// partner. The rebuilt join has found one, but a rebuild emits nothing. So the task emits such pairs when it starts.
+// A left or outer join owes each record a result, even across a rebuild.
+//
+// Suppose that a deploy widens the join from 10 to 20 minutes, and an order's payment came 15 minutes before the
+// order. The previous join hasn't emitted the order, because it is still waiting for a partner. The rebuilt join has
+// paired the two, but a rebuild emits nothing. The order would be lost, so the task emits such pairs when it starts.
 
 // owedRecord identifies the records of one key for which the previous join hadn't emitted a result.
 type owedRecord struct {
@@ -19,10 +21,11 @@ type owedRecord struct {
 	isSecond  bool
 }
 
-// EmitRows implements [run.RowSource]. A join's results are a stream, which has no rows.
+// EmitRows implements [run.RowSource]. It emits nothing, because the join's results are a stream rather than a table.
 func (j *streamJoiner[K, A, B, R]) EmitRows([]byte, func([]byte) bool) error { return nil }
 
-// EmitDifferences implements [run.RowSource]. It emits the owed pairs in one step.
+// EmitDifferences implements [run.RowSource]. It emits the pairs that the rebuild found for records that were still
+// waiting in the previous join. It can't be interrupted partway.
 func (j *streamJoiner[K, A, B, R]) EmitDifferences(previous run.Previous, _ []byte, stop func([]byte) bool) error {
 	owed, err := readOwed(previous, j.cache.Clock.Key, j.second.only != nil)
 	if err != nil || stop(nil) {
@@ -36,7 +39,7 @@ func (j *streamJoiner[K, A, B, R]) EmitDifferences(previous run.Previous, _ []by
 	return nil
 }
 
-// readOwed returns the owed records by key.
+// readOwed returns the records for which the previous join hadn't emitted a result yet, grouped by encoded key.
 func readOwed(previous run.Previous, clockKey []byte, secondWaits bool) (map[string]map[owedRecord]bool, error) {
 	clock, _, err := stores.ReadClockRow(previous, clockKey)
 	if err != nil {
@@ -64,7 +67,7 @@ func readOwed(previous run.Previous, clockKey []byte, secondWaits bool) (map[str
 	return owed, err
 }
 
-// emitOwed emits those of a key's pairs that include an owed record.
+// emitOwed emits the pairs for the encoded key raw in which at least one record is listed in owed.
 func (j *streamJoiner[K, A, B, R]) emitOwed(raw []byte, owed map[owedRecord]bool) error {
 	var all joinRows[A, B]
 	for _, p := range j.cache.Pages {

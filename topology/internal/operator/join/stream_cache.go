@@ -14,19 +14,20 @@ import "github.com/leatlog/leat/topology/internal/run/stores"
 type rowLeases struct {
 	// inputBytes is the total size of the records that the join has received since it was opened.
 	inputBytes int64
-	// leastCached is the smallest that the cache has been since the last release.
+	// leastCached is the cache's smallest size since rows were last released. flushRows measures growth from this size.
 	leastCached int
 }
 
 const (
 	// leasesPerCache is the ratio between the cache's limit and a short lease.
 	leasesPerCache = 256
-	// manyPartners is the minimum number of partners that earns a lookup a long lease. With six records per key and
-	// stream, short leases cost a join 50% more CPU time.
+	// manyPartners is how many partners a lookup must find in a row to give that row a long lease. Without long leases, a
+	// join with six records per key and stream takes 50% more CPU time.
 	manyPartners = 3
 )
 
-// renewLease notes that the join has used a row, and how many partners it has found there.
+// renewLease extends a row's time in the cache after a use. partners is the number of partners that the join found in
+// the row.
 func (j *streamJoiner[K, A, B, R]) renewLease(rows *joinRows[A, B], partners int) {
 	lease := int64(j.cache.Limit)
 	if partners < manyPartners {

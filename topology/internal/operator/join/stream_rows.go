@@ -27,8 +27,8 @@ type joinRecord[V any] struct {
 	timestamp int64
 	// value is valid if decoded is set. A record from the store is decoded only when a result needs it.
 	value V
-	// encoded is the value as its serde writes it. A row is written whenever one of its records changes, but
-	// each record is encoded once.
+	// encoded caches the serialized value. The whole row is rewritten whenever one of its records changes, and this
+	// avoids encoding the other records again.
 	encoded []byte
 	decoded bool
 	// joined is set once the record has found a partner.
@@ -60,7 +60,7 @@ type joinRows[A, B any] struct {
 	b []joinRecord[B]
 	// size is the size of the encoded records.
 	size int
-	// leasedUntil says how long the row stays cached, see [rowLeases]. It isn't stored.
+	// leasedUntil is the value of rowLeases.inputBytes up to which the row stays cached. It isn't stored.
 	leasedUntil int64
 }
 
@@ -98,7 +98,7 @@ func between[V any](list []joinRecord[V], from, to int64) []joinRecord[V] {
 		if r.timestamp < timestamp {
 			return -1
 		}
-		return 1 // never equal, to find the first of several
+		return 1 // never report equality, so that the search finds the first record with this timestamp
 	}
 	begin, _ := slices.BinarySearchFunc(list, from, order)
 	end, _ := slices.BinarySearchFunc(list, to+1, order)
@@ -143,7 +143,7 @@ func (s joinRowsSerde[A, B]) Decode(src []byte) (*joinRows[A, B], error) {
 			return nil, err
 		}
 	}
-	if s.instance.ReadsBack { // a test should notice a broken serde even if no partner arrives
+	if s.instance.ReadsBack { // decode eagerly, so that a test notices a broken serde even if no partner arrives
 		return rows, rows.decode(s.a, s.b)
 	}
 	return rows, nil

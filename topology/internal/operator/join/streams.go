@@ -22,8 +22,8 @@ type StreamJoin[K, A, B, R any] struct {
 	// A record of the second stream is a partner if it is at most Before milliseconds earlier and After
 	// milliseconds later than the record of the first stream.
 	Before, After, Grace int64
-	// Both returns the result for two partners. OnlyA and OnlyB return the result for a record without a
-	// partner, or are nil.
+	// Both computes the result for two partners. OnlyA and OnlyB compute the result for an unmatched record from the
+	// first and second stream. They are nil if the join drops such records.
 	Both  func(A, B) R
 	OnlyA func(A) R
 	OnlyB func(B) R
@@ -76,15 +76,16 @@ type streamJoiner[K, A, B, R any] struct {
 	overflow map[fullKey]int64
 	// due holds the records that will be emitted unmatched unless a partner arrives in time.
 	due timers.MinHeap[dueRecord]
-	// pendingDrops counts, by row start, the unmatched records that have no result without a partner, as in an inner join.
-	// They are reported as dropped when their rows expire.
+	// pendingDrops counts the records that will be dropped unless they find a partner, as in an inner join. It is keyed
+	// by row start, because the drops are reported when those rows expire.
 	pendingDrops map[int64]int
 	next         *run.Outlet[K, R]
 	out          run.Record[K, R]
 	raw          []byte
 }
 
-// fullKey is a key that has several rows in a bucket.
+// fullKey identifies a key whose first row in a bucket is full. start is the bucket's start, and raw is the encoded
+// key.
 type fullKey struct {
 	start int64
 	raw   string
@@ -151,7 +152,8 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	i := j.cache.I
 	closes := r.Time.UnixMilli() + j.spec.Grace + 1
 	late := j.cache.Clock.Reached(closes)
-	// A record can be in time for its own partition and still miss its partners, if the watermark has skipped that partition as idle.
+	// Even a record that isn't late can miss its partners: if its partition was idle, the watermark has advanced without
+	// it.
 	pastDeadline := s.deadline(r.Time.UnixMilli(), j.spec.Grace) < j.cache.Clock.Time
 	switch {
 	case s.NoValue(r):
@@ -261,8 +263,8 @@ func (j *streamJoiner[K, A, B, R]) EmitOpen() error {
 	return nil
 }
 
-// rowFor returns the row for a record of the current key: the first one of its bucket that is not full.
-// A bucket has at most one row per millisecond, so its last row takes all remaining records.
+// rowFor returns the row to which a record of the current key is added: the first row in its bucket that isn't full.
+// Overflow rows are stored 1 ms apart, so a bucket can run out of them. Its last row then takes all remaining records.
 func (j *streamJoiner[K, A, B, R]) rowFor(timestamp int64, size int) (*stores.Entry, error) {
 	first := max(0, timestamp) / j.bucket * j.bucket
 	start := first
@@ -374,7 +376,7 @@ func await[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, 
 		return
 	}
 	for _, r := range *s.mine(rows) {
-		// Records that were due at the last flush were emitted then.
+		// Skip records whose deadline has passed, because they were emitted before the last flush.
 		if deadline := s.deadline(r.timestamp, j.spec.Grace); !r.joined && deadline >= j.cache.Clock.Time {
 			j.due.Push(dueRecord{deadline, r.timestamp, s.second, start, raw})
 		}
@@ -425,7 +427,7 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 	p := j.cache.PageAt(d.start)
 	e := p.Entries[d.raw]
 	if e == nil {
-		if j.cache.Full() { // a jump of the watermark can load every row
+		if j.cache.Full() { // a watermark jump can make every row due, so keep the cache within its limit
 			if err := j.relieve(); err != nil {
 				return err
 			}
@@ -448,7 +450,7 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 		if r.joined {
 			continue
 		}
-		if until, some := j.cache.I.PartialUntil(j.node); some && r.timestamp <= until { // its partner may have come before the join was added
+		if until, some := j.cache.I.PartialUntil(j.node); some && r.timestamp <= until { // its partner may predate the join, so don't call it unmatched
 			j.cache.I.Ctx.Dropped(j.node.Name, plan.DropPartial, nil)
 			continue
 		}

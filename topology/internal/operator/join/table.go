@@ -62,7 +62,7 @@ func joinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, boo
 //go:noinline
 func JoinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, bool) R) run.Compile {
 	return joinTable(spec, left, f, func(i *run.Instance, n *graph.Node, in *run.Inlet[K, V]) finder[K, V, T] {
-		var table stores.Lookup[K, T] // compiled after this operator
+		var table stores.Lookup[K, T] // resolved on first use, because the table is compiled after this operator
 		countMiss := i.MissCounter(n)
 		return func(r *run.Record[K, V]) (value T, found, noKey bool, err error) {
 			if in.NoKey(r) {
@@ -87,7 +87,7 @@ func JoinGlobal[K, V, G, T, R any](spec run.Input[K, V], topic string, keys run.
 	return joinTable(spec, left, f, func(i *run.Instance, _ *graph.Node, in *run.Inlet[K, V]) finder[K, V, T] {
 		rows := i.Ctx.Global(topic)
 		null := run.NullCheck[G]()
-		// see plan.Recoder
+		// A global table re-encodes its keys with the default serde (see plan.Recoder), so lookups must use that serde too.
 		keys := serde.Bind(keys, serde.Place{})
 		values := serde.Bind(values, plan.PlaceOf(i.Registry, topic, false))
 		var raw, stored []byte

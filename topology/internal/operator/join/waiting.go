@@ -117,8 +117,8 @@ func (j *waitingJoiner[K, V, T, R]) join(r *run.Record[K, V]) (done bool, err er
 	return true, j.next.Send(&j.out)
 }
 
-// joinWaiting joins a record taken from the queue. The inlet's panic guard doesn't cover such records, so joinWaiting
-// recovers from panics itself when the task is isolating.
+// joinWaiting joins a record taken from the queue. Such a record bypasses the inlet, which normally catches panics
+// while the task searches for a failed record (see plan.Context.Isolating). So joinWaiting catches them itself.
 func (j *waitingJoiner[K, V, T, R]) joinWaiting(r *run.Record[K, V]) (done bool, err error) {
 	if j.ctx.Isolating() {
 		defer func() {
@@ -188,7 +188,7 @@ func (j *waitingJoiner[K, V, T, R]) Hold(w plan.Watermark) plan.Watermark {
 }
 
 func (j *waitingJoiner[K, V, T, R]) oldestWaits() bool {
-	w, _ := j.Oldest() // HoldForTimers has dealt with an error
+	w, _ := j.Oldest() // Hold has just made the same read through HoldForTimers, which handles errors
 	return w != nil
 }
 

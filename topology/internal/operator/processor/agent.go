@@ -67,7 +67,7 @@ func (a *agentRunner) approach(timestamp int64) (done bool, err error) {
 	}
 }
 
-// step runs one step of the agent, in the same context as a wall-time timer.
+// step runs one step of the agent. As for a wall-time timer, there is no current key, and results carry the wall time.
 func (a *agentRunner) step(f func() (bool, error)) (worked bool, err error) {
 	c := a.c
 	err = c.i.Timers.Aside(a.node, func() (err error) {

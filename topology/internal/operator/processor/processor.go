@@ -81,7 +81,7 @@ type Processor[C, K, V any] struct {
 
 // Parts are the parts of a [Processor] that do not depend on the types of its records.
 type Parts[C any] struct {
-	// NewContext returns a context and the part of it that this package uses.
+	// NewContext returns a new topology.ProcessorContext, and a pointer to the Context inside it.
 	NewContext func() (*C, *Context)
 	Stores     []Store
 	StoreNodes []int
@@ -249,7 +249,7 @@ func IsCurrentKey[K any](c *Context, key K) bool {
 		return false
 	}
 	switch reflect.TypeFor[K]().Kind() {
-	case reflect.String, reflect.Int, reflect.Int32, reflect.Int64, reflect.Uint64: // the usual keys need no allocation
+	case reflect.String, reflect.Int, reflect.Int32, reflect.Int64, reflect.Uint64: // compare common key types directly, to avoid an allocation
 		return any(key) == any(*current)
 	}
 	copied := key

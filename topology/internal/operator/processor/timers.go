@@ -39,7 +39,7 @@ func (t *Timers[C, K, V]) open(i *run.Instance, n *graph.Node) any {
 		var in *run.Inlet[K, V]
 		decode := run.NewDecoder(t.Key, t.Value)
 		call := func(r *run.Record[K, V]) (err error) {
-			if i.Ctx.Isolating() { // otherwise the panic could come from a downstream operator
+			if i.Ctx.Isolating() { // only then do downstream operators catch their own panics, so this one is ours
 				defer run.RecoverTo(&err)
 			}
 			return t.Fire(context.(*C), r)

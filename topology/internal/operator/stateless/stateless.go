@@ -22,7 +22,7 @@ func Filter[K, V any](spec run.Input[K, V], f func(*run.Record[K, V]) (bool, err
 			return run.Sink[K, V](next.Send)
 		}
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
-			if r.NullValue || (peeks && i.Redrive.HasPassed(n.ID)) { // a redrive must not repeat its effect
+			if r.NullValue || (peeks && i.Redrive.HasPassed(n.ID)) { // a redriven record has already been through this Peek
 				return next.Send(r)
 			}
 			keep, err := f(r)

@@ -170,7 +170,7 @@ func (spec *Grouping[K, V, K2, V2]) Compile(i *run.Instance, n *graph.Node) any 
 		before := rows.Cell(e).Value
 		rows.Set(e, now, r.Time.UnixMilli())
 		if before != nil && now != nil && bytes.Equal(before.rawKey(), now.rawKey()) {
-			// One record, so that no commit can separate the removal from the addition (KIP-904).
+			// Send both values in one record, so that no commit can separate the removal from the addition (KIP-904).
 			err = emit(now.key, Change[V2]{before.value, now.value, true, true}, r)
 		} else {
 			if before != nil && (now == nil || !mutant.Is(mutant.RetractionLost)) {

@@ -35,7 +35,7 @@ func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 			t.Set(e, r.Value, r.Time.UnixMilli())
 			early.RowArrived(r.Time.UnixMilli(), false)
 		}
-		e.Timestamp = r.Time.UnixMilli() // even if it is earlier, since the row now holds this record's value
+		e.Timestamp = r.Time.UnixMilli() // the row takes this record's timestamp, even if that is earlier than before
 		if err := stores.CheckLateCopy(i, n, r.Key, r.Time.UnixMilli()); err != nil {
 			return err
 		}

@@ -44,7 +44,8 @@ func (s *storedWindows) EmitRows(from []byte, stop func(key []byte) bool) error 
 	return cmp.Or(failed, s.Broken(err))
 }
 
-// EmitDifferences implements [run.RowSource]. It skips the windows that either store has expired, so an output keeps them.
+// EmitDifferences implements [run.RowSource]. It skips windows that have expired from either store. They would
+// otherwise look like differences, and could be deleted from the outputs.
 func (s *storedWindows) EmitDifferences(previous run.Previous, from []byte, stop func(key []byte) bool) error {
 	clockKey := statekey.WindowKey(nil, stores.ClockRowStart, nil)
 	if s.sessions {

@@ -19,7 +19,7 @@ type windowedAggregation struct {
 	size, grace, idle int64
 	// watermark is the input's event time. The clock lags it while closed windows are waiting to be emitted.
 	watermark int64
-	// emitted counts the results.
+	// emitted counts the results of the current call to closeSome, which stops at closedAtOnce.
 	emitted int
 	// calendar is nil for fixed-size windows. recent caches the most recently used calendar window.
 	calendar *plan.Calendar
@@ -36,7 +36,7 @@ func (a *windowedAggregation) Open() error {
 		return err
 	}
 	a.cache.Unlisted = max(0, a.cache.Clock.Time-a.size-a.grace+1)
-	return a.dropClosed() // calendar windows are shorter than size
+	return a.dropClosed() // size overestimates calendar windows, so some of these may be closed
 }
 
 // dropClosed removes the pages of closed windows.
@@ -137,8 +137,8 @@ func (a *windowedAggregation) process(raw []byte, timestamp int64) error {
 	return nil
 }
 
-// stage computes the next value of an entry in a spare cell. Unless this is the last window of the record, a later step may
-// still fail, so the step gets a copy.
+// stage computes an entry's next value in a spare cell. The step may modify its aggregate in place, and the record
+// could still fail in a later window. So the step works on a copy, unless this is the record's last window.
 func (a *windowedAggregation) stage(e *stores.Entry, from stores.AnyCell, last bool) error {
 	to := a.spare(len(a.staged))
 	a.staged = append(a.staged, e)
@@ -152,7 +152,8 @@ func (a *windowedAggregation) stage(e *stores.Entry, from stores.AnyCell, last b
 	return err
 }
 
-// failed applies the policy to a failed step. The record may have filled the cache with empty entries.
+// failed applies the error policy to a failed step. Even a dropped record leaves empty entries in the cache, so
+// failed also makes room if the cache is full.
 func (a *windowedAggregation) failed(err error) error {
 	if err := a.fail(err); err != nil || !a.cache.Full() {
 		return err

@@ -12,15 +12,16 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
-// This file manages the pieces of a [slicedAggregation]. They live in its index store, and are cached in memory as
-// space allows:
+// This file manages the pieces (partial merges) of a [slicedAggregation]. They live in its index store, and are
+// cached in memory as space allows:
 //
 //	| 'p' | first (8) | key, escaped (n) | last (8) | serial (8) |  ->  row of the piece
-//	| 'e' | the same                                             |  ->  empty: a current piece may have ended before first
+//	| 'e' | the same                                             |  ->  empty
 //	| 'c' | key (n) |                                               ->  | last (8) | row of the current piece |
 //	| 's' |                                                         ->  | next serial (8) | start (8) | key (n) |
 //
-// The 's' row records the window and key of the most recent result. Only sliding windows use 'e' and 'c' rows.
+// The 's' row records the window and key of the most recent result. Only sliding windows use the 'c' and 'e' rows: a
+// 'c' row holds a key's latest total, and an 'e' row schedules its cleanup. See [currentPieces].
 const (
 	pieceRow    = 'p'
 	endRow      = 'e'
@@ -82,7 +83,8 @@ type pieceQueue struct {
 	i     *run.Instance
 	store plan.Store
 	tag   byte
-	// heap is empty only if the whole queue is empty. horizon is nil if all pieces are in the heap.
+	// heap holds the pieces before horizon, or all pieces if horizon is nil. It is refilled as soon as it runs empty.
+	// pending lists the pieces in heap that haven't been stored yet.
 	heap         timers.MinHeap[*piece]
 	horizon      *piece
 	pending      []*piece
@@ -177,7 +179,7 @@ func (q *pieceQueue) flush() error {
 
 // spill lowers the horizon to evict half of the pieces from memory.
 func (q *pieceQueue) spill() error {
-	slices.SortFunc(q.heap, (*piece).compare) // a sorted list is a heap
+	slices.SortFunc(q.heap, (*piece).compare) // sorting preserves the heap property
 	keep := len(q.heap) / 2
 	for _, p := range q.heap[keep:] {
 		if err := q.write(p); err != nil {
@@ -224,7 +226,8 @@ func (q *pieceQueue) scan(from, to []byte, f func(*piece) bool) error {
 // currentPieces holds one piece per key: the total of the key's most recent sliding window. This piece can't go into
 // the queue, because the start of the next window isn't known yet.
 type currentPieces struct {
-	// ends schedules cleanup. Each piece that has no successor gets an entry just after its last window.
+	// ends schedules the removal of pieces that no later total will replace. Each such piece has an entry just after its
+	// last window.
 	ends pieceQueue
 	// known caches pieces by key, with nil for a key that has none. complete is set if known covers every key in the
 	// store. changed lists the keys to write, and isChanged maps each of them to whether it already has a stored row.

@@ -15,7 +15,7 @@ type sessionAggregation struct {
 	*fold
 	spans *spans
 	gap   int64
-	// joined has the sessions that the current record joins.
+	// joined lists the existing sessions that the current record extends or merges.
 	joined []*span
 }
 
@@ -57,8 +57,8 @@ func (a *sessionAggregation) process(raw []byte, timestamp int64) error {
 	return a.spans.relieve()
 }
 
-// join sets joined to the open sessions that a record joins, by start. It returns the bounds of the
-// resulting session.
+// join finds the open sessions that a record extends or merges, and puts them into a.joined, sorted by start. It
+// returns the bounds of the resulting session.
 func (a *sessionAggregation) join(raw []byte, timestamp int64) run.Window {
 	a.joined = a.joined[:0]
 	w := run.Window{Start: timestamp, End: timestamp}

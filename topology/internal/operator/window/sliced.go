@@ -57,7 +57,7 @@ type slicedAggregation struct {
 
 	index  plan.Store
 	pieces pieceQueue
-	// current is nil for hopping windows.
+	// current holds each key's latest sliding-window total. It is nil for hopping windows.
 	current *currentPieces
 	serial  uint64
 	// latest identifies the window and key of the most recent result. position and retained mirror the stored rows, to
@@ -247,7 +247,7 @@ func (a *slicedAggregation) Hold(w plan.Watermark) plan.Watermark {
 	w.Busy = w.Busy || (a.idle > 0 && a.HasOpen())
 	if a.HasOpen() {
 		w.Due = clock.When(a.closes(a.next()))
-		w.Time = min(w.Time, w.Due-1) // a commit may have interrupted the window between two keys
+		w.Time = min(w.Time, w.Due-1) // the window may be only partly emitted, so stay before it
 	}
 	return w
 }

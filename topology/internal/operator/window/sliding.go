@@ -26,15 +26,15 @@ type slidingAggregation struct {
 	targets []slidingTarget
 }
 
-// nearWindows are the windows of a key that matter for a record at a time t.
+// nearWindows holds a key's windows around the current record. The field comments call the record's timestamp t.
 type nearWindows struct {
-	// all has all windows of the key, by start.
+	// all lists all of the key's windows, sorted by start.
 	all []*span
 	// holding lists the windows that contain t and end after it, latest first.
 	holding []*span
 	// exact ends at t. before is the latest window that ends before t. Either may be nil.
 	exact, before *span
-	// right is set if a window starts at t+1.
+	// right is set if the record's right window, which starts at t+1, already exists.
 	right bool
 }
 
@@ -54,7 +54,7 @@ func (a *slidingAggregation) window(start int64) run.Window {
 
 func (a *slidingAggregation) process(raw []byte, timestamp int64) error {
 	late := a.spans.lateAt(timestamp)
-	if a.spans.clock.Reached(late) || a.spans.closed(a.window(timestamp), a.spans.clock.Time) { // then all its windows are closed
+	if a.spans.clock.Reached(late) || a.spans.closed(a.window(timestamp), a.spans.clock.Time) { // even its latest window is closed
 		return a.drop(timestamp, late)
 	}
 	if err := a.spans.prepare(raw, timestamp-a.spans.difference, timestamp+1); err != nil {
@@ -72,7 +72,7 @@ func (a *slidingAggregation) process(raw []byte, timestamp int64) error {
 		return err
 	}
 	for n, target := range a.targets {
-		if a.skips && target.from != nil && n+1 < len(a.targets) { // a later step may fail, and drop the record from all windows
+		if a.skips && target.from != nil && n+1 < len(a.targets) { // work on a copy, because a later step may fail and drop the record
 			if err := a.copy(target.to, target.from); err != nil {
 				return a.spans.Broken(err)
 			}
@@ -146,7 +146,8 @@ func (a *slidingAggregation) copyOf(to stores.AnyCell, p *span) error {
 	return a.spans.Broken(a.copy(to, p.cell))
 }
 
-// addTarget adds a target and returns it. Spare cell 0 is kept for the right window.
+// addTarget appends a window to a.targets, with a spare cell for its new aggregate, and returns the new element. It
+// skips spare cell 0, which is reserved for the record's right window.
 func (a *slidingAggregation) addTarget(p *span, w run.Window, from stores.AnyCell) *slidingTarget {
 	a.targets = append(a.targets, slidingTarget{p, w, from, a.spare(1 + len(a.targets))})
 	return &a.targets[len(a.targets)-1]
@@ -180,7 +181,7 @@ func (a *slidingAggregation) target(timestamp int64) error {
 	if start := previous + 1; previous >= 0 && start+a.spans.difference >= timestamp && !a.begins(start) && !a.spans.closed(a.window(start), now) {
 		a.addTarget(nil, a.window(start), nil)
 		if start == left {
-			return nil // they are the same window
+			return nil // the window just added is also this record's left window
 		}
 	}
 	if left < 0 || a.spans.closed(a.window(left), now) {

@@ -35,7 +35,7 @@ type span struct {
 	// row is the window under which the span is stored. It is valid only if stored is set.
 	row    run.Window
 	stored bool
-	// replaced has the rows of spans that were merged into this one.
+	// replaced lists the stored rows of the spans that were merged into this one. The next flush deletes them.
 	replaced []run.Window
 }
 
@@ -45,8 +45,8 @@ type spansOf struct {
 	list []*span
 }
 
-// until returns the spans that begin at or before start. During a replay, a partition that is ahead may have created
-// many later spans.
+// until returns the spans that begin at or before start. It uses binary search, because during a replay a partition
+// that is ahead may have created many later spans.
 func (of *spansOf) until(start int64) []*span {
 	return of.list[:sort.Search(len(of.list), func(j int) bool { return of.list[j].window.Start > start })]
 }
@@ -73,9 +73,10 @@ type spans struct {
 	stores.Rows
 	spilledSpans
 	fold *fold
-	idle int64 // see Windows
+	idle int64 // see aggregate.Windows.Idle
 	kind state.Kind
-	// clock follows watermark, but does not close windows that are not in memory yet.
+	// clock determines which windows are closed. It follows watermark, but waits for spilled windows to be loaded before
+	// it passes their closing time.
 	clock     stores.EventClock
 	watermark int64
 	// grace is how far a record may lag its partition time.
@@ -86,7 +87,8 @@ type spans struct {
 	// the store until end+retention for a session, or start+retention for a sliding window.
 	closing, keep, retention int64
 	keys                     map[string]*spansOf
-	// due has the open windows before the horizon. old has the closed windows that are still needed, by end.
+	// due queues the open windows that aren't spilled, in closing order. old lists the closed windows that new records
+	// may still need, sorted by end.
 	due timers.MinHeap[dueSpan]
 	old []*span
 	// dirty and loaded list spans in the order they were modified or loaded. held counts the entries in loaded that
@@ -198,7 +200,7 @@ func (s *spans) openRow(row, value []byte) (*span, error) {
 	return p, nil
 }
 
-// enqueue puts a span before the horizon into due or old.
+// enqueue adds a span to s.old if it is closed, and to s.due otherwise. The span must not be spilled.
 func (s *spans) enqueue(p *span) {
 	p.closed = s.closed(p.window, s.clock.Stored)
 	if p.closed {
@@ -353,7 +355,7 @@ func (s *spans) closeLoaded(now int64) error {
 			return err
 		}
 		if s.retention <= s.closing {
-			p.dirty = false // its row would be deleted at once
+			p.dirty = false // don't write a row that would expire immediately
 		}
 	}
 	return nil
@@ -384,7 +386,7 @@ func (s *spans) Flush() error {
 	}
 	s.dropOld()
 	if len(s.loaded) > 64 && s.held < len(s.loaded)/2 {
-		s.evict(s.Limit) // most spans of the list are not loaded any more
+		s.evict(s.Limit) // compact s.loaded, most of whose spans have been released
 	}
 	return run.InOrder(s.clock.Flush, s.expire)
 }
@@ -467,7 +469,8 @@ func (s *spans) remove(p *span, w run.Window) error {
 	return s.fold.emit(p.cell, w, false, timestamp)
 }
 
-// firstKept returns the time before which rows are deleted. It moves a sixteenth of the retention at a time.
+// firstKept returns the time before which rows are deleted. To batch the deletions, it advances in steps of a
+// sixteenth of the retention.
 func (s *spans) firstKept() int64 {
 	first := s.clock.Cutoff()
 	return first - first%max(1, s.retention/16)
@@ -507,7 +510,8 @@ func (s *spans) relieve() error {
 	return nil
 }
 
-// evict removes aggregates from memory, see Keeps.
+// evict removes clean aggregates that weren't used recently, until the cache is down to target bytes. See
+// [stores.Rows.Keeps].
 func (s *spans) evict(target int) {
 	s.loaded = slices.DeleteFunc(s.loaded, func(p *span) bool {
 		if p.loaded && s.Keeps(p.dirty, &p.used, target) {

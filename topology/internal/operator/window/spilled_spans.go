@@ -45,7 +45,8 @@ type spilledSpans struct {
 type searchedRange struct{ minEnd, maxStart int64 }
 
 const (
-	// noHorizon is after all windows, and leaves room to add durations.
+	// noHorizon is the horizon when nothing is spilled. It is later than any window, but small enough that adding a
+	// duration can't overflow.
 	noHorizon = math.MaxInt64 / 2
 	// spanBytes is roughly the memory of a span without its aggregate.
 	spanBytes = 320
@@ -63,7 +64,7 @@ func newSpilledSpans(index plan.Store, cacheBytes int) spilledSpans {
 
 func (s *spans) isSpilled(w run.Window) bool { return w.End >= s.horizon }
 
-// horizonRow returns the lowest key of a spilled row in the first store.
+// horizonRow returns the key in the main store at which the spilled spans begin.
 func (s *spans) horizonRow() []byte { return statekey.WindowKey(nil, s.horizon-s.difference, nil) }
 
 func (s *spans) readHorizon() error {
@@ -151,7 +152,8 @@ func (s *spans) search(raw string, minEnd, maxStart int64) error {
 	return nil
 }
 
-// spill removes the spilled spans from memory. If many others remain, it lowers the horizon first.
+// spill frees memory by dropping the loaded spans beyond the horizon. If the spans before the horizon take up more
+// than half the budget, it lowers the horizon first.
 func (s *spans) spill() error {
 	if err := run.InOrder(s.Punctuate, s.flushDirty); err != nil {
 		return err
@@ -181,7 +183,7 @@ func (s *spans) sortDue() {
 	for j, d := range s.due {
 		s.due[j].window = d.span.window
 	}
-	slices.SortFunc(s.due, dueSpan.compare) // a sorted list is a heap
+	slices.SortFunc(s.due, dueSpan.compare) // sorting restores the heap property
 }
 
 // forgetSpilled removes the spilled spans from memory, and the closed ones that are no longer needed. No span may be dirty.
@@ -206,7 +208,7 @@ func (s *spans) forgetSpilled() {
 	s.evict(s.Limit)
 	clear(s.resident)
 	clear(s.searched)
-	s.crowded = max(s.budget, s.count*3/2) // closed sliding windows alone can exceed the budget
+	s.crowded = max(s.budget, s.count*3/2) // closed sliding windows can't be spilled, so don't retry on every record
 }
 
 // raiseHorizon loads the earliest spilled spans, and moves the horizon past them. Spans with the same end are always

@@ -87,7 +87,7 @@ func (s *suppressor) spill() error {
 	if err := s.write(); err != nil {
 		return err
 	}
-	slices.SortFunc(s.due, (*heldUpdate).compare) // a sorted list is a heap
+	slices.SortFunc(s.due, (*heldUpdate).compare) // sorting preserves the heap property
 	keep := s.budget / 2
 	if len(s.due) <= keep {
 		return nil

@@ -46,7 +46,7 @@ type Suppression struct {
 type heldUpdate struct {
 	raw string // the bytes of the key
 	key any    // a *K
-	// due is the time at which it is emitted.
+	// due is the event time at which the update will be emitted. timestamp is the update's own timestamp.
 	due, timestamp int64
 	null           bool
 	// encoded is the value, or nil if only the store has it. size is its length.
@@ -132,7 +132,7 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 			if h == nil {
 				due := max(r.Time.UnixMilli()+s.Limit, i.Stamp.Time+1)
 				i.Timers.Announce(due)
-				both := &struct { // one allocation
+				both := &struct { // allocate the update and its key together
 					update heldUpdate
 					key    K
 				}{heldUpdate{raw: string(raw), due: due}, r.Key}
@@ -241,7 +241,7 @@ func (s *suppressor) bound() error {
 		return err
 	}
 	target := s.share / 4 * 3
-	for _, h := range slices.Backward(s.due) { // roughly those that are due last
+	for _, h := range slices.Backward(s.due) { // walking the heap backward evicts roughly the latest updates first
 		if s.memory <= target {
 			break
 		}

@@ -23,8 +23,8 @@ type Backlog[K, V any] struct {
 	All list.List
 	// Queues indexes the waiters by encoded key. Records with a null key aren't in any queue.
 	Queues   map[string]waitQueue
-	sequence uint64 // of the next record
-	// memory is the size of the rows that are not stored yet, and share its limit.
+	sequence uint64 // the number that the next record will get
+	// memory is the size in bytes of the rows that haven't been stored yet, and share is the limit for that size.
 	memory, share int
 	buf, keyBuf   []byte
 	parsed        Row
@@ -169,7 +169,8 @@ func (b *Backlog[K, V]) Flush() error {
 	return nil
 }
 
-// sequenceBits is the number of low bits in a sequence number that are reserved for one commit's records.
+// sequenceBits is the number of low bits in a sequence number that count records. A task starts numbering at its
+// commit count shifted left by this many bits, so it doesn't reuse numbers after a restart.
 const sequenceBits = 24
 
 // Open reads the waiting records.

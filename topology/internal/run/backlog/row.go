@@ -50,7 +50,7 @@ func AppendRow[K, V any](row []byte, in *run.Inlet[K, V], r *run.Record[K, V], w
 
 func appendHeaders(row []byte, headers []plan.Header, stamp plan.Stamp, timestamp int64) []byte {
 	last := plan.Header{Key: plan.HeaderTime, Value: plan.AppendStamp(nil, &stamp, timestamp)}
-	for _, h := range append(slices.Clip(headers), last) { // these serdes do not fail
+	for _, h := range append(slices.Clip(headers), last) { // encoding strings and bytes can't fail
 		row, _ = AppendField(row, serde.String, h.Key, false)
 		row, _ = AppendField(row, serde.Bytes, h.Value, h.Value == nil)
 	}

@@ -18,10 +18,9 @@ type Entry struct {
 	Timestamp int64
 	// size is the last known size of the encoded value.
 	size int32
-	// Present is set if there is a value. stored is set if the store has a row for the key; for a
-	// versioned store, if the readers of the table know a value. Dirty is set if the entry differs
-	// from the store. used is set if the entry was used since the cache last looked for entries to
-	// evict.
+	// Present is set if the key has a value. stored is set if removing the value would require a tombstone, because the
+	// store or a downstream operator knows the key. Dirty is set if the entry differs from the store. used is set if the
+	// entry has been used since the last eviction pass.
 	Present, stored, Dirty, used bool
 	Page                         *Page
 }
@@ -34,9 +33,11 @@ type Page struct {
 	// iteration order.
 	Entries map[string]*Entry
 	List    []*Entry
-	// Complete is set if the store has no other entries, apart from released ones.
+	// Complete is set if every key that the store has for this page is in Entries or released. Looking up any other key
+	// then doesn't need to read the store.
 	Complete bool
-	// released has the key hashes of the entries that [WindowCache.Release] has removed from a complete page.
+	// released holds hashes of the keys that [WindowCache.Release] has removed from a complete page. Lookups of these
+	// keys must read the store.
 	released map[uint32]bool
 	// closed is set if the window is closed. Its entries are not written any more.
 	closed bool
@@ -142,9 +143,9 @@ func (c *cache) newEntry(p *Page, raw []byte, key AnyCell) (e *Entry) {
 	switch s := c.Cells.CopyKey(e.Cell, key); {
 	case s == nil || *s != string(raw):
 		e.Raw = string(raw)
-	case last >= 0: // the cache is full, so the entry may not stay long enough to be worth an allocation
+	case last >= 0: // the cache is evicting entries, so this one is probably too short-lived to copy its key
 		e.Raw = *s
-	default: // copy the key, so that it doesn't keep its block alive (see run/decode.go)
+	default: // copy the key, so that it doesn't keep a shared string block alive (see run/decode.go)
 		e.Raw = string(raw)
 		*s = e.Raw
 	}
@@ -278,7 +279,8 @@ func (c *cache) Write(e *Entry) (written bool, err error) {
 	return true, nil
 }
 
-// Evict removes entries from the pages until the cache has room again, see Keeps.
+// Evict removes clean entries from the pages until the cache is down to three quarters of its limit. Entries that
+// weren't used recently go first. See [Rows.Keeps].
 func (c *cache) Evict(pages ...*Page) {
 	target := c.Limit / 4 * 3
 	for range 2 {
@@ -302,7 +304,7 @@ func (c *cache) Evict(pages ...*Page) {
 	}
 }
 
-// evictAll removes all entries of the only page, after a flush.
+// evictAll empties a cache whose only page is p. Call it only after a flush, when no entry is dirty.
 func (c *cache) evictAll(p *Page) {
 	for _, e := range p.List {
 		c.recycle(e)

@@ -31,7 +31,8 @@ type CellType struct {
 	ClearValue, reset func(AnyCell)
 	// key returns the key, for an error message.
 	key func(AnyCell) any
-	// CopyKey copies a key between cells. If the key is a string, it returns a pointer to the copy.
+	// CopyKey copies a key between cells. If the key is a string, it returns a pointer to the copy, so that the cache can
+	// share its memory with Entry.Raw.
 	CopyKey func(to, from AnyCell) *string
 
 	DecodeKey, decodeValue func(to AnyCell, src []byte) error

@@ -50,7 +50,8 @@ type EventClock struct {
 	grace                        int64
 	// Rows expire once they are older than Retention in event time. Expiry advances in increments of Step. See SkipTo.
 	Retention, Step int64
-	// BehindClock is set if an upstream operator can emit records in response to wall time.
+	// BehindClock is set if an upstream operator can emit records in response to wall time. IdleLimit must then wait for
+	// those records.
 	BehindClock bool
 	// active is set if a record has arrived since the wall time quietSince, see IdleLimit.
 	active     bool
@@ -194,7 +195,7 @@ func (c *EventClock) Closing(closes int64, key string, numbers ...int64) plan.St
 // the clock's time.
 func (c *EventClock) Hold(w int64) int64 {
 	switch reached := c.At(w); {
-	case c.Time < reached: // a commit interrupted the closing of windows
+	case c.Time < reached: // some due windows haven't been emitted yet, so hold the watermark back
 		return c.When(c.Time+1) - 1
 	case c.Actual > reached && c.node.Clock == prop.ClockWhenIdle:
 		return c.When(c.Actual)

@@ -97,7 +97,7 @@ func (x *expiry) track(raw string, timestamp int64) error {
 		x.known = map[string]int64{}
 		x.knownBytes = 0
 	}
-	x.known[strings.Clone(raw)] = due // raw can keep a whole block alive, see decode.go in package run
+	x.known[strings.Clone(raw)] = due // copy raw, which may keep a shared string block alive (see run/decode.go)
 	return err
 }
 
@@ -111,7 +111,7 @@ func (x *expiry) step() (worked bool, err error) {
 	if x.unread != nil {
 		return true, x.readRows()
 	}
-	if !x.ttl.Wall { // a flush adds the entries of cached rows, which can be due already
+	if !x.ttl.Wall { // the flush may have just indexed rows that are already due
 		if x.cache.eager {
 			return false, nil
 		}
@@ -125,7 +125,7 @@ func (x *expiry) step() (worked bool, err error) {
 
 // Due implements [run.TimerQueue].
 func (x *expiry) Due() (int64, error) {
-	if x.unread != nil { // an unread row may be the first to expire
+	if x.unread != nil { // an unindexed row may expire first, so make Fire finish the index now
 		return 0, nil
 	}
 	timestamp, err := x.index.Next()
@@ -208,7 +208,8 @@ func (x *expiry) readRows() error {
 	return c.Broken(err)
 }
 
-// Flush runs after the table's flush, which may have written rows that have already expired.
+// Flush removes any expired rows that the table's flush has just written, and records how much of the table the index
+// covers.
 func (x *expiry) Flush() error {
 	if err := run.InOrder(x.Punctuate, x.cache.Flush); err != nil {
 		return err
@@ -226,8 +227,8 @@ func (c *KeyValueCache) expired(timestamp int64) bool {
 	return c.expiry != nil && (!c.eager || c.expiry.ttl.Wall) && c.expiry.expired(timestamp)
 }
 
-// Renew prepares an entry for a new value. A new row does not inherit the timestamp of a removal,
-// which only the cache remembers.
+// Renew prepares an entry for a new value. If the entry was removed, Renew resets its timestamp. Only the cache
+// remembers the time of a removal, so keeping it would make results depend on evictions.
 func (c *KeyValueCache) Renew(e *Entry, timestamp int64) {
 	if !e.Present {
 		e.Timestamp = timestamp

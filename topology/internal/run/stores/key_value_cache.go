@@ -13,7 +13,8 @@ import (
 // KeyValueCache caches a key-value store and emits the changed values at each flush.
 type KeyValueCache struct {
 	cache
-	// emit stamps the updates, and emitRow does not.
+	// emit sends an update downstream with the stamp that [Stamping] chooses. emitRow keeps the current stamp, as a
+	// backfill requires.
 	emit, emitRow Emitter
 	page          *Page
 	// expiry is nil unless the rows have a time-to-live.
@@ -43,7 +44,7 @@ func newKeyValueCache(i *run.Instance, n *graph.Node, cells *CellType, emit Emit
 func (c *KeyValueCache) register(n *graph.Node) {
 	if n.TTL.MS > 0 {
 		c.expiry = newExpiry(c, n)
-		c.I.Register(c.expiry) // it runs after the cache
+		c.I.Register(c.expiry) // parts run in reverse order of registration, so expiry runs after the cache
 		if mutant.Is(mutant.RowLivesTooLong) {
 			c.expiry.ttl.MS++
 		}

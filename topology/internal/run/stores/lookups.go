@@ -15,8 +15,8 @@ import (
 // 12:11 has already seen the old price. To detect this, the table remembers the latest lookup time for each key. Keys
 // share a fixed number of slots, and a restart forgets them, but both can only cause false positives.
 type lookups struct {
-	// latest is nil until the first lookup. before is the task's stream time at startup, or plan.NoTime if no join reads
-	// the table.
+	// latest holds each slot's latest lookup time plus one, and is nil until the first lookup. before bounds the times of
+	// lookups before the last restart: it is the task's stream time at startup, or plan.NoTime if no join reads the table.
 	latest *[4096]int64
 	before int64
 }

@@ -45,7 +45,7 @@ type Migration struct {
 	Old      run.Format
 	decode   func([]byte) (any, error)
 	convert  func(any) (any, error)
-	// wrap returns the serde for the migrations that end with this one. current is a serde of To.
+	// wrap adds a chain of migrations to current, a serde for the type To. This migration must be the last in the chain.
 	wrap func(current run.Format, m *migrations) run.Format
 }
 
@@ -58,7 +58,7 @@ func NewMigration[Old, New any](version int, old run.Serde[Old], f func(Old) New
 		Version: version, From: reflect.TypeFor[Old](), To: reflect.TypeFor[New](), Old: old,
 		decode: func(src []byte) (any, error) { return old.Decode(src) },
 		convert: func(value any) (_ any, err error) {
-			defer run.RecoverTo(&err) // queries call it, too
+			defer run.RecoverTo(&err) // queries also convert values, outside the task's panic handling
 			converted := f(value.(Old))
 			if null.IsNull(converted) {
 				return nil, errNilMigration
@@ -73,7 +73,8 @@ func NewMigration[Old, New any](version int, old run.Serde[Old], f func(Old) New
 
 // migrations is the part of a [migratedSerde] that does not depend on its type.
 type migrations struct {
-	// steps have consecutive versions, the last of which is version.
+	// steps lists the migrations, oldest first and without gaps. version is the current version, which the last step
+	// produces.
 	steps   []*Migration
 	version int
 	plain   run.Format
@@ -86,7 +87,8 @@ type migratedSerde[T any] struct {
 
 func (m *migrations) chain() *migrations { return m }
 
-// Tagged tells the writer of dead letters that the values have a tag with their version.
+// Tagged is a marker method. It tells package run that values start with a version tag, so dead letters must not fall
+// back to plain JSON.
 func (m *migrations) Tagged() {}
 
 // migrationsOf returns nil for a serde without migrations.
@@ -200,7 +202,7 @@ func ObjectOf(s run.Format) *shape.Object {
 		return nil
 	}
 	t := decodedType(s)
-	if t.PkgPath() == "github.com/leatlog/leat/stream/eventsource" { // its serdes have envelopes, and check fields themselves
+	if t.PkgPath() == "github.com/leatlog/leat/stream/eventsource" { // its serdes wrap values in envelopes, and check the fields themselves
 		return nil
 	}
 	return shape.ObjectOf(t, s.Name())

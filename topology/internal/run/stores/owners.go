@@ -27,7 +27,7 @@ func TableOwner(kind state.Kind) plan.RowOwner {
 		start, _, _ := statekey.SplitWindowKey(key)
 		switch {
 		case kind.Expires() && start < 0, kind == state.Versioned && bytes.Equal(key, statekey.VersionClockKey()):
-			return plan.Owner{All: true}, nil // the row of its clock
+			return plan.Owner{All: true}, nil // every task needs the clock row
 		case kind == state.Window:
 			return run.KeyAfter(key, statekey.WindowStartSize)
 		case kind == state.Session:

@@ -30,7 +30,8 @@ type Rows struct {
 	// Operator and name are the names of the operator and of its store.
 	Operator, name string
 	Store          plan.Store
-	// Bytes is the size of the cached values, Limit the maximum. Overhead is added for each value.
+	// Bytes is the cache's estimated size, and Limit is its maximum. The estimate adds Overhead bytes to each value's
+	// encoded size.
 	Bytes, Limit, Overhead int
 	Counted                plan.CacheFigures
 	KeyBuf, ValueBuf       []byte

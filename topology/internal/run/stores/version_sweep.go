@@ -43,7 +43,7 @@ func (r sweptRow) time() int64 { return int64(binary.BigEndian.Uint64(r.key[len(
 // version, and any version that is valid at or after horizon. now is the timestamp for the changelog tombstones.
 func (s *versionSweeper) sweep(horizon, now int64) error {
 	if s.written == 0 {
-		return nil // the horizon has not changed
+		return nil // only writes advance the horizon, so nothing more has expired
 	}
 	left := sweptPerWrite*s.written + sweptAtLeast
 	s.written = 0
@@ -72,7 +72,7 @@ func (s *versionSweeper) chunk(limit int, horizon int64) (looked int, err error)
 	s.dead = s.dead[:0]
 	full := false
 	from := s.cursor
-	if len(from) <= len(statekey.VersionClockKey()) { // the clock row is before all versions
+	if len(from) <= len(statekey.VersionClockKey()) { // skip the clock row, which sorts before all versions
 		from = append(statekey.VersionClockKey(), 0)
 	}
 	err = s.store.Scan(from, nil, false, func(key, value []byte) bool {
@@ -110,8 +110,8 @@ func (s *versionSweeper) chunk(limit int, horizon int64) (looked int, err error)
 	return looked, err
 }
 
-// judge adds a row to dead if no query can find it. next is the next version of the same key, or nil. A
-// removal that is the latest version is deleted last, so that no older value reappears.
+// judge adds a row to s.dead if no query can reach it. next is the key's next version, or nil. If a key's latest
+// version is a removal, it is deleted only along with all older versions. Otherwise an older value would reappear.
 func (s *versionSweeper) judge(row sweptRow, next *sweptRow, horizon int64) {
 	switch {
 	case row.key == nil:

@@ -14,14 +14,14 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// A versioned store has a row for each version of a key, under statekey.VersionKey, and the row of its
-// [EventClock] under statekey.VersionClockKey. The rows of versions are
+// A versioned store has a row for each version of a key, under statekey.VersionKey. It also holds the [EventClock]
+// row, under statekey.VersionClockKey. A version's row is one of these:
 //
 //	a value    | 1 (1) | value (n) |
 //	a removal  | 0 (1) |
 //
-// A version is valid until the next version of its key. A removal has a row, so that a late version can
-// precede it.
+// A version is valid until its key's next version. Removals are stored too, so that an older value that arrives late
+// doesn't become the key's latest.
 const (
 	removedVersion = statekey.RemovedVersion
 	valueVersion   = statekey.ValueVersion
@@ -33,9 +33,9 @@ var errVersion = errors.New("a stored version is neither a value nor a removal")
 // through immediately, because a newer version doesn't overwrite them.
 type versions struct {
 	*KeyValueCache
-	// clock is the greatest version time seen so far, and determines when old versions are deleted (KIP-889). In a table,
-	// it never passes the turn that stored the version. ownTimes is set for a processor's store, whose version times need
-	// not be event times.
+	// clock tracks the greatest version time seen so far, which determines when old versions are deleted (KIP-889). In a
+	// table, a version can't advance the clock beyond the time at which it is processed. In a processor's store it can,
+	// because version times need not be event times there. ownTimes is set for such a store.
 	clock    EventClock
 	ownTimes bool
 	history  int64
@@ -92,7 +92,8 @@ func (v *versions) horizon() int64 {
 	return max(v.clock.Time, v.clock.Current()) - v.history
 }
 
-// missHistory reports a lookup that finds nothing because it is before the horizon. It returns a [run.RecordError] for a redriven record.
+// missHistory warns that a lookup found nothing because its time is older than the retained history. For a redriven
+// record, it returns a [run.RecordError] instead, which turns the record back into a dead letter.
 func (v *versions) missHistory(at int64) error {
 	if v.I.KeepsExpired() && !v.ownTimes {
 		return run.RecordError{Err: run.Expired(at, fmt.Sprintf("table %q no longer has the row of that time", v.clock.node.Name))}

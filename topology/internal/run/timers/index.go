@@ -39,7 +39,7 @@ const (
 	headKeys = 4096
 )
 
-// pendingKey is the key of a pending row.
+// pendingKey is the store key of an [Index] entry. It contains the entry's time and ID.
 type pendingKey string
 
 func (k pendingKey) Before(other pendingKey) bool { return k < other }
@@ -116,7 +116,7 @@ func (x *Index) Add(due int64, id, row []byte) error {
 		x.head.Push(pendingKey(key))
 	}
 	if len(x.head) > 2*headKeys {
-		slices.Sort(x.head) // a sorted list is a heap
+		slices.Sort(x.head) // sorting preserves the heap property
 		x.head = slices.Compact(x.head)
 		if len(x.head) > headKeys {
 			x.bound = x.head[headKeys]

@@ -41,5 +41,6 @@ func (x KeyedIndex) Replace(old int64, found bool, due int64, id, row []byte) er
 	return x.Put(IDKey(id), index)
 }
 
-// Forget completes the removal of an entry that has fired.
+// Forget deletes the row that maps id to its entry's time. Call it after [Index.Pop], which removes only the entry
+// itself.
 func (x KeyedIndex) Forget(id []byte) error { return x.Put(IDKey(id), nil) }

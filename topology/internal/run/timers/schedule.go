@@ -13,8 +13,8 @@ import (
 type Schedule struct {
 	*Index
 	Wall bool
-	// OnFire handles a due entry. For an event-time entry, the current stamp is already the timer's, and OnFire must add
-	// the path.
+	// OnFire handles a due entry. For an event-time entry, the current stamp already has the timer's time. OnFire must
+	// extend it to break ties, using [run.EventTime.WithKey] or [run.EventTime.WithArrival].
 	OnFire func(due int64, id, row []byte) error
 	// owner is the operator that owns the timers. group distinguishes the operator's schedules.
 	owner *graph.Node
