@@ -20,7 +20,7 @@ type engine struct {
 
 const (
 	chunkRecords = 1000 // like the records of one fetched batch
-	chunks       = 100  // between two commits
+	chunks       = 100  // chunks per commit
 )
 
 func newEngine(top *topology.Topology) (*engine, error) {

@@ -139,7 +139,7 @@ func idleBroker() error {
 		return err
 	}
 	ready := time.Since(start)
-	time.Sleep(2 * time.Second) // idle
+	time.Sleep(2 * time.Second) // let the broker settle before measuring its memory
 	resident, err := residentMiB()
 	if err != nil {
 		return errors.Join(err, b.Close())

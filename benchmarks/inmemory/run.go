@@ -18,7 +18,7 @@ import (
 // partition. Stores are kept in memory, but still write changelogs.
 type Run struct {
 	tasks      []*task
-	cacheBytes int // of each task
+	cacheBytes int // cache size per task
 	out        func(topic string, r *plan.Record)
 	// Changes is the number of changelog records, and ChangedBytes the size of their keys and values. Dropped is the number of
 	// records that were left out.
@@ -76,8 +76,8 @@ func (r *Run) queue(topic plan.Topic) *queue {
 	return nil
 }
 
-// Feed processes records of a topic up to the next repartition topics. The records must be in the order of their
-// timestamps. A task first processes records that wait in repartition topics.
+// Feed passes a topic's records, which must be in timestamp order, to the tasks that read the topic. Records that
+// those tasks repartition stay queued until Step is called or the receiving task is fed.
 func (r *Run) Feed(topic string, records []plan.Record) error {
 	for _, t := range r.tasks {
 		for i, source := range t.part.Sources {
@@ -173,7 +173,7 @@ type task struct {
 	part       *plan.SubTopology
 	processor  plan.Processor
 	stores     map[string]*changelog.Store
-	arrived    []*queue // by source
+	arrived    []*queue // queued repartition records, by source index
 	sinks      []*queue // by sink, nil for output topics
 	streamTime int64
 }

@@ -20,13 +20,13 @@ const (
 	budget, limit = 512 << 20, 768 << 20
 	// An idle app may use this share of a core, and this much disk.
 	idleCPU, idleDisk = 0.03, 100 << 20
-	// idleTime is how long an idle app is watched. It includes a checkpoint.
+	// idleTime is how long an idle app is measured. It is long enough to include a store checkpoint.
 	idleTime = 35 * time.Second
 )
 
 // totals holds an app process's progress and resource usage since it started.
 type totals struct {
-	records   int // of each input
+	records   int // records committed per input topic
 	took, cpu time.Duration
 	written   int64 // bytes, to disk
 }
@@ -34,9 +34,9 @@ type totals struct {
 // usage is the result of a load.
 type usage struct {
 	totals
-	grown        totals  // when the last new key was committed, for a load that goes on to update its keys
+	grown        totals  // the totals once all keys were inserted, before the updates began
 	memory, disk int64   // peak resident size excluding mapped files, and state size
-	idle         float64 // share of a core after the last result, for a load that idles
+	idle         float64 // CPU cores used after the last result; measured only if load.idles is set
 }
 
 // since formats the throughput and resource usage since an earlier reading.
@@ -47,8 +47,8 @@ func (p totals) since(earlier totals) string {
 		(p.cpu-earlier.cpu).Seconds()*1e6/n, written>>20)
 }
 
-// checkBudget runs loads, with their records and keys multiplied by scale. If duration is not zero, it replaces the number
-// of records.
+// checkBudget runs the named load tests, with their record and key counts multiplied by scale. If duration is
+// nonzero, each test runs for that long instead of for a fixed number of records.
 func checkBudget(scale float64, duration time.Duration, names []string) error {
 	for _, name := range names {
 		if !slices.ContainsFunc(loads, func(l load) bool { return l.name == name }) {
@@ -184,7 +184,7 @@ func watchMemory(pid int) (stop func() int64) {
 		for tick := time.Tick(20 * time.Millisecond); ; {
 			select {
 			case <-tick:
-				kiB, _ := processFigure(pid, "status", "RssAnon:") // totals reports errors
+				kiB, _ := processFigure(pid, "status", "RssAnon:") // feeder.totals reads the same file and reports any error
 				greatest = max(greatest, kiB<<10)
 			case peak <- greatest:
 				return
@@ -215,7 +215,7 @@ func cpuTime(pid int) (time.Duration, error) {
 	return time.Duration((t.User + t.System) * float64(time.Second)), nil
 }
 
-// diskUsage returns the size of the blocks of a directory.
+// diskUsage returns the disk space that a directory occupies, in bytes.
 func diskUsage(dir string) (int64, error) {
 	out, failed := exec.Command("du", "-sk", dir).Output() // du fails if Badger deletes a file mid-scan, but still prints a total
 	var kiB int64

@@ -22,7 +22,7 @@ type feeder struct {
 	load    load
 	writers []*stream.Writer[string, string]
 	random  *rand.Rand
-	written int // to each input
+	written int // records written to each input topic
 	trimmed time.Time
 }
 
@@ -45,7 +45,7 @@ func (f *feeder) close() {
 	}
 }
 
-// writeUpTo writes records until each input has this number.
+// writeUpTo writes until each input topic has received the given number of records.
 func (f *feeder) writeUpTo(records int) error {
 	// The feeder shares the CPU with the app, so it saves work by slicing a batch's values out of one string.
 	for step := f.load.valueBytes / 10; f.written < records; {
@@ -81,8 +81,8 @@ func (f *feeder) key(n int) string {
 	return strconv.FormatUint(uint64(n)*0x9e3779b97f4a7c15, 36) // spreads the keys
 }
 
-// refill restores the backlog of an app that has committed this number of records. From time to time, it deletes the input
-// that the app has committed, to save disk space.
+// refill writes enough input to stay a full backlog ahead of the app's committed records. From time to time, it
+// deletes the committed input to save disk space.
 func (f *feeder) refill(committed int) error {
 	if err := f.writeUpTo(committed + backlog); err != nil || time.Since(f.trimmed) < 10*time.Second {
 		return err

@@ -14,7 +14,7 @@ type load struct {
 	build               func(*topology.Topology) *textStream
 	inputs              []topology.Topic[string, string]
 	partitions          int32
-	records, valueBytes int // of each input
+	records, valueBytes int // records per input topic, and the size of each value
 	// keys is the number of distinct keys. Once they are used up, records pick one at random. 0 means that every key is
 	// unique.
 	keys  int

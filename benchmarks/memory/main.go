@@ -45,7 +45,7 @@ const appFlag = "--app"
 // appID is the name of the app and of its group.
 const appID = "memory"
 
-// smallestBudget is stream.Config.MemoryBytes of a case.
+// smallestBudget is the stream.Config.MemoryBytes setting for the replay cases.
 const smallestBudget = 16 << 20
 
 // allowedGrowth is the tolerated heap difference between two runs, in MiB. The heap varies with commit sizes and

@@ -17,7 +17,7 @@ func personsByID(events []Event) map[int64]*Person {
 	return found
 }
 
-// expectLocalSellers has no time limit, like the original query.
+// expectLocalSellers computes the results of q3. Like the original query, it joins without a time window.
 func expectLocalSellers(events []Event) (all []Result) {
 	people := personsByID(events)
 	for _, e := range events {

@@ -20,7 +20,7 @@ const (
 
 	activePeople    = 1000 // people who bid and sell
 	openAuctions    = 100  // auctions that receive bids
-	leadOfPersons   = 10   // ids of people who do not exist yet
+	leadOfPersons   = 10   // events may refer to this many people who don't exist yet
 	leadOfAuctions  = 10
 	hotEvery        = 100 // every hundredth auction, bidder and seller is hot
 	hotAuctionRatio = 2   // half of the bids are for the hot auction
@@ -81,7 +81,7 @@ func (g *Generator) Next() Event {
 // timeOf returns the time of event n. Events are 100 µs apart.
 func (g *Generator) timeOf(n int64) int64 { return g.base + n/10 }
 
-// lastPerson and lastAuction count from 0.
+// lastPerson returns the zero-based index of the newest person.
 func (g *Generator) lastPerson() int64 { return g.n / eventsOf50 }
 
 func (g *Generator) lastAuction() int64 {

@@ -50,7 +50,8 @@ func hotAuctions(t *topology.Topology) {
 	// Count alone would skip decoding the bids, which would be unfair to Flink.
 	counts := t.From(bids).MapValues(func(b Bid) int64 { return b.Auction }).GroupByKey().
 		Window(topology.Hopping(windowSize, windowAdvance)).Count("counts", topology.OnWindowClose())
-	// A count has the time of its last bid. Moving it to the window's end puts all counts for that window into one tumbling window.
+	// To find each window's maximum, its counts must land in the same tumbling window. Each count is timestamped with its
+	// last bid, so change that to the window's end.
 	atEnd := topology.NewOutput("at-end", serde.Int64, serde.JSON[Result]())
 	moved := counts.Stream().Process(topology.Processor[window, int64]{
 		Process: func(c *topology.ProcessorContext, r *topology.Record[window, int64]) error {

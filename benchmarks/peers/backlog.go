@@ -16,25 +16,25 @@ func backlog(name string) func(context.Context, *trial) error {
 		if err != nil {
 			return err
 		}
-		// Starting is not a part of the warm-up.
+		// Process one block first, so that startup doesn't use up the warm-up time.
 		if _, err := j.process(ctx, j.nextBacklog(1)); err != nil {
 			return err
 		}
 		backlogs := j.measureBacklogs(float64(10 * partitions * t.batchRecords))
-		if name != joinJob { // its stores would go on compacting during another system's sample
+		if name != joinJob { // don't keep a join running: its compactions would disturb other systems' samples
 			t.nextSample = func(ctx context.Context) error { return t.recordWarm(ctx, j.engine, backlogs) }
 		}
 		return t.warmAndRecord(ctx, j.engine, backlogs)
 	}
 }
 
-// measureBacklogs returns a measure that gives the job as much input as it can process in the time, judging by its
-// previous sample. rate is the first guess, in records per second.
+// measureBacklogs returns a [measure] that sizes each backlog to last for the requested duration, based on the
+// previous sample's rate. rate is the initial estimate, in records per second.
 func (j *job) measureBacklogs(rate float64) measure {
 	return func(ctx context.Context, d time.Duration) (sample, error) {
 		blocks := min(int(rate*d.Seconds())/j.data.records+1, maxBacklog/j.data.bytes)
 		s, err := j.process(ctx, j.nextBacklog(blocks))
-		// The wait for the last commit does not grow with the backlog.
+		// Waiting for the last commit is a fixed cost, so leave it out of the rate.
 		rate = float64(blocks*j.data.records) / max(s.Seconds-commitInterval.Seconds()/2, s.Seconds/2)
 		return s, err
 	}
@@ -64,9 +64,9 @@ func (j *job) next(n int) (blocks []*block) {
 
 // inputs assigns event times to blocks, and registers them with the checker.
 func (j *job) inputs(blocks []*block) (inputs []input) {
-	step := int64(100) // a window has 120 records for each page
+	step := int64(100) // milliseconds per block, which gives each page 120 records per window
 	if j.name == joinJob || j.name == sessionsJob {
-		step = 1000 // even in a slow system, state begins to expire within seconds
+		step = 1000 // advance time faster, so that even a slow system soon has state to expire
 	}
 	for _, b := range blocks {
 		inputs = append(inputs, input{b, j.now})
@@ -74,7 +74,7 @@ func (j *job) inputs(blocks []*block) (inputs []input) {
 		j.now += step
 	}
 	if j.name == windowsJob || j.name == sessionsJob {
-		// Flink emits a result only when its window closes. This block is far enough from all others to close their windows.
+		// Flink emits a result only when its window closes, so add a much later block to close all windows.
 		const distance = 2 * 60_000
 		inputs = append(inputs, input{blocks[0], j.now + distance})
 		j.check.ignored[minute(j.now+distance)] = true
@@ -84,7 +84,7 @@ func (j *job) inputs(blocks []*block) (inputs []input) {
 }
 
 // process measures the time from when the input becomes visible until the job has committed its results. The sample's
-// range compares the four quarters of the input.
+// Low and High are the rates of the slowest and fastest quarter of the input.
 func (j *job) process(ctx context.Context, inputs []input) (sample, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

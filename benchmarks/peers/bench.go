@@ -16,8 +16,8 @@ import (
 type bench struct {
 	options
 	log     io.Writer
-	dir     string   // for all data
-	root    string   // of the repository
+	dir     string   // temporary directory for all data
+	root    string   // the repository's root directory
 	child   []string // the command that starts a child, see [runChild]
 	setup   setup
 	results results
@@ -32,7 +32,7 @@ type bench struct {
 	kafka       *broker
 	kafkaScope  scope
 
-	data    *dataset          // of the workload that runs, shared by its systems
+	data    *dataset          // the current workload's input, shared by all systems
 	waiting map[string]*trial // trials waiting for their next sample, by system
 }
 
@@ -97,7 +97,7 @@ func (b *bench) tryAll(ctx context.Context, attempts []attempt) error {
 			b.data = nil
 			last = a.name
 		}
-		if !slices.Contains(a.systems, kafka) && a.point.Broker != kafkaBroker { // even an idle broker needs some CPU time
+		if !slices.Contains(a.systems, kafka) && a.point.Broker != kafkaBroker { // stop Kafka when it isn't needed, because it uses CPU even when idle
 			if err := b.kafkaScope.reset(); err != nil {
 				return err
 			}
@@ -128,8 +128,8 @@ type trial struct {
 	row    string     // the row being measured
 	jvms   []*process // the JVMs in this trial
 	cold   bool       // a JVM has just started
-	// A workload can set nextSample if its processes have next to nothing to do between samples. They then keep running while the other
-	// systems are measured, and don't have to start and warm up again.
+	// nextSample, if set, takes another sample from the same processes. They keep running while the other systems are
+	// measured, which saves another warm-up. Set it only if they are idle between samples.
 	nextSample func(context.Context) error
 }
 
@@ -152,7 +152,7 @@ func (b *bench) try(ctx context.Context, a attempt) (err error) {
 	}
 	if err != nil {
 		for _, p := range t.jvms {
-			p.kill() // it may hang, so the next trial starts another one
+			p.kill() // the JVM may be hung, so make the next trial start a new one
 		}
 		err = errors.Join(err, t.save(result{Error: firstLine(err.Error())}))
 	}
@@ -215,7 +215,7 @@ func (t *trial) record(ctx context.Context, p *process, m measure) error {
 	if refusal := s.refusal(t.longestQueue); refusal != "" {
 		fmt.Fprintf(t.log, "         %s: refused %s: %s\n", t.row, s.value(rowNamed(t.row).unit), refusal)
 		t.failed = append(t.failed, fmt.Sprintf("%s (%s)", t.row, list(t.system, t.point.String())))
-		return t.save(result{Error: refusal}) // the further rows of the workload can still be measured
+		return t.save(result{Error: refusal}) // record the failure, but go on to the workload's other rows
 	}
 	return t.keep(s)
 }

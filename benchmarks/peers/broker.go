@@ -82,7 +82,7 @@ func (t *trial) startLeatCluster(ctx context.Context, nodes int, n *network, set
 	}
 	for _, p := range b.nodes {
 		stop := context.AfterFunc(ctx, p.kill)
-		_, err := bufio.NewReader(p.out).ReadString('\n') // it is ready
+		_, err := bufio.NewReader(p.out).ReadString('\n') // the broker prints a line once it is ready
 		stop()
 		if err != nil {
 			p.kill()

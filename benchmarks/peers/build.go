@@ -43,7 +43,7 @@ func (b *bench) build(ctx context.Context, selected []workload) (err error) {
 	return nil
 }
 
-// buildFamily returns the name and the version of a competitor.
+// buildFamily builds a competitor's programs, and returns its name and version.
 func (b *bench) buildFamily(ctx context.Context, name string) (string, error) {
 	switch name {
 	case family(kafka):

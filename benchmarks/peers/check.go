@@ -21,8 +21,8 @@ type checker struct {
 	// open.
 	ignored map[int64]bool
 	read    [partitions]struct {
-		next     int64             // offset
-		checksum uint64            // of the records before next
+		next     int64             // the next offset to read
+		checksum uint64            // checksum of the records read so far
 		latest   map[uint64]uint64 // each key's contribution to checksum
 	}
 }

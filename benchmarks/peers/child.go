@@ -82,7 +82,7 @@ func serveCommands() (err error) {
 
 func liveHeap() int {
 	runtime.GC()
-	runtime.GC() // pools keep their contents for one more collection
+	runtime.GC() // it takes two collections to empty a sync.Pool
 	var stats runtime.MemStats
 	runtime.ReadMemStats(&stats)
 	return int(stats.HeapAlloc)

@@ -84,7 +84,7 @@ func (w commands) record(ctx context.Context, t *trial, store eventStore, profil
 			return summarize(calls, rowNamed(t.row).unit == replyTime), float64(len(calls)), nil
 		})
 	}
-	if _, err := m(ctx, 0); err != nil { // starting is not a part of the warm-up
+	if _, err := m(ctx, 0); err != nil { // run once first, so that startup doesn't use up the warm-up time
 		return err
 	}
 	return t.warmAndRecord(ctx, profiled, m)

@@ -27,7 +27,7 @@ type leatAccounts struct {
 	*job
 	entity *eventsource.Entity[account]
 	client *eventsource.Client[account]
-	// topicsOnly keeps new clients from connecting to the app.
+	// topicsOnly makes new clients read replies from the topic instead of directly from the app.
 	topicsOnly bool
 }
 

@@ -101,7 +101,8 @@ func postgresProgram(name string) string {
 	return name
 }
 
-// startEventTable starts PostgreSQL with fsync and synchronous commits, which are its defaults. It returns no process.
+// startEventTable starts PostgreSQL with fsync and synchronous commits, which are its defaults. The returned process
+// is nil, because PostgreSQL isn't profiled.
 func (t *trial) startEventTable(ctx context.Context) (eventStore, *process, error) {
 	addresses, err := freeAddresses(1)
 	if err != nil {

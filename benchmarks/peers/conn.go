@@ -22,8 +22,9 @@ const (
 	fetchVersion   = 12
 )
 
-// conn is a raw connection, so that the comparison measures servers and not a client library.
-// All requests have flexible versions and the correlation id 0, so they can be encoded once.
+// conn is a raw Kafka connection, so that the comparison measures servers and not a client library. It supports only
+// flexible request versions (KIP-482). The correlation ID is always 0, so that a request can be encoded once and sent
+// many times.
 type conn struct {
 	net.Conn
 	reader *bufio.Reader
@@ -151,7 +152,7 @@ func (c *conn) fetch(ctx context.Context, t *topic, partition, offset, maxBytes 
 
 // randomBatch returns an uncompressed batch of about size bytes, in records of up to 1 KiB.
 func randomBatch(size int) record.Batch {
-	const overhead = 10 // of a record
+	const overhead = 10 // bytes of framing per record
 	records := max(1, size>>10)
 	value := make([]byte, (size-record.HeaderSize)/records-overhead)
 	b := record.NewBuilder(record.CodecNone)

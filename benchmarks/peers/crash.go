@@ -31,7 +31,7 @@ func (w crash) run(ctx context.Context, t *trial) error {
 		return err
 	}
 	c := &crashingJob{job: j, running: make([]*process, w.processes)}
-	// No process lives long enough for a profile.
+	// Pass no process to profile, because each is killed too soon.
 	return t.record(ctx, nil, func(ctx context.Context, d time.Duration) (sample, error) {
 		var pauses []float64
 		start := time.Now()
@@ -90,7 +90,8 @@ func (c *crashingJob) measure(ctx context.Context) (pause time.Duration, err err
 	if err != nil {
 		return 0, err
 	}
-	// Only the watchers are interrupted: an interrupted write would leave the expected checksum unknown.
+	// stop cancels only the goroutines that read results. If it interrupted a write, we wouldn't know which output to
+	// expect.
 	group, failed := errgroup.WithContext(ctx)
 	watching, stop := context.WithCancel(failed)
 	defer stop()
@@ -127,7 +128,7 @@ func (c *crashingJob) killOne(ctx context.Context, results *arrivals) (time.Dura
 	if err := results.awaitNew(ctx, c.engine); err != nil {
 		return 0, err
 	}
-	time.Sleep(d/2 + rand.N(d)) // at any point between two commits
+	time.Sleep(d/2 + rand.N(d)) // kill at a random point between two commits
 	results.takeLongestPause()
 	killed := time.Now()
 	c.running[c.victim].kill()
@@ -143,7 +144,7 @@ func (c *crashingJob) killOne(ctx context.Context, results *arrivals) (time.Dura
 	err := results.awaitNew(ctx, c.engine)
 	took := time.Since(killed)
 	if err == nil && !restart {
-		time.Sleep(d) // a second rebalance may follow
+		time.Sleep(d) // keep measuring, in case a second rebalance causes another pause
 		err = results.awaitNew(ctx, c.engine)
 		took = results.takeLongestPause()
 	}

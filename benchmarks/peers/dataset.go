@@ -16,8 +16,8 @@ import (
 const (
 	// partitions is the number of partitions of all topics of the stream jobs.
 	partitions = 4
-	// eventBlocks is the number of blocks after which the events repeat, with later timestamps. That is longer than a
-	// session or the window of the join.
+	// eventBlocks is the number of blocks after which the events repeat, with later timestamps. They span more time than
+	// a session or the join window, so repetitions don't interact.
 	eventBlocks = 200
 	pages       = 10_000
 )

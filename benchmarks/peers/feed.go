@@ -88,7 +88,7 @@ func (j *job) feed(ctx context.Context, tx *transaction, inputs []input) error {
 	return nil
 }
 
-// write appends inputs to topics. A transaction can be used for one call.
+// write appends inputs to topics. tx may be nil, and must not be reused for another call.
 func (b *broker) write(ctx context.Context, tx *transaction, topics []*topic, inputs []input) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for i, to := range topics {

@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// joinHeap measures how much a stream join's live heap grows, relative to the JSON that it must keep. With the default batch size, the
-// join first gets 20,000 events to fill its buffers, and then the 100,000 that count. All of them stay within its window.
+// joinHeap measures how much a stream join's live heap grows, relative to the JSON that it must keep. By default, it
+// sends 20,000 events to fill the buffers, and then measures the next 100,000. None of them expires during the run.
 func joinHeap(ctx context.Context, t *trial) error {
 	const warmBlocks, measuredBlocks = 5, 25
 	j, err := t.startJob(ctx, joinJob)
@@ -72,8 +72,8 @@ func commandSteps(ctx context.Context, t *trial) error {
 	return t.nextSample(ctx)
 }
 
-// recordTransaction records the latency of consecutive transactions with one record and no offsets. A command that is
-// decided in a transaction can't be faster, however it reaches its owner.
+// recordTransaction records the latency of consecutive transactions with one record and no offsets. Every command
+// needs a transaction, so this is a lower bound on command latency.
 func (t *trial) recordTransaction(ctx context.Context, to *topic) error {
 	producer, err := to.client.NewProducer(ctx, client.ProducerConfig{TransactionalID: "bare"})
 	if err != nil {
@@ -120,7 +120,7 @@ func (w clientBytes) run(ctx context.Context, t *trial) error {
 			group.clients = append(group.clients, s.withNewClient())
 		}
 		t.row = fmt.Sprint(name, "-", size)
-		// A client's first commands also pay for its connections and metadata.
+		// Discard the first sample, which includes connection setup and metadata requests.
 		if _, err := group.bytesPerCommand(ctx, t.time); err != nil {
 			return err
 		}
@@ -137,7 +137,8 @@ type callers struct {
 	calls   []call
 }
 
-// bytesPerCommand is a [measure]. It uses the kernel's count for this whole process, so that no connection can be overlooked.
+// bytesPerCommand measures how many bytes the clients read per command. It uses the kernel's count for this whole
+// process, so that no connection can be overlooked.
 func (c *callers) bytesPerCommand(ctx context.Context, d time.Duration) (sample, error) {
 	bytesRead := func() float64 { return procValue(pid(os.Getpid()).proc("io"), "rchar:") }
 	before := bytesRead()

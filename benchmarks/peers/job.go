@@ -29,11 +29,11 @@ type job struct {
 	// queryPorts configures Leat's processes, by number. Processes without an entry use the default.
 	queryPorts map[int]stream.QueryPort
 
-	position int                // in the blocks of the dataset
+	position int                // number of dataset blocks used so far
 	now      int64              // event time in Unix milliseconds
-	ends     map[string][]int64 // of the input topics, without the marker of the last transaction
-	fed      int64              // their sum
-	records  int64              // in the input topics
+	ends     map[string][]int64 // the input topics' end offsets, excluding the last commit marker
+	fed      int64              // the sum of ends
+	records  int64              // number of input records written
 }
 
 // newJob starts a Leat broker with the topics of a job.
@@ -50,7 +50,7 @@ func (t *trial) newJob(ctx context.Context, name string, batchRecords int, setti
 
 // newJobOn creates the topics of a job.
 func (t *trial) newJobOn(ctx context.Context, b *broker, name string, partitions int32) (_ *job, err error) {
-	// Event time runs much faster than the clock, and must not overtake it.
+	// Event time advances much faster than real time, so start far enough back that it never reaches the future.
 	now := time.Now().Add(-100 * time.Hour).UnixMilli()
 	j := &job{trial: t, name: name, app: app, broker: b, check: newChecker(name), ends: map[string][]int64{}, now: now}
 	for _, name := range inputTopics(name) {
@@ -66,7 +66,7 @@ func (t *trial) newJobOn(ctx context.Context, b *broker, name string, partitions
 
 // startJob runs a job in one process until the trial ends.
 func (t *trial) startJob(ctx context.Context, name string) (*job, error) {
-	// These workloads do not measure how a group forms.
+	// These workloads don't measure group formation, so shorten the initial rebalance delay.
 	j, err := t.newJob(ctx, name, t.batchRecords, "group.initial.rebalance.delay.ms=200")
 	if err != nil {
 		return nil, err
@@ -201,7 +201,7 @@ func (j *job) outputProgress(ctx context.Context) ([]int64, error) {
 // committedInput returns the sum of the committed offsets of the job, and reports whether they include all input.
 // Offsets beyond the input, such as that of a transaction marker, do not count.
 func (j *job) committedInput(ctx context.Context) (offsets int64, all bool, err error) {
-	if j.system == flink { // Flink commits its last offsets up to ten seconds late, when its consumer poll returns
+	if j.system == flink { // Flink commits offsets up to ten seconds late, so ask it for its record count instead
 		read, err := j.engine.ask(ctx, "records")
 		return j.fed - j.records + read, read == j.records, err
 	}

@@ -35,7 +35,7 @@ func latency(ctx context.Context, t *trial) error {
 			return s, float64(len(requests)), err
 		})
 	}
-	if _, err := m(ctx, 0); err != nil { // starting is not a part of the warm-up
+	if _, err := m(ctx, 0); err != nil { // run once first, so that startup doesn't use up the warm-up time
 		return err
 	}
 	return t.warmAndRecord(ctx, j.engine, m)

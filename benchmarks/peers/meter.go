@@ -127,7 +127,8 @@ func (t *trial) totalUsage() (sum usage, memory float64) {
 			all = append(all, pid(child.Pid))
 		}
 	}
-	// Per-process counters charge a whole page cache folio for a small write, which would be unfair to PostgreSQL.
+	// Use the machine-wide write counter. Per-process counters round a small write up to a whole page cache folio, which
+	// would be unfair to PostgreSQL.
 	sum = usage{cpu: pid(os.Getpid()).usage().cpu, written: 1024 * procValue("/proc/vmstat", "\npgpgout")}
 	for _, p := range all {
 		sum.cpu += p.usage().cpu

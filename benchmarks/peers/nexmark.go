@@ -13,7 +13,8 @@ import (
 // Generating Nexmark's events takes about as long as processing them. So we encode one round, and a backlog repeats that round with
 // later timestamps. The pause between two rounds is longer than any window, so each round has the same results at later times.
 const (
-	// roundBatches times the default batch size is 600,000 events, or one minute of event time.
+	// roundBatches is the number of batches per round. At the default batch size, that is 600,000 events, or one minute
+	// of event time.
 	roundBatches = 1200
 	// roundPeriod is the time in milliseconds from one round's start to the next. It is a multiple of all window sizes.
 	roundPeriod = 120_000
@@ -25,7 +26,8 @@ const (
 type nexmarkRound struct {
 	blocks  []*block
 	results []nexmark.Result
-	// closing moves event time forward in all partitions. Its events have negative IDs, and the checker ignores their results.
+	// closing is a block that closes all windows by advancing event time in every partition. Its events have negative
+	// IDs, so that the checker can ignore their results.
 	closing *block
 }
 

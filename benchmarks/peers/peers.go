@@ -27,7 +27,7 @@ type options struct {
 	loadTime              time.Duration
 	parent, out, profiles string
 	verbose               bool
-	settle                time.Duration // before an app counts as idle
+	settle                time.Duration // how long after its last record an app counts as idle
 	onlyCounts            bool
 	records               int // size of the fixed-size backlogs
 

@@ -12,7 +12,7 @@ import (
 // transfer moves data for about d. It returns the number of bytes and the elapsed time, excluding setup.
 type transfer func(ctx context.Context, d time.Duration) (bytes int64, took time.Duration, err error)
 
-// measureBroker returns a measure that runs f repeatedly, for at most the duration slice each time.
+// measureBroker returns a [measure] that calls f repeatedly. slice limits the duration of each call.
 func (t *trial) measureBroker(b *broker, slice time.Duration, f transfer) measure {
 	return func(ctx context.Context, d time.Duration) (sample, error) {
 		return t.metered(b.process, func() (sample, float64, error) {
@@ -36,8 +36,8 @@ func (t *trial) measureBroker(b *broker, slice time.Duration, f transfer) measur
 // step makes one request and returns the number of bytes that it has transferred.
 type step func() (int, error)
 
-// repeat is a transfer in which a client for each partition repeats a step. The first step is not measured, because it
-// may open files.
+// repeat runs one client per partition, each repeating a step for the duration d. It returns the bytes transferred
+// and the elapsed time. The first step isn't measured, because it may make the broker open files.
 func (t *topic) repeat(ctx context.Context, d time.Duration, open func(c *conn, partition int) step) (int64, time.Duration, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -70,7 +70,7 @@ func (t *topic) repeat(ctx context.Context, d time.Duration, open func(c *conn, 
 type produce struct {
 	size      int
 	producers int32
-	fsync     bool // of Leat
+	fsync     bool // whether Leat syncs before acknowledging
 }
 
 func (w produce) run(ctx context.Context, t *trial) error {
@@ -120,7 +120,7 @@ func (w produce) transfer(ctx context.Context, d time.Duration, to *topic) (int6
 // javaProducer is a workload in which Kafka's own producer, with its default settings, sends as fast as it can.
 func javaProducer(ctx context.Context, t *trial) error {
 	const recordBytes, partitions = 300, 16
-	if !slices.Contains(t.wanted, family(kafka)) { // its jars may be missing
+	if !slices.Contains(t.wanted, family(kafka)) { // Kafka wasn't selected, so its producer hasn't been built yet
 		if _, err := t.buildFamily(ctx, family(kafka)); err != nil {
 			return err
 		}

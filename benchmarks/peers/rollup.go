@@ -248,7 +248,7 @@ func (l rollupLoad) run(ctx context.Context, t *trial) error {
 		err = retry(ctx, func() error { return postSamples(ctx, a.address, snappy.Encode(nil, nil)) }, a.process)
 	}
 	if err == nil {
-		err = load.send(ctx, a.address, 0, 1) // windows can wait only for series that they know
+		err = load.send(ctx, a.address, 0, 1) // introduce all series first, because windows wait only for known series
 	}
 	if err == nil {
 		err = load.send(ctx, a.address, 1, warmRounds)
@@ -299,7 +299,7 @@ func (t *trial) logBytes(partitions string) (size float64) {
 func (t *trial) startVictoria(addresses []string) (*aggregator, error) {
 	p, err := t.scope.start(t.competitors("target", "victoriametrics"), addresses[0])
 	return &aggregator{p, addresses[0], func(ctx context.Context, samples int, last bool) error {
-		if !last { // it aggregates before it answers
+		if !last { // VictoriaMetrics aggregates before it responds, so there is nothing to wait for
 			return nil
 		}
 		counted, err := p.ask(ctx, "flush")
@@ -327,13 +327,13 @@ func (t *trial) startRollup(addresses []string, match, send string) (*aggregator
 	return &aggregator{p, addresses[0], func(ctx context.Context, samples int, _ bool) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		go func() { // the grace passes only while samples arrive
+		go func() { // keep sending, because the grace period elapses only while samples arrive
 			for ctx.Err() == nil {
 				_ = postSamples(ctx, addresses[0], snappy.Encode(nil, appendSeries(nil, &easyproto.Marshaler{}, up, time.UnixMilli(1), 1)))
 				time.Sleep(50 * time.Millisecond)
 			}
 		}()
-		firstRound := t.keys / keysPerSeries // it ends a window that the rollup has seen only in part
+		firstRound := t.keys / keysPerSeries // not counted, because the rollup skips its first, partial window
 		return awaitCount(ctx, addresses[1], samples-firstRound)
 	}}, nil
 }

@@ -23,7 +23,7 @@ const roundTrip = 2 * time.Millisecond
 type scaleWorkload struct {
 	workload
 	nodes []int
-	// partitions is 0 if the flag --partitions applies.
+	// partitions is a fixed partition count, or 0 to use the counts from --partitions.
 	partitions      int
 	fewestProcesses int
 }
@@ -54,7 +54,8 @@ var (
 	cpuTime     = unit{"µs/record", "", true}
 )
 
-// scaleRows lists the result rows of the "scale" command. A workload starts out in the row that has its name.
+// scaleRows lists the result rows of the "scale" command. By default, a workload reports to the row with the same
+// name.
 var scaleRows = []row{
 	{"windows", "", milliseconds}, {"windows-idle", "", networkRate}, {"windows-slow", "", networkRate},
 	{"join", "", milliseconds}, {"join-idle", "", networkRate}, {"join-slow", "", networkRate},
@@ -225,7 +226,7 @@ func (t *trial) newScaleJob(ctx context.Context, name string) (*job, error) {
 
 // startProcesses starts the processes of a job.
 func (j *job) startProcesses(ctx context.Context) error {
-	j.app = fmt.Sprintf("%s-%d", app, j.apps) // Kafka still has the groups of earlier trials
+	j.app = fmt.Sprintf("%s-%d", app, j.apps) // use a new ID, because Kafka still has the groups of earlier trials
 	j.apps++
 	for i := range j.point.Processes {
 		p, err := j.startEngine(j.system, i)

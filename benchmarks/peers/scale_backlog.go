@@ -13,8 +13,9 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// catchUp returns a workload that counts the bytes which an ordered job with little memory receives for a backlog. The backlog is in
-// perfect order, but one key has half of the records, so the tasks of the other partitions run ahead in event time.
+// catchUp returns a workload that measures how many bytes an ordered job with little memory fetches to process a
+// backlog. One key has half of the records, so the other partitions run ahead in event time, and their records must
+// wait.
 func catchUp(factor int) func(context.Context, *trial) error {
 	return func(ctx context.Context, t *trial) error {
 		j, err := t.newScaleJob(ctx, orderedJob)

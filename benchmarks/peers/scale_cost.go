@@ -11,7 +11,8 @@ import (
 
 // cost is an app's resource usage per second.
 type cost struct {
-	// Network counts both directions. Log includes the topics of transactions and offsets, but not the input.
+	// Network is the kB sent and received. Log is the kB appended to all topics except the input, including the cluster's
+	// transaction and offset topics.
 	Network  float64            `json:"network_kb"`
 	Log      float64            `json:"log_kb"`
 	Requests map[string]float64 `json:"requests"` // by API

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// eachRoundTrip calls f without a delay, and then with one.
+// eachRoundTrip calls f twice: without and with an added network delay.
 func (t *trial) eachRoundTrip(b *broker, f func() error) error {
 	for _, t.point.RoundTrip = range []time.Duration{0, roundTrip} {
 		b.network.roundTrip.Store(int64(t.point.RoundTrip))

@@ -19,7 +19,7 @@ type steadyJob struct {
 	*job
 	generator
 	users   [][]byte             // a key for each partition
-	windows map[pageWindow]*page // of windowsJob
+	windows map[pageWindow]*page // used only by windowsJob
 }
 
 type pageWindow struct {
@@ -57,7 +57,7 @@ func (t *trial) runSteady(ctx context.Context, name string, latency bool) (err e
 	if err := j.startBalanced(ctx, 2); err != nil {
 		return err
 	}
-	if _, err := j.send(ctx, len(j.users), time.Millisecond); err != nil { // each task has had a record
+	if _, err := j.send(ctx, len(j.users), time.Millisecond); err != nil { // warm up every task with one record
 		return err
 	}
 	err = j.countQuiet(ctx, func(records int) error { _, err := j.send(ctx, records, slowInterval); return err })
@@ -177,7 +177,8 @@ func (t *trial) startScaleAccounts(ctx context.Context) (s leatAccounts, err err
 	return s, s.startBalanced(ctx, 1)
 }
 
-// proxyQueryPorts puts the app's query ports on the brokers' network. Otherwise, commands that go straight to the app would skip the delay.
+// proxyQueryPorts routes the app's query ports through the delaying proxy. Otherwise direct replies would skip the
+// network delay.
 func (j *job) proxyQueryPorts() error {
 	addresses, err := freeAddresses(j.point.Processes)
 	if err != nil {

@@ -20,7 +20,7 @@ type largeJob struct {
 	loadRate float64
 }
 
-// largeState is a workload with three rows.
+// largeState is a workload that measures loading, updating and restoring a large store.
 func largeState(ctx context.Context, t *trial) (err error) {
 	t.row = "state-load"
 	j := &largeJob{}
@@ -98,7 +98,8 @@ func (j *largeJob) restore(ctx context.Context) error {
 	if err := j.loseState(ctx); err != nil {
 		return err
 	}
-	// For a new key, Kafka Streams writes the input record to its changelog as it is.
+	// Write the keys that Kafka Streams had no time to load straight to its changelog. This works because a new key's
+	// changelog record equals its input record.
 	changelog := &topic{broker: j.broker, name: app + "-profiles-changelog"}
 	if err := j.broker.write(ctx, nil, []*topic{changelog}, j.missing); err != nil {
 		return err
@@ -112,7 +113,7 @@ func (j *largeJob) restore(ctx context.Context) error {
 			if err := j.start(ctx, j.engine, 0); err != nil {
 				return sample{}, 0, err
 			}
-			end, err := j.await(ctx, j.timeout, func(int64) {}) // a restore commits nothing
+			end, err := j.await(ctx, j.timeout, func(int64) {}) // allow the full timeout, because no commits show progress during a restore
 			return spread(end.Sub(start).Seconds(), nil, end.Sub(start)), float64(j.keys), err
 		})
 	})
@@ -123,7 +124,7 @@ func (j *job) loseState(ctx context.Context) (err error) {
 	if j.system == leat {
 		j.engine.kill()
 		j.engine, err = j.startEngine(leat, 0)
-	} else { // the JVM stays warm
+	} else { // stop only the job, to keep the JVM warm
 		_, err = j.engine.ask(ctx, "stop")
 	}
 	defer j.syncDisks()

@@ -10,7 +10,7 @@ const (
 	leat            = "Leat"
 	orderedLeat     = "Leat with ordering" // an Aggregate without a Merger, instead of Count
 	kafkaStreams    = "Kafka Streams"
-	quickStreams    = "Kafka Streams, 10 ms" // between commits, instead of 100 ms
+	quickStreams    = "Kafka Streams, 10 ms" // commits every 10 ms instead of every 100 ms
 	flink           = "Flink"
 	goka            = "goka"
 	victoria        = "VictoriaMetrics"
@@ -23,7 +23,8 @@ const (
 
 func family(system string) string { return strings.ToLower(strings.Fields(system)[0]) }
 
-// workload is the same work for several systems. It has one row of results with its own name, except for large state.
+// workload is a benchmark that runs on several systems. Most workloads produce one result row, named after the
+// workload.
 type workload struct {
 	name    string
 	run     func(context.Context, *trial) error

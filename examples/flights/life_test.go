@@ -128,7 +128,7 @@ var releases = map[string]func(topics) *topology.Topology{
 	"killed-in-migration": func(to topics) *topology.Topology {
 		var converted atomic.Int32
 		return flightsTopology(to, topology.Migrate(2, func(w weatherV1) Weather {
-			if converted.Add(1) == 2 { // of three airports
+			if converted.Add(1) == 2 { // die midway, at the second of the three airports
 				_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
 			}
 			return w.current()

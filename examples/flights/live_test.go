@@ -137,7 +137,7 @@ func TestScreenshots(t *testing.T) {
 	b.Resize(360, 1600)
 	shoot("phone", 1, time.Second)
 	b.Resize(1100, 730)
-	b.Await(`document.querySelector("#clock").textContent.includes("03 Jan 2013 1")`) // the chart is full
+	b.Await(`document.querySelector("#clock").textContent.includes("03 Jan 2013 1")`) // wait until the chart has filled up
 	shoot("page", 10, 500*time.Millisecond)
 	openConsole(b)
 	b.Eval(`document.querySelector(".topology").scrollIntoView(); scrollBy(0, -104)`)

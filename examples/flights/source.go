@@ -67,7 +67,8 @@ func (s fastForward[V]) Read(ctx context.Context, from []byte, out source.Output
 				return err
 			}
 		}
-		// There is always more to come, so this source never calls CaughtUp. The join will wait for the slower file.
+		// This source never calls CaughtUp, because there are always more rows. So it never counts as idle, and the join
+		// waits for whichever source is behind.
 		if err := out.Checkpoint(clock.AppendFormat(nil, time.RFC3339Nano)); err != nil {
 			return err
 		}

@@ -66,7 +66,7 @@ func newOutputs(partitions int32) outputs {
 	return outputs{
 		totals:     topology.NewTopic("flights-by-day", serde.Windowed(serde.String, day), serde.Int64, n, table),
 		top:        topology.NewTopic("top-destinations", serde.JSON[topology.Window](), serde.JSON[[]Total](), n, table),
-		departures: topology.NewTopic("departures", serde.String, serde.JSON[Departure](), n, forever), // records from 2013 would expire at once
+		departures: topology.NewTopic("departures", serde.String, serde.JSON[Departure](), n, forever), // default retention would delete records from 2013 at once
 		sessions:   topology.NewTopic("aircraft-sessions", serde.Session(serde.String), serde.Int64, n, table),
 	}
 }

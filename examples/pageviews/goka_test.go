@@ -42,7 +42,7 @@ func visitEachMinute(at *time.Time) program.Part {
 func TestGokaInTheApp(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	sessions := 0 // each has one view
+	sessions := 0 // also the expected view count, since each session has one view
 	at := time.Now().Add(-24 * time.Hour)
 	for run := range 2 {
 		ctx, stop := context.WithTimeout(t.Context(), await.Timeout)
@@ -99,7 +99,7 @@ func TestGokaByItself(t *testing.T) {
 			t.Fatal(err)
 		}
 		if p.Recovered() {
-			total, _ = p.Get("ada") // fails until it has its partitions
+			total, _ = p.Get("ada") // fails until goka has been assigned its partitions
 		}
 	}
 	stop()

@@ -57,7 +57,7 @@ func TestProgram(t *testing.T) {
 			return resp.StatusCode
 		}
 		for post(`{"visitor":"wren-1","kind":"view","page":"/leat"}`) == http.StatusServiceUnavailable {
-			// the program is not ready yet
+			// Retry until the program is ready.
 		}
 		for _, activity := range []string{
 			`{"visitor":"wren-1","kind":"view","page":"/nowhere"}`,

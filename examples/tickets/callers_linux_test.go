@@ -19,8 +19,8 @@ import (
 
 // This file simulates the customers in a life cycle test, and checks the final state.
 
-// call sends a request to any process, and repeats it until the answer is final. It returns 0 only when the test ends.
-// With a balancer, it only waits until some process is ready.
+// call sends a request to a random process, and retries until the answer is final. It returns status 0 only if the
+// test ends first. If the test uses a balancer, call retries only while no process is ready.
 func (l *life) call(line, id, body string) (status int, answer string) {
 	for ctx := l.t.Context(); ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
 		if l.balancer != nil {
@@ -71,7 +71,7 @@ func (l *life) get[S any](path string) (state S) {
 	return state
 }
 
-// visit is what one customer does. Neighbors compete for addresses and seats.
+// visit simulates customer n. Customers with nearby numbers compete for the same email addresses and seats.
 func (l *life) visit(n int, random *rand.Rand) {
 	customer := fmt.Sprint("c-", n)
 	address := fmt.Sprintf("%d@example.org", n-random.IntN(3)/2)

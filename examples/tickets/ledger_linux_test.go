@@ -19,7 +19,8 @@ type ledger struct {
 	mu       sync.Mutex
 	random   *rand.Rand
 	payments map[string]*payment // by the idempotency key of the charge
-	// finished holds the orders whose charge a caller has seen complete, mapped to the newest process at that time.
+	// finished maps each order whose charge is known to be complete to the number of the newest process at that time. A
+	// process that starts later must not repeat the charge.
 	finished map[string]int
 	faults   int
 	// attempted, if set, holds the idempotency keys seen so far. Faults are then injected only on a request's first
@@ -44,7 +45,7 @@ func newLedger(t *testing.T, seed uint64) *ledger {
 	return l
 }
 
-// noFault is the first number that makes the service answer normally.
+// noFault is the number of fault kinds. A request that draws this number or a higher one is served normally.
 const noFault = 4
 
 func (l *ledger) serve(w http.ResponseWriter, r *http.Request) {

@@ -73,7 +73,7 @@ func runLives(t *testing.T, length int, onKafka bool) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			l := &life{Rand: rand.New(rand.NewPCG(seed, 0)), t: t, dir: t.TempDir(), addresses: map[string]string{}}
 			chosen := slices.Clone(steps)
-			if onKafka { // the move leads to Leat, so it stays the last step
+			if onKafka { // keep the move last, because the app runs on Leat after it
 				address := brokertest.FreeAddress(t)
 				thirdparty.StartKafka(t, address, brokertest.FreeAddress(t), "group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false")
 				l.connect(address)
@@ -89,7 +89,8 @@ func runLives(t *testing.T, length int, onKafka bool) {
 	}
 }
 
-// buildVariable makes the test binary run the shop. Each build has a store of its own, so two of them cannot share the tasks.
+// buildVariable names the environment variable that makes the test binary run a numbered build of the shop. Each
+// build adds a different store, so that switching builds is a real topology change.
 const buildVariable = "LEAT_TEST_BUILD"
 
 func init() {
@@ -120,12 +121,12 @@ type life struct {
 	// balancer and releaseJSON are only set in TestChanges. The processes then run that release instead of a build.
 	balancer    *balancer
 	releaseJSON string
-	// build is the one that is deployed, and builds is the last one that has run.
+	// build is the number of the deployed build, and builds is the highest number used so far.
 	build, builds, kills int
 	started, retries     atomic.Int64
 
 	mu        sync.Mutex
-	processes []*process // only the goroutine of the test changes them
+	processes []*process // modified only by the test's main goroutine
 	orders    []string
 	addresses map[string]string // by customer; "" after an erasure
 }
@@ -192,7 +193,7 @@ func canary(l *life) {
 	l.stop(p)
 }
 
-// replay runs beside the app. The ledger notices if it calls the payment service.
+// replay runs --replay alongside the app. If the replay calls the payment service, the ledger fails the test.
 func replay(l *life) {
 	const inconclusive = 3
 	if status, p := l.try("--replay", "start..end", "--diff"); status != 0 && status != inconclusive {
@@ -200,7 +201,8 @@ func replay(l *life) {
 	}
 }
 
-// rescale must change nothing, because the program still declares three partitions. TestChanges does a real rescale.
+// rescale attempts a rescale and checks that it changes nothing, because the program still declares three partitions.
+// TestChanges does a real rescale.
 func rescale(l *life) {
 	dirs := l.stopAll()
 	l.await("the transactions of killed processes have ended", func() bool {
@@ -275,7 +277,7 @@ func (l *life) launch(name, dir string, arguments []string) *process {
 }
 
 func (p *process) output() string {
-	log, _ := os.ReadFile(p.Log) // an empty text fails the test as well
+	log, _ := os.ReadFile(p.Log) // if the log is unreadable, any check of its contents will fail
 	return string(log)
 }
 
@@ -379,7 +381,7 @@ func (l *life) awaitOrders() {
 	l.await("the shop takes orders", func() bool { return count() >= want })
 }
 
-// await also fails if a process ends by itself.
+// await waits for a condition, and fails the test if a process exits meanwhile.
 func (l *life) await(what string, condition func() bool) {
 	l.t.Helper()
 	await.True(l.t, what, func() bool {

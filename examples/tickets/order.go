@@ -111,7 +111,7 @@ func (o Order) Held(d *eventsource.Decision, h eventsource.Outcome[Hold]) error 
 }
 
 func (o Order) Expired(d *eventsource.Decision, _ Expired) error {
-	if o.Status != "held" { // a payment in progress will find out when its Sell is rejected
+	if o.Status != "held" { // if the order is being paid, the seat will reject its Sell, which triggers a refund
 		return nil
 	}
 	return d.Record(Progressed{Status: "expired"})

@@ -25,7 +25,8 @@ type release struct {
 	Receipts bool
 }
 
-// releaseVariable makes the test binary run a release, which it has as JSON.
+// releaseVariable names the environment variable that makes the test binary run the shop. Its value is a release, as
+// JSON.
 const releaseVariable = "LEAT_TEST_RELEASE"
 
 func init() {

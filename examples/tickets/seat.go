@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/stream/eventsource"
 )
 
-// partitions is enough for one hall.
+// partitions sets every entity's partition count. Three are plenty for a single venue.
 var partitions = eventsource.Partitions(3)
 
 // holdTime is how long a customer has to pay.

@@ -20,7 +20,8 @@ import (
 	"github.com/leatlog/leat/stream/program"
 )
 
-// recorder gets the spans of the global provider, which a process can set only once.
+// recorder installs a global tracer provider that records spans. Tests share it, because a process can set that
+// provider only once.
 var recorder = sync.OnceValue(func() *tracetest.SpanRecorder {
 	r := tracetest.NewSpanRecorder()
 	otel.SetTracerProvider(sdk.NewTracerProvider(sdk.WithSpanProcessor(r)))

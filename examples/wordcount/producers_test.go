@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// This part needs no download, so CI runs it for each change.
+// Unlike the Java producer, kcat needs no download, so CI runs this test for every change.
 func TestOtherProducersOnLeatWithKcat(t *testing.T) {
 	slow.Test(t)
 	if _, err := exec.LookPath("kcat"); err != nil {

@@ -98,7 +98,7 @@ func withSarama(address, topic string, j job) {
 func withFranz(address, topic string, j job) {
 	codec := map[string]kgo.CompressionCodec{"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
 		"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression()}[j.Codec]
-	switch { // franz-go takes the levels of Go's libraries
+	switch { // franz-go expects each compression library's own level constants
 	case j.Level == 0:
 	case j.Codec == "zstd":
 		codec = codec.WithLevel(min(j.Level, 4))

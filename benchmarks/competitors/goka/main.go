@@ -35,13 +35,13 @@ func start(graph *goka.GroupGraph, broker, dir string) {
 	config.Consumer.IsolationLevel = sarama.ReadCommitted
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	config.Consumer.Offsets.AutoCommit.Interval = 100 * time.Millisecond
-	config.Consumer.MaxWaitTime = 25 * time.Millisecond // commits wait behind fetches on the same connection
+	config.Consumer.MaxWaitTime = 25 * time.Millisecond // keep fetches short, because commits queue behind them on the same connection
 	config.Producer.RequiredAcks = sarama.WaitForAll
 	config.Producer.Partitioner = sarama.NewMurmur2Partitioner
 	goka.ReplaceGlobalConfig(config)
 	topics := goka.NewTopicManagerConfig()
 	topics.Table.Replication = 1
-	// Four stores with two write buffers each have 320 MiB.
+	// Each of the four stores has a cache and two write buffers, for a total of 320 MiB.
 	store := &opt.Options{BlockCacheCapacity: 48 << 20, WriteBuffer: 16 << 20, Filter: filter.NewBloomFilter(10)}
 
 	processor, err := goka.NewProcessor([]string{broker}, graph,

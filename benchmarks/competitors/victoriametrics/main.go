@@ -20,7 +20,8 @@ import (
 	"github.com/VictoriaMetrics/VictoriaMetrics/lib/streamaggr"
 )
 
-// With aligned intervals, the flush at the end can have a time that is two minutes ahead, at which all series count as stale.
+// rules turns off interval alignment. Otherwise the final flush could be timestamped two minutes ahead, and would
+// drop all series as stale.
 const rules = `
 - match: http_requests_total
   by: [job, path, status]

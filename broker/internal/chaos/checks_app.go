@@ -35,7 +35,7 @@ func checkCopied(v *violations, log contents, from, to string) {
 			default:
 				continue
 			}
-			// report it once
+			// Clear the count, so that each record is reported only once.
 			alike = false
 			missing[r] = 0
 		}

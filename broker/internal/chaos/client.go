@@ -169,8 +169,8 @@ func (w *worker) producePlain(name string, random *rand.Rand) {
 	}
 }
 
-// feed writes the input of the stream app, with a limited number of keys and words. A record can be duplicated
-// after an error, and then counts twice.
+// feed writes the stream app's input, with a limited number of keys and words. A retry can duplicate a record. That
+// is harmless, because the expected counts are computed from the topic.
 func (w *worker) feed(name string, random *rand.Rand) {
 	client := w.connect(kgo.DisableIdempotentWrite(), kgo.RecordDeliveryTimeout(5*time.Second), kgo.ProduceRequestTimeout(2*time.Second))
 	defer client.Close()
@@ -201,8 +201,8 @@ func (w *worker) produceIdempotent(name string, random *rand.Rand) {
 	}
 }
 
-// register appends one record at a time with a short timeout, so that many requests have an unknown outcome and
-// arrive late.
+// register is the workload for the linearizability check in checkAppends. It appends one record at a time with a
+// short timeout, so that many requests have an unknown outcome and arrive late.
 func (w *worker) register(name string, _ *rand.Rand) {
 	client := w.connect(kgo.DisableIdempotentWrite(), kgo.RecordDeliveryTimeout(time.Second), kgo.RecordRetries(0), kgo.ProduceRequestTimeout(time.Second), kgo.ProducerLinger(0))
 	defer client.Close()
@@ -237,7 +237,7 @@ func (w *worker) transact(name string, random *rand.Rand) {
 func (w *worker) oneTransaction(client *kgo.Client, op *operation, commit bool) error {
 	ctx, cancel := context.WithTimeout(w.patient, 15*time.Second)
 	defer cancel()
-	op.Outcome = failed // the commit has not been requested yet
+	op.Outcome = failed // until the commit is sent, any error means that nothing was committed
 	if err := client.BeginTransaction(); err != nil {
 		return err
 	}

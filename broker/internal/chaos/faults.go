@@ -19,8 +19,8 @@ import (
 type fault struct {
 	name   string
 	inject func(c *cluster, random *rand.Rand) error
-	calm   bool // it needs a cluster that has recovered from earlier faults
-	app    bool // it affects the stream app, which must then catch up
+	calm   bool // inject only after the cluster has recovered from earlier faults
+	app    bool // the fault hits the stream app, so recovery means that the app has caught up
 }
 
 // faults lists every fault. The order is fixed, so that a seed always selects the same faults.
@@ -186,7 +186,7 @@ func damage(c *cluster, random *rand.Rand, how func(file string, random *rand.Ra
 	return n.Start()
 }
 
-// without returns an error while a partition still depends on a node.
+// without returns nil once every partition has a leader and has dropped the dead node from its in-sync replicas.
 func (c *cluster) without(ctx context.Context, dead *node) error {
 	topics, err := c.admin.ListTopics(ctx)
 	if err != nil {

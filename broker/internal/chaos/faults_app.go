@@ -36,7 +36,7 @@ var processorFaults = []fault{
 		}); err != nil {
 			return err
 		}
-		rest(random, 1000, 4000) // longer than its transaction timeout of 4 s
+		rest(random, 1000, 4000) // together with the wait above, this exceeds the 4 s transaction timeout
 		return nil
 	}},
 	{name: "processor's id is taken", app: true, inject: takeID},
@@ -112,7 +112,7 @@ func takeID(c *cluster, random *rand.Rand) error {
 	}
 	defer heir.Kill()
 	if _, err := await(healing, func(ctx context.Context) error {
-		if heir.Died() { // it did not find the cluster
+		if heir.Died() { // the replacement couldn't reach the cluster, so restart it
 			return errors.Join(heir.Start(), fmt.Errorf("%s was started again", heir.Name))
 		}
 		now, err := c.memberOf(ctx, p)
@@ -136,7 +136,7 @@ func takeID(c *cluster, random *rand.Rand) error {
 	if _, err := heir.Stop(); err != nil {
 		return err
 	}
-	p.Kill() // it has already ended
+	p.Kill() // the process has already exited; this only marks it as stopped
 	return p.Start()
 }
 

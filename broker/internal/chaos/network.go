@@ -18,7 +18,7 @@ type network struct {
 	name    string   // name of the bridge, and prefix of the namespaces
 	subnet  string   // first three octets of every address
 	members []string // namespaces
-	cables  []string // interfaces at the bridge
+	cables  []string // the bridge's end of each member's virtual link
 }
 
 // networks counts the networks that this process has created. Each uses a different subnet, because the kernel takes

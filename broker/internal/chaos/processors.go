@@ -136,11 +136,11 @@ func (c *cluster) processed() func(context.Context) error {
 
 // stopProcessors waits until the app has processed its input, and stops it.
 func (r *round) stopProcessors() error {
-	// A processor that has only just been restarted can't handle SIGTERM yet.
+	// A processor that has only just restarted can't handle SIGTERM yet, so wait until all have joined the group.
 	if _, err := r.until(r.cluster.allJoined); err != nil {
 		return err
 	}
-	// The first round fills the repartition topic, and the second one processes it.
+	// Wait twice: first until all input has reached the repartition topic, and then until that topic is processed.
 	for range 2 {
 		if _, err := r.until(r.cluster.processed()); err != nil {
 			return err
@@ -194,7 +194,7 @@ func (r *round) checkAppOffsets(v *violations, ops []operation) error {
 	if err != nil {
 		return err
 	}
-	// The app purges its repartition topic, so the records before the offsets may be gone.
+	// The app deletes processed records from its repartition topic, so read only from the committed offsets on.
 	rest, err := r.cluster.readFrom(offsets, ends, kgo.ReadCommitted())
 	if err != nil {
 		return err

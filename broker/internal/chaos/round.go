@@ -75,7 +75,7 @@ func (r *round) run() (err error) {
 	if err := net.unplug(clients); err != nil {
 		return err
 	}
-	if _, err := r.recover(); err != nil { // delayed requests arrive before the cluster has recovered
+	if _, err := r.recover(); err != nil { // this also gives delayed requests time to arrive
 		return err
 	}
 	if err := r.stopProcessors(); err != nil {
@@ -178,7 +178,7 @@ func (r *round) until(what func(context.Context) error) (time.Duration, error) {
 	var ended error
 	took, err := await(healing, func(ctx context.Context) error {
 		if ended = r.supervise(); ended != nil {
-			return nil // waiting does not help
+			return nil // stop retrying; the error is returned below
 		}
 		return what(ctx)
 	})

@@ -28,14 +28,14 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // readSegments reads all batches from a partition's directory. It is based on Kafka's documentation of the batch
-// format and shares no code with the broker. A preallocated file ends in zeros, which on a running node are followed
-// by a sync point.
+// format and shares no code with the broker. Only zeros may follow the last batch, unless the node is running: it
+// then keeps a trailer at the end of the file.
 func readSegments(dir string, running bool) ([]batch, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.log"))
 	if err != nil {
 		return nil, err
 	}
-	slices.Sort(files) // the names are the first offsets with twenty digits
+	slices.Sort(files) // names are zero-padded base offsets, so this sorts by offset
 	var list []batch
 	for _, name := range files {
 		data, err := os.ReadFile(name)

@@ -42,7 +42,7 @@ func (x *admin) run() {
 			x.create()
 		case n == 1:
 			x.remove()
-		case !c.losesDisks: // a move can leave a partition with one replica, whose disk may then be lost
+		case !c.losesDisks: // a move can leave a single replica, so don't move replicas if disks can be lost
 			x.move()
 		}
 	}
@@ -108,7 +108,7 @@ func (x *admin) begin(name string) {
 
 func (x *admin) end(exists bool) {
 	x.steps++
-	if c := x.client.c; c.recoveries() == x.recoveries { // otherwise the lost quorum may have answered
+	if c := x.client.c; c.recoveries() == x.recoveries { // otherwise a quorum recovery may have undone the change
 		c.checks.topics[x.last] = exists
 	}
 }

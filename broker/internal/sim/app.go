@@ -29,7 +29,7 @@ type streamApp struct {
 	processes []*appProcess
 	// clock returns the clock of a new process.
 	clock func() func() time.Time
-	away  bool // no process may start
+	away  bool // set during a simulated outage, when no process may start
 	// listeners is nil unless the program has entities.
 	listeners worker.Listeners
 	// reportedEnds holds the end offset last reported to any process, for each changelog partition.
@@ -45,7 +45,7 @@ type program interface {
 	topology() *topology.Topology
 	// start starts the hosts of the app and the clients that write its input.
 	start()
-	// refused reports whether the cluster refuses a result, for a reason that the producer cannot know.
+	// refused reports whether to simulate the cluster rejecting an output record.
 	refused(topic, value string) bool
 	// mayDrop reports whether an operator is expected to drop a record.
 	mayDrop(operator string, reason plan.DropReason, err error) bool
@@ -118,7 +118,7 @@ func (c *Cluster) startApp() {
 	}
 	a.commitInterval = s.between(300*time.Millisecond, 1500*time.Millisecond)
 	if s.chance(250) {
-		a.commitInterval /= 10 // commits take up much of this interval, so a backlog will postpone the next commit
+		a.commitInterval /= 10 // short enough that a backlog makes the worker postpone commits
 	}
 	a.goal = assign.Goal{Tasks: a.layout.Tasks, Standbys: s.random.IntN(2), WarmUps: 2, AcceptableLag: 20 << s.random.IntN(8)}
 	a.watchedGroup = c.watchGroup(appName, 0, a.sources()...)

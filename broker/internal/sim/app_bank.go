@@ -40,7 +40,8 @@ type bankReply struct {
 	Version int64
 	State   bankcase.State
 	Error   struct{ Code, Reason string }
-	// committed has the app's committed offsets at the moment of a direct reply. It is nil for a reply from the topic.
+	// committed holds the app's committed offsets when a direct reply was sent, to check that the commit came first. It
+	// is nil for a reply from the topic.
 	committed map[topicPartition]int64
 }
 
@@ -77,8 +78,8 @@ func (a *bank) refused(string, string) bool { return false }
 
 func (a *bank) needsOrder() bool { return false }
 
-// mayDrop lets an entity reject a record whose timestamp is too old. If the record was a saga message that hadn't
-// been handled yet, the saga will never finish, which fails the run.
+// mayDrop lets an entity reject a record that is too old to be checked for duplicates. This can't hide a lost saga
+// message, because the saga would never finish, which fails the run.
 func (a *bank) mayDrop(_ string, _ plan.DropReason, err error) bool {
 	if !strings.Contains(fmt.Sprint(err), "outcomes of that time are not known") {
 		return false
@@ -116,7 +117,7 @@ func (a *bank) events() bankcase.Events {
 	for _, name := range bankcase.Names {
 		topic := a.entities[name].Events()
 		for _, tp := range partitionsOf([]string{topic.Name}) {
-			records, _ := a.c.checks.committedSoFar(tp) // the app waits for the end of all transactions, see waitsFor
+			records, _ := a.c.checks.committedSoFar(tp) // ignore open transactions, which waitsFor checks
 			for _, r := range records {
 				e, err := topic.Value.Decode(r.Value)
 				if err != nil {
@@ -201,7 +202,8 @@ func (l bankListeners) Send(r worker.Reply) {
 	}
 }
 
-// Cut does nothing, because the callers retry after a while anyway.
+// Cut would tell callers that replies may be lost. It does nothing here, because the callers retry after a timeout
+// anyway.
 func (l bankListeners) Cut() {}
 
 // bankCaller is a client that calls the bank's entities, one call at a time.
@@ -294,8 +296,8 @@ func (x *bankCaller) try(c bankcase.Call, retry bool) *bankReply {
 	return a.replies[name]
 }
 
-// checkCommitted checks that a direct reply came after its command's commit. The history seldom shows an early reply,
-// because after an abort the next owner usually makes the same decision.
+// checkCommitted checks that a direct reply was sent only after its command was committed. The linearizability check
+// would rarely catch an early reply, because after an abort the next owner usually makes the same decision.
 func (a *bank) checkCommitted(command *outgoing, reply *bankReply) {
 	if reply == nil || reply.committed == nil {
 		return

@@ -63,7 +63,8 @@ func (p *appProcess) mayHaveOutput() bool {
 	})
 }
 
-// stayAway sometimes stops all processes. Callers continue and time passes, so the app returns to a backlog that is older than Remember.
+// stayAway occasionally stops all processes while callers keep sending. The app then restarts with a backlog that is
+// older than the eventsource.Remember period.
 func (a *bank) stayAway() {
 	c := a.c
 	s := a.c.s

@@ -68,8 +68,8 @@ func (a *streamApp) workers() (list []*appWorker) {
 	return list
 }
 
-// hasOpenTransaction reports whether a partition has an open transaction on the first node, or may
-// have one.
+// hasOpenTransaction reports whether node 1's replica of a partition has an open transaction. It also returns true if
+// that replica is unavailable.
 func (c *Cluster) hasOpenTransaction(tp topicPartition) bool {
 	n := c.nodes[1]
 	if n.process == nil {
@@ -155,7 +155,8 @@ func (a *streamApp) checkStores(t *worker.Task) {
 	}
 }
 
-// checkStore ignores windows and sessions that have expired, because they get no tombstones.
+// checkStore compares a store with its changelog. It ignores expired windows and sessions, which leave the store
+// without a tombstone in the changelog.
 func (a *streamApp) checkStore(store state.Reader, spec state.Spec, id plan.TaskID, sliding bool) {
 	got, want := results{}, results{}
 	for _, r := range a.c.checks.committedRecords(topicPartition{plan.ChangelogTopic(appName, spec), id.Partition}) {

@@ -11,7 +11,7 @@ import (
 // appDisk is a host's state directory. It is only as durable as [state.Engine] promises: a reopened store contains
 // its last checkpoint, plus an arbitrary number of later writes.
 type appDisk struct {
-	process string // the id of the processes that use it
+	process string // the process ID stored on this disk, which survives restarts
 	stores  map[string]*storeFile
 }
 
@@ -39,7 +39,7 @@ func (b *diskBackend) file(task, store string) *storeFile {
 	return b.disk.stores[name]
 }
 
-// checkpoints returns the sum of the changelog offsets at which the stores of a task would begin.
+// checkpoints returns the sum of the changelog offsets from which a task's stores would resume restoring.
 func (b *diskBackend) checkpoints(id plan.TaskID, stores []state.Spec) (sum uint64) {
 	for _, spec := range stores {
 		if at := b.file(id.String(), spec.Name).position; at != nil {

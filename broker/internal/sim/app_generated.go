@@ -24,7 +24,7 @@ type generated struct {
 func newGenerated(a *streamApp) *generated {
 	c := generate.ForCluster(a.c.s.random.Uint64(), canSimulate)
 	for id := range c.Program {
-		c.Program[id].How.Topic = fmt.Sprint("step", id) // other clients of the cluster use the default names
+		c.Program[id].How.Topic = fmt.Sprint("step", id) // the default names would collide with other clients' topics
 	}
 	return &generated{streamApp: a, Case: c, unsent: c.Writes()}
 }
@@ -89,8 +89,8 @@ func (a *generated) mayDrop(_ string, reason plan.DropReason, _ error) bool {
 
 func (a *generated) needsOrder() bool { return true }
 
-// lacks reports outstanding work until the results match the model. Idle tasks aren't enough, because the idle
-// timeout can close windows much later.
+// lacks reports outstanding work until the results match the model. Even if all tasks are idle, more results can
+// follow when an idle timeout closes windows.
 func (a *generated) lacks() string {
 	if len(a.unsent) > 0 {
 		return fmt.Sprintf("%d input records are not written", len(a.unsent))
@@ -104,7 +104,7 @@ func (a *generated) lacks() string {
 func (a *generated) compareWithModel() (results int, err error) {
 	err = a.Compare(func(step int) (all []plan.Record) {
 		for _, tp := range partitionsOf([]string{a.Topic(step)}) {
-			records, _ := a.c.checks.committedSoFar(tp) // the app waits for the end of all transactions, see waitsFor
+			records, _ := a.c.checks.committedSoFar(tp) // ignore open transactions, which waitsFor checks
 			all = append(all, records...)
 		}
 		results += len(all)

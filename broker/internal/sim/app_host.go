@@ -14,7 +14,7 @@ type appHost struct {
 	client *client
 	name   string
 	static bool // its processes are static members, with the name as their instance id
-	spare  bool // it is added to the app and removed again
+	spare  bool // the host repeatedly joins and leaves the app
 
 	disk    *appDisk
 	disks   int         // number of disks so far

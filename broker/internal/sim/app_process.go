@@ -43,9 +43,9 @@ type appProcess struct {
 
 	applying       bool // an assignment is being applied; heartbeats continue, but rejoining has to wait
 	fenced         bool // the group has refused the offsets of a worker
-	rejoin         bool // it wants another assignment
+	rejoin         bool // the process should rejoin the group to trigger a rebalance
 	stopping, gone bool
-	atFailpoint    func(step string) // can be nil
+	atFailpoint    func(step string) // if set, called at each step of a commit
 }
 
 // start starts a process with one or two workers.
@@ -195,7 +195,8 @@ func (p *appProcess) lost([]topicPartition) {
 	p.placement = nil
 }
 
-// joining implements assignor. The process keeps its tasks.
+// joining implements assignor. It describes the process's tasks and local state to the group leader. The tasks keep
+// running during the rebalance.
 func (p *appProcess) joining() (userData []byte, ok bool) {
 	m := assign.Member{Capacity: len(p.workers), Asked: p.asked, Owned: p.placement.Tasks()}
 	for _, id := range p.app.layout.Tasks {

@@ -41,8 +41,8 @@ type appProducer struct {
 	changed   bell  // rings when a delivery has ended
 	err       error // why the producer has failed
 
-	// offsets holds the open transaction's offsets. promised holds the group's committed offsets from just before they
-	// were sent.
+	// offsets holds the open transaction's offsets. promised holds the group's committed offsets from just before those
+	// were sent, to check that offsets never move backward.
 	offsets  map[kafka.Partition]kafka.Offset
 	promised map[topicPartition]int64
 }
@@ -99,8 +99,8 @@ func (p *appProducer) fail(err error) error {
 func (p *appProducer) Output(topic string) worker.Output { return appOutput{p, topic} }
 func (p *appProducer) Defer(on bool)                     { p.deferring = on }
 
-// Send only sends one time in ten, as if the previous request were usually still in flight. This greatly reduces the
-// number of requests to simulate.
+// Send sends the open batches on only one call in ten, as if a request were usually still in flight. This greatly
+// reduces the number of requests to simulate.
 func (p *appProducer) Send() {
 	if !p.deferring && len(p.open) > 0 && p.w.p.life.s.chance(100) {
 		p.send()
@@ -186,7 +186,7 @@ func (p *appProducer) CommitOffsets(ctx context.Context, offsets map[kafka.Parti
 		err := p.sendOffsets()
 		refusedOwnGeneration := err == kerr.IllegalGeneration && m.epoch == generation
 		if refusedOwnGeneration && (m.joined || process.applying) {
-			refusals++ // there is no rebalance to wait for
+			refusals++ // no rebalance explains this error, so retry only a few times
 		}
 		if err == kerr.RebalanceInProgress || (err == kerr.IllegalGeneration && refusals <= 3) {
 			return errUnreachable

@@ -15,7 +15,8 @@ import (
 // is idle, no process may report one.
 
 const (
-	// patience is shorter than the production default, which few simulated faults would outlast.
+	// patience is how long a task may be stuck before it counts as stalled. Few simulated faults would outlast the
+	// production default, so this is shorter.
 	patience   = 1500 * time.Millisecond
 	watchEvery = patience / 6
 )
@@ -25,7 +26,8 @@ type stallWatch map[plan.TaskID]*watchedTask
 
 type watchedTask struct {
 	symptom.Task
-	// still is how long the task has had pending input without any change in progress.
+	// progress sums the offsets processed at the last check. still is how long that sum has stayed the same while input
+	// was pending.
 	progress int64
 	still    time.Duration
 	// opening is how long the task has been waiting to start.
@@ -106,7 +108,7 @@ func (p *appProcess) checkStall(t *watchedTask, topics map[string][]symptom.Part
 	if t.Standing != nil {
 		t.opening = 0
 	}
-	if t.opening == 0 || t.opening > 2*patience { // each attempt to open the task may take that long
+	if t.opening == 0 || t.opening > 2*patience { // don't count the time that an attempt to open the task may take
 		t.still += watchEvery
 	}
 	if moved != t.progress || lag == 0 || excused {

@@ -19,11 +19,11 @@ type appWorker struct {
 	name string // its transactional id
 
 	wake     bell
-	posted   []func() // run between two steps
+	posted   []func() // functions to run before the next step
 	ctx      context.Context
 	cancel   context.CancelFunc
-	producer *appProducer // nil before the first one
-	busy     bool         // it is not waiting for work
+	producer *appProducer // nil until ReplaceProducer is first called
+	busy     bool         // false while the worker waits for work
 	stopped  bool
 }
 
@@ -106,7 +106,7 @@ func (w *appWorker) Start(work func()) worker.Job {
 
 // Call implements worker.Host.
 func (w *appWorker) Call(ctx context.Context, call plan.Call, done func(error)) {
-	if call.Slot != nil { // limits that tasks share are not simulated
+	if call.Slot != nil { // concurrency limits across tasks aren't simulated, so always grant the slot
 		call.Slot.Grant(0)
 	}
 	w.p.life.goAfter(call.Delay, func() {

@@ -89,13 +89,14 @@ func (c *Cluster) checkBackground(n *machine) {
 		c.fail("I11: node %d fenced its directory, but its disk has not failed: %v", n.id, err)
 	}
 	if c.losesDisks {
-		return // its files may be damaged on purpose
+		return // skip the other checks, because a fault may have damaged the node's files
 	}
 	if compaction.Failures > 0 {
 		c.fail("I11: compaction failed on node %d, but its disk has not", n.id)
 	}
 	n.Replicas.Each(func(r *replica.Replica) {
-		// A crash during compaction or on a full disk can leave a log without its list of segments. It is copied again.
+		// Tolerate a log that has lost its list of segments. A crash during compaction or on a full disk can cause that, and
+		// the node then copies the log again.
 		if r.Log() != nil && !c.keepsAllRecords(r.Topic()) && r.Log().Damaged() != nil && !r.Log().Unlisted() {
 			c.fail("I11: node %d fenced %s-%d, but its disk has not failed: %v", n.id, r.Topic(), r.Index(), r.Log().Damaged())
 		}

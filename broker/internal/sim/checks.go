@@ -23,11 +23,11 @@ import (
 type checks struct {
 	c           *Cluster
 	entries     map[int64]entrySeen
-	controllers map[int32]int32 // by epoch of the metadata log
+	controllers map[int32]int32 // the active controller in each metadata epoch
 	leaders     map[leadership]int32
 	partitions  map[topicPartition]*partitionSeen
 	ids         map[int64]address // the client that received each producer ID
-	topics      map[string]bool   // true if their creation was acknowledged, false if their deletion was
+	topics      map[string]bool   // whether each topic should exist, according to the last acknowledged change
 
 	transactions *transactions
 	buffer       []byte // reused for the batches that are compared
@@ -45,7 +45,7 @@ type leadership struct {
 }
 
 type partitionSeen struct {
-	acked     map[int64]string    // by offset
+	acked     map[int64]string    // acknowledged values, by offset
 	committed map[int64]batchSeen // by base offset
 	end       int64               // end offset of the committed batches
 
@@ -227,13 +227,13 @@ func (c *Cluster) compareSome() {
 func (k *checks) compare(node int32, r *replica.Replica, from, high int64) int64 {
 	tp := topicPartition{r.Topic(), r.Index()}
 	if k.c.suspect(node, tp) {
-		return from // it is compared later
+		return from // the replica may be damaged, so compare it after its repair
 	}
 	for from < high {
 		data, err := r.Log().Read(k.buffer[:0], from, high, 1<<20, true)
 		k.buffer = data
 		if errors.Is(err, errSick) {
-			return from // it is compared later
+			return from // a later call will compare the rest
 		}
 		if err != nil {
 			k.c.fail("I1: node %d cannot read %v at %d: %v", node, tp, from, err)
@@ -271,7 +271,7 @@ func (c *Cluster) settled(t *metadata.Topic, m *metadata.Partition) bool {
 			return false
 		}
 		if _, open := r.Log().FirstUnstableOffset(end); open {
-			return false // an open transaction, which will end
+			return false // wait for the open transaction to end
 		}
 	}
 	return true

@@ -29,7 +29,7 @@ type client struct {
 	epochs  map[topicPartition]int32 // the newest leader epochs that it knows
 	ids     map[string]metadata.UUID
 
-	coordinators map[coordinated]int32 // as far as it knows
+	coordinators map[coordinated]int32 // cached coordinator node IDs
 }
 
 func (c *Cluster) newClient() *client {
@@ -40,7 +40,7 @@ func (c *Cluster) newClient() *client {
 
 const (
 	requestTimeout    = 1500 * time.Millisecond
-	rebalancePatience = 4 * time.Second // for responses that wait for other members
+	rebalancePatience = 4 * time.Second // timeout for JoinGroup and SyncGroup, which wait for other members
 )
 
 // ask sends a request to a node and waits for the answer.
@@ -108,7 +108,7 @@ func (x *client) leader(tp topicPartition) (int32, bool) {
 func (c *Cluster) makeTopics() {
 	x := c.newClient()
 	for _, name := range c.appTopics() {
-		// A broker whose clock has jumped back must not refuse results, or they would depend on the faults.
+		// Accept any future timestamp. Otherwise a broker whose clock has jumped back would reject the app's results.
 		x.create(creation(name, appPartitions, c.minISR, [][2]string{
 			{"segment.bytes", "16384"}, {"retention.ms", "-1"}, {"message.timestamp.after.max.ms", "9223372036854775807"},
 		}...))
@@ -119,7 +119,7 @@ func (c *Cluster) makeTopics() {
 	c.topics = []string{"t0", "t1"}
 	movedMinISR := c.minISR
 	if !c.losesDisks {
-		movedMinISR = 1 // it may have a single replica
+		movedMinISR = 1 // a move can leave this topic with a single replica
 	}
 	x.makeTopic("t0", 2, c.minISR, "CreateTime")
 	x.makeTopic("t1", 2, c.minISR, "LogAppendTime")

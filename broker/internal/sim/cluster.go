@@ -59,10 +59,10 @@ type Cluster struct {
 	errs    []string
 
 	minISR      int
-	losesDisks  bool   // disks are lost for good, so that the cluster may make no progress while a node is away
+	losesDisks  bool   // faults may destroy data, so progress isn't required while a node is down
 	wrongClocks bool   // clocks of nodes may be wrong
 	compactsAll bool   // the topics of the coordinators are compacted too, so their replicas may differ
-	bulkBytes   int64  // see storage.Env
+	bulkBytes   int64  // writes larger than this bypass the journal; see storage.Env
 	journalLogs int    // see storage.Env
 	tightDisks  bool   // disks report little free space
 	strike      string // the fault that follows the next acknowledgement
@@ -72,9 +72,9 @@ type Cluster struct {
 	rolling     bool            // the nodes are being restarted, one after the other
 	topics      []string
 	diskSlow    time.Duration // maximum duration of a sync
-	healAfter   time.Duration // see controller.Config
+	healAfter   time.Duration // how long a node may be down before its replicas are recreated
 	healed      bool
-	oneAway     bool // one node stays away
+	oneAway     bool // set while the minority check keeps one node down
 	clients     []*client
 	producers   []*producer
 
@@ -88,7 +88,8 @@ type Cluster struct {
 	app    *streamApp      // nil on a cluster without an app
 }
 
-// randomness is locked while a cluster runs, because raft uses crypto/rand, which is global.
+// randomness ensures that only one simulation runs at a time. Each replaces the global crypto/rand reader, to make
+// raft deterministic.
 var randomness sync.Mutex
 
 // Run simulates one cluster, from its first start to the last comparison.
@@ -123,7 +124,7 @@ func (c *Cluster) start() {
 		c.bulkBytes = 200 // simulated writes are small, and would otherwise all go through the journal
 	}
 	if c.s.random.IntN(4) == 0 {
-		c.journalLogs = 3 // as with a low limit of open files
+		c.journalLogs = 3 // simulate a low limit on open files
 	}
 	c.losesDisks = c.s.random.IntN(2) == 0
 	c.healAfter = c.drawHealAfter()
@@ -165,7 +166,7 @@ func (c *Cluster) live() {
 	c.outside.after(c.s.between(0, time.Second), c.disturb)
 	c.outside.after(compareEvery, c.compareSome)
 	c.s.run(c.s.now+c.cfg.Duration, wrong)
-	if !wrong() && c.losesDisks { // lost replicas are copied first
+	if !wrong() && c.losesDisks { // let lost replicas be recopied before taking another node down
 		c.healAll(wrong)
 	}
 	if !wrong() && c.minISR == 2 {
@@ -192,7 +193,7 @@ func (c *Cluster) boot(id int32) {
 	err := n.boot()
 	lacksRecords := n.needsSpace || slices.ContainsFunc(c.damaged, func(d damaged) bool { return d.node == id })
 	if n.full && lacksRecords && errors.Is(err, vfs.ErrNoSpace) {
-		// The node must copy records from the journal to their logs, and asks the operator for space.
+		// The node needs disk space to recover records from its journal. Free some, as an operator would, and retry.
 		n.empty()
 		err = n.boot()
 	}

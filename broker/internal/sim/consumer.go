@@ -64,7 +64,7 @@ func (x *consumer) fetch(leader int32, tp topicPartition) {
 		return
 	}
 	if x.client.c.suspect(leader, tp) {
-		return // its records may be damaged
+		return // don't check records from a replica that may be damaged
 	}
 	for _, t := range response.(*kmsg.FetchResponse).Topics {
 		for i := range t.Partitions {
@@ -85,7 +85,7 @@ func (x *consumer) take(leader int32, tp topicPartition, p *kmsg.FetchResponseTo
 	for data := p.RecordBatches; len(data) > 0; {
 		batch, rest, err := record.Parse(data)
 		if err != nil {
-			break // the last one may be cut short
+			break // a response may end with a partial batch
 		}
 		isCommitted := filter.passes(batch)
 		if batch.NextOffset() > x.at[tp] {
@@ -106,7 +106,7 @@ func (x *consumer) take(leader int32, tp topicPartition, p *kmsg.FetchResponseTo
 // aborted transactions (KIP-98).
 type committedFilter struct {
 	aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction // in the order of their first offsets
-	open    map[int64]bool                                       // producers whose transaction here was aborted
+	open    map[int64]bool                                       // producers with an aborted transaction at the current offset
 }
 
 func newCommittedFilter(aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction) *committedFilter {

@@ -40,8 +40,7 @@ func groupConfig() group.Config {
 	return g
 }
 
-// loads reports whether a node is still loading a group. Until then it accepts any heartbeat, as
-// Kafka does.
+// loads reports whether a node is still loading a group. While loading, it accepts any heartbeat, as Kafka does.
 func (n *machine) loads(group string) (is bool) {
 	r := kmsg.NewPtrDescribeGroupsRequest()
 	r.SetVersion(5)

@@ -25,8 +25,8 @@ type damaged struct {
 	log  topicPartition
 }
 
-// suspect reports whether a replica may serve damaged records. Consumers detect these by their
-// checksums, so they are not compared.
+// suspect reports whether a replica may serve damaged records. The checks skip such a replica, because a real
+// consumer would detect the damage by the checksums.
 func (c *Cluster) suspect(node int32, tp topicPartition) bool {
 	return slices.Contains(c.damaged, damaged{node, tp})
 }
@@ -42,8 +42,8 @@ func (c *Cluster) flip(n *machine, kinds []string) {
 	}
 }
 
-// flipEnd crashes a node and flips a bit near the end of a log. The bit is either in the sync point, or in the last
-// batch, which the sync point may not cover yet.
+// flipEnd crashes a node and flips a bit near the end of a log: either in the last batch, or in the sync point, the
+// trailer that records how much of the segment is synced.
 func (c *Cluster) flipEnd(n *machine) {
 	c.crashForDamage(n)
 	file, tp := c.anyFile(n, segmentFiles)
@@ -79,7 +79,8 @@ func (c *Cluster) anyFile(n *machine, kinds []string) (file string, tp topicPart
 	}
 	var files []string
 	for _, name := range names {
-		// In a compacted log, a wrong base offset or a missing batch can look like a gap.
+		// Spare the segments of compacted logs. Offset gaps are normal there, so the broker couldn't detect a wrong base
+		// offset or a missing batch.
 		if tp, ok := partitionOf(name); !ok || (!c.keepsAllRecords(tp.topic) && slices.Equal(kinds, segmentFiles)) {
 			continue
 		}
@@ -229,7 +230,7 @@ func (c *Cluster) repaired() bool {
 				there, good = true, r.Log() != nil && r.Failure() == nil && intact(r)
 			}
 		})
-		return good || (!there && c.nodes[d.node].serves()) // moved, or deleted
+		return good || (!there && c.nodes[d.node].serves()) // a replica that was moved or deleted needs no repair
 	})
 	return len(c.damaged) == 0
 }

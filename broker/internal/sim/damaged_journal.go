@@ -52,7 +52,7 @@ func (c *Cluster) crashForDamage(n *machine) {
 	default:
 		c.stopAll(true)
 	}
-	n.needsSpace = true // for a copy of the journal
+	n.needsSpace = true // recovery will save a copy of the damaged journal
 }
 
 // flipInRound flips a bit in one of the parts of a round.

@@ -12,7 +12,8 @@ import (
 // elsewhere, using the fourth node as a spare. Most faults also last a few seconds, so the node often returns while
 // its replicas are being moved.
 
-// controllerMoves are low limits, so that healing takes several rounds and has to wait for its throttle.
+// controllerMoves limits how fast the controller recreates replicas. The limits are low, so that runs exercise both
+// batching and throttling.
 var controllerMoves = controller.Moves{AtOnce: 6, Rate: 512 << 10}
 
 // drawHealAfter returns how long a node may be away before its replicas are recreated, or 0 for no limit.

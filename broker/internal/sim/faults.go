@@ -136,11 +136,11 @@ func (c *Cluster) disturb() {
 	}
 	pause := c.s.between(50*time.Millisecond, 1500*time.Millisecond)
 	if c.losesDisks && c.s.random.IntN(6) == 0 {
-		c.calmDown() // a disk may be lost only when the others have everything
+		c.calmDown() // let replicas catch up, because disk loss is injected only when all are in sync
 		pause = c.s.between(3*time.Second, 8*time.Second)
 	}
 	if c.cfg.OnlyApp && c.s.chance(250) {
-		c.calmDown() // an app that is stuck waiting for the cluster won't expose its own races
+		c.calmDown() // let the cluster recover, because a blocked app can't expose its own races
 		pause = c.s.between(3*time.Second, 12*time.Second)
 	}
 	c.outside.after(pause, c.disturb)

@@ -44,7 +44,7 @@ func (n *machine) room(o vfs.Operation) error {
 	}
 	if errors.Is(err, vfs.ErrNoSpace) {
 		n.c.stats.RefusedWrites++
-		n.needsSpace = n.needsSpace || strings.HasPrefix(o.Path, "data/journal.") // a part of a round may be left
+		n.needsSpace = n.needsSpace || strings.HasPrefix(o.Path, "data/journal.") // the failed write may leave a partial journal entry to recover from
 	}
 	return err
 }

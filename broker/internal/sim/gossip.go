@@ -12,7 +12,7 @@ import (
 type gossipView struct {
 	p         *process
 	meta      gossip.Meta
-	announced bool // meta is set
+	announced bool // whether SetMeta has been called
 	seen      map[int32]sighting
 }
 

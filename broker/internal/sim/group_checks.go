@@ -37,7 +37,7 @@ func newGroupChecks(c *Cluster, group string) *groupChecks {
 // holds records that a member owns the given partitions, and checks that no other member does.
 func (k *groupChecks) holds(member string, partitions []topicPartition, until time.Duration) {
 	if until <= k.c.s.now {
-		return // the response is too old
+		return // the lease expired before the response arrived
 	}
 	for _, tp := range partitions {
 		if was, ok := k.leases[tp]; ok && was.member != member && was.until > k.c.s.now {

@@ -129,7 +129,8 @@ func (m *classicProtocol) join() {
 	r.SessionTimeoutMillis = int32(memberSession / time.Millisecond)
 	r.RebalanceTimeoutMillis = int32(2 * memberSession / time.Millisecond)
 	r.Protocols = append(r.Protocols, protocol)
-	// The process can be paused during this lookup for longer than a claim lasts.
+	// Find the coordinator before recording the claim. Otherwise a pause during the lookup could make the claim expire
+	// before the join is sent.
 	if _, err := m.client.findCoordinator(m.key()); err != nil {
 		return
 	}
@@ -214,7 +215,7 @@ func (m *classicProtocol) assign(members []kmsg.JoinGroupResponseMember) (list [
 func (m *classicProtocol) leave() {
 	m.drop()
 	if m.instance != nil {
-		return // it may return
+		return // a static member stays in the group, because it may restart
 	}
 	member := kmsg.NewLeaveGroupRequestMember()
 	member.MemberID = m.id
@@ -240,7 +241,7 @@ func (m eagerAssignor) joining() (userData []byte, ok bool) {
 	return nil, true
 }
 
-// assign keeps the partitions of one topic together.
+// assign gives each member a contiguous range of the partitions.
 func (m eagerAssignor) assign(members []kmsg.JoinGroupResponseMember) []kmsg.ConsumerMemberAssignment {
 	list := make([]kmsg.ConsumerMemberAssignment, len(members))
 	partitions := partitionsOf(m.topics)

@@ -25,7 +25,7 @@ type membership struct {
 	epoch    int32            // member epoch, or generation in the classic protocol
 	owned    []topicPartition // sorted
 	due      time.Duration    // when the next heartbeat is due
-	replaced bool             // another member has its instance id, so it must end
+	replaced bool             // another member took over the instance ID, so this member must exit
 }
 
 // groupProtocol is the protocol between a member and its coordinator.
@@ -127,7 +127,7 @@ func (x *client) fetchOffsets(k *groupChecks, group kmsg.OffsetFetchRequestGroup
 	for _, t := range answer.Topics {
 		for _, p := range t.Partitions {
 			if p.ErrorCode != 0 {
-				return nil // an open transaction may change it
+				return nil // an open transaction may still change the offset
 			}
 			tp := topicPartition{t.Topic, p.Partition}
 			k.fetched(x.address, tp, p.Offset, promised)

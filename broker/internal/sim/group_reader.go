@@ -124,11 +124,11 @@ type readingProcess struct {
 	life      *life
 	client    *client
 	at        map[topicPartition]int64 // what to read next
-	committed map[topicPartition]int64 // as far as it knows
+	committed map[topicPartition]int64 // the last known committed offsets
 	// doubt is the node that may still receive an abandoned commit request, or 0.
 	doubt         int32
 	leaving, gone bool
-	woken         bool // it was suspended, so its first requests may be far too late
+	woken         bool // the process has resumed from a pause, so its requests may be stale
 }
 
 func (p *readingProcess) run() {
@@ -179,7 +179,7 @@ func (p *readingProcess) read(tp topicPartition) {
 	if _, known := p.at[tp]; !known {
 		offsets := p.committedOffsets([]topicPartition{tp})
 		if offsets == nil {
-			p.due = 0 // it may have lost the partition
+			p.due = 0 // send a heartbeat now, in case the partition was reassigned
 			return
 		}
 		p.committed[tp] = offsets[tp].Offset

@@ -118,7 +118,7 @@ func (g *watchedGroup) describe() string {
 	return text
 }
 
-// endOf returns the end of a partition on the first node. All replicas must be alike.
+// endOf returns a partition's end offset on node 1. Call it only once all replicas have caught up.
 func (c *Cluster) endOf(tp topicPartition) int64 {
 	t, ok := c.nodes[1].Log.Published().Topic(tp.topic)
 	if !ok {

@@ -26,8 +26,8 @@ const (
 type guest struct {
 	client *client
 	node   *machine
-	stays  bool // it is in the cluster, though it may be down
-	drains bool // it is leaving and gets no more replicas
+	stays  bool // the node is a cluster member, though it may be down
+	drains bool // the node is being removed, and must not receive new replicas
 }
 
 func (c *Cluster) newGuest() *guest {
@@ -36,8 +36,8 @@ func (c *Cluster) newGuest() *guest {
 	return &guest{node: n}
 }
 
-// run adds and removes the node until the cluster heals. Clusters that lose disks do not have this
-// node, because it may leave a partition with a single replica for a while.
+// run adds and removes the node until the cluster heals. That can briefly leave a partition with a single replica, so
+// run does nothing in clusters that lose disks.
 func (g *guest) run() {
 	c := g.node.c
 	s := c.s
@@ -81,7 +81,7 @@ func (g *guest) leave() {
 	}
 	g.stays = false
 	c.outside.after(0, func() { g.node.kill(s.random.IntN(2) == 0) })
-	s.sleep(s.between(3*time.Second, 6*time.Second)) // it may have been about to become a voter
+	s.sleep(s.between(3*time.Second, 6*time.Second)) // wait, in case the node's promotion to voter is still in flight
 	for g.removeVote() {
 		s.sleep(s.between(100*time.Millisecond, 500*time.Millisecond))
 	}
@@ -158,8 +158,8 @@ func (g *guest) drain() bool {
 	})
 }
 
-// withoutGuest returns the same number of replicas on the other nodes. If healing is moving a replica to the guest, the
-// replica that it was to replace may have to stay.
+// withoutGuest returns a replica list of the partition's target size that excludes the fourth node. It uses replicas
+// that are being removed only if there aren't enough other nodes.
 func withoutGuest(p *metadata.Partition) (replicas []int32) {
 	staying := slices.DeleteFunc(slices.Concat(p.Replicas, []int32{1, 2, 3}), func(id int32) bool { return slices.Contains(p.Removing, id) })
 	for _, id := range slices.Concat(staying, p.Removing) {
@@ -180,6 +180,6 @@ func (g *guest) removeVote() bool {
 	if voters, _ := x.Quorum.Member().Members(); !slices.Contains(voters, g.node.replica) {
 		return false
 	}
-	x.Quorum.RemoveVoter(g.node.replica, func(error) {}) // it is repeated
+	x.Quorum.RemoveVoter(g.node.replica, func(error) {}) // ignore errors, because the caller retries
 	return true
 }

@@ -72,7 +72,7 @@ func (c *Cluster) minority(wrong func() bool) {
 	c.stats.hit(leftAlone)
 	id := 1 + c.s.random.Int32N(nodeCount)
 	c.say("only node %d stays away", id)
-	c.healed = true // no other faults
+	c.healed = true // stop injecting faults
 	c.calmDown()
 	for other := int32(1); other <= nodeCount; other++ {
 		if other != id {

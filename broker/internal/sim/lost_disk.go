@@ -19,7 +19,7 @@ func (c *Cluster) loseDisk(n *machine) {
 		}
 	}
 	n.directory, _ = metadata.NewUUID(reader{c.s})
-	if c.s.random.IntN(2) == 0 { // the others keep what they have synced
+	if c.s.random.IntN(2) == 0 { // also cut all power, to check that the other nodes had synced their copies
 		c.stopAll(true)
 	}
 }

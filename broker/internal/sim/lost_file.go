@@ -65,7 +65,7 @@ func (c *Cluster) spoil(n *machine, file string) {
 	if err != nil {
 		c.fail("I11: %v", err)
 	}
-	// Most of an active segment is zeros.
+	// Most of an active segment is preallocated zeros, so aim at the part that holds data.
 	at := c.s.random.IntN(1 + len(bytes.TrimRight(data[:max(0, len(data)-syncPointSize)], "\x00")))
 	switch c.s.random.IntN(4) {
 	case 0:

@@ -17,8 +17,8 @@ const quorumRecovered = "quorum lost and recovered"
 
 func mayLoseQuorum(c *Cluster, n *machine) bool { return mayWipe(c, n) && !c.guest.stays }
 
-// loseQuorum withholds new metadata from a node for a while, and then makes that node the survivor of a lost quorum.
-// The quorum is lost only if the survivor still has every acknowledged record, so all checks of records keep applying.
+// loseQuorum withholds new metadata from a node for a while, and then destroys the quorum and recovers it from that
+// node. It skips the second step if the node lacks acknowledged records, because the checks would report them as lost.
 func (c *Cluster) loseQuorum(survivor *machine) {
 	p := survivor.process
 	p.missesMetadata = true
@@ -71,7 +71,7 @@ func (c *Cluster) recoverQuorum(survivor *machine) {
 	if err := c.formNewQuorum(survivors); err != nil {
 		c.fail("I11: the quorum can't be recovered: %v", err)
 	}
-	clear(c.checks.topics) // the last creations and deletions may be lost, as the operator is told
+	clear(c.checks.topics) // recovery may undo recent topic creations and deletions, so stop checking them
 }
 
 func (c *Cluster) formNewQuorum(machines []*machine) error {
@@ -94,8 +94,8 @@ func (c *Cluster) formNewQuorum(machines []*machine) error {
 // recoveries returns how often the quorum has been recovered.
 func (c *Cluster) recoveries() int { return c.stats.Faults[quorumRecovered] }
 
-// accepts stands in for the handshake between nodes. It reports whether two processes are of the same generation, and
-// stops the older one if they aren't.
+// accepts stands in for the handshake between nodes. Each quorum recovery starts a new generation of the cluster.
+// accepts reports whether both processes belong to the same generation, and otherwise stops the outdated process.
 func (p *process) accepts(dialer *process) bool {
 	order := p.Log.CompareGeneration(dialer.Log.Generation())
 	switch {

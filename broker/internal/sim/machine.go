@@ -52,8 +52,8 @@ type machine struct {
 	full       bool  // only quota bytes are free
 	// longestWrite is the size of the longest write to a segment that a full disk accepts, or 0 if only the quota counts.
 	longestWrite int64
-	lostFile     bool // the next start may refuse the disk
-	needsSpace   bool // the next start may have to copy from the journal
+	lostFile     bool // a file was damaged, so the node may refuse to start
+	needsSpace   bool // the next start may need free space to recover from the journal
 	quota        vfs.Quota
 	wall         wallClock
 	starting     *process // a process that is not in a cluster yet
@@ -69,7 +69,8 @@ type process struct {
 	gossip     *gossipView
 	listens    bool // the client listener is open
 	leaving    bool // it will stop once it has handed over leadership
-	// missesMetadata drops the messages of the quorum, while the partitions are still replicated.
+	// missesMetadata makes the process drop raft messages, so that its metadata goes stale while its partitions keep
+	// replicating.
 	missesMetadata bool
 
 	clients, nodes *endpoint
@@ -115,7 +116,7 @@ func (n *machine) running() *process {
 // first forms or joins one.
 func (n *machine) boot() error {
 	c := n.c
-	// the disk was replaced
+	// A restart ends any disk failure or hang.
 	n.sick = false
 	n.failed = false
 	n.refused = false

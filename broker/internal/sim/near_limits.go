@@ -27,8 +27,9 @@ func (c *Cluster) firstProducerID() int64 {
 	return 0
 }
 
-// firstSequence chooses the sequence number of an idempotent producer's first record in a partition. Near the limits, the
-// producer looks like an old one whose state has expired. That can't happen in a partition that has never had a record.
+// firstSequence chooses the sequence number of an idempotent producer's first record in a partition. In a nearLimits
+// run, it is close to wrapping around. The broker accepts that as coming from a producer whose state has expired, but
+// requires 0 if the partition has never had a record.
 func (c *Cluster) firstSequence(producerID int64, tp topicPartition) int32 {
 	seen := c.checks.partition(tp)
 	if !c.nearLimits() || len(seen.acked) == 0 {

@@ -16,12 +16,12 @@ import (
 type producer struct {
 	client    *client
 	topics    []string
-	moved     bool // its topic may have a single replica, so that every node is needed
+	moved     bool // exempt from the check that producers make progress while a node is down
 	id        int64
 	sequences map[topicPartition]int32
 	acked     int
 	busy      bool   // it is sending a batch
-	goOn      bool   // it continues after healing
+	goOn      bool   // keep producing even though faults have ended
 	state     string // for error messages
 }
 

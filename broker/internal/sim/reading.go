@@ -63,7 +63,7 @@ func (x *client) read(tp topicPartition, offset int64, isolation int8, wait time
 	for data := answer.RecordBatches; len(data) > 0; {
 		batch, rest, err := record.Parse(data)
 		if err != nil {
-			break // the last one may be cut short
+			break // a response may end with a partial batch
 		}
 		data = rest
 		if batch.NextOffset() <= offset {
@@ -74,12 +74,12 @@ func (x *client) read(tp topicPartition, offset int64, isolation int8, wait time
 			return nil // a real client would detect the damage by its checksum
 		}
 		if seen, ok := x.c.checks.partition(tp).committed[batch.BaseOffset()]; ok && x.c.suspect(leader, tp) {
-			batch.SetLeaderEpoch(seen.LeaderEpoch()) // the checksum doesn't cover the epoch, and the broker may not have found the damage yet
+			batch.SetLeaderEpoch(seen.LeaderEpoch()) // ignore a damaged epoch, which no checksum covers and the broker may not have found yet
 		}
 		if batch.BaseOffset() > offset && len(p.batches) == 0 {
 			x.c.fail("I1: client %d asked node %d for %v at %d and got a batch at %d", x.address, leader, tp, offset, batch.BaseOffset())
 		}
-		if batch.BaseOffset() <= x.c.checks.partition(tp).end { // a restore can begin after what the checker has seen
+		if batch.BaseOffset() <= x.c.checks.partition(tp).end { // skip batches that would leave a gap in the checker's copy of the log
 			x.c.checks.committedBatch(leader, tp, batch)
 		}
 		p.batches = append(p.batches, batch)

@@ -63,10 +63,11 @@ func (p *process) close() {
 	p.life.kill()
 	p.Replicas.Each(func(r *replica.Replica) {
 		if l := r.Log(); l != nil {
-			_ = l.Close() // on a disk that fails or is full, this is the same as a kill
+			_ = l.Close() // a failed close is no worse than a kill
 		}
 	})
-	// The directory would wait for the goroutine that removes deleted logs, which was killed.
+	// Don't close the directory while deleted logs await removal. Close would wait forever for the goroutine that removes
+	// them, which was just killed.
 	names, _ := p.node.disk.List("data")
 	if !slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, "-delete") }) {
 		_ = p.directory.Close()

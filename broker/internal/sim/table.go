@@ -82,7 +82,7 @@ func (t *table) batch(b *record.Builder, key, value string) []byte {
 // startTable starts an idempotent and a transactional writer.
 func (c *Cluster) startTable() {
 	c.table = &table{c: c, possible: map[string][]string{}}
-	p := &producer{client: c.newClient(), moved: true} // it writes nothing after the faults have ended
+	p := &producer{client: c.newClient(), moved: true} // moved exempts it from the progress check, since it stops when the faults end
 	t := &transactor{client: c.newClient(), second: true}
 	c.producers = append(c.producers, p)
 	c.transactors = append(c.transactors, t)
@@ -136,7 +136,7 @@ func (t *table) transact(x *transactor) {
 			key, value = fmt.Sprint("aborted at ", t.c.s.now), "aborted"
 		}
 		b := record.NewBuilder(record.CodecNone)
-		b.SetProducer(x.producerID, x.epoch, 0) // each transaction has a new epoch
+		b.SetProducer(x.producerID, x.epoch, 0) // each transaction has a new epoch, so its sequence starts at 0
 		b.SetTransactional()
 		batch := t.batch(b, key, value)
 		err := x.until("the table", func() error {
@@ -144,7 +144,7 @@ func (t *table) transact(x *transactor) {
 			return err
 		})
 		if err == nil {
-			t.c.s.sleep(t.c.s.between(0, 100*time.Millisecond)) // a follower may get the record and miss the marker
+			t.c.s.sleep(t.c.s.between(0, 100*time.Millisecond)) // pause, so that a fault can make a follower miss only the marker
 			if err = x.end(commit); err != nil && commit {
 				keys.mayHaveChanged(key, value)
 			}

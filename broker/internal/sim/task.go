@@ -14,7 +14,7 @@ type task struct {
 	s     *scheduler
 	life  *life
 	run   func()
-	waits int // incremented when the task blocks and when it resumes
+	waits int // changes whenever the task blocks or resumes, so that stale wake-ups can be ignored
 	goOn  func()
 
 	next  func() (struct{}, bool)
@@ -94,7 +94,7 @@ func (s *scheduler) park(arm func(wake func())) {
 		panic("sim: blocking call outside of a task")
 	}
 	if t.life.dead {
-		runtime.Goexit() // a deferred function wants to block
+		runtime.Goexit() // the task was killed, so its deferred functions must not block
 	}
 	t.waits++
 	now := t.waits

@@ -48,7 +48,7 @@ func (t *transactor) run() {
 		t.busy = true
 		if t.hasPassedLastEpoch() {
 			t.client.c.stats.EpochsExhausted++
-			t.id = "" // a new transactional id starts near the limit again
+			t.id = "" // switch to a new transactional ID, whose epoch starts near the limit again
 			t.begin()
 		}
 		t.transact()
@@ -228,7 +228,7 @@ func (t *transactor) produce(tp topicPartition) error {
 	if t.second {
 		version = 12
 	}
-	// From here on the record may be in the log, acknowledged or not.
+	// Record the values before sending, because they may reach the log even if the request fails.
 	t.current.values[tp] = append(t.current.values[tp], values...)
 	err := t.until(fmt.Sprintf("node %d to take %v", t.client.leaders[tp], tp), func() error {
 		_, err := t.client.append(tp, version, &t.id, batch)

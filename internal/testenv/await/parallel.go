@@ -13,6 +13,6 @@ const minParallel = 8
 // before the command line is parsed.
 func Together() {
 	if err := flag.Set("test.parallel", strconv.Itoa(max(minParallel, runtime.GOMAXPROCS(0)))); err != nil {
-		panic(err) // the program is not a test
+		panic(err) // the flag exists only in test binaries
 	}
 }

@@ -46,7 +46,8 @@ type (
 	expire  struct{}
 )
 
-// Events. Accounts record booked, transfers record started and became, and audits record counted for each withdrawal.
+// Event types. Accounts record "booked", transfers record "started" and "became", and audits record "counted" for
+// each withdrawal.
 type (
 	booked  Deposit // the amount of a withdrawal is negative
 	started Start
@@ -69,8 +70,8 @@ type Bank map[string]*eventsource.Entity[State]
 
 // New returns a bank. patience is how long transfers wait for approval.
 //
-// Only callers' commands check a transfer's status. So a duplicated outcome or timeout, or a canceled timeout that
-// still fires, moves money and will be detected.
+// A transfer's outcome and timeout handlers deliberately don't check its status. So if Leat delivers an outcome
+// twice, or fires a canceled timeout, money moves wrongly and the checks notice.
 func New(patience time.Duration, options ...eventsource.Option) Bank {
 	accounts := eventsource.New[State](Accounts, options...).
 		Command(func(_ State, d *eventsource.Decision, c Deposit) error { return d.Record(booked(c)) }).

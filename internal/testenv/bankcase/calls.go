@@ -55,7 +55,7 @@ type Caller struct {
 	name     string
 	random   *rand.Rand
 	count    int
-	versions map[string]int64 // the latest that it has seen
+	versions map[string]int64 // the highest version seen for each account
 	last     Call             // the latest command
 	transfer string           // a transfer that this caller may still approve
 }
@@ -99,7 +99,7 @@ func (c *Caller) Next() Call {
 	return call
 }
 
-// Saw tells the caller how a call has ended.
+// Saw records a call's outcome, which the caller uses to choose later calls.
 func (c *Caller) Saw(call Call) {
 	if call.Entity == Accounts {
 		c.versions[call.Key] = max(c.versions[call.Key], call.Version)

@@ -64,7 +64,8 @@ func Summary(calls []Call, all Events) map[string]int {
 	return counts
 }
 
-// Check returns the violations in a finished run, at most one of each kind. final are the [Reads] at its end.
+// Check returns the violations in a finished run, at most one of each kind. final holds the calls from [Reads], made
+// after all other calls.
 func Check(calls, final []Call, all Events) (violations []string) {
 	calls, err := firstOutcomes(slices.Concat(calls, final))
 	for _, err := range []error{err, all.checkVersions(), all.checkOnce(calls), all.checkSagas(), all.checkSum(final), all.checkLinearizable(calls)} {
@@ -109,8 +110,9 @@ func (all Events) checkVersions() error {
 	return nil
 }
 
-// checkOnce checks that an accepted command has one event, with the version of its reply, and that others have none. A command with an
-// unknown outcome may have one. Only sagas cause other events.
+// checkOnce checks that each accepted command produced exactly one event, with the version given in its reply. A
+// command with an unknown outcome may have produced one event, and other commands none. All remaining events must
+// come from sagas.
 func (all Events) checkOnce(calls []Call) error {
 	caused := map[string][]eventsource.Event{}
 	for _, e := range slices.Concat(all[Accounts], all[Transfers]) {

@@ -25,7 +25,7 @@ type chromium struct {
 	mu      sync.Mutex
 	lastID  int
 	waiting map[int]chan message
-	errors  map[string][]string // of each tab
+	errors  map[string][]string // console errors, by tab
 }
 
 type message struct {
@@ -67,7 +67,7 @@ func startChromium() (*chromium, error) {
 		"--disable-back-forward-cache", "--process-per-site", "--disable-software-rasterizer", "--force-prefers-reduced-motion",
 		"--disable-features=RenderDocument,SpareRendererForSitePerProcess,WebUIOmniboxPopup,WebUIOmniboxAimPopup,InitialWebUI,PreloadTopChromeWebUI,Translate,OptimizationHints,MediaRouter")
 	if os.Geteuid() == 0 {
-		cmd.Args = append(cmd.Args, "--no-sandbox") // Chromium does not start otherwise
+		cmd.Args = append(cmd.Args, "--no-sandbox") // the sandbox doesn't work as root
 	}
 	cmd.ExtraFiles = []*os.File{in, out}
 	if err := cmd.Start(); err != nil {

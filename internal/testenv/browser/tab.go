@@ -57,7 +57,7 @@ func Open(t *testing.T) *Tab {
 	})
 	b.Call("Runtime.enable", params{}, nil)
 	b.Call("Log.enable", params{}, nil)
-	b.Call("Emulation.setFocusEmulationEnabled", params{"enabled": true}, nil) // all tabs count as visible
+	b.Call("Emulation.setFocusEmulationEnabled", params{"enabled": true}, nil) // keep background tabs from being treated as hidden
 	b.Resize(1024, 700)
 	return b
 }
@@ -101,7 +101,8 @@ func (b *Tab) Eval(expression string) any {
 	return value
 }
 
-// Await waits until the page is loaded and a JavaScript expression is true. Errors are normal while a page loads.
+// Await waits until the page is loaded and a JavaScript expression is true. It ignores evaluation errors, which are
+// normal while a page loads.
 func (b *Tab) Await(format string, args ...any) {
 	b.t.Helper()
 	expression := fmt.Sprintf(format, args...)

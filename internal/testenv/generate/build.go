@@ -68,7 +68,8 @@ type result struct {
 	side   func() *stream
 	group  *topology.Grouped[string, string]
 	global *topology.GlobalTable[string, string]
-	// One of these is set for a table. numbers and windowedNumbers are for those whose values are not strings.
+	// If the step produces a table, one of the next four fields holds it. numbers and windowedNumbers are used if the
+	// table's values aren't strings.
 	rows            *table
 	windowedRows    *windowedTable
 	numbers         *numbers[*table]
@@ -83,7 +84,7 @@ type step struct {
 	*result
 	id   int
 	name string
-	// form is the part of How.Form that choose hasn't consumed yet.
+	// form holds the randomness that the choose method draws from. It starts out as How.Form.
 	form int
 	// inPlace is set for an aggregation whose functions change their arguments.
 	inPlace bool
@@ -179,7 +180,7 @@ func (s *step) options() []topology.Option {
 // storeOptions returns the options of an operator with a store, as options of the type O.
 func storeOptions[O any](s *step, more ...any) (list []O) {
 	form := s.choose(6)
-	if s.Editable { // an edit can shift the choices, which must not rename the store
+	if s.Editable { // an edit can change what choose returns, so use the index to keep the store's name stable
 		form = s.id % 7
 	}
 	switch form {
@@ -263,7 +264,7 @@ func (s *step) sourceOptions() []topology.SourceOption {
 		list = append(list, topology.LoadFirst())
 	}
 	switch form := s.choose(8); {
-	case s.Disorder > 0: // it must not become idle while its producer is still writing
+	case s.Disorder > 0: // keep the source from going idle while its producer is still writing
 		list = append(list, topology.Disorder(ms(s.Disorder)), topology.IdleTimeout(time.Hour))
 	case form == 1:
 		list = append(list, topology.IdleTimeout(time.Minute))
@@ -356,7 +357,8 @@ func (s *step) onStream(in *stream) *stream {
 	return nil
 }
 
-// history is longer than any input, because each task has its own horizon.
+// history is how long versioned stores keep old versions. It outlasts any input, because each task expires versions
+// by its own time, which the model can't imitate.
 const history = 10 * 365 * 24 * time.Hour
 
 // transform builds the stateless operators. Most have a variant whose callback takes the whole record.

@@ -7,8 +7,8 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// expect declares expectations for some steps. They mean nothing in the model, so they must not change any result or deploy.
-// Raising a step's version also adds or removes them.
+// expect adds Expect calls to some steps, to check that expectations never affect results or deploys. The choice of
+// steps depends on their versions, so that deploys also add and remove expectations.
 func (s *step) expect() {
 	if (s.id+s.How.Version)%4 != 1 {
 		return

@@ -55,7 +55,7 @@ func forward(c *topology.ProcessorContext, out *output, key, value string) error
 }
 
 // processorStore is either a key-value store or a versioned store. The versioned store uses the same timestamp for
-// every write.
+// every write, so that both behave alike.
 type processorStore struct {
 	rows     *topology.KeyValueStore[string, string]
 	versions *topology.VersionedStore[string, string]

@@ -21,10 +21,10 @@ type (
 
 // numbers is a table whose values are numbers.
 type numbers[T any] struct {
-	// text converts the values to strings. Each downstream step does its own conversion, which preserves the order of
-	// those steps.
+	// text returns the table with its values converted to strings. Each downstream step calls it separately, because
+	// sharing one conversion could change the order in which those steps receive updates.
 	text func() T
-	// write builds a To, which needs no conversion. It can be nil.
+	// write, if set, builds a To step that writes the numbers directly, without calling text.
 	write func(to *step)
 	// rollUp calls RollUp. It is nil for a table without windows.
 	rollUp func(name string, w topology.Windows, opts []topology.WindowOption) *numbers[T]

@@ -20,8 +20,9 @@ func (c Case) PartitionsOf(step int) int32 {
 	return c.Partitions + max(0, c.Program[step].How.Partitions-1)
 }
 
-// Events returns the input as it will be written. An operator's time is driven only by its own sources, so Events
-// appends a final record with the same timestamp to every source that isn't marked Quiet.
+// Events returns the input as it will be written. The model has one clock, but in the engine each operator's time
+// depends on its own sources. So that all clocks end at the same time, Events appends a final record to every source
+// that isn't marked Quiet.
 func (c Case) Events() []model.Event {
 	if c.events != nil {
 		return c.events
@@ -38,7 +39,7 @@ func (c Case) Events() []model.Event {
 		for ; last.Partition < c.PartitionsOf(id) && (last.Partition == 0 || !c.Uneven); last.Partition++ {
 			events = append(events, last)
 			if s.Jump > 0 {
-				events = append(events, last) // it confirms the jump
+				events = append(events, last) // a jump in event time counts only once a second record confirms it
 			}
 		}
 	}
@@ -59,7 +60,7 @@ func (c Case) endTime() int64 {
 	return latest + c.Tail
 }
 
-// written returns an event with its real partition and value.
+// written returns an event as the producer will write it, with its final partition and encoded value.
 func (c Case) written(e model.Event) model.Event {
 	how := c.Program[e.Source].How
 	n := c.PartitionsOf(e.Source)
@@ -195,7 +196,7 @@ func (c Case) run(former *plan.Physical, plans []*plan.Physical) error {
 		return nil
 	}
 	counted := out.OutOfOrder+out.Closed+out.BehindPromise > 0
-	mayBeStuck := len(plans) > 1 && c.Pace == schedule.Live // a writer that has been quiet can get stuck
+	mayBeStuck := len(plans) > 1 && c.Pace == schedule.Live // the second app may stop waiting for the first if the first falls silent
 	c.outOfOrder = counted && (c.mayCount() || mayBeStuck)
 	if c.outOfOrder && addsSteps {
 		return ErrCounted
@@ -211,7 +212,8 @@ func (c Case) run(former *plan.Physical, plans []*plan.Physical) error {
 	if c.outOfOrder && err == nil {
 		return ErrCounted
 	}
-	// Some disorder is expected: an added operator can find its inputs at different times, and duplicates arrive late.
+	// Out-of-order records are also expected after a deploy that adds an operator, whose inputs may be at different event
+	// times, and with at-least-once, which repeats old records.
 	explained := c.outOfOrder || addsSteps || c.atLeastOnce
 	if counted && !explained {
 		err = errors.Join(fmt.Errorf("%d records count as out of order and %d as behind a closed window, but no producer has paused", out.OutOfOrder, out.Closed), err)
@@ -243,7 +245,8 @@ func (c Case) checkRefusals() error {
 
 // mayCount reports whether the run may count records as out of order.
 func (c Case) mayCount() bool {
-	// A drain can take the idle time, after which a live source with a disorder bound stops waiting.
+	// The drain before a rebuild's cutover can outlast the idle timeout. A source with a disorder bound then stops
+	// waiting for stragglers, so its next records may be out of order.
 	hasDisorder := slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.Disorder > 0 })
 	if c.Raises != 0 && c.Pace == schedule.Live && hasDisorder {
 		return true
@@ -309,7 +312,7 @@ func byKeys(records []model.Record, from shape) map[string][]model.Record {
 		switch {
 		case from.kind == aStream:
 			keys[key] = append(keys[key], model.Record{Value: r.Value, Time: r.Time})
-		case r.Value == "" && !from.windows.OnClose: // among final results, a tombstone is a difference
+		case r.Value == "" && !from.windows.OnClose: // final results must have no tombstones, so keep theirs to fail the comparison
 			delete(keys, key)
 		default:
 			keys[key] = []model.Record{{Value: r.Value, Time: -1}}

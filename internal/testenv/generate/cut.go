@@ -85,7 +85,7 @@ func fitsCut(p model.Program, id int) bool {
 	return !slices.ContainsFunc(s.In, func(in int) bool { return !isBehindCut(p, in) })
 }
 
-// dependsOnTurns reports whether a step's results depend on when its timers fire between its records.
+// dependsOnTurns reports whether a step's results depend on how its timers are interleaved with its records.
 func dependsOnTurns(s *model.Step) bool {
 	return (hasTimers(s) && !s.Windows.OnClose) || s.Op == model.Distinct
 }
@@ -97,7 +97,7 @@ func lags(p model.Program, id int) bool {
 		slices.ContainsFunc(s.In, func(in int) bool { return lags(p, in) })
 }
 
-// passesAtOnce reports whether source records can reach a step without becoming results of windows.
+// passesAtOnce reports whether some path from a source to the step has no windowed operator on it.
 func passesAtOnce(p model.Program, id int) bool {
 	s := &p[id]
 	if s.Op == model.Side {
@@ -126,11 +126,12 @@ func (s *step) cut(in *stream) *stream {
 	}
 	in.To(s.topic())
 	s.second = topology.New()
-	patient := topology.IdleTimeout(20 * 24 * time.Hour) // the first app is silent while it waits for its own idle time
+	patient := topology.IdleTimeout(20 * 24 * time.Hour) // must outlast the first app's idle timeout, during which that app writes nothing
 	return s.second.From(s.topic(), patient).FilterRecord(func(r *record) (bool, error) { return !strings.HasPrefix(r.Key, ticks), nil })
 }
 
-// addCut adds the topics of a Cut to the input, and returns the writes with its ticks.
+// addCut adds the topics that a Cut needs to the input. It returns writes, plus tick records if the second app needs
+// them.
 func (c Case) addCut(in schedule.Input, writes []Write) []Write {
 	id := slices.IndexFunc(c.Program, func(s model.Step) bool { return s.Op == model.Cut })
 	if id < 0 {

@@ -61,12 +61,13 @@ func (c Case) added() []bool {
 	return added
 }
 
-// certainty is what is known about the results of a step after a deploy.
+// certainty says which of a step's results must match the model. A step that a deploy added has missed earlier input,
+// so only some of its results can be compared.
 type certainty uint8
 
 const (
 	unknown certainty = iota
-	// whole means that all results match the model.
+	// With certainty "whole", all results match the model.
 	whole
 	// finalRows means that a table, or its update stream, ends with the same rows as in the model.
 	finalRows
@@ -163,10 +164,12 @@ func (c Case) expected(to int, emitted []model.Record, certain certainty, deploy
 	return emitted, optional
 }
 
-// watermarkAfter returns the greatest watermark that a step can have while no record later than processed has had its turn.
+// watermarkAfter returns the highest watermark that a step can have once the input has been processed up to the given
+// time.
 //
-// Only a source with a disorder bound moves the watermark beyond that time. With a bound of 10 and records at 130 and 160, the
-// second record waits to be sorted, but has already moved the watermark to 150. The watermark never passes a waiting record.
+// Only a source with a disorder bound moves the watermark beyond that time. With a bound of 10 and records at 130 and
+// 160, the second record waits to be sorted, but has already moved the watermark to 150. The watermark never passes a
+// waiting record.
 func (c Case) watermarkAfter(step int, processed int64) int64 {
 	watermark := processed
 	for _, in := range c.Program[step].In {
@@ -176,7 +179,7 @@ func (c Case) watermarkAfter(step int, processed int64) int64 {
 	if disorder == 0 {
 		return watermark
 	}
-	waiting := map[int32][]int64{} // each partition's remaining turns
+	waiting := map[int32][]int64{} // the times at which each partition's remaining records will be processed
 	for _, turn := range model.Turns(c.Program, c.Events()) {
 		if turn.Source == step && turn.At > processed {
 			waiting[turn.Partition] = append(waiting[turn.Partition], turn.At)
@@ -188,8 +191,9 @@ func (c Case) watermarkAfter(step int, processed int64) int64 {
 	return watermark
 }
 
-// keepsRanks reports whether two plans break timestamp ties between sources in the same way. A source that starts
-// feeding a lookup moves up in that order, in which case neither program's model describes the whole run.
+// keepsRanks reports whether two plans break timestamp ties between sources in the same way. Tables win ties against
+// the streams that look them up, so adding a lookup can change the order. The model uses one order for the whole run,
+// and couldn't predict the results.
 func keepsRanks(former, next *plan.Physical) bool {
 	byRank := func(p *plan.Physical) (topics []string) {
 		var inputs []plan.Source

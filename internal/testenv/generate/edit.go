@@ -10,8 +10,9 @@ import (
 	"github.com/leatlog/leat/internal/testenv/model"
 )
 
-// This file changes programs. A step's index gives it its name and its topic, so steps never shift. Instead, a program
-// that will be edited has absent steps between the real ones.
+// This file edits programs, to test deploys. A step's name and topic are derived from its index, so an edit must not
+// renumber steps. To leave room for insertions, an editable program has empty placeholders (model.Absent) between its
+// real steps.
 
 // Edit is a kind of change to a program.
 type Edit string
@@ -34,7 +35,7 @@ const (
 // Edits lists all edits. Edits that rarely apply are listed twice, to make them more likely.
 var Edits = []Edit{RaiseVersion, ChangeFunction, ChangeType, ChangeType, Redefine, Redefine, AddBranch, AddHistory, Insert, Remove, Reorder, Reorder, Move, Rename}
 
-// withRoom returns the case with absent steps after each step, and more at the end.
+// withRoom returns the case with empty placeholders after each step and at the end, where edits can insert steps.
 func (c Case) withRoom() Case {
 	const stride, tail = 4, 40
 	p := make(model.Program, stride*len(c.Program)+tail)
@@ -58,7 +59,7 @@ func (c Case) withRoom() Case {
 type Editor struct {
 	*generator
 	from Case
-	// used holds the steps of all programs so far. New steps never reuse their indexes.
+	// used holds every step that any version of the program has had, so that new steps can avoid their indexes.
 	used    model.Program
 	dropped []int
 	failed  bool
@@ -99,7 +100,7 @@ func (e *Editor) isValid() bool {
 	return !e.failed
 }
 
-// sourceOrder returns the order in which a program takes records with equal times.
+// sourceOrder returns the order in which a program reads its sources when their records have equal times.
 func sourceOrder(p model.Program) []model.Turn {
 	var events []model.Event
 	g := graph{steps: p}
@@ -246,7 +247,7 @@ func (e *Editor) changeType(id int) {
 	if slices.Contains(folds, s.Fold) {
 		folds = append(folds, model.Total, model.Total, model.Chain, model.Reduce, model.Last)
 	}
-	e.failed = s.Fold != e.from.Program[id].Fold // two such edits could amount to a changed function
+	e.failed = s.Fold != e.from.Program[id].Fold // two type changes could cancel out, leaving a changed function that Leat can't detect
 	s.Fold = pick(e.generator, folds...)
 }
 

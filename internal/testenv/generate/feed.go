@@ -44,7 +44,7 @@ func NewFeed(c Case) *Feed {
 	return f
 }
 
-// events returns the input of the model: first what was written, and then the rest.
+// events returns the model's input: the written records that the app didn't skip, followed by the unwritten records.
 func (f *Feed) events() (events []model.Event) {
 	seen := map[Place]int{}
 	for _, e := range f.written {
@@ -103,8 +103,8 @@ func (f *Feed) Rest() []Write { return f.take(func(int, Write) bool { return tru
 // Partitions returns the number of partitions of a source.
 func (f *Feed) Partitions(step int) int32 { return f.partitions[step] }
 
-// Grow increases a source's partition count to a multiple of the current count. As with the methods below, write the
-// result of Ties first.
+// Grow increases a source's partition count to a multiple of the current count. Before calling Grow, Skip or Return,
+// write the records that [Feed.Ties] returns.
 func (f *Feed) Grow(step int, to int32) {
 	from := f.partitions[step]
 	f.partitions[step] = to
@@ -169,8 +169,9 @@ func (f *Feed) Return(m Mark, lose bool) {
 	f.align(slices.Sorted(maps.Keys(f.partitions))...)
 }
 
-// align queues a tick for every partition of the given sources, later than any record so far. A partition that is new
-// or has lost records lags in time. Without the tick, its next out-of-order record would be scheduled in the past.
+// align queues a tick record for every partition of the given sources, later than any record so far. A partition that
+// is new or has lost records has an earlier partition time than the others. Without the tick, the model could order
+// that partition's next record before records that the app has already processed.
 func (f *Feed) align(steps ...int) {
 	var ticks []model.Event
 	for _, id := range steps {
@@ -215,7 +216,8 @@ func (f *Feed) SoFar(c Case) Case {
 	return c
 }
 
-// Compact gives all further records of a source a key, which a compacted topic demands. The source can't grow afterwards.
+// Compact notes that a source's topic is now compacted. Such a topic rejects records without a key, so the feed adds
+// keys from now on. Don't call Grow for this source afterwards.
 func (f *Feed) Compact(source int) {
 	f.compacted = append(slices.Clip(f.compacted), source)
 	f.sort()
@@ -240,7 +242,7 @@ func (f *Feed) Facts(read func(source int) []Stored) Facts {
 		stored[source] = read(source)
 	}
 	facts := Facts{Written: f.written, Compacted: f.compacted}
-	for _, e := range slices.Backward(f.written) { // of two equal records, the later one remains
+	for _, e := range slices.Backward(f.written) { // go backward, because if only one of two equal records survives, it is the later one
 		i := slices.IndexFunc(stored[e.Source], func(r Stored) bool {
 			return r.Partition == e.Partition && string(r.Key) == e.Key && string(r.Value) == e.Value && r.Timestamp == e.Time-e.Ahead
 		})
@@ -256,7 +258,7 @@ func (f *Feed) Facts(read func(source int) []Stored) Facts {
 	return f.Extend(facts)
 }
 
-// Extend adds the records that were written since some facts were collected.
+// Extend returns facts, updated with the records written since [Feed.Facts] collected them.
 func (f *Feed) Extend(facts Facts) Facts {
 	facts.At = f.reached
 	facts.Retained = slices.Concat(facts.Retained, f.written[len(facts.Written):])

@@ -36,7 +36,8 @@ type Case struct {
 	// Raises, if nonzero, adds a deploy that raises some steps' versions. It is also the seed that picks those steps.
 	Raises uint64
 
-	// forgotten is the index of a Repartition step that Build should omit, or 0.
+	// forgotten is the index of a required Repartition step to leave out, or 0. It is used to check that the compiler
+	// rejects such a program.
 	forgotten int
 	// outOfOrder is set after a run that has counted records as out of order, see converge.go.
 	outOfOrder bool
@@ -55,7 +56,7 @@ func newGenerator(seed uint64, replayable bool) *generator {
 		g.unit = 3 * time.Hour.Milliseconds()
 		g.start = time.Date(2024, 3, 20, 23, 0, 0, 0, time.UTC).UnixMilli()
 	}
-	for len(g.p) == 0 { // a program is pruned to nothing if the model defines none of its results
+	for len(g.p) == 0 { // retry if no step had results that can be compared with the model
 		g.program()
 	}
 	g.sortAndCut(seed)
@@ -92,12 +93,12 @@ func ForCluster(seed uint64, suits func(Case) bool) Case {
 				s.How.Form = 0 // use the app's default idle timeout
 			}
 			if !hasWrongDates(c.Input, id) {
-				s.Jump = 0 // the ordinary gaps in the input would be confirmed jumps, see Case.hasUnrefutedJump
+				s.Jump = 0 // otherwise ordinary gaps in the input count as jumps, where the model differs (see Case.hasUnrefutedJump)
 			}
 			// Avoid wall-clock dependencies: JoinTableWithin also times out by the clock, and a disorder bound applies only until
 			// the input goes idle.
 			suitable = suitable && (s.Op != model.JoinTableWithin || s.Span >= time.Hour.Milliseconds()) && s.Disorder == 0
-			suitable = suitable && s.Op != model.Cut // such a run has one app
+			suitable = suitable && s.Op != model.Cut // a Cut needs two apps, but cluster tests run only one
 		}
 		if !suitable || (suits != nil && !suits(c)) {
 			continue

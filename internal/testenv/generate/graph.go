@@ -71,7 +71,8 @@ func (g graph) upstream(id int) []int   { return reach(g.senders, g.senders(id).
 func (g graph) downstream(id int) []int { return reach(g.receivers, g.receivers(id)...) }
 func (g graph) sources(id int) []int    { return where(reach(g.senders, id), g.isA(model.From)) }
 
-// hasState reports whether a step has a store that is computed from its input. A queue only delays records.
+// hasState reports whether a step has a store that is computed from its input. Queues don't count, because they only
+// delay records.
 func (g graph) hasState(id int) bool {
 	return g.isWindowed(id) || g.is(id, model.ToTable, model.ToVersionedTable, model.Aggregate, model.Regroup, model.JoinForeign, model.Distinct, model.Process)
 }
@@ -95,7 +96,8 @@ func (g graph) usesTimers(id int) bool {
 	return g.is(id, model.Delay, model.Suppress, model.JoinTableWithin) || (g.is(id, model.Process) && g.steps[id].Span > 0)
 }
 
-// waitsForTime reports whether a step holds records that no drain releases.
+// waitsForTime reports whether a step holds records until event time advances, so that draining the app doesn't
+// release them.
 func (g graph) waitsForTime(id int) bool { return g.isFinal(id) || g.usesTimers(id) }
 
 func (g graph) isStreamFunction(id int) bool {
@@ -146,12 +148,12 @@ func (g graph) path(id int) []int {
 
 func (g graph) tables(id int) []int { return where(g.path(id), g.hasState) }
 
-// rows describes how the tables that a step reads are computed from stores.
+// rows returns a fingerprint of how a step's input tables are computed from stores, for comparing two programs.
 func (g graph) rows(id int) (text string) {
 	for _, in := range g.inputs(id) {
 		switch s := g.steps[in]; {
 		case g.hasState(in):
-			isConverted := slices.Contains([]model.Fold{model.Count, model.Sum, model.Min, model.Max, model.Mean}, s.Fold) // see numbers
+			isConverted := slices.Contains([]model.Fold{model.Count, model.Sum, model.Min, model.Max, model.Mean}, s.Fold) // numeric results pass through an extra MapValues that formats them
 			isFloatSum := s.Fold == model.Sum && s.How.Form%2 == 1
 			storesMore := isFloatSum || slices.Contains([]model.Fold{model.Mean, model.First, model.Last}, s.Fold)
 			text += fmt.Sprint(in, isConverted, storesMore, " ")
@@ -164,7 +166,8 @@ func (g graph) rows(id int) (text string) {
 	return text
 }
 
-// keys describes where the keys of some steps' results come from. Leat can't tell one function from another.
+// keys describes where the given steps' output keys come from, for comparing two programs. It ignores which function
+// computes a key, because Leat can't detect a changed function either.
 func (g graph) keys(ids ...int) (origins []string) {
 	for _, id := range ids {
 		switch {

@@ -29,8 +29,9 @@ func (c Case) WithoutHistory() Case {
 	return c
 }
 
-// IsRepeatedBy reports whether next and all programs so far differ only in their versions, and the input is complete. A
-// rebuild then reproduces the present state, so the results don't depend on the moment of the cutover.
+// IsRepeatedBy reports whether rebuilding with next would reproduce the current state, so that the moment of the
+// cutover doesn't matter. That is the case if no input is missing, and next differs from all earlier programs only in
+// its version numbers.
 func (c Case) IsRepeatedBy(next Case, facts Facts) bool {
 	isSame := func(p model.Program) bool {
 		return slices.EqualFunc(p, next.Program, func(a, b model.Step) bool {
@@ -133,7 +134,8 @@ func decodeOutput(stored []plan.Record, from shape, isSink bool) (records []mode
 	return records, nil
 }
 
-// asEvents removes the ends of fixed windows. They aren't stored in a key, and a deploy may have changed the size.
+// asEvents prepares window results for comparison by clearing each window's end, except for sessions. A key stores
+// only the start, and the end can't be derived from it if a deploy has changed the window size.
 func asEvents(results []model.Record, w model.Windows) (events []model.Record) {
 	for _, r := range results {
 		if w.Kind != model.Session {

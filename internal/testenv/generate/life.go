@@ -29,7 +29,8 @@ type Life struct {
 	Spread bool
 	// Overtakes is set if one key's records span two input partitions, so they may be reordered.
 	Overtakes bool
-	// Former makes Build leave out the steps that a deploy adds, see deploy.go. Deployed is the plan that has added them.
+	// Former makes Build return the program as it was before the deploy that adds steps (see deploy.go). Deployed is the
+	// manifest that this deploy wrote.
 	Former   bool
 	Deployed *deploy.Manifest
 	// Editable is set if the program has spare step indexes for edits. Dropped holds the names of the stores that it
@@ -40,7 +41,7 @@ type Life struct {
 	// hasCopies is set in an edited case if the compiler copies a table into a later stage.
 	hasCopies bool
 
-	// events replaces the result of Case.Events.
+	// events, if set, is returned by Case.Events instead of the generated input.
 	events []model.Event
 }
 
@@ -113,8 +114,8 @@ func (c Case) hasOnlyShortWindows() bool {
 	})
 }
 
-// AfterReset returns the case without the windows that an app leaves out because its input was truncated. first is the
-// manifest that the app has recorded after its reset.
+// AfterReset returns the case as it behaves after a reset. If input has been deleted, the app skips the earliest
+// windows as incomplete, so the model must skip them too. first is the manifest that the app wrote after the reset.
 func (c Case) AfterReset(first *deploy.Manifest) Case {
 	c.Program = slices.Clone(c.Program)
 	began := first.Deployment().Began
@@ -163,7 +164,8 @@ func (c Case) OtherGraces() (programs []model.Program) {
 	return programs
 }
 
-// turnsMatterBehind reports whether a later step can notice when a step emits its results.
+// turnsMatterBehind reports whether any downstream step depends on the moment at which the given step emits its
+// results.
 func (c Case) turnsMatterBehind(first int) bool {
 	behind := map[int]bool{first: true}
 	for id, s := range c.Program {
@@ -268,8 +270,8 @@ func targetOf[K, V any](s *step, key topology.Serde[K], value topology.Serde[V])
 	return t
 }
 
-// migrations returns the options for [Life.Migrations], starting at version first. They change only a value's version
-// tag.
+// migrations returns the options for [Life.Migrations], numbered from first. The migrations leave values unchanged,
+// so they don't affect the results.
 func (s *step) migrations(first int) (list []topology.SerdeOption) {
 	switch s.Op {
 	case model.Distinct, model.Regroup, model.Top, model.TopBy, model.JoinForeign:

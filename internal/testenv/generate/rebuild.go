@@ -41,7 +41,7 @@ func (g *generator) finishForMemory(seed uint64) Case {
 }
 
 // runWithRebuild raises some versions in the middle of a run. No function changes, so the outputs must be exactly the
-// model's. The deploy must not be refused, because an app without records would accept it.
+// model's. It first tries the deploy on an app without records. If that succeeds, the real deploy must succeed too.
 func (c Case) runWithRebuild(serving *plan.Physical) error {
 	partitions := map[string]int32{}
 	for id := range c.Program {

@@ -51,7 +51,8 @@ func rolledUpFrom(p model.Program, id int) (shorter int, found bool) {
 	return 0, false
 }
 
-// rollUp builds an aggregation with RollUp. It passes only what the step can't inherit.
+// rollUp builds an aggregation with RollUp. It omits the options that RollUp inherits from the shorter windows, so
+// that inheritance is tested.
 func (s *step) rollUp(shorter int) {
 	w := s.windows()
 	if s.Grace == s.Program[shorter].Grace {

@@ -40,12 +40,12 @@ type Prediction struct {
 	Next Case
 	// Actions holds the action for each store, omitting stores that are kept, dropped or refused.
 	Actions map[int]model.Action
-	// Requeued lists the queues that the deploy re-adds. For an empty queue, keeping it and starting afresh are
-	// equivalent.
+	// Requeued lists the queueing steps, such as Delay, that were removed earlier and that this deploy adds back. Their
+	// stores are empty, so the deploy may either keep them or start them afresh.
 	Requeued []int
 	// Refusals maps each reason to the steps that it applies to.
 	Refusals map[Reason][]int
-	// Survives names the kind of input loss that didn't prevent an exact rebuild, or is "".
+	// Survives is set if stores can be rebuilt exactly even though input was lost. It names the kind of loss.
 	Survives string
 	// Exempt says why the model can't predict this deploy, or is "". docs/contributing/generator.md must list each reason.
 	Exempt string
@@ -56,7 +56,7 @@ type oracle struct {
 	Facts
 	running  Case
 	old, new graph
-	// state is the model at the cutover.
+	// state returns the model's state at the cutover.
 	state     func() model.Outcome
 	corrected []int
 }
@@ -149,7 +149,8 @@ func (o *oracle) decideStores() {
 	}
 }
 
-// hasSomethingToLose is false for a new store, and for a derived table that can be refilled without anyone noticing.
+// hasSomethingToLose reports whether starting a step's store empty would lose data. It wouldn't if the store is new,
+// or if it can be refilled from other tables and feeds no existing store or output.
 func (o *oracle) hasSomethingToLose(id int) bool {
 	notices := func(later int) bool { return o.old.hasStore(later) || o.old.is(later, model.To) }
 	isNoticed := slices.ContainsFunc(except(o.new.downstream(id), o.new.together(id)), notices)
@@ -180,7 +181,7 @@ func (o *oracle) isOutdated(id int) bool {
 	before := o.old.versions(where(reach(o.old.senders, id), counts))
 	after := o.new.versions(where(reach(o.new.senders, id), counts))
 	if o.new.versions(where(except(where(o.new.upstream(id), counts), o.old.upstream(id)), o.new.hasStore)) != nil {
-		return true // a store's version belongs to its name
+		return true // Leat tracks a store's version by name, so a newly upstream store with a version counts as a change
 	}
 	was, now := o.old.steps[id], o.new.steps[id]
 	return o.hasOtherInputs(id) || o.hasOtherWindows(id) || was.Fold != now.Fold || was.Left != now.Left || !slices.Equal(before, after)
@@ -231,7 +232,8 @@ func (o *oracle) hasOtherInputs(id int) (differ bool) {
 	return differ
 }
 
-// tryRebuild rebuilds a step, the existing stores downstream and the new ones upstream, if that is possible.
+// tryRebuild reports whether a step can be rebuilt. If so, it predicts a rebuild for the step, the existing stores
+// downstream of it and the new stores upstream of it.
 func (o *oracle) tryRebuild(first int) bool {
 	g := o.new
 	rebuilt := reach(func(id int) []int {
@@ -269,7 +271,8 @@ func (o *oracle) losesTopic(id int) bool {
 	return o.old.hasStore(id) && len(except(o.old.sources(id), o.new.sources(id))) > 0
 }
 
-// isNarrowed reports whether an outer join or final sessions would lose results.
+// isNarrowed reports whether the deploy shortens the join window or session gap of a step that emits results when its
+// windows close. That would lose pending results.
 func (o *oracle) isNarrowed(id int) bool {
 	was, now := o.old.steps[id], o.new.steps[id]
 	hasShorterGap := was.Windows.Kind == model.Session && now.Windows.Size < was.Windows.Size
@@ -277,7 +280,8 @@ func (o *oracle) isNarrowed(id int) bool {
 	return o.old.isFinal(id) && isShorter
 }
 
-// isReplayable reports whether the declared properties allow a rebuild of some steps.
+// isReplayable reports whether the given steps and all steps upstream of them can run in a rebuild. It doesn't check
+// that their input still exists.
 func (o *oracle) isReplayable(g graph, rebuilt []int) bool {
 	o.exemptIf(slices.ContainsFunc(reach(g.inputs, rebuilt...), g.sharesStore), sharedStore)
 	for _, id := range reach(g.inputs, rebuilt...) {
@@ -295,7 +299,8 @@ func (o *oracle) isReplayable(g graph, rebuilt []int) bool {
 	return !overlap(except(reach(g.senders, rebuilt...), rebuilt), o.running.startedLate)
 }
 
-// checkRemoved refuses to drop a store by accident.
+// checkRemoved predicts a refusal if the deploy removes a store that couldn't be recomputed, without declaring it as
+// Dropped.
 func (o *oracle) checkRemoved(id int) {
 	g := o.old
 	o.exemptIf(g.sharesStore(id), sharedStore)
@@ -311,7 +316,8 @@ func (o *oracle) checkRemoved(id int) {
 	}
 }
 
-// checkMoves refuses to move a function across a kept store in which records wait.
+// checkMoves predicts a refusal if a function moves from one side of a step to the other while the step holds records
+// back. Those records would skip the function, or pass through it twice.
 func (o *oracle) checkMoves(id int) {
 	if o.isReplaced(id) || !o.old.has(id) {
 		return
@@ -329,7 +335,7 @@ func (o *oracle) checkMoves(id int) {
 		o.exemptIf(!o.state().Waits[id], mayBeEmpty)
 		o.refuse(MovedAcross, id)
 	}
-	// A join of another kind, or with other tables, looks like one that was removed and one that was added.
+	// If a join's kind or tables change, Leat sees one join removed and another added.
 	isSame := func(step int) bool {
 		if !o.old.has(step) || !o.new.is(step, model.JoinTable, model.JoinTables) {
 			return true

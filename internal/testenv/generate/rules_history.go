@@ -69,8 +69,9 @@ func (o *oracle) lacksWindows(g graph, id int) bool {
 	return false
 }
 
-// replayed returns the input that the rebuilt stores must reflect. Records lost to retention still count, unless the
-// program uses FromRetained.
+// replayed returns the input from which the model recomputes the rebuilt stores. For sources that feed rebuilt
+// windows, it includes records that retention has deleted, because the deploy is accepted only if they make no
+// difference.
 func (o *oracle) replayed() []model.Event {
 	needsAll := reach(o.new.inputs, where(o.new.all(o.isRebuilt), o.new.isWindowed)...)
 	accepts := reach(o.new.inputs, where(o.new.all(o.isRebuilt), o.usesRetained)...)

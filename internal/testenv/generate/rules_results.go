@@ -18,7 +18,8 @@ const (
 	otherTable     = "an output gets another table or format"
 )
 
-// decideOutput finds out whether an output receives its table's rows or differences, and whether it can take them.
+// decideOutput predicts whether the deploy sends an output all of its table's rows or only the changed rows, or is
+// refused because the output can't be corrected.
 func (o *oracle) decideOutput(id int) {
 	g := o.new
 	if o.old.has(id) {
@@ -77,8 +78,8 @@ func (o *oracle) sharesWay(from, output int) bool {
 	})
 }
 
-// checkOpenWindows refuses to keep an existing output in two cases: it receives sessions that are rebuilt after an
-// upstream change, or an outer join's outstanding results can't reach it.
+// checkOpenWindows predicts a refusal if an existing output can't be corrected. That happens if it receives sessions
+// that are rebuilt after an upstream change, or if an outer join's pending results can't reach it.
 func (o *oracle) checkOpenWindows(output int) {
 	if !o.old.has(output) {
 		return
@@ -106,7 +107,8 @@ func (o *oracle) checkOpenWindows(output int) {
 	}
 }
 
-// streamsRows reports whether a backfill could reach a step as a stream. The order of its rows isn't defined.
+// streamsRows reports whether a table's backfilled rows could reach a step as a stream. Their order is undefined, so
+// the model couldn't predict the step's results.
 func (o *oracle) streamsRows(id int) bool {
 	g := o.new
 	return slices.ContainsFunc(reach(g.senders, id), func(from int) bool {

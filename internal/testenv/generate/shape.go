@@ -27,8 +27,8 @@ type placement uint8
 
 const (
 	anywhere placement = iota
-	// declared means that the records aren't partitioned by key, but their source declares that. The compiler
-	// repartitions them for keyed operators.
+	// With placement "declared", the records aren't partitioned by key, but the program tells the compiler so. The
+	// compiler then repartitions them for keyed operators.
 	declared
 	byKey
 )
@@ -45,9 +45,10 @@ type shape struct {
 	inOrder bool
 	// ends is set if one of the step's sources continues until the end of the input.
 	ends bool
-	// unfinished is set if this step or an upstream step has timers whose sources stop early. Those timers advance only
-	// as far as other sources pull them. Their results are therefore defined only when read by a lookup, or by a window
-	// or stream join that receives records until the end.
+	// unfinished is set if this step or an upstream step has timers, and their sources stop before the other sources do.
+	// The model has one clock and fires those timers anyway. The engine fires them only if a downstream operator with
+	// later input needs their results. So the results can be compared only after a lookup, window or stream join that
+	// receives records until the end.
 	unfinished            bool
 	windows               model.Windows
 	versioned, suppressed bool
@@ -98,15 +99,15 @@ func shapes(p model.Program) []shape {
 	return all
 }
 
-// isPlainlyMerged reports whether an aggregation directly groups the output of a Merge. Its time then pulls all
-// upstream steps along.
+// isPlainlyMerged reports whether an aggregation directly groups the output of a Merge. If so, records on any merged
+// input advance time for all of them.
 func isPlainlyMerged(p model.Program, s *model.Step) bool {
 	group := &p[s.In[0]]
 	return len(s.In) == 1 && (group.Op == model.GroupBy || group.Op == model.GroupByKey) && p[group.In[0]].Op == model.Merge
 }
 
-// mayRead reports whether s may read from a step. It keeps opt-outs such as LoadFirst and AnyOrder from affecting
-// results that the model defines.
+// mayRead reports whether s may use the given step as an input. LoadFirst and AnyOrder give up the model's record
+// order, so their results may feed only steps that don't depend on that order.
 func mayRead(p model.Program, s *model.Step, port int, from *model.Step) bool {
 	switch {
 	case from.LoadFirst:

@@ -12,8 +12,9 @@ import (
 	"github.com/leatlog/leat/topology/source"
 )
 
-// WithSources returns a case of [ForMemory] in which some inputs come from sources instead of topics. That must change no
-// result. Few programs have a table that is loaded first, so each odd seed looks for one that does.
+// WithSources is like [ForMemory], but some inputs use FromSource or TableFromSource, which must not change the
+// results. TableFromSource needs a LoadFirst table, which is rare, so for odd seeds it searches for a program that
+// has one.
 func WithSources(seed uint64) Case {
 	suits := func(s model.Step) bool { return s.How.Source && (s.LoadFirst || seed%2 == 0) }
 	for random := rand.New(rand.NewPCG(seed, 69)); ; {

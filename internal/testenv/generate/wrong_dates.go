@@ -12,8 +12,9 @@ import (
 // wrongDatePrefix begins the value of each record that addWrongDates has dated far ahead.
 const wrongDatePrefix = "wrong"
 
-// addWrongDates gives some cases a producer whose date is far ahead. Each of its records comes between two good ones in
-// the same partition, so the jump is always refuted, and the run must give exactly the model's results.
+// addWrongDates adds records with timestamps far in the future to some cases. Each comes between two normal records
+// in the same partition. The engine can therefore always tell that the timestamp is wrong, and must produce exactly
+// the model's results.
 func (c *Case) addWrongDates(seed uint64, unit int64) {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 50)), unit: unit}
 	if !g.oneIn(6) {
@@ -25,7 +26,7 @@ func (c *Case) addWrongDates(seed uint64, unit int64) {
 		input = append(input, e)
 		s := &c.Program[e.Source]
 		movesTime := s.Op == model.From && !s.LoadFirst && !s.MovesTime && e.Ahead == 0
-		hasFixedPartition := e.Key != "" && !s.How.Scattered // also after a rescale
+		hasFixedPartition := e.Key != "" && !s.How.Scattered // records with equal keys share a partition even after a rescale
 		if !movesTime || !hasFixedPartition || !g.oneIn(6) {
 			continue
 		}
@@ -47,11 +48,12 @@ func hasWrongDates(input []model.Event, source int) bool {
 	return slices.ContainsFunc(input, func(e model.Event) bool { return e.Source == source && HasWrongDate(e.Value) })
 }
 
-// hasUnrefutedJump reports whether a task can see a jump in event time with no following record to refute it.
+// hasUnrefutedJump reports whether a task can see event time jump far ahead, with no following record to show that
+// the timestamp was wrong. The engine may then differ from the model.
 //
-// The model processes such a record at the previous partition time. A task that merges inputs holds the record until
-// the record's own time instead, which is right for a table that rarely changes. If other records overtake it, the
-// task counts it as out of order.
+// Suppose that a partition jumps from 100 to 5000. The model processes that record at 100. A task that merges inputs
+// holds it until 5000 instead, which is right for a table that rarely changes. If other records overtake it, the task
+// counts it as out of order.
 func (c Case) hasUnrefutedJump() bool {
 	jumps := map[Place]model.Turn{}
 	for _, turn := range c.inWriteOrder() {

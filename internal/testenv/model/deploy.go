@@ -14,7 +14,7 @@ type Action string
 const (
 	Keep    Action = ""
 	Rebuild Action = "rebuild"
-	// Start begins without state. A table that is computed from tables then receives their rows.
+	// Start gives the step an empty store. If the step is derived from other tables, it is then filled from their rows.
 	Start Action = "start"
 )
 
@@ -29,8 +29,9 @@ type Deploy struct {
 	Corrected []int
 	// Unexpired lists the steps that still store all of their windows.
 	Unexpired []int
-	// Lagging makes the model emit the largest set of results that the deploy allows. A task can be killed before
-	// committing that some empty windows have closed, so a key's last closed window can be as early as its last result.
+	// Lagging makes the model emit the largest set of results that the deploy allows. Normally, a rebuilt store emits
+	// nothing for windows that the old program had closed. But a killed task can forget that it closed windows without
+	// results, so the rebuilt store may emit any window after a key's last result.
 	Lagging bool
 }
 
@@ -123,8 +124,8 @@ func (m *machine) deploy(d Deploy, next Program) {
 	}
 }
 
-// owedBy returns the results that a rebuilt node computed without emitting, and that its predecessor n hadn't emitted
-// yet either.
+// owedBy returns the results that must be emitted when rebuilt replaces n. The rebuild has computed them silently,
+// and n had not emitted them yet.
 func (n *node) owedBy(rebuilt *node) (owed []Record) {
 	for _, p := range rebuilt.pairs {
 		awaitsPartner := func(t *timer) bool {
@@ -165,7 +166,7 @@ func (n *node) afterLastResults(rebuilt *node, owed []Record) []Record {
 
 // fill backfills a node from its input tables, without emitting anything downstream.
 func (n *node) fill() {
-	if n.windowsOfKeys().OnClose { // final results are a stream
+	if n.windowsOfKeys().OnClose { // final window results are a stream, so there are no rows to copy
 		return
 	}
 	n.skips = func(*node) bool { return true }
@@ -174,7 +175,7 @@ func (n *node) fill() {
 	}
 }
 
-// correct makes a To write the differences between its rows and its table's. Incomplete windows stay as they are.
+// correct makes a To step write the updates that bring its output in line with its table. It skips incomplete windows.
 func (n *node) correct(d Deploy) {
 	had := latestRows(n.emitted)
 	rows := n.in[0].tableRows()

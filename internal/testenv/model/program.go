@@ -120,7 +120,8 @@ type Step struct {
 type How struct {
 	// Form chooses among equivalent methods and options.
 	Form int
-	// Partitions is 0 for the default count. Otherwise the step's topic has Partitions-1 extra partitions.
+	// Partitions, if nonzero, gives the step's topic an explicit partition count: 1 means the case's usual count, 2 means
+	// one more, and so on.
 	Partitions int32
 	// Scattered means that a source isn't partitioned by key. EventTime means that its event times are stored in the
 	// record values.

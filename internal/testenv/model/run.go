@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// noTime is the time of a partition before a record has moved it.
+// noTime is a partition's time before its first record.
 const noTime = -1
 
 // Run returns the records that each step emits, in order. For a To step, these are the records it writes. input must
@@ -132,7 +132,7 @@ func (c *clock) read(s *Step, e Event) int64 {
 	if moves && (s.Ahead == 0 || e.Ahead <= s.Ahead) {
 		tooFar := func() bool { return s.Jump > 0 && c.time != noTime && e.Time-c.time > s.Jump }
 		if tooFar() && c.jump != noTime && c.jump-e.Time <= s.Jump {
-			c.time = c.jump // this record confirms it
+			c.time = c.jump // this record confirms the previous record's jump
 		}
 		c.jump = e.Time
 		if !tooFar() {
@@ -206,7 +206,7 @@ type node struct {
 	// rows holds a table's rows or a processor's store.
 	rows    map[string]Record
 	emitted []Record
-	// pairs has the matches of a stream join, and stale is a To's part of [Outcome.Stale].
+	// pairs holds a stream join's matches. stale holds a To step's entry in [Outcome.Stale].
 	pairs []pair
 	stale map[string][]string
 }
@@ -306,7 +306,7 @@ func (n *node) reached(r Record, closes int64) bool {
 
 // closing returns when to fire the timer for a window: the last moment before the node's event time reaches closes.
 func (n *node) closing(closes int64) int64 {
-	from, step := closes-1, int64(1) // the event time is never ahead of now
+	from, step := closes-1, int64(1) // event time never exceeds now, so the search can start here
 	for n.eventTime(from+step) < closes {
 		from, step = from+step, step*2
 	}

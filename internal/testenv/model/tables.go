@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// row returns the row of a key. Its value is "" if there is none. Tables remove expired rows, and the store of a processor hides them.
+// row returns a key's row, whose value is "" if there is none. A processor's store doesn't delete expired rows as a
+// table does, so row filters them out.
 func (n *node) row(key string) Record {
 	if r := n.rows[key]; n.Op != Process || n.TTL == 0 || n.now < r.Time+n.TTL {
 		return r
@@ -75,9 +76,9 @@ func (n *node) versionedTable() func(int, Record) {
 	}
 }
 
-// computedTable applies its function to each update and lookup, and stores nothing. It can't know whether a
-// filtered-out row existed before, so it emits a tombstone. Final window results replace nothing, so they need no
-// tombstone.
+// computedTable implements filtering and mapping a table, without storing anything. When a row fails the filter, its
+// previous version may have passed, so a tombstone is emitted. Final window results have no previous version, so they
+// need no tombstone.
 func (n *node) computedTable() func(int, Record) {
 	n.lookup = func(key string, time int64) string { return n.computedRow(key, n.in[0].lookup(key, time)) }
 	return func(_ int, r Record) {
@@ -169,7 +170,8 @@ func (n *node) fold(records []Record) Record {
 	return result.with(result.Key, value)
 }
 
-// marked appends a prime to values from a Cogroup's second input, as that input's callback does.
+// marked appends "'" to values from a Cogroup's second input, as the real topology's callback does, so that the
+// inputs can be told apart.
 func marked(port int, r Record) Record {
 	if port > 0 {
 		r.Value += "'"

@@ -47,8 +47,8 @@ func (n *node) windowsOfKeys() Windows {
 	}
 }
 
-// windows returns the windows in which the node collects records. A ranking collects the results of a window at its start, and
-// is complete when the next window starts.
+// windows returns the windows in which the node collects records. Top and TopBy group their input by its window's
+// start time, so they use tumbling windows that last from one start to the next.
 func (n *node) windows() Windows {
 	if n.Op != Top && n.Op != TopBy {
 		return n.Windows
@@ -83,7 +83,7 @@ func (n *node) aggregateInWindows() func(int, Record) {
 	a := &windowed{n, n.windows(), map[string]map[Window][]Record{}, map[string][]Record{}}
 	return func(port int, r Record) {
 		if r.Value == "" {
-			return // a removal from a table with windows
+			return // ignore tombstones from a windowed table
 		}
 		key := r.Key
 		switch n.Op {
@@ -152,7 +152,7 @@ func (a *windowed) update(key string, w Window, records []Record) {
 func (a *windowed) emitWindow(key string, w Window) {
 	records := a.open[key][w]
 	switch {
-	case records == nil: // a longer session has replaced it
+	case records == nil: // the session was merged into a longer one
 	case w.Start < a.CompleteFrom:
 	case a.Op == Aggregate:
 		result := a.fold(records)
@@ -185,7 +185,7 @@ func (a *windowed) addToSession(key string, r Record) {
 	}
 	var records []Record
 	for _, w := range near {
-		if a.Fold == Reduce { // its function combines the results of the sessions, the earlier one first
+		if a.Fold == Reduce { // Reduce merges sessions by combining their results, earliest first
 			records = append(records, a.fold(a.open[key][w]))
 		} else {
 			records = append(records, a.open[key][w]...)

@@ -125,7 +125,7 @@ func (s *Server) Start(t testing.TB) {
 	launch()
 	await.True(t, "PostgreSQL answers", func() bool {
 		select {
-		case <-s.ended: // it refuses to start while killed processes are still ending
+		case <-s.ended: // PostgreSQL won't start until the killed processes are gone, so retry
 			launch()
 		default:
 		}

@@ -90,7 +90,7 @@ func (p *Process) Stop() (status int, err error) {
 	state := p.cmd.ProcessState
 	p.cmd = nil
 	killed := state.Sys().(syscall.WaitStatus)
-	if killed.ExitStatus() > 1 || (killed.Signaled() && killed.Signal() != syscall.SIGTERM) { // SIGTERM kills a process that has just started
+	if killed.ExitStatus() > 1 || (killed.Signaled() && killed.Signal() != syscall.SIGTERM) { // dying from SIGTERM is fine: a new process may not have its handler yet
 		return 0, fmt.Errorf("%s ended with %v: see %s", p.Name, state, p.Log)
 	}
 	return killed.ExitStatus(), nil
@@ -156,7 +156,7 @@ func FillDisk(dir string, left int) (free func() error, err error) {
 		if free <= left {
 			break
 		}
-		// Others write too, so there may be less space than a moment ago, or more.
+		// Other processes share the disk and may have filled it already, so ignore ENOSPC.
 		if _, err := f.Write(block[:min(free, len(block))]); err != nil && !errors.Is(err, syscall.ENOSPC) {
 			return nil, errors.Join(err, f.Close())
 		}

@@ -47,7 +47,7 @@ type machine struct {
 	backend    state.Backend
 	engine     state.Engine
 	model      Model
-	recorded   Model // at the last checkpoint
+	recorded   Model // the contents at the last checkpoint
 	durability Durability
 	position   *state.Position
 	offset     int64

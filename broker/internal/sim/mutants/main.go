@@ -145,7 +145,7 @@ func hunt(clusters *pool.Pool, parallel int, first uint64, duration time.Duratio
 		return 0
 	}
 	fmt.Printf("%-34s %-7s %-9s %s\n", "mutant", "within", "caught by", "first violation")
-	var clean []pool.Job // the runs that have caught a bug, and those before them
+	var clean []pool.Job // every seed that was tried, to be rerun without a mutant
 	n := 0
 	begin := time.Now()
 	for results := range clusters.Run(parallel, slices.Values(hunts)) {

@@ -32,7 +32,7 @@ type Result struct {
 	Err error // the worker died
 }
 
-// bad reports whether the rest of the series can be skipped.
+// bad reports whether the job failed or found a violation.
 func (r *Result) bad() bool { return r.Err != nil || len(r.Violations) > 0 }
 
 // RunFunc simulates a cluster. It calls progress from time to time, to show that it does not hang.

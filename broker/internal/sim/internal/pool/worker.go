@@ -23,9 +23,9 @@ func serveIfWorker(run RunFunc) {
 		return
 	}
 	out := os.Stdout
-	os.Stdout = os.Stderr // standard output carries the results
+	os.Stdout = os.Stderr // keep other output out of the result stream
 	results := json.NewEncoder(out)
-	progress := func() { _, _ = out.WriteString("\n") } // the decoder skips white space
+	progress := func() { _, _ = out.WriteString("\n") } // a blank line shows that we're alive, and the JSON decoder skips it
 	jobs := json.NewDecoder(os.Stdin)
 	for {
 		var j Job
@@ -71,8 +71,8 @@ func (w *worker) start() error {
 	w.said = new(bytes.Buffer)
 	process := exec.CommandContext(w.ctx, program)
 	process.Stderr = w.said
-	// A worker has one core and few long-lived objects. More threads and frequent collections would
-	// slow down the others.
+	// There is one worker per core, so limit each to one thread. Its live heap is small, so it can also collect garbage
+	// less often.
 	process.Env = append([]string{"GOMAXPROCS=1", "GOGC=400"}, os.Environ()...)
 	process.Env = append(process.Env, role+"=1")
 	w.jobs, err = process.StdinPipe()
