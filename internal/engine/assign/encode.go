@@ -199,7 +199,8 @@ func (d *decoder) uvarint(limit uint64) uint64 {
 	return v
 }
 
-// count reads a number of elements, each of which takes two bytes or more.
+// count reads the length of a list. Each element takes at least two bytes, so a length above half of the remaining
+// bytes is an error.
 func (d *decoder) count() int { return int(d.uvarint(uint64(len(d.b) / 2))) }
 
 func (d *decoder) task() plan.TaskID {

@@ -71,7 +71,7 @@ func (l *Layout) takeExternal(p *plan.Physical, app string, existing map[string]
 	}
 	for i := range p.SubTopologies {
 		for _, s := range p.SubTopologies[i].Sources {
-			if s.Redrive { // the topic exists only after a redrive
+			if s.Redrive { // a redrive topic is created on first use, so it may be missing
 				l.Partitions[s.Name] = existing[s.Name]
 				continue
 			}

@@ -58,15 +58,17 @@ type Entry struct {
 // Program describes the last program that has run the entity or imported events.
 type Program struct {
 	Types []entityinfo.Type `json:"types"`
-	// Earlier lists event types that this program would misread and that another program could still record. No event
-	// before the offsets in Checked has such a type. CheckedIn is the ID of the topic that those offsets refer to.
+	// Earlier lists event types that this program would misread, but that a previous program may still be recording. A
+	// scan found no such event below the offsets in Checked, so the next scan can resume there. CheckedIn is the ID of
+	// the scanned topic.
 	Earlier   []entityinfo.Type `json:"earlier,omitempty"`
 	Checked   []int64           `json:"checked,omitempty"`
 	CheckedIn string            `json:"checked_in,omitempty"`
-	// Partitions and CommandsID are the command topic's partition count and ID. Both are zero if the topic didn't exist.
+	// Partitions and CommandsID are the command topic's partition count and ID, or zero if the topic didn't exist. The
+	// next program uses them to detect partitions that were added without a rescale.
 	Partitions int    `json:"partitions,omitempty"`
 	CommandsID string `json:"commands_id,omitempty"`
-	// Splits is passed on from each program to the next.
+	// Splits records all of the entity's rescales so far. Each program copies it from the previous program's entry.
 	Splits Splits `json:"splits,omitzero"`
 }
 

@@ -152,7 +152,7 @@ func (g *Guard) Succeed(ctx context.Context, last Entry, alone bool) (next *Prog
 	if err != nil {
 		return nil, nil, err
 	}
-	if last.Program == nil { // another program may have written events
+	if last.Program == nil { // the stored events' types are unknown, so check them all
 		_, _, found, err = g.checkEvents(ctx, nil, &Program{})
 		return next, found, err
 	}
@@ -260,7 +260,7 @@ func (g *Guard) checkEvents(ctx context.Context, types []entityinfo.Type, since 
 	return id, ends, found, nil
 }
 
-// maxFound limits the types that a refusal names.
+// maxFound is the maximum number of unreadable types to report in one error.
 const maxFound = 20
 
 var errEnough = errors.New("enough records")

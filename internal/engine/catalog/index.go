@@ -15,7 +15,7 @@ type Index struct {
 	// Records counts all added records. Events counts the distinct events among them.
 	Records, Events int64
 
-	keys map[string][]indexed // by version
+	keys map[string][]indexed // each key's events, sorted by version
 }
 
 type indexed struct{ version, offset int64 }

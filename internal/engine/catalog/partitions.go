@@ -145,7 +145,7 @@ func RecordSplit(ctx context.Context, c *client.Client, entity string, from, to 
 func EachInherited(ctx context.Context, c *client.Client, lineage checkpoint.Lineage, p client.Partition, each func(*plan.Record) error) error {
 	for _, leg := range lineage.Ancestors(p.Partition) {
 		ancestor := client.Partition{Topic: p.Topic, Partition: leg.Partition(p.Partition)}
-		start, err := c.ListOffset(ctx, ancestor, client.EarliestOffset) // the ancestor's own task reports lost events
+		start, err := c.ListOffset(ctx, ancestor, client.EarliestOffset) // read what is left: the ancestor's own task reports lost events
 		if err != nil {
 			return err
 		}

@@ -58,7 +58,8 @@ type Task struct {
 	// Graces is the [plan.SubTopology.Graces] checksum of the program that committed. Watermarks depend on grace
 	// periods, so a program with a different checksum must ignore Promises and [Input.Writers].
 	Graces uint32 `cbor:"7,keyasint,omitzero"`
-	// Closed says how far the task has closed its windows. A rebuild must close exactly as many.
+	// Closed holds the end of each store's last closed window. A rebuild must close windows up to exactly that time, or
+	// results would be lost or repeated when the app switches over.
 	Closed ClosedWindows `cbor:"8,keyasint,omitzero"`
 	// Tallies holds the measurements for the declared expectations. No result depends on them.
 	Tallies Tallies `cbor:"9,keyasint,omitzero"`
@@ -67,14 +68,15 @@ type Task struct {
 // Work describes the task's unfinished work that its offsets don't show. When it changes, the commit rewrites all of
 // the task's checkpoints, so you can read it from any of them.
 type Work struct {
-	// CallingSince is the wall time since which a record before the committed offset has waited for an asynchronous
-	// call, or since which the task has been firing a backlog of timers. Otherwise it is 0.
+	// CallingSince is nonzero while the task is still busy with input that it has already committed: a record is waiting
+	// for an asynchronous call, or a backlog of timers is firing. The value is the wall time at which that work began.
 	CallingSince int64 `cbor:"1,keyasint,omitzero" unit:"time"`
 	// Holding lists the stores that contain records, timers or windows whose results are still to come. A deploy must
 	// not drop these stores.
 	Holding NameSet `cbor:"2,keyasint,omitzero"`
-	// WantedHorizon is set only in a drain or a rebuild. The task has a record that can't run until the app has
-	// processed its inputs up to this event time. See progress.Snapshot.Draining.
+	// WantedHorizon asks the app to process its inputs up to this event time, because one of the task's records can't be
+	// processed until then. It is set only during a drain or a rebuild, when tasks would otherwise stop reading. See
+	// progress.Snapshot.Draining.
 	WantedHorizon int64    `cbor:"3,keyasint,omitzero" unit:"time"`
 	Deployed      Deployed `cbor:"4,keyasint,omitzero"`
 }
@@ -108,8 +110,8 @@ type Deployed struct {
 	Next string `cbor:"3,keyasint,omitzero"`
 }
 
-// Reset holds the facts that must outlive the app's manifest, which a reset deletes. A repeated reset and the next start
-// need them. The task's next commit in the partition clears them.
+// Reset preserves a few facts from the app's manifest, which a reset deletes. They are needed when the app next
+// starts, or if it is reset again before then. The task's next commit in the partition clears them.
 type Reset struct {
 	// FedState means that deleted state was computed from this input, so the app must read it from its start.
 	FedState bool `cbor:"1,keyasint,omitzero"`

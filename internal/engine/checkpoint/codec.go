@@ -68,8 +68,9 @@ func Decode(metadata string) (Checkpoint, error) {
 	return c.addToTimes(c.Task.StreamTime), nil
 }
 
-// MayHaveSorter reports whether an input topic's unreadable checkpoint could contain a [Sorter]. If it can't, the
-// offset alone tells which records are processed. Only format 2, which was plain text, lets us rule that out.
+// MayHaveSorter reports whether an input topic's unreadable checkpoint could contain a [Sorter]. Without a sorter,
+// the offset alone tells which records have been processed. Format 2 was plain text and can be searched for a sorter;
+// for any other format, the result is true.
 func MayHaveSorter(unreadable string) bool {
 	return !strings.HasPrefix(unreadable, "leat2:") || strings.Contains(unreadable, ":read=")
 }

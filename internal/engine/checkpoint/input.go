@@ -15,7 +15,7 @@ import (
 //	input topic that needs sorting      Clock, Unsorted, Sorter
 //	repartition topic                   Writers, Sorter
 type Input struct {
-	// Clock is nil until the partition has a time or a range to load first.
+	// Clock is nil until the task has learned the partition's event time, or has a LoadFirst offset to record.
 	Clock    *Clock    `cbor:"1,keyasint,omitzero"`
 	Unsorted *Unsorted `cbor:"2,keyasint,omitzero"`
 	// Sorter is nil unless the task has read past the committed offset.
@@ -28,8 +28,8 @@ type Input struct {
 	// Seen is the greatest event time read from the partition if the source has [plan.Source.Leads], and otherwise 0.
 	// It includes records that are still waiting for their turn.
 	Seen int64 `cbor:"6,keyasint,omitzero" unit:"time"`
-	// Postponed is set during a drain, to the event time from which the partition's records are left unprocessed. With or
-	// without a drain, it can also be [UntilNextProgram].
+	// Postponed is nonzero if the task has deliberately stopped reading the partition. During a drain, it is the event
+	// time from which records are left unprocessed. It is [UntilNextProgram] if this program can't read the next record.
 	Postponed int64 `cbor:"7,keyasint,omitzero" unit:"time"`
 	// Shift is added to a record's offset to give the offset in its turn. Suppose that a move to another cluster
 	// copies the record at offset 1000 to offset 0. Stores still contain turns with offsets up to 999, and the record

@@ -103,8 +103,9 @@ func (l Lineage) Holds(partition int32, offset int64, owner int32) bool {
 // IsKnownTo reports whether a checkpoint already accounts for all rescales.
 func (l Lineage) IsKnownTo(c Checkpoint) bool { return c.Input.Split.To >= l.Partitions() }
 
-// isBlank reports whether nobody has decided yet where a partition's task continues. An offset above 0 is such a
-// decision: whoever has set it doesn't want the earlier events.
+// isBlank reports whether a partition's starting position is still undecided: no task has committed, and no rescale
+// has assigned it any events. An offset above 0 counts as decided, because whoever set it meant to skip the earlier
+// events.
 func (c Commit) isBlank() bool {
 	return c.Offset == 0 && c.Checkpoint.Task.Commits == 0 && c.Checkpoint.Input.Split.To == 0
 }
@@ -131,7 +132,7 @@ func (l Lineage) Divide(commits []Commit, partition int32) map[int32]Commit {
 	in.Split = l.splitFor(partition, in.Split.Inherited(partition), in.Clock, in.Split.LeastStamp(partition))
 
 	divided := map[int32]Commit{partition: own}
-	for heir := partition + 1; heir < l.Partitions(); heir++ { // a parent has a lower number than its heirs
+	for heir := partition + 1; heir < l.Partitions(); heir++ { // new partitions have higher numbers, so parents are visited first
 		parent, _, hasParent := l.parent(heir)
 		if from, isDivided := divided[parent]; hasParent && isDivided && commits[heir].isBlank() {
 			divided[heir] = l.firstCommit(heir, commits[heir].Checkpoint, from)
@@ -140,15 +141,16 @@ func (l Lineage) Divide(commits []Commit, partition int32) map[int32]Commit {
 	return divided
 }
 
-// firstCommit returns the position at which an heir starts, given its blank checkpoint and its parent's new position.
+// firstCommit returns the starting position for heir, a partition that a rescale has added. c is the heir's initial
+// checkpoint, and from is the position in the partition that it was split from.
 func (l Lineage) firstCommit(heir int32, c Checkpoint, from Commit) Commit {
 	parent, end, _ := l.parent(heir)
 	parentInput := from.Checkpoint.Input
 	legs := append(parentInput.Split.Inherited(parent), Leg{From: l.firstCount(parent), Next: from.Offset, End: end})
 
 	// Suppose that the split was at 12:00. If the parent is at 11:00, the heir continues with that time. If the parent is
-	// already at 12:05, that time would make the heir's event from 12:01 late. So the heir starts without a time, but
-	// stamps that event with 12:05, which keeps it behind everything that the parent has sent downstream.
+	// already at 12:05, that time would make the heir's event from 12:01 late. So the heir starts without a time. It
+	// still stamps that event with 12:05, so that downstream tasks process it after everything the parent has sent.
 	leastStamp := parentInput.Split.Earlier
 	if from.Offset <= end {
 		c.Input.Clock = parentInput.Clock
@@ -163,7 +165,8 @@ func (l Lineage) firstCommit(heir int32, c Checkpoint, from Commit) Commit {
 	return Commit{Offset: 0, LeaderEpoch: -1, Checkpoint: c}
 }
 
-// splitFor returns the split of a task that reads some inherited legs and then its own partition. clock may be nil.
+// splitFor returns the [Split] for a task that first reads the inherited offset ranges from other partitions, and
+// then its own partition. clock may be nil.
 func (l Lineage) splitFor(partition int32, inherited []Leg, clock *Clock, leastStamp int64) Split {
 	s := Split{To: l.Partitions(), Time: plan.NoTime, Jump: plan.NoTime, Earlier: leastStamp}
 	if clock != nil {
@@ -174,7 +177,8 @@ func (l Lineage) splitFor(partition int32, inherited []Leg, clock *Clock, leastS
 	return s.SkipFinished(partition)
 }
 
-// Undivided returns the split of a task that knows all rescales, but processes every record in its own partition.
+// Undivided returns a [Split] that marks all rescales as handled, without moving any keys. Its task processes every
+// record in its own partition, and reads no other partition.
 func (l Lineage) Undivided() Split {
 	return Split{From: l.Partitions(), To: l.Partitions(), Earlier: plan.NoTime}
 }

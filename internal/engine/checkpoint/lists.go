@@ -87,15 +87,15 @@ func (c ClosedWindows) Of(store string) int64 {
 	return plan.NoTime
 }
 
-// ChangelogEnds records how far a task had written its changelogs at a commit. The task's next owner won't restore
-// its stores from a broker that reports earlier ends.
+// ChangelogEnds records how far a task had written its changelogs at a commit. A broker that reports an earlier end
+// is missing committed state, so the task's next owner won't restore from it.
 type ChangelogEnds []ChangelogEnd
 
 // ChangelogEnd is the offset after the last committed record of a changelog partition.
 type ChangelogEnd struct {
 	_ struct{} `cbor:",toarray"`
-	// Log covers the topic's name and ID, the partition and the cluster. So the entry never applies to a copied or
-	// recreated topic, or to a partition that a rescale has added.
+	// Log is a checksum of the topic's name and ID, the partition and the cluster. The entry therefore never matches a
+	// copied or recreated topic, or a partition that a rescale has added.
 	Log NameSum
 	End int64 `unit:"number"`
 }

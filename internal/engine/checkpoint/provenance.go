@@ -9,12 +9,12 @@ type Provenance struct {
 	Cluster NameSum `cbor:"1,keyasint,omitzero"`
 	// At is the wall time of the commit, in seconds since the Unix epoch.
 	At int64 `cbor:"2,keyasint,omitzero" unit:"number"`
-	// Last is a record shortly before the committed offset.
+	// Last identifies a record shortly before the committed offset, to check later that the log still contains it.
 	Last Witness `cbor:"3,keyasint,omitzero"`
 	// Cut means that a move to this cluster has left the input's earlier records behind.
 	Cut bool `cbor:"4,keyasint,omitzero"`
-	// Offset repeats the offset that a task committed with this checkpoint. It is nil if a restore or a rescale has
-	// computed the offset.
+	// Offset is a copy of the offset that the task committed. If the two differ, another program has changed the offset
+	// since. It is nil if a restore or a rescale computed the offset.
 	Offset *int64 `cbor:"5,keyasint,omitzero" unit:"offset"`
 	// LostUntil is an upper bound for the event times of the records that the partition had lost by the last reset. It is
 	// 0 if no loss is known.

@@ -27,7 +27,8 @@ type Sink struct {
 	// records, so the target keeps its position under a new ID. Position 0 under that ID stands for the offset Begin.
 	Branch string `cbor:"4,keyasint,omitzero"`
 	Begin  int64  `cbor:"5,keyasint,omitzero" unit:"offset"`
-	// Others counts the other IDs under which the target had positions when the writer last asked. See sink.Lister.
+	// Others counts the other topic IDs under which the target had positions at the last check; see sink.Lister. If that
+	// number grows unexpectedly, the target has received records that this cluster knows nothing about.
 	Others int `cbor:"6,keyasint,omitzero"`
 	// Former is the target's position under its previous ID, before a branch or the restore of a savepoint.
 	Former SinkPosition `cbor:"7,keyasint,omitzero"`
@@ -35,7 +36,8 @@ type Sink struct {
 	Order SinkOrder `cbor:"8,keyasint,omitzero"`
 }
 
-// SinkOrder is what the writer of an ordered sink tells its successor and the server's other writers.
+// SinkOrder holds an ordered sink's progress. The partition's next writer resumes from it, and other writers that
+// send to the same server use it to stay in step.
 type SinkOrder struct {
 	// Sending is the end of the last batch that the writer has begun to write.
 	Sending int64 `cbor:"1,keyasint,omitzero" unit:"offset"`
@@ -57,8 +59,8 @@ func SinkTopicID(id [16]byte) string { return base64.RawURLEncoding.EncodeToStri
 // ID returns the sink.Partition.TopicID under which the target keeps its position.
 func (s Sink) ID() string { return s.Topic + s.Branch }
 
-// Reached returns the position to store in Former when the target's ID changes, given that the target has all records
-// below offset.
+// Reached returns the value to store in Former when [Sink.ID] is about to change. The target has received all records
+// below offset. If it has received nothing under the current ID, the existing Former still applies.
 func (s Sink) Reached(offset int64) SinkPosition {
 	if offset > s.Begin {
 		return SinkPosition{ID: s.ID(), Offset: offset}

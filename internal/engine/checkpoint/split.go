@@ -78,7 +78,7 @@ func (s Split) SkipFinished(partition int32) Split {
 		s.Later = s.Later[1:]
 	}
 	if len(s.Later) == 0 {
-		s.Later = nil // as in a decoded checkpoint
+		s.Later = nil // so that it compares equal to a decoded checkpoint
 	}
 	return s
 }
@@ -119,8 +119,9 @@ func (s Split) isValid() bool {
 	return s.From > 0 && s.To >= s.From && !slices.ContainsFunc(s.Later, lacksPartition)
 }
 
-// AsParent prepares a checkpoint for being split. siblings are the same task's checkpoints in its other sources. A new
-// task may not read all of those sources, so the result takes over the latest task-wide times.
+// AsParent prepares a checkpoint to be copied to the partitions that a rescale adds. siblings are the same task's
+// checkpoints in its other sources, which may be more recent. A new task may not read those sources, so the result
+// includes the greatest commit count and event times among them.
 func (c Checkpoint) AsParent(siblings []Checkpoint) Checkpoint {
 	for _, sibling := range siblings {
 		c.Task.Commits = max(c.Task.Commits, sibling.Task.Commits)

@@ -18,7 +18,7 @@ type Tally struct {
 	// Since is the wall time at which the counting began, and Last the wall time of the last counted record, or 0.
 	Since int64 `unit:"time"`
 	Last  int64 `unit:"time"`
-	// Slots holds the recent counts for an expectation about a share of records, newest first.
+	// Slots holds the recent counts, newest first. It is used only if the expectation is about a percentage of records.
 	Slots []Slot
 }
 
@@ -38,7 +38,8 @@ type Slot struct {
 	All  int64 `unit:"number"`
 }
 
-// expectationSum leaves out the limit, so that the counts survive a deploy that only adjusts it.
+// expectationSum returns the checksum that identifies an expectation in a checkpoint. It excludes the expectation's
+// limit, so that the counts survive a deploy that only adjusts the limit.
 func expectationSum(e plan.Expectation) NameSum {
 	name := fmt.Sprintf("%q %q %s", e.Operator, e.Message, e.Measure)
 	if e.IsShare() {
@@ -76,8 +77,8 @@ func (t Tally) With(e plan.Expectation, now int64, added plan.Count) Tally {
 	return t
 }
 
-// Merge returns the sum of two tallies. It keeps the slots of one period, counted back from the last record. If those have
-// too few records, it also keeps earlier slots.
+// Merge returns the sum of two tallies. It keeps the slots within one e.Period of the last record. If they hold too
+// few records to judge the expectation, it keeps earlier slots too.
 func (t Tally) Merge(e plan.Expectation, other Tally) Tally {
 	sum := Tally{Expectation: t.Expectation, Since: min(t.Since, other.Since), Last: max(t.Last, other.Last)}
 	slots := append(t.slotsAt(e, sum.Last), other.slotsAt(e, sum.Last)...)

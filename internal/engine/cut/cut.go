@@ -22,7 +22,8 @@ type Rebuild struct {
 	inputs       []string
 	// adopted has the stores that the app will take over.
 	adopted []string
-	// merged holds the groups of input topics that need a head start. It is nil if the deploy allows none.
+	// merged holds the groups of input topics whose partitions are merged by event time. The rebuild reads each group up
+	// to a common time; see "The head start" in the package comment. It is nil if the deploy doesn't allow a head start.
 	merged [][]string
 	// idleMS has each input's idle time.
 	idleMS map[string]int64
@@ -120,13 +121,13 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot) *Position {
 		Step: checkpoint.Step{Cut: 1}, Drained: len(served.Waiting(places)) == 0,
 	}
 	p := &Position{Cut: cut, Rebuild: r, served: served, rebuilt: rebuilt, commits: commitsIn(served, topics)}
-	for _, partitions := range p.commits { // each commit raises a term of this sum, and lowers none
+	for _, partitions := range p.commits { // number the cut with a sum that grows with every commit
 		for _, commit := range partitions {
 			cut.Step.Cut += commit.Offset + commit.Checkpoint.Task.Commits
 		}
 	}
 	cut.HeadStarts = p.headStarts()
-	for _, h := range cut.HeadStarts { // these times only grow too
+	for _, h := range cut.HeadStarts { // extending a head start also raises the cut's number
 		cut.Step.Cut += h.Time
 	}
 	for _, topic := range r.inputs {
@@ -165,7 +166,8 @@ func commitsIn(s *progress.Snapshot, topics []string) deploy.Commits {
 	return commits
 }
 
-// hasEnded reports whether a feed has delivered everything that belongs to the cut.
+// hasEnded reports whether the upstream topics and stores in f have delivered all records up to the serving program's
+// position.
 func (p *Position) hasEnded(f feed) bool {
 	for _, topic := range f.topics {
 		hasUnread := !slices.Contains(p.inputs, topic) && p.rebuilt.HasRecords(topic)
@@ -236,7 +238,8 @@ func (p *Position) latestTurns() plan.Turns {
 	return turns
 }
 
-// bounds returns a store's bounds for each partition.
+// bounds returns, for each partition, how far a rebuilt store may close its windows. finishes is set once the store
+// has received all of its records, so that its event time can advance to the cut.
 func (p *Position) bounds(s *deploy.ManifestStore, finishes bool) []plan.Bounds {
 	was := p.serving.Pins(p.own, s.Name)
 	common := plan.Bounds{Pinned: was != nil, Finish: finishes}
@@ -322,8 +325,9 @@ func (p *Position) CheckSeamless() error {
 	return nil
 }
 
-// EndAtCut returns a snapshot of the rebuild in which the inputs end at a drained cut, so that proofs of order don't wait
-// for later records. A partition that has such records never counts as idle, because they may belong to open windows.
+// EndAtCut returns a copy of the rebuild's snapshot in which each input appears to end where the drained serving
+// program stopped. Otherwise ordered tasks would wait for later records, which the rebuild will never read. A
+// partition that has later records never counts as idle, because they may belong to open windows.
 func (p *Position) EndAtCut(s *progress.Snapshot) *progress.Snapshot {
 	return s.Edit(p.inputs, func(topic string, i int, at *progress.Partition) {
 		end := at.End // only the task knows where a head start ends
@@ -337,6 +341,6 @@ func (p *Position) EndAtCut(s *progress.Snapshot) *progress.Snapshot {
 			at.Unread = progress.Postponed
 		}
 		at.End = min(at.End, end)
-		at.Checkpoint.Input.Sorter = nil // a partition whose sorter has all records would become idle
+		at.Checkpoint.Input.Sorter = nil // hide the sorter, or the partition could count as fully read and idle
 	})
 }

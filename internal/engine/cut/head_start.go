@@ -30,11 +30,13 @@ func (r *Rebuild) mergedInputs() (groups [][]string) {
 	return groups
 }
 
-// HeadStartTopics returns the inputs in which the rebuild can get ahead of the serving program. A snapshot of that
-// program should have their stable offsets, or the cutover will wait for the producers' open transactions.
+// HeadStartTopics returns the inputs in which the rebuild can read further than the serving program. Include their
+// last stable offsets in the serving program's snapshot. Otherwise the cutover will wait for the producers' open
+// transactions.
 func (r *Rebuild) HeadStartTopics() []string { return slices.Concat(r.merged...) }
 
-// headStarts lets each merged input advance to the greatest partition time that the rebuild has reached in its group.
+// headStarts returns how far the rebuild may read past the serving program in each input. Inputs that are merged by
+// event time all advance to the greatest time that any of their partitions has reached.
 func (p *Position) headStarts() map[string]*task.HeadStartLimit {
 	starts := map[string]*task.HeadStartLimit{}
 	for _, group := range p.merged {
@@ -49,8 +51,9 @@ func (p *Position) headStarts() map[string]*task.HeadStartLimit {
 	return starts
 }
 
-// wantedTime returns the greatest time that the readers of some inputs have asked for. It may come from a record with a
-// wrong clock, so it only decides how far to read.
+// wantedTime returns the greatest event time that the inputs' tasks are waiting for; see
+// [checkpoint.Work.WantedHorizon]. That time may come from a record with a wrong timestamp, so use it only to decide
+// how far to read.
 func (p *Position) wantedTime(inputs []string) (time int64) {
 	for _, topic := range inputs {
 		for _, at := range p.rebuilt.Topics[topic] {

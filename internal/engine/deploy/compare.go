@@ -77,7 +77,7 @@ func Compare(old, new *Manifest) []Difference {
 	return NewComparison(old, new, nil).Differences
 }
 
-// differences describes the decisions, and compares everything other than stores.
+// differences lists all differences between the two plans. The stores' decisions must already have been made.
 func (c *comparison) differences() []Difference {
 	c.findBackfills()
 	c.feeds()
@@ -110,8 +110,8 @@ type comparison struct {
 	old, new  *Manifest
 	found     []Difference
 	told      []string        // operators that have already been compared
-	backfills []plan.Backfill // of the new plan
-	// history is nil if no store can be rebuilt.
+	backfills []plan.Backfill // the backfills that the new plan needs
+	// history describes what the input topics still contain. If it is nil, no store can be rebuilt.
 	history *History
 	// decisions is keyed by store name. republished lists the outputs that the rebuild writes.
 	decisions   map[string]*Decision

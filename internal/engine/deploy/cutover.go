@@ -152,8 +152,9 @@ func (m *Manifest) adoptTurns(rebuilt plan.Turns, commits Commits) {
 	}
 }
 
-// translateTurn converts a rebuild's turn into the app's. A rebuild is a new app, so its ranks ignore earlier deploys.
-// It also has fewer outputs, so its paths aren't comparable.
+// translateTurn converts a position in the rebuild's processing order to the app's order. A rebuild runs as a new app
+// with default source ranks, so the rank is mapped to the app's. The path is dropped, because the rebuild has fewer
+// outputs and its paths don't match the app's.
 func (m *Manifest) translateTurn(turn plan.Turn) plan.Turn {
 	turn.Path = ""
 	if i := slices.IndexFunc(m.Ranks, func(r plan.Rank) bool { return plan.FirstRank(r.Number) == turn.Rank }); i >= 0 {

@@ -54,7 +54,8 @@ func (c *comparison) decide() {
 			outdated = append(outdated, o)
 		}
 	}
-	// The user's choices come first, because a rebuild can't depend on a store that starts from now.
+	// Apply FromNow options first. They affect the later passes, because a store that starts empty prevents rebuilding
+	// the stores that depend on it.
 	for _, o := range outdated {
 		if partners := c.new.beginTogether(o); c.startsFromNow(o) && c.areReplaceable(partners) {
 			c.assign(StartEmpty, partners)
@@ -155,8 +156,8 @@ func (c *comparison) hasRead(topic string) bool {
 	return c.history.Commits.HasRead(topic)
 }
 
-// canBeFilled reports whether the current rows of other tables determine an operator's store. That isn't true of a total
-// over windows, because it includes the windows that have expired.
+// canBeFilled reports whether an operator's store can be computed from other tables' current rows, without rereading
+// the input. A total over windows can't, because it includes windows that have expired.
 func (m *Manifest) canBeFilled(o *ManifestOperator) bool {
 	tables := m.derivedFrom(o)
 	forgetsRows := func(from *ManifestOperator) bool {
@@ -179,7 +180,8 @@ func (c *comparison) tryReplay(o *ManifestOperator) obstacle {
 	return found
 }
 
-// assign sets the action for the operators' stores. Stores without a reason of their own cite the first operator.
+// assign sets the action for the operators' stores. If a decision has no reason yet, its reason becomes that the
+// store follows operators[0].
 func (c *comparison) assign(action Action, operators []*ManifestOperator) {
 	for _, o := range operators {
 		if d := c.decisions[o.Store]; d != nil {
@@ -203,7 +205,8 @@ func (c *comparison) decideWithoutReplay(o *ManifestOperator) {
 	}
 }
 
-// hasMissedRecords is false for a store that is re-added unchanged, if the app has processed nothing for it meanwhile.
+// hasMissedRecords reports whether an outdated store may lack the effects of some records. It returns false only for
+// a store that was removed and then re-added unchanged, with none of its input processed in between.
 func (c *comparison) hasMissedRecords(o *ManifestOperator) bool {
 	was := find(c.old.RetiredStores, o.Store)
 	if was == nil || was.Retired == nil || c.history == nil {
@@ -247,7 +250,8 @@ func (m *Manifest) addedHistoryOutputs(old *Manifest) (outputs []*ManifestOperat
 	return outputs
 }
 
-// decideHistory makes an output part of the rebuild, or refuses it.
+// decideHistory adds a new WithHistory output to the rebuild, so that it receives the results of past input. If those
+// results can't be recomputed, it refuses the deploy.
 func (c *comparison) decideHistory(output *ManifestOperator) {
 	if !c.hasMissedInput(output) {
 		return

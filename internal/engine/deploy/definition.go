@@ -127,8 +127,9 @@ func (c *comparison) inputs(was, now *ManifestStore) {
 	}
 }
 
-// hasCrossedTable reports whether a table has lost functions on one side and gained some on the other. If a conversion
-// to cents moves from before ToTable to after it, the stored rows would be converted twice.
+// hasCrossedTable reports whether a stateless operator seems to have moved from upstream of a table to downstream, or
+// the reverse. If a conversion to cents moves from before ToTable to after it, the stored rows would be converted
+// twice.
 func (c *comparison) hasCrossedTable(was, now *ManifestStore) bool {
 	before := find(c.old.Operators, was.Operator)
 	after := find(c.new.Operators, now.Operator)

@@ -72,7 +72,8 @@ func (c Commits) OfTask(topics []string, partition int) checkpoint.Checkpoint {
 	return latest
 }
 
-// FollowReset reports whether a reset has committed some of the offsets, and no task has replaced them yet.
+// FollowReset reports whether the app was just reset: some offsets were committed by the reset, and no task has
+// replaced them yet.
 func (c Commits) FollowReset() bool {
 	for _, partitions := range c {
 		if slices.ContainsFunc(partitions, func(one checkpoint.Commit) bool {
@@ -308,7 +309,7 @@ func (m *Manifest) retire(old *Manifest, commits Commits) {
 			before := old.topicsBefore(o)
 			s.Retired = &Retirement{before, commits.sum(before), commits.hold(s.Name)}
 			if m.isAhead(s.Name, old, commits) {
-				s.Retired.Sum++ // the store doesn't match these offsets, so it must never count as up to date
+				s.Retired.Sum++ // spoil the checksum, so that the store counts as outdated if it is re-added
 			}
 		}
 		m.RetiredStores = append(m.RetiredStores, s)
@@ -401,7 +402,7 @@ func (m *Manifest) backfills(generation int64, added func(*ManifestOperator) int
 		var follow func(from string) bool
 		follow = func(from string) (wanted bool) {
 			for _, o := range m.receivers(from) {
-				if o.Role == prop.LateOutput { // it gets the table's late input, and never its rows
+				if o.Role == prop.LateOutput { // a late output receives late input records, never table rows
 					continue
 				}
 				// Stream operators can't distinguish a backfilled row from a new record, so they receive rows only if everything

@@ -136,7 +136,7 @@ func (c *comparison) staleOutputs() {
 		hasTopic := cmp.Or(find(c.old.Repartitions, topic), find(c.old.RetiredRepartitions, topic)) != nil
 		isRebuilt := slices.ContainsFunc(c.backfilledFrom(o.Name), func(store string) bool { return c.new.isRebuilt(store) })
 		switch was := find(c.old.RetiredOutputs, place); {
-		case c.new.previousTable(place, c.old) != nil: // a correction deletes the rows
+		case c.new.previousTable(place, c.old) != nil: // safe: a correction will delete the stale rows
 			continue
 		case was != nil && (isRebuilt || len(c.new.addedBefore(o, c.old)) > 0):
 			d.What = "this output was re-added, and will receive every row of a table that starts over"
@@ -155,7 +155,7 @@ func (c *comparison) staleOutputs() {
 		}
 		d.Do = "stale rows could remain in the output: " + newOutputAdvice
 		if !isSink {
-			d.leftovers = []Place{{o.Name, topic, &ManifestStore{}}} // as in a changelog, all of its records count
+			d.leftovers = []Place{{o.Name, topic, &ManifestStore{}}} // a non-nil store makes all records count, not just unread ones
 		}
 		c.found = append(c.found, d)
 	}

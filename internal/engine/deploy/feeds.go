@@ -8,9 +8,10 @@ import (
 	"github.com/leatlog/leat/internal/engine/shape"
 )
 
-// A feed's topic differs from other inputs, because it holds records that an earlier program has already decoded and keyed. If
-// that program had no field for a file's third column, no rebuild or reset will bring the column back. Only a source with a new
-// name reads the file again, and the app's state must then start over too.
+// A feed copies an external source, such as a file, into an input topic. That topic differs from other inputs,
+// because an earlier program has already decoded and keyed its records. If that program had no field for the file's
+// third column, no rebuild or reset will bring the column back. Only a source with a new name reads the file again,
+// and the app's state must then start over too.
 
 // FeedFormat describes some of the records in a feed's topic. The feed stores its formats with its position, because a reset
 // deletes the manifest but keeps the records.
@@ -74,8 +75,8 @@ func (m *Manifest) AssumeFeedFormats(old *Manifest, commits Commits) {
 	}
 }
 
-// UnreadableFeeds returns a refusal for each feed whose topic has records that the program can't decode. That includes
-// processed records, because the next rebuild or reset would be stuck on them, with either program.
+// UnreadableFeeds returns a refusal for each feed whose topic has records that the program can't decode. Even
+// processed records count, because the next rebuild or reset would read them again and fail.
 func (m *Manifest) UnreadableFeeds() (found []Difference) {
 	for _, input := range m.Topics {
 		var changes []shape.Change
@@ -93,7 +94,8 @@ func (m *Manifest) UnreadableFeeds() (found []Difference) {
 	return found
 }
 
-// feeds refuses feeds that seem to be renamed, and points out fields that only new records will have.
+// feeds compares the two programs' external sources. It refuses a source that seems to have been renamed, because its
+// input would be read twice. It also reports added fields, which will be empty in the records already read.
 func (c *comparison) feeds() {
 	for i := range c.new.Topics {
 		now := &c.new.Topics[i]

@@ -8,8 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// HeadStart records that the last rebuild has read further than the app, as package cut explains. The app withholds
-// those records from the rebuilt stores, and passes them to all other operators.
+// HeadStart records that the last rebuild read further in the input than the app has; package cut explains why. The
+// rebuilt stores already include the extra records, so the app passes them only to its other operators.
 type HeadStart struct {
 	// Stores are the rebuilt stores. They stay listed after the app has passed the offsets, because some of the records
 	// may still be in repartition topics.
@@ -37,7 +37,8 @@ func (m *Manifest) Adopt(rebuilt Outcome, old *Manifest, commits Commits) {
 	m.adoptTurns(rebuilt.LatestTurns, commits)
 }
 
-// startAfterHeadStart postpones the [Start] of each new store and output that misses the results of the head start.
+// startAfterHeadStart postpones the [Start] of each new store and output downstream of a rebuilt store. They never
+// see the results of the records in the [HeadStart], because the rebuilt store skips those records.
 func (m *Manifest) startAfterHeadStart(reached map[string]int64, old *Manifest) {
 	for i := range m.Operators {
 		o := &m.Operators[i]
@@ -174,14 +175,15 @@ func (m *Manifest) dependsOnRebuilt(operator string) bool {
 	return slices.ContainsFunc(m.walk([]string{operator}, m.dependencies), func(o *ManifestOperator) bool { return m.isRebuilt(o.Store) })
 }
 
-// needsEveryResult reports whether a head start would harm an operator that depends on rebuilt stores. What the deploy
-// adds is usually unharmed, because it simply starts where the rebuild has ended.
+// needsEveryResult reports whether an operator rules out a [HeadStart], because it would miss the results of the
+// records that the rebuilt stores skip. A newly added operator usually doesn't: it simply starts where the rebuild
+// ended.
 func (c *comparison) needsEveryResult(o *ManifestOperator) bool {
 	m := c.new
 	switch {
 	case o.Role == prop.Sink:
 		return c.existedBefore(o) && c.missesResults(o)
-	case o.HasDeadLetters: // a rebuild writes no dead letters
+	case o.HasDeadLetters: // a rebuild writes no dead letters, so they would be lost
 		return true
 	case m.isRebuilt(o.Store):
 		return false
@@ -199,11 +201,12 @@ func (c *comparison) existedBefore(o *ManifestOperator) bool {
 	return place != "" && c.old.hasPlace(place)
 }
 
-// exposesLookups reports whether an operator looks up a rebuilt table, and sends its results to anything but rebuilt
-// stores. The records in a head start would find rows from their future.
+// exposesLookups reports whether an operator looks up a rebuilt table and sends its results somewhere other than
+// rebuilt stores. That rules out a [HeadStart]: the table would be ahead of the app, so records would join against
+// rows from their future.
 //
-// A processor's own stores count as lookups too. But a processor skips those records, so it can only cause a gap, and
-// only in a store or an output that already exists.
+// A processor's own stores count as lookups too. A processor skips the head start's records, so its results would be
+// missing rather than wrong. That matters only to a store or output that already exists.
 func (c *comparison) exposesLookups(o *ManifestOperator) bool {
 	m := c.new
 	lookups := o.Inputs[len(o.senders()):]
@@ -221,8 +224,9 @@ func (c *comparison) exposesLookups(o *ManifestOperator) bool {
 	})
 }
 
-// missesResults reports whether a head start would leave a gap in an existing output. There is none in a table, which
-// is corrected at the cutover, or in the final results of pinned windows, which stay open until then.
+// missesResults reports whether a [HeadStart] would leave a gap in an existing output. A table output is safe,
+// because it is corrected at the cutover. So are final window results, if the rebuild leaves those windows open for
+// the app to emit.
 func (c *comparison) missesResults(sink *ManifestOperator) bool {
 	m := c.new
 	if slices.ContainsFunc(m.pathTo(sink), func(o *ManifestOperator) bool { return o.Role == prop.LateOutput }) {

@@ -7,8 +7,9 @@ import (
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 )
 
-// ignoredLoadFirst refuses to add LoadFirst to an input on which it would have no effect. A task decides only once which
-// records it loads first, and a rebuild repeats that decision so that it agrees with the stores that are kept.
+// ignoredLoadFirst refuses a deploy that adds LoadFirst to an input that the app has already read, because the option
+// would have no effect. A task decides only once which records to load first. Even a rebuild repeats that decision,
+// to stay consistent with the stores that aren't rebuilt.
 func (c *comparison) ignoredLoadFirst() {
 	for _, input := range c.new.Topics {
 		if c.addsLoadFirst(input) && c.wasReadInTimeOrder(input.Topic) {

@@ -74,7 +74,7 @@ type Manifest struct {
 	HeadStart   HeadStart    `json:"head_start,omitzero"`
 	// RebuiltTurns lets tasks count the records that reach a rebuilt store too late, see [Manifest.adoptTurns]. Compare ignores it.
 	RebuiltTurns plan.Turns `json:"rebuilt_turns,omitempty"`
-	// Ranks order records with the same time, see ranks.go. Compare ignores them.
+	// Ranks decide which source or timer goes first when event times are equal; see ranks.go. Compare ignores them.
 	Ranks []plan.Rank `json:"ranks,omitempty"`
 	// EndsAtRecreation is set if deleting an input topic also deleted the app's committed offsets. It holds each
 	// changelog's end offsets at that time, so state below those offsets came from the deleted topic. Compare ignores it.
@@ -172,12 +172,13 @@ type ManifestStore struct {
 	// Permanent is set if the changelog does not belong to the app, see state.Spec.Topic.
 	Permanent  bool  `json:"permanent,omitempty"`
 	Partitions int32 `json:"partitions,omitempty"`
-	// Immovable is set if a rescale refuses the store, see [plan.Routing].
+	// Immovable is set if a rescale can't move the store's rows to other partitions. See [plan.Routing].
 	Immovable bool `json:"immovable,omitempty"`
 	// Sources lists the topics that the store's tasks read, including repartition topics. The store is co-partitioned
 	// with all of them.
 	Sources []string `json:"sources,omitempty"`
-	// Types are the user's types in its rows. It is empty if a library lays out the rows itself.
+	// Types lists the user's types in the store's rows. It is empty if the rows are raw bytes that a library encodes
+	// itself.
 	Types []plan.StoredType `json:"types,omitempty"`
 	// Fold names the built-in aggregate in the store, such as "count". It is "" for a user-defined function.
 	Fold string `json:"fold,omitempty"`
@@ -346,7 +347,8 @@ func (m *Manifest) Durable() bool {
 	return len(m.Stores) > 0 || len(m.Repartitions) > 0 || len(m.Renewed) > 0 || hasHistory || hasFeed
 }
 
-// IsRecorded is false for nil, and for the empty manifest that stands for an app whose plan topic is missing.
+// IsRecorded reports whether m describes an actual plan. It returns false for nil, and for the empty placeholder used
+// when an app's plan topic is missing.
 func (m *Manifest) IsRecorded() bool { return m != nil && len(m.Operators) > 0 }
 
 // Forget removes the stores and repartitions whose topics do not exist any more, as after a prune.
@@ -466,8 +468,8 @@ func (m *Manifest) beforePermanent() []*ManifestOperator {
 	return m.walk(writers, (*ManifestOperator).senders)
 }
 
-// PlacesBeforePermanent returns the places that a reset deletes, and in which records can wait on their way to a
-// permanent store.
+// PlacesBeforePermanent returns the internal topics and stores in which records can wait on their way to a permanent
+// store. A reset deletes these places without rereading their input, so it would lose the waiting records.
 func (m *Manifest) PlacesBeforePermanent() []Place {
 	upstream := m.beforePermanent()
 	return slices.DeleteFunc(m.Places(), func(p Place) bool {

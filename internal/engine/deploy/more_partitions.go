@@ -17,7 +17,8 @@ type MorePartitions struct {
 	from, to int32
 	// others are the inputs that need as many partitions as the topic.
 	others []string
-	// hasEvents is set if the topic has an entity's events, which a reset app finds in their previous partitions.
+	// hasEvents is set if the topic holds an entity's events. The app can then be reset safely, because tasks know which
+	// partitions hold their keys' older events.
 	hasEvents bool
 	// Entity names the app's entity to which the topic belongs, or is "". Only a rescale works then.
 	Entity string
@@ -35,7 +36,7 @@ func (m *Manifest) MorePartitions(topic string, from, to int32) MorePartitions {
 	more := MorePartitions{app: m.App, from: from, to: to, Repartition: true}
 	for _, e := range m.Entities {
 		if e.IsPartitionedLike(topic) && to > from {
-			// The rescale can add further partitions to reach a multiple, because the topics belong to the entity.
+			// The new count must be a multiple of the old one. The entity owns its topics, so the rescale can round up.
 			return MorePartitions{app: m.App, from: from, to: plan.RoundUpPartitions(from, to), Entity: e.Name}
 		}
 	}

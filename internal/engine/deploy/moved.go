@@ -64,7 +64,7 @@ func (c *comparison) movedOperators() {
 		return
 	}
 	for _, p := range c.old.Places() {
-		isDrained := p.Drains() && !p.isPermanent() // see recordsInFlight
+		isDrained := p.Drains() && !p.isPermanent() // recordsInFlight checks the places that a drain empties
 		if isDrained || c.new.isReplaced(p.Store.Name) {
 			continue
 		}
@@ -82,9 +82,10 @@ func (c *comparison) movedOperators() {
 	}
 }
 
-// addedLookups points out each existing table that a place's records will now look up. Suppose that a record from 12:00
-// waits in a Delay, and the deploy happens at 12:40. The table no longer has the row from 12:00. That isn't refused,
-// because a place such as a window store is never empty, and only the records that are already waiting are affected.
+// addedLookups warns if the deploy adds a table lookup downstream of waiting records. Suppose that a record from
+// 12:00 waits in a Delay, and the deploy happens at 12:40. The table no longer has the row from 12:00, so the record
+// joins against a newer row. The deploy is still allowed, because only records that are already waiting are affected,
+// and some stores never become empty.
 func (c *comparison) addedLookups(p Place, was, now passage) {
 	previous := was.tablesLookedUp()
 	for _, table := range now.tablesLookedUp() {
@@ -200,7 +201,7 @@ func (p passage) paths(topics []string) map[string]pathCount {
 		if ok {
 			return n
 		}
-		known[o.Name] = n // a manifest from a file could have a cycle
+		known[o.Name] = n // mark as visited, in case a manifest read from a file has a cycle
 		if o.Role == prop.Source && slices.Contains(topics, o.Topic) {
 			n.around = 1
 		}

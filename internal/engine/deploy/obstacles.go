@@ -101,10 +101,11 @@ func (m *Manifest) checkExpiry(o *ManifestOperator) obstacle {
 	return obstacle{}
 }
 
-// checkScratchCopy checks that a kept store matches the copy that a rebuild computes of it.
+// checkScratchCopy checks a store that the app keeps, but that is upstream of a rebuilt store. The rebuild computes a
+// temporary copy of it from the whole input, and that copy must match the real store.
 //
-// Suppose that a count started from now and holds 5, while the whole input gives 100. A rebuilt sum of such counts would
-// include 100, and would drop by 94 at the next update.
+// Suppose that a count started from now and holds 5, while the whole input gives 100. A rebuilt sum of such counts
+// would include 100, and would drop by 94 when the real count reaches 6.
 func (c *comparison) checkScratchCopy(o *ManifestOperator) obstacle {
 	start := find(c.old.Starts, "store "+o.Store)
 	if start == nil || start.Time == plan.NoTime || o.Past == prop.InWindows || c.new.canBeFilled(o) {
@@ -147,7 +148,7 @@ func (s *ManifestStore) keepsClosedMS() int64 {
 		return 0
 	}
 	needed := s.WindowSizeMS + w.GapMS + w.GraceMS
-	// Sliding and sliced windows also keep what the open windows are computed from.
+	// Sliding and sliced windows need extra retention for the partial results from which open windows are computed.
 	if w.Kind == plan.SlidingWindows {
 		needed += w.SizeMS
 	}
@@ -290,7 +291,8 @@ func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestO
 	if was == nil || was.Holds == prop.HoldsNothing {
 		return obstacle{}
 	}
-	// Without OnWindowClose, only an update emits a window. A table output gets the open windows as a correction, but a stream doesn't.
+	// If the deploy removes OnWindowClose, a window that is open now would be emitted only if it is updated again. A
+	// table output still receives it as a correction, but a stream output could miss it.
 	stopsEmitting := !o.Final() && len(c.new.outputsOf(o).streams) > 0
 	if stopsEmitting || c.old.Pins(c.new, o.Store) == nil || closesEarlier(was.Windows, o.Windows) {
 		return because("some records that wait in store %q would never get a result", o.Store).unless(was.replaceAdvice())

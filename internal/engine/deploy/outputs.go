@@ -165,11 +165,13 @@ func (m *Manifest) outdatedRows(table, sink *ManifestOperator, old *Manifest) (p
 	case previous.Name == table.Store && !m.isReplaced(table.Store):
 		return nil, needsAllRows
 	}
-	// A Sum of floats and a Mean store the same bytes, and differ only in the function that computes the result.
+	// Equal stored rows can still give different results: a Sum of floats and a Mean store the same bytes. If the
+	// aggregate has changed, send all rows.
 	readsRowsDifferently := previous.Fold != find(m.Stores, table.Store).Fold && len(m.rowFunctions(place)) > 0
-	// A store that started late has rows for its first windows, but has never emitted them.
+	// A store that was added mid-window never emitted its first, incomplete windows. The output lacks those rows, so
+	// sending only the changed rows isn't enough.
 	_, hasWithheldRows := old.Deployment().Began[previous.Name]
-	// The comparison skips the windows that the previous store has expired.
+	// Windows that have expired from the previous store can't be compared. If the new store still has them, send all rows.
 	keepsMoreWindows := find(m.Stores, table.Store).keepsClosedMS() > previous.keepsClosedMS()
 	return previous, needsAllRows || readsRowsDifferently || hasWithheldRows || keepsMoreWindows
 }

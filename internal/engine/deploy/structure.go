@@ -30,12 +30,12 @@ func (m *Manifest) Structure() uint64 {
 	return h.Sum64()
 }
 
-// wiring describes the inputs, stores and outputs, and how they are connected. It describes the routes of waiting
-// records only for places that other has too.
+// wiring describes m's inputs, stores and outputs and their connections, as lines of text to hash or compare. For
+// each [Place] that exists in both m and other, it also describes where the waiting records come from and go to.
 func (m *Manifest) wiring(other *Manifest) (lines []string) {
 	for i := range m.Stores {
 		s := &m.Stores[i]
-		windows, _ := json.Marshal(s.Windows) // plain data
+		windows, _ := json.Marshal(s.Windows) // can't fail for plain data
 		lines = append(lines, fmt.Sprint("store ", s.Name, s.Layout, s.Fold, s.Kind, string(windows), m.feedsOf(s), s.Versions, s.Rebuild))
 	}
 	for _, t := range m.Repartitions {
@@ -44,7 +44,8 @@ func (m *Manifest) wiring(other *Manifest) (lines []string) {
 		}
 	}
 	for _, p := range m.Places() {
-		// An entity's store holds waiting work only if the entity has timeouts or calls, and a rolling deploy may add those.
+		// Skip permanent stores. An entity's store becomes a Place when the entity gains timeouts or calls, and that change
+		// must not prevent a rolling deploy.
 		if p.isPermanent() || other.passageOf(p).operators == nil {
 			continue
 		}
@@ -81,7 +82,7 @@ func (m *Manifest) wiring(other *Manifest) (lines []string) {
 func (m *Manifest) storedTypes() (lines []string) {
 	describe := func(place string, types []plan.StoredType) {
 		for _, t := range types {
-			shape, _ := json.Marshal(t.Current().Shape) // plain data
+			shape, _ := json.Marshal(t.Current().Shape) // can't fail for plain data
 			lines = append(lines, fmt.Sprint(place, t.Role, t.Current().Number, encoding(t.Current().Serde), string(shape)))
 		}
 	}
@@ -100,7 +101,7 @@ func (m *Manifest) eventTypes() (lines []string) {
 	for _, e := range m.Entities {
 		for _, t := range e.Types {
 			if t.Kind == entityinfo.EventKind {
-				shape, _ := json.Marshal(t.Shape) // plain data
+				shape, _ := json.Marshal(t.Shape) // can't fail for plain data
 				lines = append(lines, fmt.Sprint("entity ", e.Name, " ", t, string(shape)))
 			}
 		}

@@ -21,7 +21,9 @@ type Truncation struct {
 	Retained int64
 }
 
-// latestLost returns the latest time that a lost record can have, or plan.NoTime. w defines which records are late.
+// latestLost returns the latest event time that a lost record can have, or plan.NoTime. t.LostUntil is one upper
+// bound, and t.Retained gives another: a lost record with a much later time would have made the retained record late
+// for the windows w.
 func (t Truncation) latestLost(w *plan.Windows) int64 {
 	switch {
 	case t.Retained == plan.NoTime:

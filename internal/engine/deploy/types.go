@@ -59,7 +59,7 @@ func (c typeComparison) compare(was, now contents) {
 				"if only the name of the serde has changed, give it its old name with serde.WithName")
 		}
 	}
-	if len(was.types) == 0 || len(now.types) == 0 { // a library lays out the rows itself
+	if len(was.types) == 0 || len(now.types) == 0 { // raw bytes have no types to compare
 		changed("keys", was.key, now.key)
 		changed("values", was.value, now.value)
 		return

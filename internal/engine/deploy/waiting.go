@@ -73,14 +73,14 @@ func (d Difference) CanAwaitDrain(p Place) bool {
 	return p.Drains() && d.Class != Incompatible && !d.needsManualDrain && !d.Dropped
 }
 
-// AwaitsDrain tells the user that a place will be checked after the old processes have left. That is worth
-// showing if the place has records now, because the old program may be stuck on one.
+// AwaitsDrain adds a note that p will be checked after the old processes have stopped. If p has records now, the note
+// is shown even for a routine change, because the old program may be stuck on one of them.
 func (d *Difference) AwaitsDrain(p Place, hasRecords bool) {
 	if d.isRoutine && hasRecords {
 		d.isRoutine = false
 		d.Do = "if the running program fails on a record, first deploy only the fixed function"
 	}
-	d.store = "" // the decision doesn't include this note
+	d.store = "" // print the difference separately, so that the note is shown
 	d.What += fmt.Sprintf("; the program will wait until the running processes have drained and stopped, "+
 		"and will refuse to start if records remain in %s", p)
 }
@@ -95,7 +95,7 @@ func (s *ManifestStore) neverEmpties() bool {
 // store is declared as dropped. why describes the records at risk.
 func (d *Difference) Loses(p Place, why string) {
 	if d.Dropped {
-		d.store = "" // the decision doesn't include the warning
+		d.store = "" // print the difference separately, so that the warning is shown
 		d.What += ", although " + why + ", whose results will never be written or counted downstream"
 		return
 	}
@@ -151,7 +151,7 @@ func (d *Difference) changeAdvice(p Place) string {
 func (m *Manifest) StateByInput(waiting []Place) map[string][]string {
 	state := map[string][]string{}
 	for _, o := range m.Operators {
-		computed := o.State == prop.FromInputs && (o.Store == "" || find(m.Stores, o.Store) != nil) // see Forget
+		computed := o.State == prop.FromInputs && (o.Store == "" || find(m.Stores, o.Store) != nil) // Forget may have removed the store
 		if !computed && !slices.ContainsFunc(waiting, func(p Place) bool { return p.Operator == o.Name }) {
 			continue
 		}
@@ -180,7 +180,7 @@ func (m *Manifest) inputsReadAgain(operator string) (topics []string) {
 // Outputs lists the outputs that the app will write again after a reset, such as "topic totals" and "sink orders".
 func (m *Manifest) Outputs() (outputs []string) {
 	for _, t := range m.Topics {
-		writesAgain := func(o ManifestOperator) bool { // t names only one of its writers
+		writesAgain := func(o ManifestOperator) bool { // a topic can have more writers than t.Operator
 			return (o.Name == t.Operator || (o.Role == prop.Sink && o.Topic == t.Topic)) && len(m.inputsReadAgain(o.Name)) > 0
 		}
 		if t.Role == "sink" && slices.ContainsFunc(m.Operators, writesAgain) {

@@ -22,7 +22,7 @@ type Entity struct {
 	Types []Type `json:"types"`
 	// Partitions is the partition count that the program asks for, or 0 if it accepts any.
 	Partitions int32 `json:"-"`
-	// Code is nil in a manifest that was decoded.
+	// Code gives tools access to the entity's functions. It isn't stored, so it is nil in a decoded manifest.
 	Code Code `json:"-"`
 }
 
@@ -108,8 +108,8 @@ func (e *Entity) Change(was Type) (text string, misreads bool) {
 	return text, misreads
 }
 
-// CheckStored returns an error if the entity would misread an event or a message that was encoded with the previous
-// type was.
+// CheckStored returns an error if the entity would misread an encoded event or message. The argument was describes
+// the type with which a previous program encoded it.
 func (e *Entity) CheckStored(was Type, encoded []byte) error {
 	check := shape.ByDecoding
 	changes, _ := e.changes(was)

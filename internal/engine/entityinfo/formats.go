@@ -16,14 +16,16 @@ func StatesFormat(entity, model string) string {
 // IsStatesFormat reports whether a serde name came from [StatesFormat].
 func IsStatesFormat(name string) bool { return strings.HasPrefix(name, statesFormatPrefix) }
 
-// Epoch is a period in which programs with the same model have run a partition of an entity. States from other epochs
-// are outdated. The current epoch is stored as JSON under [EpochKey], in the entity's store of pending messages.
+// Epoch is a period during which an entity's partition has run with the same [Entity.Model]. A state that was
+// computed in another epoch is outdated. The current epoch is stored as JSON under [EpochKey], in the entity's store
+// of pending messages.
 type Epoch struct {
 	Number int64  `json:"number"`
 	Model  string `json:"model"`
 }
 
-// EpochKey belongs to none of the entity's keys, so a rescale copies its row to all new partitions.
+// EpochKey is the store key of the current [Epoch]. It belongs to none of the entity's keys, so a rescale copies its
+// row to all new partitions.
 const EpochKey = "epoch"
 
 // IsEventTopic reports whether a topic with a value format holds the events of an entity.

@@ -113,7 +113,8 @@ func (c *Cluster) Append(to client.Partition, r plan.Record) {
 
 func (c *Cluster) end(p client.Partition) int64 { return int64(len(c.Log[p.Topic][p.Partition])) }
 
-// Poll measures the progress of all sub-topologies, and reads a rebuild's cut. It returns false if neither is needed.
+// Poll measures the progress of all sub-topologies. In a rebuild, it also reads the serving program's position. It
+// returns false if neither is needed.
 func (c *Cluster) Poll(now time.Time) bool {
 	if len(c.trackers) == 0 && c.Rebuild == nil {
 		return false

@@ -120,7 +120,7 @@ func (h *Host) Start(work func()) worker.Job {
 }
 
 func (h *Host) Call(ctx context.Context, call plan.Call, done func(error)) {
-	if call.Slot != nil { // calls run one at a time here
+	if call.Slot != nil { // calls run one at a time here, so a slot is always free
 		call.Slot.Grant(0)
 	}
 	h.calls = append(h.calls, dueCall{call, ctx, h.now().Add(call.Delay), done})

@@ -20,11 +20,11 @@ type Rebuild struct {
 	steering     *cut.Rebuild
 }
 
-// follower is what one of a rebuild's processes knows about the cut.
+// follower is one rebuild process's view of the serving program's position, which is called the cut.
 type follower struct {
 	// cut is nil until the first poll.
 	cut *task.Cut
-	// endedAtCut is set if the trackers' last snapshot ended at the cut.
+	// endedAtCut is set if the trackers' last snapshot hid all input beyond the cut.
 	endedAtCut bool
 }
 
@@ -74,7 +74,7 @@ func (c *Cluster) followCut(s *progress.Snapshot, now time.Time) *progress.Snaps
 	}
 	position := c.Rebuild.Position(now)
 	endsAtCut := position.Cut.Drained
-	if endsAtCut && !c.follower.endedAtCut { // running proofs would wait for records beyond the cut
+	if endsAtCut && !c.follower.endedAtCut { // reset the trackers, which may be waiting for records beyond the cut
 		for _, tracker := range c.trackers {
 			tracker.Fail()
 		}

@@ -24,7 +24,7 @@ const (
 	HeaderInput       = "leat.input"
 	HeaderKeyFormat   = "leat.key.format"
 	HeaderValueFormat = "leat.value.format"
-	// HeaderVia routes such a dead letter back to its task. See [Via].
+	// HeaderVia names the source partition of the task that should reprocess a dead letter with HeaderInput. See [Via].
 	HeaderVia = "leat.via"
 	// HeaderOverwrites lists the places in which a redrive can replace a newer value: "table prices,topic totals,sink
 	// orders".
@@ -34,14 +34,15 @@ const (
 	HeaderExpires = "leat.expires"
 	// HeaderExpired is set if a redrive came too late for the operator. The dead letter can't be redriven again.
 	HeaderExpired = "leat.expired"
-	// HeaderID identifies a sink's dead letter. Sinks write outside transactions, so they can write duplicates.
+	// HeaderID identifies a sink's dead letter, so that a redrive can skip duplicates. Sinks write outside transactions,
+	// and can write the same letter twice.
 	HeaderID = "leat.id"
 )
 
 // Via returns the value of [HeaderVia] for a partition of a source that the task reads.
 func Via(topic string, partition int32) string { return topic + ":" + strconv.Itoa(int(partition)) }
 
-// RouteOf returns the source partition through whose redrive topic a dead letter returns to its task. added comes from
+// RouteOf returns the source topic and partition of the task that should reprocess a dead letter. added comes from
 // [SplitDeadLetter]. ok is false if the dead letter can't be redriven.
 func RouteOf(added map[string][]byte) (topic string, partition int32, ok bool) {
 	topic, number := string(added[HeaderTopic]), string(added[HeaderPartition])
@@ -74,7 +75,7 @@ func CutRedrives(headers []Header) (own []Header, redrives int) {
 // SplitDeadLetter separates a dead letter's original headers from the ones that Leat added. added is nil if the record
 // isn't a dead letter.
 func SplitDeadLetter(headers []Header) (own []Header, added map[string][]byte) {
-	// The source record may be a dead letter of another app.
+	// Search from the end, because the original record may itself be another app's dead letter, with the same headers.
 	for i := len(headers) - 1; i >= 0; i-- {
 		if headers[i].Key != HeaderOperator {
 			continue

@@ -19,7 +19,7 @@ type Deployment struct {
 	Backfills []Backfill
 	// Began maps each windowed store that a deploy added to the event time at which the store started.
 	Began map[string]int64
-	// Ranks are sorted by Number.
+	// Ranks decide which source or timer goes first when event times are equal. They are sorted by Number.
 	Ranks []Rank
 	// Rebuilt says how far the adopted rebuilds had advanced in their ordered sources. A record with an earlier turn is
 	// out of order for a rebuilt store, even if the app's own task has never seen a later record.
@@ -125,7 +125,7 @@ type Rank struct {
 	Rank   int32 `json:"rank"`
 }
 
-// FirstRank returns the rank for a number in an app that has never changed.
+// FirstRank converts a compiler-assigned [Operator.Rank] to a [Turn.Rank], for an app that has never changed.
 func FirstRank(number int32) int32 { return (number + 1) * RankGap }
 
 // Rank translates a compiler-assigned [Source.Rank] or [Operator.Rank] into a [Turn.Rank]. d may be nil for an app that

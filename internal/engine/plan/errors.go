@@ -17,9 +17,9 @@ type OperatorError = report.OperatorError
 // ErrTemporary marks a failure that isn't the record's fault, such as an outage. Users see it as topology.ErrTemporary.
 var ErrTemporary = errors.New("temporary failure")
 
-// ErrOutdated is returned by a serde for a record that only a newer version of the program can read. It is an
-// [ErrTemporary], so a task waits at the record until another process takes over. Code that no other process can take
-// over must not wait for it.
+// ErrOutdated is returned by a serde for a record that only a newer version of the program can read. It wraps
+// [ErrTemporary], so a task retries the record until a newer process takes the task over. Other readers must not
+// retry, because no newer process will take over their work.
 var ErrOutdated error = outdatedError{}
 
 type outdatedError struct{}
@@ -130,7 +130,8 @@ const (
 	BehindPromise
 	// AfterLookup means that a table version arrived after a join had looked up a time at which the version is valid.
 	AfterLookup
-	// HeldBack means that the record is merged with another input at a turn before its timestamp. See [Source.Meets].
+	// HeldBack means that the record is merged with another input as if it were older than its timestamp, because the app
+	// that wrote it must keep its results in order. See [Source.Meets].
 	HeldBack
 )
 

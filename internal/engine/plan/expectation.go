@@ -10,7 +10,7 @@ import (
 // Measure is what an [Expectation] is about. Its values are the names of the functions in the DSL.
 type Measure string
 
-// The measures. All but RecordsEvery are shares.
+// The measures. RecordsEvery limits the time between records, and the others limit a percentage of the records.
 const (
 	RecordsEvery   Measure = "RecordsEvery"
 	PassedAtLeast  Measure = "PassedAtLeast"

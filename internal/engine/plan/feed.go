@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/topology/source"
 )
 
-// Feed is a [source.Source] together with the topic that it writes. Tasks read that topic like any other input, so inside
-// the engine, "source" keeps its meaning of a topic that is read.
+// Feed is a [source.Source] together with the topic into which the app copies its records. Tasks read that topic like
+// any other input. The engine calls it a feed because [Source] already means a topic that tasks read.
 type Feed struct {
 	// Name is the name that the user has chosen, and Operator is the operator that reads Topic.
 	Name, Operator, Topic string
@@ -85,9 +85,10 @@ func PositionTopic(app, name string) string { return FeedTopic(app, name) + "-po
 // FeedTransactionalID returns the transactional ID with which any process writes a feed's topics.
 func FeedTransactionalID(app, name string) string { return TransactionalID(app, "source:"+name) }
 
-// For returns the plan in which the feeds' topics have their full names for an app. It doesn't modify p.
+// For returns a plan in which the feeds' topic names include the app ID. It doesn't modify p.
 //
-// Unlike internal topics, these topics are named only once. A rebuild runs under another app ID, but must read the same input.
+// Calling For again on the result changes nothing. That matters to a rebuild, which runs under another app ID but
+// must read the same topics.
 func (p *Physical) For(app string) *Physical {
 	if p.NameFeeds == nil {
 		return p

@@ -18,8 +18,9 @@ type Handover struct {
 	// Quiet is set if the writer had caught up and had little traffic. Readers then wait for it no longer than for an
 	// ordinary producer.
 	Quiet bool
-	// Early is set if the writer held the record back, so that Time is before the record's timestamp. InSequence is set
-	// if records with this key must still keep their order, whatever their timestamps are. See [Source.Meets].
+	// Early is set if the writer held the record back, so that Time is before the record's timestamp. A reader may then
+	// order the record by its timestamp instead; see [Source.Meets]. InSequence forbids that, because records with this
+	// key must keep their order.
 	Early, InSequence bool
 	// Order breaks ties between records with the same Time. It encodes the rest of the record's turn in the writer.
 	Order []byte
@@ -42,7 +43,7 @@ const (
 	knownFlags = 1<<iota - 1
 )
 
-// longestOrder limits the size of a turn, which grows with each app that a record passes.
+// longestOrder limits the length of [Handover.Order], which grows with each app that a record passes through.
 const longestOrder = 512
 
 // HandedOver is a special [Turn.Partition] for records from another Leat app. [Turn.Path] then holds the record's

@@ -66,7 +66,7 @@ type OperatorFigures struct {
 	// Timed counts the examined records. Spent is the time they took, excluding downstream operators.
 	Timed int
 	Spent time.Duration
-	// Keys has the key of each examined record if the operator works by key.
+	// Keys holds the examined records' keys, for finding hot keys. It is empty unless the operator works by key.
 	Keys []string
 	// Samples holds some of the operator's results, if Observation.Sampled requests them.
 	Samples []Sample

@@ -15,7 +15,8 @@ type Physical struct {
 	SubTopologies []SubTopology
 	// Globals are the topics of global tables. Every process reads them completely.
 	Globals []string
-	// Decoded has the structs into which the program decodes the JSON values of inputs and global tables, by topic.
+	// Decoded describes the Go struct into which each input's or global table's JSON values are decoded, by topic. It is
+	// used to report fields that the records lack.
 	Decoded map[string]*shape.Object
 	// Declared holds the program's settings for creating external topics, by name. It may include topics that the
 	// topology neither reads nor writes.

@@ -35,15 +35,15 @@ type Progress struct {
 
 // InputProgress is the [Progress] of one source. Due, Needed, Ends and Idle are indexed by partition.
 type InputProgress struct {
-	// Due and Needed are the offsets of the latest proof of order, or nil. Once a task has read all of its ordered
-	// sources up to Needed, it has every record that could precede the records below Due. It may then process the
-	// records below Due without waiting for a watermark.
+	// Due and Needed let a task process records in order without waiting for a watermark. Once the task has read all of
+	// its ordered sources up to the offsets in Needed, it has every record that could precede those below the offsets in
+	// Due. This guarantee is called a proof of order. Both are nil until the first proof is complete.
 	Due, Needed []int64
-	// ValidBefore limits the proof to turns before this time, because a rebuild has postponed the later records upstream.
-	// It is 0 if the proof has no such limit.
+	// ValidBefore restricts the guarantee of Due and Needed to records before this event time, because a rebuild has
+	// postponed later records upstream. It is 0 if there is no such limit.
 	ValidBefore int64 `json:",omitempty"`
-	// Withheld describes what the proof doesn't cover: results that operators upstream of a repartition topic were
-	// still holding. Its Time is unused.
+	// Withheld describes the results that upstream operators were still holding, such as open windows. They aren't in any
+	// topic yet, so the guarantee of Due and Needed doesn't cover them. Withheld.Time is unused.
 	Withheld Watermark
 	// Ends are the end offsets in the last snapshot. Idle marks the partitions that were idle in that snapshot.
 	Ends []int64

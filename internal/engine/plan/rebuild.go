@@ -39,7 +39,7 @@ func (p *Physical) WithRebuilds(ids map[string]string) *Physical {
 	return &out
 }
 
-// Past is the user's choice of what a new version does about earlier records.
+// Past says what happens to an operator's existing state when a deploy raises its topology.Version.
 type Past string
 
 // The choices.
@@ -52,7 +52,8 @@ const (
 	FromNow Past = "now"
 )
 
-// Bounds ties an operator's event time in a rebuild to the serving program. Package cut explains why.
+// Bounds limits which windows an operator may close during a rebuild. They must match the windows that the serving
+// program has closed, or results would be lost or repeated. See package cut.
 type Bounds struct {
 	// Pinned is set if the serving program has a windowed store with the same name. Closed is then the end of the last
 	// window that it has closed in this partition, or NoTime. The operator must keep all later windows open.

@@ -50,7 +50,7 @@ const NoOwner = "its operator does not declare which key each row belongs to: st
 // RoutingOf returns the routing of a store. A store whose operator has declared none cannot be redistributed.
 func (s *SubTopology) RoutingOf(spec state.Spec) Routing {
 	switch r, declared := s.Routings[spec.Name]; {
-	case spec.Topic != "" && !s.Answers(): // an entity records its rescales for its readers
+	case spec.Topic != "" && !s.Answers(): // entities are exempt: readers learn of a rescale from the catalog
 		return Routing{Refusal: fmt.Sprintf("it is permanent, so other programs may rely on the partitions of topic %s: "+
 			"keep its input's partition count unchanged", spec.Topic)}
 	case spec.NoChangelog:

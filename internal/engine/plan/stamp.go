@@ -8,9 +8,10 @@ const NoTime = -1
 type Stamp struct {
 	Turn
 	Origin Origin
-	// Redriven is set for a reprocessed dead letter and its results, which must not be dropped for their age.
+	// Redriven is set for a reprocessed dead letter and its results, which must not be dropped as late.
 	Redriven bool
-	// InHeadStart is set if the stores in [Deployment.HeadStart] already include the record.
+	// InHeadStart is set if a rebuild has already applied the record to the stores in [Deployment.HeadStart], so those
+	// stores must skip it.
 	InHeadStart bool
 }
 

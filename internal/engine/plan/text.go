@@ -28,7 +28,7 @@ func Text(v any) (text string) {
 		return printable(v)
 	case []byte:
 		return printable(string(v[:min(len(v), longestText+1)]))
-	case float64, interface{ StartTime() time.Time }: // JSON has no NaN, and windows have a better form
+	case float64, interface{ StartTime() time.Time }: // avoid JSON, which can't encode NaN and makes windows hard to read
 		return printable(fmt.Sprint(v))
 	}
 	var b strings.Builder
@@ -59,7 +59,7 @@ func printable(s string) string {
 type RowFormat struct {
 	// Key and Value fall back to raw bytes if decoding fails. Value is nil if the operator uses its own row layout.
 	Key, Value func([]byte) string
-	// ParseKey is the inverse of Key. It takes strings literally, because many ids begin with "0x".
+	// ParseKey is the inverse of Key. It never decodes a string key as hexadecimal, because many real IDs begin with "0x".
 	ParseKey func(string) ([]byte, error)
 	// Merge combines two encoded aggregates of a store with slices. It returns nil for a null aggregate.
 	Merge func(a, b []byte) ([]byte, error)

@@ -59,8 +59,9 @@ type Source struct {
 	DisorderMS int64
 	// TakesOver is set if the source honors [Handover] headers. Written is set if this app also writes the topic.
 	TakesOver, Written bool
-	// Meets is set if an ordered operator merges this source with another one. A record marked [Handover.Early] then
-	// takes its turn at its timestamp. Otherwise the result for 12:00 to 13:00 would join against the prices of 12:00.
+	// Meets is set if an ordered operator merges this source with another one. A record marked [Handover.Early] is then
+	// ordered by its timestamp rather than by [Handover.Time]. Otherwise another app's result for the window from 12:00
+	// to 13:00 would be joined with the other source's rows from 12:00.
 	Meets bool
 	// LoadFirst is set if the records that exist when the app first starts are processed before all other input.
 	LoadFirst bool

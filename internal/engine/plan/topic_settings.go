@@ -42,7 +42,8 @@ func (s TopicSettings) Config() map[string]string {
 	if s.AppendTime {
 		config["message.timestamp.type"] = "LogAppendTime"
 	}
-	// A broker deletes a segment only when its newest record has expired, and by default it fills a segment for a week.
+	// Use shorter segments for a short retention. A broker deletes a segment only when its newest record has expired, and
+	// by default it fills a segment for a week.
 	if s.Retention > 0 && s.Retention < 24*time.Hour {
 		config["segment.ms"] = strconv.FormatInt(max(s.Retention/4, minSegment).Milliseconds(), 10)
 	}

@@ -71,7 +71,7 @@ func SampledTraceOf(headers []Header) (t report.TraceContext, sampled bool) {
 // WithTrace returns a copy of headers with their trace context replaced by t.
 func WithTrace(headers []Header, t report.TraceContext) []Header {
 	result := make([]Header, 0, len(headers)+2)
-	own, redrives := CutRedrives(headers) // that header must stay the last one
+	own, redrives := CutRedrives(headers) // the redrive count must remain the last header
 	for _, h := range own {
 		if h.Key != HeaderTraceParent && h.Key != HeaderTraceState {
 			result = append(result, h)

@@ -32,7 +32,8 @@ type Turn struct {
 	Path      string `json:"path,omitempty" cbor:"5,keyasint,omitzero"`
 }
 
-// LastRank is the rank of records that have no position in the reference model, such as records released by wall time.
+// LastRank sorts after all other ranks. It is for records that have no deterministic position, such as those released
+// by wall time.
 const LastRank = math.MaxInt32
 
 // Compare returns a negative number if t comes before u, a positive one if it comes after it, and otherwise 0.
@@ -62,7 +63,8 @@ func AppendStep(path []byte, n uint64) []byte {
 	return append(append(path, byte(short-1+length)), number[8-length:]...)
 }
 
-// longestKeyInPath limits the size of a turn, which a task commits with its offsets.
+// longestKeyInPath is how many bytes of a key go into a [Turn.Path]. Paths must be short, because they are stored in
+// checkpoints.
 const longestKeyInPath = 128
 
 // AppendKey appends a timer's key and its task's partition to a [Turn.Path]. The encoding preserves key order, except
@@ -81,7 +83,8 @@ func AppendKey(path []byte, key string, partition int32) []byte {
 	return AppendStep(append(path, 0, end), uint64(partition))
 }
 
-// AppendTurn appends the turn at which a record began to wait to a [Turn.Path]. The encoding preserves order.
+// AppendTurn appends t to a [Turn.Path]. t is a held record's original turn, so records that are released at the same
+// time keep their order.
 func AppendTurn(path []byte, t *Turn) []byte {
 	for _, n := range [...]int64{t.Time - NoTime, int64(t.Rank), int64(t.Partition) - HandedOver, t.Offset} {
 		path = AppendStep(path, uint64(n))

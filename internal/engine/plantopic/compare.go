@@ -110,7 +110,8 @@ const (
 	formerRuns
 )
 
-// findFormer looks at the app's group. restructures says whether the group will keep the new program waiting.
+// findFormer checks the app's group to see whether the previous program is still running, and whether it will drain.
+// Set restructures if the programs' structures differ, so that the new one must wait for the previous one to stop.
 func findFormer(ctx context.Context, c *client.Client, app string, restructures bool) (formerProgram, error) {
 	group, err := c.DescribeGroup(ctx, app)
 	if errors.Is(err, client.ErrUnknownGroup) {
@@ -119,7 +120,8 @@ func findFormer(ctx context.Context, c *client.Client, app string, restructures 
 	if err != nil || len(group.Members) == 0 {
 		return formerStopped, err
 	}
-	// Only a process with all tasks drains, and a static member keeps its tasks after it has stopped.
+	// The last process drains only if it owns all tasks. It won't own them if other members are static, because a static
+	// member keeps its tasks after it has stopped.
 	isStatic := func(m client.GroupMember) bool { return m.InstanceID != "" }
 	lastGetsAllTasks := len(group.Members) == 1 || !slices.ContainsFunc(group.Members, isStatic)
 	if restructures && lastGetsAllTasks {
@@ -184,7 +186,7 @@ func findRedriven(ctx context.Context, c *client.Client, compared *deploy.Compar
 			continue
 		}
 		found, err := c.Topics(ctx, name)
-		if errors.Is(err, client.ErrNotAuthorized) || (err == nil && len(found) == 0) { // only an app with dead letters has the permission
+		if errors.Is(err, client.ErrNotAuthorized) || (err == nil && len(found) == 0) { // apps without dead letters lack this permission, so treat a denial as no topic
 			continue
 		}
 		empty := false

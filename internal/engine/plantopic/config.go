@@ -35,7 +35,7 @@ var (
 	ownChoice = map[string]string{
 		"max.message.bytes": strconv.Itoa(maxRowBytes),
 		"compression.type":  "producer",
-		// Only whole segments are compacted and deleted, and never the active one.
+		// Keep segments small, because the broker never compacts or deletes the active segment.
 		"segment.bytes":       "52428800",
 		"delete.retention.ms": tombstoneRetention,
 	}

@@ -27,7 +27,8 @@ import (
 // record in the plan topic therefore carries the ID of the topic that it was written to. Each committed offset
 // identifies its topic, its cluster and a preceding record.
 
-// headerHome is the header with the id of the plan topic.
+// headerHome holds the ID of the plan topic that a record was first written to. If it differs from the current ID,
+// the record is a copy.
 const headerHome = "leat.topic"
 
 // Mark is the record in the plan topic about the last move or restore of the app. It is the zero value if there was neither.
@@ -36,7 +37,8 @@ type Mark struct {
 	// Savepoint and Dir are the savepoint's ID and directory.
 	Savepoint string `json:"savepoint"`
 	Dir       string `json:"dir"`
-	// Restore is a random id of the last restore. It invalidates stores without a changelog.
+	// Restore is a random ID for the last restore. When it changes, processes discard their local stores that have no
+	// changelog.
 	Restore [16]byte `json:"restore,omitzero"`
 	// Created lists the topics that the restore creates even though the app doesn't own them. Filled lists the topics
 	// that the restore writes to.

@@ -56,7 +56,7 @@ func ReadLife(ctx context.Context, c *client.Client, app string) (life Life, err
 	}
 	name := plan.ManifestTopicName(app)
 	topics, err := c.Topics(ctx, name)
-	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // not a plan topic, and perhaps large
+	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // a plan topic has one partition; don't read an unrelated topic
 		return life, err
 	}
 	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {

@@ -35,7 +35,7 @@ func CheckNeighbours(ctx context.Context, c *client.Client, m *deploy.Manifest) 
 		if !isPlan || app == m.App || !slices.ContainsFunc(mine, func(topic string) bool { return strings.HasPrefix(topic, app+"-") }) {
 			continue
 		}
-		if owner, _ := plan.RebuildOwner(app); owner == m.App { // the app adopts the changelogs of its rebuilds
+		if owner, _ := plan.RebuildOwner(app); owner == m.App { // an app shares changelogs with its own rebuilds on purpose
 			continue
 		}
 		other, err := ReadManifest(ctx, c, app)

@@ -61,7 +61,7 @@ func Write(ctx context.Context, c *client.Client, app, key string, value []byte,
 func ReadManifest(ctx context.Context, c *client.Client, app string) (*deploy.Manifest, error) {
 	name := plan.ManifestTopicName(app)
 	topics, err := c.Topics(ctx, name)
-	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // not a plan topic, and perhaps large
+	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // a plan topic has one partition; don't read an unrelated topic
 		return nil, err
 	}
 	// The console runs this code inside a broker, on plans that any client can write. To bound its memory, keep only the

@@ -45,7 +45,7 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 	if err != nil {
 		return nil, err
 	}
-	if running.IsRecorded() { // otherwise the plan topic appears during the deploy
+	if running.IsRecorded() { // otherwise the deploy creates the plan topic, which would change the incarnation
 		h.Incarnation, err = readIncarnation(ctx, c, app)
 	}
 	h.Incarnation += executableSum()
@@ -73,7 +73,8 @@ func countProcessed(ctx context.Context, c *client.Client, inputs []string, comm
 	return records, nil
 }
 
-// checkHistoryOutputs refuses to write an output's history on top of records that aren't from the same rebuild.
+// checkHistoryOutputs refuses the deploy if a new WithHistory output already has records, which the rebuild could
+// duplicate. Records from an earlier attempt at the same rebuild are allowed.
 func checkHistoryOutputs(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
 	r := compared.Rebuild
 	if r == nil || len(r.Outputs) == 0 {

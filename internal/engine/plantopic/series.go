@@ -12,11 +12,13 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// Series reads one snapshot after another, and asks the cluster only for what has changed. It is not safe for concurrent use.
+// Series reads one snapshot after another, and asks the cluster only for what has changed. It is not safe for
+// concurrent use.
 //
-// Its ends are always current, see [client.EndWatch]. But Kafka can't list the committed offsets that have changed, so the
-// series rereads a task's offsets only if the task has work left or has announced a commit. If an announcement is lost, the
-// task's checkpoint is outdated until the next complete read. [progress.Snapshot] explains why that is safe.
+// Its end offsets are always current, see [client.EndWatch]. But Kafka can't list the committed offsets that have
+// changed, so the series rereads a task's offsets only if the task has work left or has announced a commit. If an
+// announcement is lost, the task's checkpoint is outdated until the next complete read. [progress.Snapshot] explains
+// why that is safe.
 type Series struct {
 	client *client.Client
 	app    string
@@ -24,7 +26,7 @@ type Series struct {
 	failed func(error)
 	watch  *client.EndWatch
 
-	// base is nil if the next read must be complete.
+	// base holds the offsets that an incremental read updates. If it is nil, the next read fetches everything.
 	base *seriesBase
 	// resumeAt is the time until which all reads are complete, because incremental ones have failed or were too expensive.
 	// It follows the real clock, since now may stand still in a test.
@@ -52,9 +54,11 @@ type Commits struct {
 const (
 	// completeInterval is the age at which the last complete read is repeated, which makes up for lost announcements.
 	completeInterval = 10 * time.Second
-	// updateTimeout leaves time for a complete read, which doesn't depend on followers, before the caller assumes an outage.
+	// updateTimeout limits an incremental read, which can stall on a slow follower. It is short enough to fall back to a
+	// complete read before the caller assumes an outage.
 	updateTimeout = 2 * time.Second
-	// pauseAfterFailure keeps a cluster that refuses the fetch sessions from being asked for them at every read.
+	// pauseAfterFailure is how long to use complete reads after an incremental read fails. Without it, a cluster that
+	// refuses fetch sessions would be asked for one at every read.
 	pauseAfterFailure = 5 * time.Second
 	// If an incremental read transfers more than completeBytes per partition, the series switches to complete reads for a
 	// while. pausePerByte sets the length of that pause, which limits the wasted traffic to 100 kB/s.

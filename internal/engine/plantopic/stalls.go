@@ -46,7 +46,7 @@ func ReadStalls(ctx context.Context, c *client.Client, app string, now time.Time
 	}
 	name := plan.ManifestTopicName(app)
 	topics, err := c.Topics(ctx, name)
-	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // not a plan topic, and perhaps large
+	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // a plan topic has one partition; don't read an unrelated topic
 		return nil, err
 	}
 	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {

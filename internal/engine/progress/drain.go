@@ -97,7 +97,7 @@ func (s *Snapshot) readsNoMore(m *deploy.Manifest) bool {
 
 // ObserveDraining replaces [Tracker.Observe] during a drain. Its arguments come from [Snapshot.Draining].
 func (t *Tracker) ObserveDraining(s *Snapshot, horizon int64) plan.Progress {
-	if horizon != t.progress.Horizon { // earlier proofs ignored records that are now within the horizon
+	if horizon != t.progress.Horizon { // start over: earlier results ignored records that are now within the horizon
 		t.progress.Horizon = horizon
 		t.progress.Inputs = nil
 		t.rounds = nil

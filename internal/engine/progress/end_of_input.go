@@ -31,8 +31,8 @@ type EndOfInput struct {
 	left, inspectAt int64
 }
 
-// restMS limits how long a round waits for tasks to come to rest while input keeps arriving. They never will, but the
-// delay lets their watermarks advance past idle partitions.
+// restMS limits how long a round waits for tasks to come to rest. If input keeps arriving they never will, but
+// waiting this long still lets their watermarks advance past idle partitions.
 const restMS = 1000
 
 // NewEndOfInput returns a detector that hasn't seen a snapshot yet.

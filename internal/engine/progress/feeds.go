@@ -5,11 +5,11 @@ import "math"
 // FeedEnded is the value in [Snapshot.Fed] for a feed that has committed the end of its input.
 const FeedEnded = math.MaxInt64
 
-// behindAfterMS is the age at which a feed's time in [Snapshot.Fed] means that the feed is behind. Even a healthy feed's time is
-// as old as its polling interval plus a commit, which is a few hundred milliseconds.
+// behindAfterMS is how old a feed's time in [Snapshot.Fed] may be before the feed counts as behind. Even a healthy
+// feed lags by its polling interval plus a commit, which is a few hundred milliseconds.
 //
-// Proofs of order don't depend on this limit, and neither does the start of idleness: both use the feed's time itself. The limit
-// decides how long a partition that is already idle stays idle when its feed hangs.
+// The limit decides how long an idle partition stays idle after its feed hangs. It doesn't affect record order, or
+// when a partition becomes idle: both use the feed's time directly.
 const behindAfterMS = 2000
 
 // fedUntil returns the wall time up to which the feeds have copied all of their input to the given topics. If none of

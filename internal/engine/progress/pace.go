@@ -81,8 +81,8 @@ func NewPace(p *plan.Physical, app string, limits Limits) *Pace {
 	return pace
 }
 
-// Fail records that a snapshot could not be read. Call Forget instead when the process deliberately stops reading
-// snapshots.
+// Fail records that a snapshot could not be read, so that the next attempt waits a little. Call Forget instead when
+// the process deliberately stops reading snapshots.
 func (p *Pace) Fail() {
 	p.last = nil
 	p.failed = true
@@ -124,7 +124,8 @@ func (p *Pace) Observe(s *Snapshot) {
 
 // Signs summarizes task activity since the last snapshot began.
 type Signs struct {
-	// Committed is set if a task has committed. Hurried is set if a task is waiting for a proof of order.
+	// Committed is set if a task has committed. Hurried is set if a task has records that it can't process until a
+	// snapshot shows that no earlier ones are coming.
 	Committed, Hurried bool
 }
 

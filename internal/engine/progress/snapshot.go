@@ -55,7 +55,8 @@ type Partition struct {
 	End, Stable int64
 	// Unread says what lies between Committed and End.
 	Unread Content
-	// Horizon is the event time from which a rebuild with a head start postpones records. It is 0 in all other apps.
+	// Horizon is the event time at which a rebuild stops reading the partition, if the rebuild may read further than the
+	// serving program. Otherwise it is 0.
 	Horizon int64
 }
 

@@ -20,8 +20,8 @@ type Limits struct {
 // DefaultLimits apply unless the app configures its own.
 var DefaultLimits = Limits{Order: 100 * time.Millisecond, Idle: 30 * time.Second}
 
-// maxRounds limits the number of concurrent proofs of order. Proofs overlap so that a new record's proof can start
-// without waiting for the previous one to finish.
+// maxRounds limits the number of concurrent proofs of order, which show that no earlier record is still upstream.
+// Proofs overlap so that a new record's proof can start without waiting for the previous one to finish.
 const maxRounds = 16
 
 // Tracker turns snapshots into the [plan.Progress] of one sub-topology. Package watermark explains its proofs. It is not
@@ -85,7 +85,7 @@ func NewTracker(p *plan.Physical, app string, sub int, limits Limits) *Tracker {
 	t := &Tracker{plan: p, app: app, sub: &p.SubTopologies[sub], limits: limits, quiet: map[string][]quiet{}}
 	t.all = p.Upstream(app, sub, func(plan.Source) bool { return true })
 	t.merged = p.Upstream(app, sub, func(s plan.Source) bool { return s.Ordered })
-	t.ordered = t.merged[:len(t.merged)-1] // the task cannot commit the records that wait for the proof
+	t.ordered = t.merged[:len(t.merged)-1] // omit the task's own sources: it can't commit them until the proof is done
 	t.written = map[string]*written{}
 	for _, s := range t.sub.Sources {
 		if s.Internal && s.Timed {
@@ -122,8 +122,9 @@ func (t *Tracker) Fail() {
 	t.available = 0
 }
 
-// FindsIdle reports whether another partition's idle timeout has expired by the time of s. That would advance
-// watermarks, so the caller must take a full snapshot. A probe could miss records in newly added partitions.
+// FindsIdle reports whether a further partition's idle timeout has expired by the time of s. That would advance
+// watermarks, so the caller must take a full snapshot. Checking only the known end offsets ([Step.Probe]) could miss
+// records in newly added partitions.
 func (t *Tracker) FindsIdle(s *Snapshot) bool { return t.idleAt != 0 && s.Began >= t.idleAt }
 
 // Observe processes the next snapshot, which it retains, and returns the updated progress. The result is immutable,
@@ -279,7 +280,8 @@ func (r *round) advance(snapshot *Snapshot) bool {
 				}
 			}
 		}
-		// A committed record can still wait for an asynchronous call.
+		// A committed record may still be waiting for an asynchronous call. The stage isn't finished until such calls have
+		// returned.
 		r.reached = cmp.Or(r.reached, snapshot.Ended)
 		if oldestCall != 0 && oldestCall <= r.reached {
 			return false

@@ -50,7 +50,7 @@ type Wait struct {
 	flow       deploy.Flow
 	stages     [][]string
 	needed     []Position       // the offsets that stages[0] must reach
-	watermarks map[string]int64 // of the topics in stages[0]
+	watermarks map[string]int64 // the watermarks that the readers of stages[0] must apply
 	skipped    int              // the number of trailing stages to ignore
 }
 

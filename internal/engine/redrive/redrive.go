@@ -152,8 +152,8 @@ type redrive struct {
 	redriven redriven
 	targets  map[string]*client.ProducerTopic // by source topic
 	open     int                              // number of dead letters in the open transaction
-	handled  map[string]bool                  // see isCopy; nil until it is needed
-	forecast *forecast                        // nil until it is needed
+	handled  map[string]bool                  // the letter IDs already handled, to skip duplicates; loaded on first use
+	forecast *forecast                        // loaded on first use
 	report   Report
 }
 
@@ -287,7 +287,8 @@ func (r *redrive) take(ctx context.Context, from int32, letter *plan.Record) err
 	return to.Append(partition, letter.Timestamp, letter.Key, letter.Value, letter.Headers)
 }
 
-// keep writes a letter that cannot be processed to the end of its partition, so that it continues to wait.
+// keep appends a letter that can't be reprocessed to its dead-letter partition again. The redrive moves past the
+// original, so only the copy still counts as waiting.
 func (r *redrive) keep(ctx context.Context, partition int32, letter *plan.Record) error {
 	if err := r.options.CheckWrite(r.report.Topic); err != nil {
 		return err
@@ -447,7 +448,8 @@ func (r *redrive) commit(ctx context.Context) error {
 	if err := r.producer.EndTransaction(ctx, true); err != nil {
 		return err
 	}
-	// The cluster writes the markers after it has answered. Until then, a dry run would count the same letters again.
+	// Wait until the commit is visible. The cluster confirms a transaction before it writes the markers, and a dry run in
+	// between would count the same letters again.
 	planTopic := client.Partition{Topic: plan.ManifestTopicName(r.report.App)}
 	return r.client.ReadRange(ctx, planTopic, end-1, end, true, func(*plan.Record) error { return nil })
 }

@@ -50,7 +50,7 @@ type RuleFigures struct {
 	HeldAt int64  `json:"held_at_ms,omitempty"`
 	// Doubt says why the rule may not do what its author wants, or is "".
 	Doubt string `json:"doubt,omitempty"`
-	// Unmatched is set if the doubt is only that no series matches, which is normal for some rules.
+	// Unmatched is set if Doubt only says that the rule matches no series, which is normal for some rules.
 	Unmatched bool           `json:"unmatched,omitempty"`
 	Labels    []LabelFigures `json:"labels,omitempty"`
 }

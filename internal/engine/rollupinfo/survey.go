@@ -12,7 +12,7 @@ type Survey struct {
 	// Tasks is the number of tasks covered. The survey is complete when Tasks equals Partitions.
 	Tasks      int `json:"tasks"`
 	Partitions int `json:"partitions"`
-	// Time is when the oldest part was asked for, in milliseconds since the Unix epoch.
+	// Time is when the oldest of the combined task surveys was requested, in milliseconds since the Unix epoch.
 	Time   int64 `json:"time_ms"`
 	Series int64 `json:"series"`
 	// Metrics lists the metrics with the most series, largest first. More is set if the list was truncated.
@@ -42,7 +42,7 @@ type SurveyedMetric struct {
 	// Selected is the number of its series that a rule selects. Rules has some of these rules.
 	Selected int64    `json:"selected"`
 	Rules    []string `json:"rules,omitempty"`
-	// Grows is set if the metric has native histograms or delta samples.
+	// Grows is set if the metric is known to accumulate like a counter, because it has native histograms or delta samples.
 	Grows bool `json:"grows,omitempty"`
 	// Pooled counts the series that would remain without the labels that identify an instance.
 	Pooled Sketch `json:"pooled"`

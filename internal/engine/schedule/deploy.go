@@ -20,8 +20,8 @@ var ErrDeployRefused = errors.New("the deploy is refused")
 // program.
 var ErrKeylessMoved = errors.New("the rebuild has sent records without a key to other partitions")
 
-// maxCutover is how long a rebuild may take once nothing slows it down. It is less than the idle time, because the app's
-// output is paused meanwhile.
+// maxCutover is how long a rebuild may take to finish once faults and delays have stopped. The app's output is paused
+// meanwhile, so the limit is below the idle time: a rebuild that waits for idle partitions fails the run.
 const maxCutover = 10 * time.Second
 
 // rebuild is an app that recomputes some of the first app's stores.
@@ -94,7 +94,7 @@ func (w *World) Deploy(p *plan.Physical) {
 	if w.err != nil {
 		return
 	}
-	if w.oneIn(2) { // these records are beyond the cut
+	if w.oneIn(2) { // add input that the rebuild must leave for the new program
 		w.produce()
 	}
 	w.useRebuild(d)
@@ -166,7 +166,7 @@ func (w *World) completeRebuild() {
 			w.fail(fmt.Errorf("the rebuild has stalled at %+v", r.Position(w.now).Cut.Step))
 		}
 		w.Settle(0)
-		w.now = w.now.Add(time.Second / 2) // Settle has taken the other half
+		w.now = w.now.Add(time.Second / 2) // together with Settle, this makes one second
 	}
 }
 

@@ -260,7 +260,8 @@ func (k *Worker) commit() {
 type observer struct {
 	worker.Unobserved
 	world *World
-	// rebuilds is set in a rebuild, whose drops the serving program has already counted.
+	// rebuilds is set if the worker belongs to a rebuild. Its drops are ignored, because the serving program has already
+	// counted them.
 	rebuilds bool
 	// tasks lists the worker's assigned tasks, and started lists the ones that are running.
 	tasks, started []plan.TaskID

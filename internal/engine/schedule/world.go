@@ -186,8 +186,9 @@ func (w *World) Round() {
 }
 
 func (w *World) maySkipIdleTime() bool {
-	// If an upstream app is silent for the idle time, its reader may treat it as dead, and will count its later records as
-	// exceptions. The same holds for a producer whose source declares a disorder bound.
+	// Jump ahead by the idle time only if that can't change the results, or if the run expects pauses. A reader gives up
+	// on an upstream app that is silent for that long, and its later records then arrive out of order. The same holds for
+	// a producer whose source declares a disorder bound.
 	sorts := slices.ContainsFunc(w.apps[0].sources, func(s plan.Source) bool { return s.DisorderMS > 0 })
 	toleratesSilence := len(w.apps) == 1 && (!sorts || w.opts.Pace == Backlog)
 	return toleratesSilence || w.opts.Pace == Paused

@@ -47,7 +47,7 @@ func Compare(old, new Shape, renamed bool) []Change {
 type comparison struct {
 	old, new Shape
 	renamed  bool
-	seen     map[[2]string]bool // pairs of structs
+	seen     map[[2]string]bool // struct pairs already compared, to stop recursion
 	found    []Change
 	// sealed is set within an encrypted value.
 	sealed bool

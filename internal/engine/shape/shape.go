@@ -68,7 +68,7 @@ func formatOf(serde string) string {
 // field. It then records both the Go name and the JSON name.
 func Of(t reflect.Type, serde string) Shape {
 	d := newDescriber(serde)
-	s := Shape{Type: strings.TrimLeft(d.describe(t), "*"), JSON: d.format == "json"} // a serde never gets nil
+	s := Shape{Type: strings.TrimLeft(d.describe(t), "*"), JSON: d.format == "json"} // an outer pointer doesn't matter, because a serde never sees nil
 	if len(d.structs) > 0 {
 		s.Structs = d.structs
 	} else if !s.JSON {
@@ -81,7 +81,7 @@ type describer struct {
 	format  string
 	structs map[string][]Field
 	names   map[any]string        // of the structs, by their reflect.Type or protoreflect.FullName
-	open    map[reflect.Type]bool // the types other than structs that are being described
+	open    map[reflect.Type]bool // non-struct types being described, to detect recursion
 	decodes bool                  // describe how values are decoded, ignoring how they are encoded
 }
 
@@ -97,7 +97,7 @@ func (d *describer) describe(t reflect.Type) string {
 	if strings.HasPrefix(d.format, "proto") && !strings.Contains(d.format, "json") && implements[proto.Message](t) {
 		return d.message(reflect.New(t).Interface().(proto.Message).ProtoReflect().Descriptor())
 	}
-	if t.Kind() == reflect.Struct && t.NumField() > 0 && t.Field(0).Tag.Get("leat") == "sealed" { // a [0]*T, see personal.Data
+	if t.Kind() == reflect.Struct && t.NumField() > 0 && t.Field(0).Tag.Get("leat") == "sealed" { // personal.Data[T] exposes T through a field of type [0]*T
 		outer := d.format
 		defer func() { d.format = outer }()
 		d.format = "json"

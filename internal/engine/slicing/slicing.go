@@ -36,7 +36,8 @@ func SplitKey(storeKey []byte) (first, last int64, key []byte, ok bool) {
 }
 
 // RetainedKey returns the key of the row that records the oldest window whose slices are all still stored. That
-// window can't be derived from the clock row, because a deploy may have increased the retention.
+// window can't be computed from the store's event time and retention, because a deploy may have increased the
+// retention.
 func RetainedKey() []byte { return statekey.WindowKey(nil, -1, []byte{'r'}) }
 
 // Step returns the minimum distance between window starts, in milliseconds.
@@ -75,7 +76,7 @@ func (s *Store) Retained(rows state.Reader) (int64, error) {
 	var first int64
 	err := rows.Scan(statekey.WindowKey(nil, -1, nil), nil, false, func(key, row []byte) bool {
 		time, _, _ := statekey.SplitWindowKey(row)
-		if len(key) == statekey.WindowStartSize { // the clock row
+		if len(key) == statekey.WindowStartSize { // the row that holds the store's event time
 			time -= s.retention - 1
 		}
 		first = max(first, time)

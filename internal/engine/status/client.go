@@ -46,7 +46,7 @@ func CredentialsFrom(getenv func(string) string) Credentials {
 type Client struct {
 	token  string
 	http   http.Client
-	memory *semaphore.Weighted // see Lease
+	memory *semaphore.Weighted // limits the memory held by decoded responses, see Lease
 }
 
 const (

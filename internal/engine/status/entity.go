@@ -242,7 +242,7 @@ func ParsePending(key string, value []byte) Pending {
 	if err := json.Unmarshal(value, &row); err != nil {
 		row.Error = "its row is damaged: " + err.Error()
 	}
-	if _, cause, found := strings.Cut(row.Error, fmt.Sprintf(" for key %.100q: ", key)); found { // the other fields name the message
+	if _, cause, found := strings.Cut(row.Error, fmt.Sprintf(" for key %.100q: ", key)); found { // drop the prefix, which repeats the other fields
 		row.Error = cause
 	}
 	return Pending{identifier(key), row.Message.shown(), milliseconds(row.Due), milliseconds(row.Since), row.Attempts, shown(row.Error, dataBytes)}

@@ -86,7 +86,8 @@ type Operator struct {
 	HotKeys []HotKey `json:"hot_keys,omitempty"`
 	// Watermark is nil if no task has reported one.
 	Watermark *Watermark `json:"watermark,omitempty"`
-	// Feed describes the source that writes the operator's topic, without its errors. It is nil unless that source runs.
+	// Feed is the health of the external source that writes the operator's topic, with error texts removed. It is nil
+	// unless that source is running.
 	Feed *report.SourceHealth `json:"feed,omitempty"`
 	// Rollup describes the series of a metrics rollup, and is nil for other operators.
 	Rollup *rollupinfo.Figures `json:"rollup,omitempty"`

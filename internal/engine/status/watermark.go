@@ -36,7 +36,7 @@ type Holder struct {
 
 // NewWatermark returns the watermark of an operator in the task of a partition.
 func NewWatermark(w plan.OperatorWatermark, partition int32) Watermark {
-	const latest = 253402214400000 // the last day of 9999; a record can have any time, but JSON cannot
+	const latest = 253402214400000 // the last day of 9999; JSON encoding fails for later years
 	out := Watermark{Partition: partition, Writer: w.Writer, Needed: w.Needed, Idle: w.Idle}
 	if w.Time >= 0 {
 		out.Time = time.UnixMilli(min(w.Time, latest)).UTC()
@@ -73,7 +73,8 @@ func (w *Watermark) replaces(other *Watermark) bool {
 func (g *Graph) Watermark() time.Time {
 	var awaited, latest time.Time
 	for _, o := range g.Operators {
-		// Other operators can be downstream of a window, which holds their watermark back by design.
+		// Count only sources and stateful operators. A stateless operator may be downstream of a window, which holds its
+		// watermark back by design.
 		isSourceOrStateful := o.Store != "" || o.Role == prop.Source
 		switch w := o.Watermark; {
 		case w == nil || w.Time.IsZero():
@@ -125,13 +126,13 @@ type holderSearch struct {
 func (s *holderSearch) holder(operator string) (h *Holder) {
 	source := s.slowestAt(operator)
 	writer := int32(-1)
-	for range s.topics { // the graph of a process is untrusted, and can have a cycle
+	for range s.topics { // bound the search, because an untrusted graph can have a cycle
 		if source == nil || source.Watermark.Idle {
 			break
 		}
 		w := source.Watermark
 		h = &Holder{s.topics[source.Name], w.Partition, w.Behind}
-		if writer >= 0 && writer != w.Partition { // the slowest partition is idle, which only the reader knows
+		if writer >= 0 && writer != w.Partition { // the downstream task knows better: it has skipped w.Partition as idle
 			h.Partition = writer
 			h.Behind = false
 		}
@@ -157,7 +158,7 @@ func (s *holderSearch) slowestBefore(operator string) *Operator {
 	if known {
 		return slowest
 	}
-	s.before[operator] = nil // ends a cycle
+	s.before[operator] = nil // mark as visited, in case the graph has a cycle
 	for _, input := range s.inputs[operator] {
 		if o := s.slowestAt(input); o != nil && (slowest == nil || o.Watermark.replaces(slowest.Watermark)) {
 			slowest = o

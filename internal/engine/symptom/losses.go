@@ -5,8 +5,8 @@ import "time"
 const (
 	// fewestLost is the minimum number of lost records to report. Anything less could be just a few bad records.
 	fewestLost = 20
-	// The problem begins when an operator keeps at most one record in keptAtMost. It ends when the operator keeps more
-	// than one in recovered. The gap prevents flapping.
+	// The problem begins when an operator keeps at most 1 record in 10 (keptAtMost). It ends when the operator keeps more
+	// than 1 in 2 (recovered). The gap prevents flapping.
 	keptAtMost, recovered = 10, 2
 )
 

@@ -19,7 +19,7 @@ type queue struct {
 	// are being held back for ordering.
 	backlog *Partition
 	excused bool
-	// task is set if this is the queue of the task itself.
+	// task is set if the queue tracks whether a task's worker is running it at all. It is used to take a stack trace.
 	task *Task
 }
 
@@ -73,7 +73,8 @@ type trend []sample
 
 type sample struct {
 	end, lag int64
-	// excused says, for each scale, whether the backlog had a good reason to grow.
+	// excused marks a sample in which backlog growth is expected and shouldn't be reported. It has one entry for short
+	// periods and one for long periods.
 	excused [len(scales)]bool
 }
 
@@ -86,8 +87,8 @@ func (t *trend) add(s sample) {
 	}
 }
 
-// old reports whether the backlog has records that are older than the patience. The lag of a busy app also grows whenever its load
-// rises, but its records are never old.
+// old reports whether the backlog has records that have waited longer than Limits.Patience. This tells an overloaded
+// app from a merely busy one, whose lag also grows with the load but whose records never wait long.
 func (t trend) old() bool {
 	return len(t) > shortPeriod && t[len(t)-1].done() < t[len(t)-1-shortPeriod].end
 }

@@ -50,7 +50,7 @@ const offsetsLast = 10 * time.Second
 
 // Limits say how long work may wait.
 type Limits struct {
-	// Patience is usually [DefaultPatience].
+	// Patience is how long work may wait without any progress before it is reported. It is usually [DefaultPatience].
 	Patience time.Duration
 	// Commit, Session and Idle are the configured commit interval, session timeout and idle timeout. Waits of these
 	// lengths are expected.
@@ -71,7 +71,8 @@ type Stalls struct {
 	catchesUp [len(scales)]bool
 	arrivals  map[Stall]arrival
 
-	// inputs has the topics that other programs write. forTransactions is how much longer work may wait because of their transactions.
+	// inputs lists the topics that other programs write. An open transaction there blocks readers, so forTransactions is
+	// added to the time that work may wait.
 	inputs          []string
 	transactions    transactions
 	forTransactions time.Duration
@@ -97,7 +98,7 @@ func NewStalls(p *plan.Physical, limits Limits) *Stalls {
 			s.longestWindow = max(s.longestWindow, reach(&o))
 		}
 	}
-	s.limits.Idle = min(s.limits.Idle, year*time.Millisecond) // sums must not overflow
+	s.limits.Idle = min(s.limits.Idle, year*time.Millisecond) // cap it, so that adding to it can't overflow
 	return s
 }
 
@@ -106,7 +107,8 @@ func (s *Stalls) Interval() time.Duration { return s.limits.Patience / 30 }
 
 // Observe takes the state of the process, and returns its stalls.
 func (s *Stalls) Observe(now time.Time, p *Process) (stalls []Stall) {
-	// If the whole process was suspended, its work has had no chance to advance.
+	// Cap the elapsed time. If the whole process was suspended, its work had no chance to advance, and must not count as
+	// stuck.
 	elapsed := min(now.Sub(s.observed), s.limits.Patience/6)
 	samples := now.Sub(s.sampled) >= s.limits.Patience/shortPeriod
 	s.observed = now
@@ -139,9 +141,9 @@ func (s *Stalls) Observe(now time.Time, p *Process) (stalls []Stall) {
 				h.explainHang(&q, s.limits.Patience)
 			}
 			stalls = append(stalls, q.Stall)
-			explained[q.Task] = q.Place == InFailure || q.Place == InTask // the rest of the task waits for the same reason
+			explained[q.Task] = q.Place == InFailure || q.Place == InTask // don't also report the task's other queues, which share this cause
 		case q.backlog != nil && h.fallsBehind():
-			samples := periods * scales[slices.Index(h.behind[:], true)] // over a shorter time, the backlog may not have grown
+			samples := periods * scales[slices.Index(h.behind[:], true)] // report the time span in which the growth was detected
 			earlier := h.trend[len(h.trend)-samples]
 			q.Behind = true
 			q.Why = fmt.Sprintf("the lag of partition %d is %d offsets; in the last %v, %d have arrived and %d were processed", q.partition,
@@ -232,7 +234,7 @@ func (s *Stalls) queuesOf(now time.Time, p *Process) []queue {
 	if p.Joining {
 		own.Why = withError("it has not received its tasks from the group", p.Offsets.Err)
 	}
-	if p.Joining && len(queues) > 0 { // it loads its global tables first
+	if p.Joining && len(queues) > 0 { // a process loads its global tables before it joins
 		own.patience += s.forTransactions
 	}
 	queues = append(queues, own)
@@ -311,7 +313,7 @@ func (s *Stalls) failingPatience() time.Duration { return s.limits.Patience / 6 
 
 func (s *Stalls) ofFailure(now time.Time, t *Task, offsets *Offsets) queue {
 	q := queue{Stall: Stall{Place: InFailure, Task: t.ID}, moves: offsets.done(t), patience: s.failingPatience()}
-	if f := t.Failure; f != nil { // the worker remembers a failure for a while after the task has continued
+	if f := t.Failure; f != nil { // the failure may be stale, so count it only until shortly after its retry
 		q.waits = now.Before(f.RetryAt.Add(s.failingPatience() / 2))
 		q.Why = f.Error
 	}
@@ -329,7 +331,7 @@ func (s *Stalls) ofWorker(t *Task) queue {
 	case incomplete >= 0:
 		r := t.Restores[incomplete]
 		why = fmt.Sprintf("waits for the changelog of store %q after %d of %d offsets: look for an open transaction or a partition without a leader", r.Store, r.Restored, r.Total)
-	case len(t.Restores) > 0: // this step reports no progress, and takes minutes for a large store
+	case len(t.Restores) > 0: // writing to disk reports no progress, and takes minutes for a large store
 		why = "is writing its restored stores to disk"
 		q.patience = 20 * s.limits.Patience
 	default:
@@ -348,7 +350,7 @@ func (s *Stalls) ofCalls(t *Task) (queues []queue) {
 		q := queue{Stall: Stall{Place: InCalls, Subject: c.Operator, Task: t.ID}, waits: true, moves: c.Oldest, patience: s.limits.Patience}
 		q.Why = withError(fmt.Sprintf("task %s keeps retrying a call", t.ID), c.Err)
 		if c.Err == "" {
-			q.patience = max(c.Timeout, q.patience+c.Timeout) // the sum can overflow
+			q.patience = max(c.Timeout, q.patience+c.Timeout) // max guards against overflow
 			q.Why = fmt.Sprintf("a call of task %s ignores its timeout of %v: return when the context ends", t.ID, c.Timeout)
 		}
 		queues = append(queues, q)
@@ -391,7 +393,7 @@ func (s *Stalls) ofInput(t *Task, in Input, offsets Partition, done, everything 
 		if standing.Awaits != "" {
 			why += ", because topic " + standing.Awaits + " may still receive earlier ones"
 		}
-	default: // another input can have the earlier records
+	default: // the task may be busy with earlier records from another input
 		q.others = done
 		why = fmt.Sprintf("has fetched the records of partition %d from offset %d on, but is making no progress with them", t.ID.Partition, offsets.Done())
 	}

@@ -61,7 +61,7 @@ func (t *transactions) observe(now time.Time, elapsed time.Duration, offsets map
 	}
 	t.open = open
 	learned := min(2*t.longest, longestTransaction*t.patience)
-	if t.longest < t.patience/3 { // an idle app measures offsets so rarely that any transaction can appear to last this long
+	if t.longest < t.patience/3 { // too short to trust, because an idle app measures offsets only every few seconds
 		learned = 0
 	}
 	return max(learned, min(oldest, usualTransaction*t.patience))

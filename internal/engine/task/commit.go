@@ -26,7 +26,7 @@ type Offset struct {
 // not, the next commit will include the offset even without new records, so that a later run can't start elsewhere.
 func (t *Task) Begin(source int, offset int64, committed bool, saved checkpoint.Checkpoint) {
 	hasWatermarks := len(saved.Task.Promises) > 0 || saved.Input.Writers != nil
-	if hasWatermarks && saved.Task.Graces != t.cfg.Sub.Graces { // they were computed with other grace periods
+	if hasWatermarks && saved.Task.Graces != t.cfg.Sub.Graces { // watermarks computed with other grace periods are invalid
 		saved.Task.Promises = nil
 		saved.Input.Writers = nil
 		t.markDirty()
@@ -52,12 +52,13 @@ func (t *Task) Begin(source int, offset int64, committed bool, saved checkpoint.
 	if t.drain.active || t.cfg.Cut != nil {
 		t.drain.wanted = max(t.drain.wanted, saved.Work.WantedHorizon)
 	}
-	if s.postponed == checkpoint.UntilNextProgram { // this program may be able to read the record
+	if s.postponed == checkpoint.UntilNextProgram { // the previous program couldn't read the next record, but this one may
 		s.postponed = 0
 		t.markDirty()
 	}
 
-	// Other tasks wait on these fields, and a deploy may have changed them. So commit even if no record arrives.
+	// Other tasks wait on Reached, Seen and CallingSince, and a deploy may have changed them. So commit even if no record
+	// arrives.
 	current := s.input.save()
 	timesChanged := current.Reached != saved.Input.Reached || current.Seen != saved.Input.Seen
 	if !committed || timesChanged || saved.Work.CallingSince != 0 {
@@ -185,7 +186,8 @@ func (t *Task) saveSource(s *source, taskWide checkpoint.Task) Offset {
 	return offset
 }
 
-// maxSavedPath limits the size of the latest turn in a checkpoint. Cutting a path only makes the turn slightly earlier.
+// maxSavedPath limits the length of LatestTurn.Path in a checkpoint. Truncating the path is safe, because it only
+// makes the turn sort slightly earlier.
 const maxSavedPath = 300
 
 // latestTurnToSave returns the turn before which the task's next run will count an ordered record as out of order.
@@ -203,7 +205,8 @@ func (t *Task) latestTurnToSave() plan.Turn {
 		// task ordered. Count 6 must not sort before count 5, so the whole millisecond counts as passed.
 		return plan.Turn{Time: time, Rank: plan.LastRank, Partition: math.MaxInt32}
 	}
-	// Unordered sources can push the stream time far ahead of the ordered ones.
+	// Unordered sources can push the stream time far ahead of the ordered ones. Saving that time would make the next run
+	// count ordered records as out of order.
 	streamTimeMisleads := hasOrdered && hasUnordered
 	if time > turn.Time && !streamTimeMisleads {
 		return plan.Turn{Time: time}
@@ -261,7 +264,7 @@ func (t *Task) Rewind(outputs []Output, isolating bool) error {
 		store.Abort()
 	}
 	t.cfg.Spill.Clear()
-	t.dirty = t.drain.active // a drain must announce again what it postpones
+	t.dirty = t.drain.active // a draining task must commit again which input it leaves unread
 	for _, s := range t.merge.sources {
 		s.reopen()
 		if !s.hasCommit || s.committed.Work.WantedHorizon < t.drain.wanted {

@@ -34,8 +34,8 @@ type Config struct {
 	Deployment *plan.Deployment
 	// Drain is set if the app drains. The task then processes its inputs only up to [plan.Progress.Horizon].
 	Drain bool
-	// Cut is nil unless the task belongs to a rebuild. It returns the latest cut, or nil before the first one is known.
-	// The owner must not add input records from [Task.ReadLimit] on.
+	// Cut is nil unless the task belongs to a rebuild. It returns the position that the rebuild must reach, or nil if
+	// that isn't known yet. The owner must not add input records at or beyond [Task.ReadLimit].
 	Cut func() *Cut
 	// Replay is set if the input is recorded, see [plan.AgentContext].
 	Replay bool
@@ -45,19 +45,19 @@ type Config struct {
 	PartitionOf func(key []byte, n int32) int32
 	// WallTime returns the current time in milliseconds since the epoch.
 	WallTime func() int64
-	// Progress returns what the latest offset snapshot proves about the sub-topology. If Progress is nil, no partition
-	// becomes idle and no proof ends a wait.
+	// Progress returns what the latest offset snapshot shows about the sub-topology. If Progress is nil, no partition
+	// becomes idle, and ordered records wait for a quiet source indefinitely.
 	Progress func() plan.Progress
 	// Sparing limits how often the task publishes watermarks.
 	Sparing Sparing
-	// Hurry is called while records wait for a proof of order, see [plan.InputProgress]. The owner then reads a snapshot
-	// more often. It can be nil.
+	// Hurry asks the owner to take offset snapshots more often. It is called while records wait for a snapshot to show
+	// that no earlier ones are coming; see [plan.InputProgress]. It can be nil.
 	Hurry func()
 	// SortBytes limits the memory for sorting each source, or is 0 for no limit. Further records go to Spill, which
 	// defaults to a [MemorySpill].
 	SortBytes int
 	Spill     Spill
-	// OutOfOrder is called for each ordered record that is processed after its turn. It can be nil.
+	// OutOfOrder is called for each record from an ordered source that is processed after a later record. It can be nil.
 	OutOfOrder func(topic string)
 	// CacheBytes is the size of the write-back caches of all operators together.
 	CacheBytes int

@@ -15,9 +15,11 @@ import (
 // to the end of the backlog. progress.Snapshot.Draining computes the horizon from the tasks' checkpoints.
 type drain struct {
 	active bool
-	// horizon is the time of the first turn that is not processed. It only grows.
+	// horizon is the event time at which the drain stops: later input, and input at that time, is left for the next run.
+	// It only grows.
 	horizon int64
-	// wanted is the greatest horizon that this task has asked for. A rebuild uses it to extend its head start.
+	// wanted is the greatest horizon that this task has asked for. In a rebuild, it asks all tasks to read further past
+	// the serving program's offsets; see head_start.go.
 	wanted int64
 }
 
@@ -34,7 +36,7 @@ func (t *Task) BeginDrain() {
 	t.drain.active = true
 	t.merge.draining = true
 	for _, s := range t.sources {
-		// The checkpoint may be from an interrupted drain. Withdrawing its request would move the app's horizon back.
+		// Keep any horizon that an interrupted drain has requested. Dropping the request would move the app's horizon back.
 		t.drain.wanted = max(t.drain.wanted, s.committed.Work.WantedHorizon)
 	}
 }
@@ -52,9 +54,9 @@ func (d *drain) leavesUnread(spec *plan.Source) bool {
 	return d.horizon == closedHorizon || !spec.Timed
 }
 
-// awaitHorizon implements postponeHead for a record in flight, which the drain must finish. If the record needs order
-// and is beyond the horizon, it asks for a later horizon. Asking for the upstream watermark at once saves a round trip
-// for each further record.
+// awaitHorizon reports whether a record in flight must wait until the drain's horizon has passed the record's time.
+// Only ordered records wait. The drain must finish them, so awaitHorizon also requests a later horizon. The request
+// extends to upstreamWatermark, so that the following records don't each need their own.
 func (p *partition) awaitHorizon(time, upstreamWatermark int64) bool {
 	isWithin := p.drain.horizon != closedHorizon && time < p.drain.horizon
 	if isWithin || !p.spec.Ordered {

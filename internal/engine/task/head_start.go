@@ -15,7 +15,8 @@ type HeadStartLimit struct {
 	Available []int64
 }
 
-// readAheadState is what a source knows about the records beyond those that it has received.
+// readAheadState describes the fetched records that the worker withholds from a source during a rebuild, because they
+// are beyond [Task.ReadLimit].
 type readAheadState struct {
 	// nextTime is the turn time of the first record that the owner holds back. It is valid if hasNext is set.
 	nextTime int64
@@ -44,8 +45,8 @@ func (s *source) requiredOffset() int64 {
 	return max(s.cut.readUntil(), s.committed.Input.ReadUntil())
 }
 
-// hasConfirmedCut reports whether the source has completed a step towards the current cut. Other tasks then rely on it
-// to read nothing more.
+// hasConfirmedCut reports whether the source has declared that it has reached the rebuild's current target. Other
+// tasks then rely on it to read nothing more until the target moves.
 func (s *source) hasConfirmedCut() bool { return s.step.Cut >= s.cut.number }
 
 // endOfHeadStart returns the offset of the first fetched record whose turn is after the head start, or noLimit.
@@ -63,15 +64,16 @@ func (s *source) endOfHeadStart(fetched []plan.Record) int64 {
 		}
 		if time.Time > max(s.cut.headStart.Time, s.ahead.wanted) {
 			s.ahead.nextTime = time.Time
-			s.ahead.hasNext = i == 0 // otherwise the source receives earlier records first
+			s.ahead.hasNext = i == 0 // if i > 0, the earlier records in this chunk come next
 			return fetched[i].Offset
 		}
 	}
 	return noLimit
 }
 
-// timeAfterFirst returns the partition time after the first of some records, or false if that record can't be decoded
-// at the moment. As in a [topicInput], a jump counts unless the following record refutes it.
+// timeAfterFirst returns the partition time after records[0], or false if that record can't be decoded at the moment.
+// As in a [topicInput], a large jump in event time is accepted unless the following record goes back to the earlier
+// time.
 func (s *source) timeAfterFirst(before watermark.PartitionTime, records []plan.Record) (watermark.PartitionTime, bool) {
 	eventTime, ok := s.host.eventTime(s.index, &records[0])
 	after, doubt := before.After(eventTime, records[0].Timestamp, s.spec.Guards)
@@ -87,8 +89,8 @@ func (s *source) timeAfterFirst(before watermark.PartitionTime, records []plan.R
 	return watermark.PartitionTime{Time: after.Jump, Jump: plan.NoTime}, ok
 }
 
-// requestUntil reports whether the record that the owner holds back may precede a time. If so, it extends the head
-// start to that time.
+// requestUntil reports whether the next record beyond [Task.ReadLimit] is at or before time. If so, the task needs
+// that record first, and requestUntil raises the limit to include it.
 func (s *source) requestUntil(time int64) bool {
 	if s.ahead.nextTime > time {
 		return false
@@ -100,8 +102,9 @@ func (s *source) requestUntil(time int64) bool {
 	return true
 }
 
-// requestLaterCut reports whether a source that has finished its head start may have postponed a record from before the
-// given time. If so, it asks for a longer head start, because the source must read nothing more until the cut moves.
+// requestLaterCut reports whether a record with the given time must wait because the rebuild stopped reading this
+// source at an earlier time. The source has promised to read no further, so it asks for the whole rebuild's head
+// start to be extended.
 func (s *source) requestLaterCut(time int64) (mustWait bool) {
 	if time <= s.cut.headStart.Time {
 		return false
@@ -139,7 +142,8 @@ func (m *merge) awaitHeadStart(awaited *source, time int64) (mustWait bool) {
 	return mustWait
 }
 
-// hasHeadStartLeft reports whether a source has a head start, and has yet to process some of it.
+// hasHeadStartLeft reports whether a source that may read past the serving program's offset still has records to
+// process before its [HeadStartLimit].
 func (s *source) hasHeadStartLeft() bool {
 	if s.cut.headStart == nil || s.hasConfirmedCut() {
 		return false

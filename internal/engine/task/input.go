@@ -29,8 +29,8 @@ type input interface {
 	// readAhead reads from the buffer until the head is known. It returns the input to use from now on, which is the
 	// receiver unless the partition has turned out to need another kind.
 	readAhead() (input, error)
-	// peek returns the turn for which the head waits, or false if there is no head. To find that turn, it may
-	// decode records and ask for the next chunk.
+	// peek returns the turn at which the head should run, or false if there is no head. To find that turn, it may decode
+	// records and ask for the next chunk.
 	peek() (plan.Turn, bool)
 	// head returns the head, followed by any records that could run in one batch with it, up to limit in total.
 	head(limit int) []plan.Record
@@ -58,19 +58,21 @@ type input interface {
 type orderedInput interface {
 	input
 
-	// mayPrecede reports whether further records from the partition could give the input a head that comes before a
-	// turn. That turn is the earliest among all ordered heads, and isOwn says whether it is this input's.
+	// mayPrecede reports whether the partition could still deliver a record that must run before turn. turn belongs to
+	// the earliest head among the ordered inputs, and isOwn is set if that head is this input's.
 	mayPrecede(turn plan.Turn, isOwn bool) bool
 	// examinedUntil returns the offset up to which the input has taken records into account when it picked its head.
 	// It returns false while the input has older records to go through first.
 	examinedUntil() (int64, bool)
-	// withheld describes records that will arrive although they are in no topic yet. Its Time has no meaning.
+	// withheld describes records that are expected but aren't in any topic yet, such as the results of open windows
+	// upstream. The result's Time is unused.
 	withheld() plan.Watermark
 
-	// canBatch reports whether the records are certain to be in order if the task has no other source.
+	// canBatch reports whether a task with no other source can process the records in batches, without checking each
+	// one's order.
 	canBatch() bool
-	// turnInModel returns the turn by which the head counts as in or out of order, or false before peek has computed
-	// it. It equals the result of peek, except while a [topicInput] holds back a jump.
+	// turnInModel returns the turn that decides whether the head counts as out of order, or false before peek has
+	// computed it. It differs from peek's result only if the head's event time jumps far ahead; see [topicInput].
 	turnInModel() (plan.Turn, bool)
 	// turnOf returns the turn that stamp will give to a record, without advancing any time.
 	turnOf(r *plan.Record, eventTime int64) plan.Turn
@@ -124,7 +126,8 @@ type partition struct {
 	shift int64
 	// postponed is the time from which a drain has left the records unprocessed, or 0.
 	postponed int64
-	// cut is the zero value unless the task belongs to a rebuild. step is the last step towards it that is complete.
+	// cut is how far a rebuild must read this partition, and step is its progress toward that position. Both are zero
+	// outside a rebuild.
 	cut  partitionCut
 	step checkpoint.Step
 	// times has statistics for diagnosis. No result depends on them.

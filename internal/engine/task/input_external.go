@@ -52,7 +52,8 @@ func (e *externalPartition) wantsChunk() bool {
 	return e.loadedUntil != awaitingEnd && e.buffer.wantsChunk()
 }
 
-// learnLoadedUntil fixes which records are loaded first, unless that is already known.
+// learnLoadedUntil sets loadedUntil to the partition's end offset in the first snapshot that has one. The records
+// below that offset are processed before all other input.
 func (e *externalPartition) learnLoadedUntil(p *plan.InputProgress) {
 	if e.loadedUntil != awaitingEnd {
 		return

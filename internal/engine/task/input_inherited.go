@@ -69,16 +69,18 @@ func (in *inheritedInput) follow(time int64) bool { return in.own.follow(time) }
 
 func (in *inheritedInput) greatestSeen() int64 { return in.own.greatestSeen() }
 
-// postponeHead treats inherited records as in flight, because the watermark can't advance until all are processed.
+// postponeHead makes a drain finish the inherited records instead of postponing them, because the watermark can't
+// advance until all are processed.
 func (in *inheritedInput) postponeHead(time int64) bool {
 	return in.drain.leavesUnread(in.spec) || in.awaitHorizon(time, plan.NoTime)
 }
 
-// ancestorInput reads one inherited leg of a [checkpoint.Lineage].
+// ancestorInput reads a task's older events from a partition that held its keys before a rescale. Each such offset
+// range is a leg of the [checkpoint.Lineage].
 //
 // An entity's events have a single producer, which is stopped for the rescale, so each leg is later than the previous
-// one. Unlike an [inheritedInput], the task can therefore keep one time for all legs. It closes windows while it reads
-// years of inherited events, and a drain can postpone them like any other input.
+// one. Unlike an [inheritedInput], the task can therefore keep one time for all legs. It closes windows while it
+// reads years of inherited events, and a drain can postpone them like any other input.
 type ancestorInput struct{ *topicInput }
 
 func openAncestor(p *partition, saved *checkpoint.Input) ancestorInput {
@@ -131,7 +133,8 @@ func (t *Task) ownPrefix(s *source, records []plan.Record) []plan.Record {
 		if heir == s.number {
 			continue
 		}
-		// A misplaced record that is not shared starts the next batch, so that it is reported only when it is about to run.
+		// This record's key belongs to another task. If that task reads the record too, stop before it. Otherwise this task
+		// must process it, with a warning. Wait until it is first in a batch, so that the warning isn't repeated.
 		if i > 0 || s.isShared(r.Offset) {
 			return records[:i]
 		}
@@ -157,7 +160,7 @@ func (t *Task) skipHead(s *source) error {
 	head := s.input.head(1)
 	eventTime, ok := t.eventTime(s.index, &head[0])
 	if !ok {
-		_, err := t.processor.Process(s.index, head) // only returns the error
+		_, err := t.processor.Process(s.index, head) // processes nothing, and returns the decoding error
 		return err
 	}
 	s.input.stamp(&head[0], eventTime)

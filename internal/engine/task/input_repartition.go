@@ -39,7 +39,8 @@ type writersUpdate struct {
 func openRepartition(p *partition, saved *checkpoint.Input) input {
 	writers := plan.Writers{Watermark: saved.Applied(), Greatest: plan.NoTime, Slowest: noWriter}
 	clock := &writersClock{partition: p, writers: writers}
-	// A deploy may have removed the need for order. The saved sorter still says which records are already processed.
+	// Use a sorter if the checkpoint has one, even if a deploy has removed the need for order. Only the sorter knows
+	// which records are already processed.
 	if p.spec.Ordered || saved.Sorter != nil {
 		return &sortingRepartitionInput{clock, openSortedQueue(p, saved.Sorter)}
 	}
@@ -91,7 +92,7 @@ func (c *writersClock) tryApply(update writersUpdate) bool {
 	if c.buffer.offset() < update.from && !mutant.Is(mutant.WatermarkBeforeRecords) {
 		return false
 	}
-	// Another process or an earlier run may already have advanced the watermark past idle writers.
+	// Never move the watermark back. Another process or an earlier run may already have advanced it past idle writers.
 	update.writers.Time = max(update.writers.Time, c.writers.Time)
 	c.writers = update.writers
 	c.pending = nil

@@ -41,8 +41,8 @@ type headState uint8
 
 const (
 	unexamined    headState = iota
-	ordinary                // no jump, or a refuted one
-	undecidedJump           // the following record is missing
+	ordinary                // no jump in time, or one that the following record contradicts
+	undecidedJump           // a jump in time, and the following record isn't fetched yet
 	confirmedJump
 )
 
@@ -80,7 +80,8 @@ func (in *topicInput) readAhead() (input, error) {
 	return in, nil
 }
 
-// isUnsorted reports whether a record needs an [unsortedClock]. A rescale makes sure that shared records don't.
+// isUnsorted reports whether a record needs an [unsortedClock]. Records that several tasks read after a rescale never
+// do, because the rescale checks that beforehand.
 func (in *topicInput) isUnsorted(r *plan.Record) bool {
 	return in.spec.Sorts(r) && !in.isShared(r.Offset)
 }
@@ -151,15 +152,16 @@ func (in *topicInput) mayPrecede(turn plan.Turn, isOwn bool) bool {
 	case in.buffer.isEmpty():
 		return in.mayPrecedeFrom(in.time.Time, turn)
 	case in.headState == undecidedJump && !isOwn:
-		// A refutation would move the head back to the partition time. That matters only to other inputs' heads: if
-		// this head is the earliest even at the time of its jump, it runs next either way.
+		// If the following record shows that the jump came from a wrong clock, the head's turn moves back to the partition
+		// time, and may then precede another input's head. If this head is already the earliest, it runs next either way.
 		return in.mayPrecedeFrom(in.afterHead.Time, turn)
 	default:
 		return false // further records queue up behind the head
 	}
 }
 
-// examinedUntil includes an undecided jump, so that a proof can show that no record follows it.
+// examinedUntil counts a head with an undecided jump as examined. An offset snapshot can then show that no record
+// follows the head, which ends the wait for that record.
 func (in *topicInput) examinedUntil() (int64, bool) {
 	if in.buffer.retained {
 		return in.buffer.end, true
@@ -169,8 +171,9 @@ func (in *topicInput) examinedUntil() (int64, bool) {
 
 func (in *topicInput) withheld() plan.Watermark { return plan.Watermark{} }
 
-// canBatch is false after the partition has followed others, because timers may have fired that its next records
-// should have preceded. Such records have to be counted as out of order, one by one.
+// canBatch returns false if the watermark advanced past the partition time while the partition was idle. Timers may
+// then have fired that its next records should have preceded, so each record must be checked and, if necessary,
+// counted as out of order.
 func (in *topicInput) canBatch() bool { return in.followed <= in.time.Time }
 
 func (in *topicInput) head(limit int) []plan.Record {
@@ -212,7 +215,8 @@ func (in *topicInput) consume(n int) error {
 	return in.partition.consume(n)
 }
 
-// reached returns the watermark without regard to the head.
+// reached returns the time that the partition has reached through processed records or by being idle. Unlike
+// watermark, it ignores the next record's time.
 func (in *topicInput) reached() int64 { return max(in.time.Time, in.followed) }
 
 func (in *topicInput) watermark(horizon int64) plan.Watermark {
@@ -220,7 +224,8 @@ func (in *topicInput) watermark(horizon int64) plan.Watermark {
 	if in.isPostponedAt(horizon) {
 		time = max(time, horizon)
 	} else if in.headState != unexamined {
-		// Without this, a source with few records would hold back all windows until its head gets to run.
+		// Nothing earlier can follow the head, so advance to its time. Otherwise a source with few records would hold back
+		// all windows until its head runs.
 		time = max(time, min(in.afterHead.Time, horizon))
 	}
 	return plan.Watermark{Time: time}
@@ -243,8 +248,9 @@ func (in *topicInput) partitionTime() watermark.PartitionTime { return in.time }
 
 func (in *topicInput) greatestSeen() int64 { return max(in.seen, in.reached()) }
 
-// seeAhead looks at the last fetched record. Its event time counts only if it would pass the guards whatever the
-// records in between are, so it can neither be the partition's first time nor confirm a jump.
+// seeAhead raises seen to the last fetched record's event time, without decoding the records in between. Those
+// records could show that time to be wrong, so it is used only if the partition already has a time and the difference
+// isn't a jump.
 func (in *topicInput) seeAhead() {
 	records := in.buffer.records
 	if len(records) < 2 || in.headState == unexamined || in.afterHead.Time == plan.NoTime {

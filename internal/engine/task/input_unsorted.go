@@ -14,11 +14,12 @@ func openUnsorted(p *partition, saved *checkpoint.Input) input {
 	if saved.Sorter == nil {
 		return inputWithClock(clock)
 	}
-	// A deploy may have removed the need for order. The saved sorter still says which records are already processed.
-	// The input then sorts for the rest of this run, which is harmless because an unordered head never waits.
+	// Restore the sorter even if a deploy has removed the need for order, because only the sorter knows which records are
+	// already processed. The input then sorts for the rest of this run, which is harmless because an unordered head never
+	// waits.
 	in := &sortingInput{unsortedClock: clock, sortedQueue: openSortedQueue(p, saved.Sorter)}
 	in.lastPromise = saved.Unsorted.LastPromise
-	in.released.Turn.Rank = p.rank // a deploy can change the rank, and records get the new one when they are read again
+	in.released.Turn.Rank = p.rank // match the reread records, whose rank a deploy may have changed
 	if time := saved.Unsorted.OldestTime; time != plan.NoTime {
 		in.sample = &turnSample{offset: p.buffer.offset(), time: time}
 	}
@@ -52,8 +53,8 @@ func (in *stampingInput) save() checkpoint.Input {
 }
 
 func (in *stampingInput) readAhead() (input, error) {
-	// A drain must process exactly the records before its horizon, and these are mixed with later ones. The same
-	// goes for a rebuild and its cut.
+	// Switch to sorting if the task must stop at a certain event time, as in a drain or a rebuild. The records before
+	// that time are interleaved with later ones, so no offset separates them.
 	drainsToHorizon := in.drain.active && !in.drain.leavesUnread(in.spec)
 	if drainsToHorizon || in.cut.isSorted() {
 		return newSortingInput(in.unsortedClock).readAhead()
@@ -92,7 +93,8 @@ type sortingInput struct {
 	// sample is the record that was the oldest waiting one in the checkpoint, or nil. It shows whether this program
 	// really computes the same turns.
 	sample *turnSample
-	// lastPromise is the clock's promise before the last record read, and the offset from which it has applied.
+	// lastPromise is the minimum turn time that applied to the last record read, and the offset from which it applied. It
+	// is saved in checkpoints; see keepPromise.
 	lastPromise checkpoint.PromiseFrom
 }
 

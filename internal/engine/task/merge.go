@@ -100,8 +100,8 @@ func (m *merge) earliest() *source {
 		}
 		c := candidate{source: s, turn: turn, postponed: s.isBeyondCut(turn)}
 		if c.postponed && s.cut.hasEnd {
-			// This head arrived after the serving program had processed later records of other sources. They belong to
-			// the cut, which may never move again.
+			// Ignore a head that the serving program hasn't processed. That program may already have processed later records from
+			// other sources, and the rebuild would never finish if those waited for this head.
 			continue
 		}
 		if m.draining {
@@ -141,7 +141,8 @@ func (m *merge) mayRun(c *candidate) bool {
 	return true
 }
 
-// awaitEarlier reports whether a record up to a time can still reach an ordered source, and asks for it if necessary.
+// awaitEarlier reports whether an ordered source can still receive a record at or before time. If a rebuild or an
+// upstream operator is holding such a record back, it asks for the record's release.
 func (m *merge) awaitEarlier(s *source, time int64) bool {
 	if s.cut.headStart != nil && s.hasConfirmedCut() {
 		return s.requestLaterCut(time)

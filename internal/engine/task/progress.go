@@ -14,7 +14,8 @@ type snapshots struct {
 	// count is the number of snapshots so far, and pauseMS is the longest expected wait for the next one.
 	count   int64
 	pauseMS int64
-	// coveredIdleStep is set if the last snapshot had all records that the task had fetched at its last idle step.
+	// coveredIdleStep is set if the last snapshot's end offsets included everything that the task had fetched when it
+	// last skipped idle partitions. The next snapshot is then recent enough to skip them again; see [Task.stepPastIdle].
 	coveredIdleStep bool
 	// punctuationFailed is set if work triggered by a snapshot has failed, see [Task.FailedAtIdleness].
 	punctuationFailed bool
@@ -34,7 +35,7 @@ func (t *Task) followProgress() error {
 
 	if p.Horizon > t.drain.horizon {
 		t.drain.horizon = p.Horizon
-		t.merge.discardProofs() // they left out the records that were postponed until now
+		t.merge.discardProofs() // the proofs ignored records that were postponed until now
 	}
 	for i, output := range p.Outputs {
 		t.sinks[i].observe(output, t.records+t.emitted)
@@ -51,7 +52,7 @@ func (t *Task) followProgress() error {
 		return nil
 	}
 	if !t.punctuated {
-		t.punctuateSoon() // new operators have no watermarks yet, so idle steps would have no effect
+		t.punctuateSoon() // compute the new operators' watermarks, so that idle partitions can be skipped
 	}
 	t.dirty = t.dirty || t.owesWatermarks()
 	if t.stepPastIdle(&p) {
@@ -114,7 +115,8 @@ func (t *Task) stepPastIdle(p *plan.Progress) (moved bool) {
 	return moved
 }
 
-// coversIdleStep reports whether a snapshot has all records that the task had fetched at its last idle step.
+// coversIdleStep reports whether a snapshot's end offsets include everything that the task had fetched when it last
+// skipped idle partitions. If they don't, the snapshot is too old to use; see [Task.stepPastIdle].
 func (t *Task) coversIdleStep(p *plan.Progress) bool {
 	for _, s := range t.merge.sources {
 		if end, ok := s.offsetIn(p.Inputs[s.index].Ends); ok && end < s.fetchedAtIdleStep {
@@ -133,10 +135,11 @@ func (s *source) followIfIdle(p *plan.InputProgress) bool {
 	return follower.follow(min(p.Reached, s.drain.horizon))
 }
 
-// ending detects that a task's watermarks have come to rest after the app's input has ended.
+// ending detects that a task's watermarks have stopped moving after the app's input has ended.
 //
-// An idle step uses the watermarks from the previous step, so one step that moves nothing proves nothing. Two in a row
-// do, provided that all sources are idle, and that a commit has flushed the latest watermarks through the operators.
+// Each idle step ([Task.stepPastIdle]) uses the watermarks from the previous step, so they can still move after one
+// step without a change. They are final after two such steps in a row, provided that all sources are idle, and that a
+// commit has flushed the latest watermarks through the operators.
 type ending struct {
 	begun bool
 	// offsets is the sum of the read offsets at the last change, and commits is the number of commits until then.
@@ -166,7 +169,7 @@ func (t *Task) trackEnding(p *plan.Progress, moved bool) {
 
 // mayAdvance reports whether a source's watermark can still advance without new input.
 func (s *source) mayAdvance(p *plan.InputProgress) bool {
-	if s.spec.Follows { // any other partition or leader can advance it
+	if s.spec.Follows { // an idle partition advances with the topic's other partitions and Source.Leaders
 		return slices.Contains(p.Idle, false) || p.Rising
 	}
 	return s.spec.Timed && !s.spec.Redrive && !s.isIdleIn(p)

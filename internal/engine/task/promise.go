@@ -41,8 +41,9 @@ func (t *Task) promises() (all checkpoint.Promises) {
 	return all
 }
 
-// promise returns the watermark for a sink's topic. It never falls behind the committed one, although the operators of
-// a new run may have to find out again which partitions are idle.
+// promise returns the watermark to commit for a sink's topic. After a restart, the operators' watermark can be lower
+// than the committed one, until they relearn which partitions are idle. promise never returns less than the committed
+// time.
 func (t *Task) promise(sink int) plan.Watermark {
 	s := &t.sinks[sink]
 	w := t.processor.Watermark(sink)
@@ -97,8 +98,9 @@ func (t *Task) closedWindows() (closed checkpoint.ClosedWindows) {
 	return closed
 }
 
-// owesClosedWindows reports whether the task has to commit just because empty windows have closed. Only a rebuild reads
-// that, so it can wait. But if it were never committed, a rebuild that fills these windows would emit them as new.
+// owesClosedWindows reports whether the task has to commit just to record that empty windows have closed. Only
+// rebuilds need to know, so the commit can wait a few seconds. Without it, a rebuild that puts records into these
+// windows would treat them as still open, and they would be emitted as new results.
 func (t *Task) owesClosedWindows() bool {
 	return t.cfg.WallTime()-t.committedAt >= longestPause.Milliseconds() && !slices.Equal(t.closedWindows(), t.committed.Closed)
 }
@@ -117,7 +119,8 @@ func (t *Task) hasPausedEnough() bool {
 	return waited >= pause.Milliseconds() || clockWasSetBack
 }
 
-// urgencyOfPromises compares the promises with the committed ones. A later time can wait, but any other change can't.
+// urgencyOfPromises returns how soon the task must commit its output watermarks. If only their times have advanced,
+// the commit can wait for a pause. Any other change must be committed at once.
 func (t *Task) urgencyOfPromises() urgency {
 	result := withNextCommit
 	for i := range t.sinks {

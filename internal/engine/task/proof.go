@@ -19,8 +19,8 @@ func (m *merge) tryProof(s *source, time int64) bool {
 	if !m.hasDueRecord(&s.proof) || !s.hasExaminedNeeded(&s.proof) {
 		return false
 	}
-	// The remaining checks wait for things that happen when input becomes idle. At the end of a replay or at a cut, it
-	// never does.
+	// Skip the remaining checks at the end of a replay or a rebuild. They wait for input to become idle, which will never
+	// happen there.
 	if s.proof.ReplayEnded || s.hasAllBeforeCut() {
 		return true
 	}
@@ -39,15 +39,15 @@ func (m *merge) tryProof(s *source, time int64) bool {
 		return true
 	}
 
-	// An upstream operator with idle input follows the time of its leaders, which can be this task's own sources. If no
-	// leader has reached the release time, waiting would be in vain.
+	// If the upstream operator's own input is idle, only [plan.Source.Leaders] can advance its time, and they may be this
+	// task's sources. If none of them has reached the release time, the result won't be released, so don't wait for it.
 	lead := max(progress.Lead, m.publishLead(releaseTime))
 	willBeReleased := lead >= releaseTime
 	return !willBeReleased
 }
 
-// hasDueRecord reports whether any unprocessed ordered record is due according to a proof. If so, the earliest head
-// counts as due as well, because it has to run first.
+// hasDueRecord reports whether any unprocessed ordered record is below the proof's Due offset, and so has waited long
+// enough. The proof then also applies to the earliest head, which has to run before that record.
 func (m *merge) hasDueRecord(proof *plan.Progress) bool {
 	if len(proof.Inputs) == 0 {
 		return false
@@ -95,8 +95,9 @@ func (m *merge) publishLead(releaseTime int64) (lead int64) {
 	return lead
 }
 
-// offerProof gives the latest proof to each ordered source that can use it at once, or whose own proof is used up. The
-// other sources keep theirs, because a source that is always a little behind would never reach the latest one.
+// offerProof switches an ordered source to the latest proof if the source has already read up to that proof's Needed
+// offset, or if its current proof covers no more records. Other sources keep their older proof, because a source that
+// is always a little behind would never reach the latest one.
 func (m *merge) offerProof(latest *plan.Progress) {
 	for _, s := range m.ordered {
 		if s.proof.Snapshots == latest.Snapshots {

@@ -13,12 +13,12 @@ type Cut struct {
 	Inputs map[string][]checkpoint.Commit
 	// Bounds limits event time, by store and partition.
 	Bounds map[string][]plan.Bounds
-	// Step is the step that tasks should complete next. Unless Drained is set, only its number is valid, and tasks
-	// just follow the cut.
+	// Step is the step that tasks should complete next. Drained is set if the serving program has no records in flight.
+	// Until then, only Step.Cut is valid, and tasks just read up to the offsets in Inputs.
 	Step    checkpoint.Step
 	Drained bool
-	// Ends has the end offsets of the topics that will receive no further records before the cut. They leave out
-	// any head start, whose end only the task knows.
+	// Ends holds the end offsets of the topics that will receive no further records before the cut. They exclude the
+	// extra records that HeadStarts allows, because only the task knows where those end.
 	Ends map[string][]int64
 	// HeadStarts has the input topics in which tasks read beyond Inputs.
 	HeadStarts map[string]*HeadStartLimit
@@ -126,7 +126,7 @@ func (t *Task) followCut() {
 		r.cut = cut
 		partition := t.cfg.ID.Partition
 		for _, s := range t.merge.sources {
-			s.ahead.wanted = 0 // the waiting record may have had a wrong clock, and will ask again otherwise
+			s.ahead.wanted = 0 // the request may stem from a wrong timestamp; a record that still waits will repeat it
 			s.cut = cut.of(s.topic, partition)
 		}
 		for _, spec := range t.cfg.Sub.Stores {
@@ -142,7 +142,8 @@ func (t *Task) followCut() {
 	}
 }
 
-// mayRest reports whether the task has committed that it rests at the cut, and has received no record since.
+// mayRest reports whether the task has committed the rebuild's final step for the current cut, and has received no
+// record since.
 func (t *Task) mayRest() bool {
 	rest := checkpoint.Step{Cut: t.rebuild.cut.Step.Cut, Rests: true}
 	hasWork := func(s *source) bool {
@@ -158,8 +159,9 @@ func (t *Task) restIfCommitted() {
 	}
 }
 
-// owesStep reports whether a source is ready to complete the cut's step. Sources finish their head starts together,
-// because one source's records can extend the head start of another.
+// owesStep reports whether a source has read far enough to complete the rebuild's next step, but hasn't done so yet.
+// It waits until all of the task's sources have finished their head starts, because a record in one source can
+// require reading further in another.
 func (t *Task) owesStep(s *source) bool {
 	cut := t.rebuild.cut
 	if cut == nil || !cut.Drained || s.step.Includes(cut.Step) {

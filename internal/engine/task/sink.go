@@ -24,8 +24,8 @@ type sink struct {
 
 	// progress is what the last snapshot says about all of the topic's writers.
 	progress plan.OutputProgress
-	// trafficAtComplete is the number of records that the task had read and written when progress.Complete last
-	// changed. trafficAtPreviousComplete is the same for the change before.
+	// trafficAtComplete is the number of records that the task had read and written when progress.Complete last changed,
+	// and trafficAtPreviousComplete is the number at the change before. They measure recent traffic; see quietRecords.
 	trafficAtComplete         uint64
 	trafficAtPreviousComplete uint64
 }
@@ -65,7 +65,8 @@ func (c taskContext) Emit(sink int, r *plan.Record) error {
 	s := &t.sinks[sink]
 	partition := s.sticky
 	if target := s.spec.Target; target != nil && target.Order != nil {
-		// Tasks work off a backlog at different speeds, so a shared partition wouldn't be in time order.
+		// The target needs time order, so each task writes its own partition. Tasks work through a backlog at different
+		// speeds, so a shared partition wouldn't be in order.
 		partition = t.cfg.ID.Partition % s.out.Partitions()
 	} else if r.Key != nil {
 		partition = t.cfg.PartitionOf(r.Key, s.out.Partitions())

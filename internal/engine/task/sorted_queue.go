@@ -72,8 +72,8 @@ func (q *sortedQueue) readUntil() int64 { return max(q.unread.offset(), q.recove
 
 func (q *sortedQueue) hasReadAhead() bool { return q.position() < q.readUntil() }
 
-// resetIfEmpty forgets the released key when the invariant no longer needs it. Otherwise a single record from the
-// future would make all later records overdue, and so end the sorting.
+// resetIfEmpty forgets the last released key once no record is waiting. Otherwise, after a single record from the
+// future, all further records would count as overdue and bypass the sorter.
 func (q *sortedQueue) resetIfEmpty() {
 	if !q.hasReadAhead() && !q.hasOverdue() {
 		q.hasReleased = false
@@ -89,7 +89,8 @@ func (q *sortedQueue) shouldRead(leastUnread int64) bool {
 	return q.isRecovering() || leastUnread <= q.waiting.earliestTime()
 }
 
-// sortNext reads the first unread record, which has the given stamp. before is kept for [restartPoint].
+// sortNext moves the first unread record, which has the given stamp, into the sorter, unless it is overdue or already
+// processed. before is the partition's time before that record, which a checkpoint may need.
 func (q *sortedQueue) sortNext(stamp plan.Stamp, before watermark.Input) error {
 	r := &q.unread.records[0]
 	key := checkpoint.SortKey{Turn: stamp.Turn, Offset: r.Offset}

@@ -28,7 +28,8 @@ type source struct {
 	ahead readAheadState
 	// proof is the proof of order that an ordered source is using, see proof.go.
 	proof plan.Progress
-	// fetchedAtIdleStep is the buffer's end at the last idle step, see [Task.stepPastIdle].
+	// fetchedAtIdleStep is how far the source had been fetched when the task last skipped idle partitions. It is used to
+	// recognize stale snapshots; see [Task.stepPastIdle].
 	fetchedAtIdleStep int64
 	// mustRefetch is set when the source finishes an inherited partition, and cleared when the owner calls Reread.
 	mustRefetch bool

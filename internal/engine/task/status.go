@@ -49,7 +49,8 @@ func (t *Task) Watermarks(tell func(plan.OperatorWatermark)) {
 		return
 	}
 	operators.Watermarks(func(w plan.OperatorWatermark) {
-		// An empty partition that is never skipped as idle would hide the times of all other tasks forever.
+		// Don't report a missing watermark unless the partition will eventually be marked idle. The console shows the minimum
+		// over all tasks, so one empty partition would hide the other tasks' times forever.
 		skipsIdle := w.Needed && t.snapshots.needed
 		if w.Time == plan.NoTime && !skipsIdle {
 			return

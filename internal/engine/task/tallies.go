@@ -16,8 +16,9 @@ type tally struct {
 	dropped plan.Count
 }
 
-// startTallies continues the committed tallies with a new processor. If an expectation is new, the task commits even
-// without input. Otherwise every restart would begin a new wait for a topic that has never had a record.
+// startTallies resumes counting from the committed tallies. If an expectation is new, the task commits its start time
+// even without input. Otherwise each restart would reset that time, and a topic that never has a record might go
+// unreported.
 func (t *Task) startTallies() {
 	t.tallies = nil
 	for _, e := range t.cfg.Sub.Expectations {

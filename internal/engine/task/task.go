@@ -142,7 +142,7 @@ func (t *Task) Start(isolating bool) (err error) {
 	for _, s := range t.merge.sources {
 		s.buffer.emptySince = t.cfg.WallTime()
 		if !s.hasCommit && !s.spec.Redrive {
-			t.committed.Promises = nil // they were made without this partition
+			t.committed.Promises = nil // the committed watermarks don't account for this partition
 		}
 	}
 	t.startBackfills()

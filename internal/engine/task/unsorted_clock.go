@@ -107,9 +107,9 @@ func (c *unsortedClock) read(r *plan.Record, eventTime int64, isNew bool) (plan.
 	return stamp, after
 }
 
-// delayEarlyRecord moves a handed-over record to the turn of its timestamp, see [plan.Source.Meets]. Records that end
-// up with the same time keep the order that they had in the writer. If the writer has promised a sequence, the record
-// can't be moved, and is reported instead.
+// delayEarlyRecord orders a record that the writing app has held back by its timestamp, rather than by its earlier
+// handover time; see [plan.Source.Meets]. Records that end up with the same time keep the writer's order. A record
+// marked InSequence can't be moved, and is reported instead.
 func delayEarlyRecord(reading *watermark.Reading, h *plan.Handover, timestamp int64) {
 	writerTime := uint64(h.Time + 1) // never negative, even for plan.NoTime
 	h.Order = append(plan.AppendStep(nil, writerTime), h.Order...)
@@ -135,8 +135,8 @@ func (c *unsortedClock) reportProblems(r *plan.Record, eventTime int64, reading 
 // leastUnread returns the least time that the turns of unread records are expected to have.
 func (c *unsortedClock) leastUnread() int64 { return max(c.time.Promise, c.floor) }
 
-// expectsStragglers reports whether records from before the partition time are still likely, even if none is on its way
-// now. No proof of order ends the wait for them. Only idleness does.
+// expectsStragglers reports whether records from before the partition time are still likely to be written. If so,
+// having read to the end of the partition isn't enough: ordered records must wait until it is idle.
 func (c *unsortedClock) expectsStragglers() bool {
 	if c.idle {
 		return false

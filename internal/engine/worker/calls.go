@@ -13,8 +13,9 @@ type calls struct {
 	// queued holds the calls to start in the task's next time slice, so a paused task starts no calls.
 	queued   []plan.Call
 	returned []callResult
-	// successors has the calls in flight that had to wait for another call of their operator, because they have the same
-	// key or because of the concurrency limit. Each commit clears the set, so a call that hangs delays only one commit.
+	// successors holds the calls in flight that had to wait for an earlier call, because of a shared key or the
+	// concurrency limit. They indicate a backlog, for which the worker postpones commits; see pace.go. Each commit clears
+	// the set, so a call that hangs delays only one commit.
 	successors map[plan.Work]bool
 }
 
@@ -47,8 +48,8 @@ func (t *Task) discardCalls() {
 	}
 	for id, l := range t.lasting {
 		l.heir = nil
-		// A finished call that nobody has claimed since the last rewind is obsolete. A call still waiting for a slot has no
-		// progress to lose.
+		// Drop two kinds of lasting call: a finished one that nobody has claimed since the last rewind, which is obsolete,
+		// and one still waiting for a slot, which has no progress to lose.
 		if l.returned || l.slot.IsWaiting() {
 			l.cancel()
 			delete(t.lasting, id)

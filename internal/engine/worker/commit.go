@@ -105,7 +105,8 @@ func (w *Worker) commit(ctx context.Context) error {
 	return w.checkpointStores()
 }
 
-// prepareToStop makes the next commit include what tasks would otherwise commit only after a pause.
+// prepareToStop makes the next commit record which windows have closed. If the windows were empty, tasks would
+// otherwise put that off for a few seconds.
 func (w *Worker) prepareToStop() {
 	for _, t := range w.tasks {
 		if t.Running() {

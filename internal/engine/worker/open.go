@@ -113,7 +113,7 @@ func (t *Task) lookUp(ctx context.Context) (err error) {
 // closeAll closes stores that no operator has written to.
 func closeAll(stores []*changelog.Store) {
 	for _, s := range stores {
-		_ = s.Close() // the next opening verifies the store
+		_ = s.Close() // safe to ignore: the store is verified when it is next opened
 	}
 }
 
@@ -198,7 +198,8 @@ var errDiverged = errors.New("the changelog no longer has the last record of the
 // changelog's first offset, or 0.
 func (c *Config) checkCopy(ctx context.Context, id plan.TaskID, spec state.Spec, s *changelog.Store, start int64) error {
 	last := s.Last()
-	// If the store's last record was deleted from the changelog, a restore could not bring its rows back.
+	// Skip the check if the changelog has lost its records up to the store's last one. The local store is then the only
+	// copy of those rows, and must not be discarded.
 	unrestorable := last.Offset < start && !spec.Kind.Expires()
 	if c.Holds == nil || last.Fingerprint == 0 || unrestorable {
 		return nil

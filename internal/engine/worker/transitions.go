@@ -264,8 +264,8 @@ func (w *Worker) rewind() {
 	}
 }
 
-// settle ends the tasks' and the worker's recovery states once they expire. Everything is committed, so replacing the
-// operators repeats nothing.
+// settle ends the tasks' and the worker's recovery states once they expire. That can require a rewind, so call it
+// right after a commit, when there is no work to lose.
 func (w *Worker) settle() error {
 	isolates := false
 	for _, t := range w.tasks {

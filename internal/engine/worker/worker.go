@@ -22,8 +22,8 @@ const (
 	punctuateInterval = time.Second
 	// sampleInterval is the time between two calls of Observer.Sample.
 	sampleInterval = 200 * time.Millisecond
-	// A worker with more than fewTasks tasks measures the unchanged ones only once per measureAllInterval, which is
-	// slightly shorter than an idle worker's sleep.
+	// A worker with more than fewTasks tasks measures the unchanged ones only once per measureAllInterval. The interval
+	// is slightly shorter than an idle worker's sleep, so that each wake-up measures them.
 	fewTasks           = 16
 	measureAllInterval = punctuateInterval * 9 / 10
 )
