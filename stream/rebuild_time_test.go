@@ -300,6 +300,26 @@ func TestLookupsInACompactedTableAreNotReplayed(t *testing.T) {
 	r.expect(r.events, "00:00=1 01:00=2")
 }
 
+// Compaction has left only a row that is newer than the first orders. They must still find their customer.
+func TestFromRetainedJoinsAgainstCurrentRows(t *testing.T) {
+	r := newRebuilding(t)
+	customers := r.topicWith("customers", 2, map[string]string{"cleanup.policy": "compact"})
+	program := func(version topology.VersionOption) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			known := from(r.in).Repartition("by-customer").JoinTable(from(customers).ToTable("customers"), concatenate)
+			known.GroupByKey().Reduce("all", concatenate, version).To(textTopic(r.rows))
+		})
+	}
+	r.produce(customers, row("k", "Oslo", minute(30)))
+	r.produce(r.in, row("k", "1", minute(1)), row("k", "2", minute(2)), row("k", "3", minute(40)))
+	r.run(program(topology.Version(1)))
+
+	r.produce(customers, row("k", "Rome", minute(60)))
+	r.produce(r.in, row("k", "4", minute(50)), row("k", "5", minute(70)))
+	r.run(program(topology.Version(2).FromRetained()))
+	r.awaitRows(r.rows, map[string]string{"k": "1Oslo2Oslo3Oslo4Oslo5Rome"})
+}
+
 func TestWindowsStartOverWithANewInput(t *testing.T) {
 	r := newRebuilding(t)
 	r.eachMinute(0, 130)

@@ -21,8 +21,9 @@ type VersionOption interface {
 	// FromNow affects only the deploy that adds the store or raises the version to this number.
 	FromNow() VersionOption
 	// FromRetained rebuilds the stores from whatever input is still retained. An all-time count will then include only
-	// the retained records. Lookups in a compacted table will find only its current rows, each valid from its own
-	// timestamp onward.
+	// the retained records. If a stream looks up a table from a compacted topic, all of its past records will join against
+	// the table's current rows. The exceptions are versioned tables, tables with a time-to-live, and topics that the
+	// rebuild also aggregates as a stream. Their rows match only records that are newer than the row.
 	//
 	// FromRetained affects only the deploy that adds the store or raises the version to this number.
 	FromRetained() VersionOption

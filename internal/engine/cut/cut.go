@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/engine/task"
+	"github.com/leatlog/leat/internal/engine/watermark"
 )
 
 // Rebuild describes a rebuild and the program that it follows. It is immutable.
@@ -22,6 +23,8 @@ type Rebuild struct {
 	inputs       []string
 	// adopted has the stores that the app will take over.
 	adopted []string
+	// loadFirst lists the inputs whose current rows precede all other input.
+	loadFirst []string
 	// merged holds the groups of input topics whose partitions are merged by event time. The rebuild reads each group up
 	// to a common time; see "The head start" in the package comment. It is nil if the deploy doesn't allow a head start.
 	merged [][]string
@@ -74,10 +77,22 @@ func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, id
 		}
 	}
 	r.adopted = pending.Stores
+	r.loadFirst = pending.LoadFirst
 	if pending.AllowsHeadStart {
 		r.merged = r.mergedInputs()
 	}
 	return r
+}
+
+// FirstCheckpoint returns the checkpoint with which the rebuild starts in an input partition, given the serving
+// program's commit there. The rebuild orders the records as that program did, unless it has to use a table's current rows.
+func (r *Rebuild) FirstCheckpoint(topic string, served checkpoint.Commit) checkpoint.Checkpoint {
+	first := served.Checkpoint.ForReplay()
+	first.Input.Shift = served.Checkpoint.Input.Shift
+	if slices.Contains(r.loadFirst, topic) && served.Offset > first.Input.LoadedUntil() {
+		first.Input.Clock = &checkpoint.Clock{Time: watermark.NoRecords, LoadedUntil: served.Offset}
+	}
+	return first
 }
 
 // ServingTopics returns the topics that a snapshot of the serving program must include. places lists the repartition

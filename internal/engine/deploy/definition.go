@@ -43,7 +43,7 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 	changed(Incompatible, "the layout", was.Layout, now.Layout, "")
 	changed(Incompatible, "the kind", was.Kind, now.Kind, "")
 	if entityinfo.IsStatesFormat(now.Value) && was.Value != now.Value {
-		changes.add(Incompatible, now.Operator, "", "its entity's state type or Version has changed", "")
+		changes.add(Incompatible, now.Operator, "", "its entity's state type, Version or upgrades have changed", "")
 	}
 	changes.inputs(was, now)
 	if c.hasCrossedTable(was, now) {

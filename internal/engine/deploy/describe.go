@@ -195,7 +195,7 @@ func (c *comparison) waysOut(d *Decision, o *ManifestOperator) string {
 		}
 	}
 	if d.obstacle.isLoss {
-		retained = fmt.Sprintf("to rebuild it from what is retained, add topology.Version(%d).FromRetained() to %q", c.nextVersion(o), o.Name)
+		retained = fmt.Sprintf("to rebuild it from the retained records and the current table rows, add topology.Version(%d).FromRetained() to %q", c.nextVersion(o), o.Name)
 	}
 	switch {
 	case !c.areReplaceable(c.new.beginTogether(o)), o.Holds == prop.HoldsSamples:

@@ -24,6 +24,8 @@ type Rebuild struct {
 	Operators []string `json:"operators"`
 	// Inputs are the topics to read again.
 	Inputs []string `json:"inputs"`
+	// LoadFirst lists the compacted inputs whose current rows the rebuild loads before all other input.
+	LoadFirst []string `json:"load_first,omitempty"`
 	// AllowsHeadStart is set if the rebuild may read beyond the app's offsets, see [HeadStart].
 	AllowsHeadStart bool `json:"-"`
 }
@@ -88,10 +90,14 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 	if len(last) == 0 {
 		return nil
 	}
-	for _, o := range c.new.walk(last, c.new.dependencies) {
+	replayed := c.new.walk(last, c.new.dependencies)
+	for _, o := range replayed {
 		r.Operators = append(r.Operators, o.Name)
 		if o.Role == prop.Source {
 			r.Inputs = append(r.Inputs, o.Topic)
+			if c.usesCurrentRows(o, replayed) {
+				r.LoadFirst = append(r.LoadFirst, o.Topic)
+			}
 		}
 	}
 	slices.Sort(r.Inputs)

@@ -175,7 +175,9 @@ func (c *Cluster) Positions(_ context.Context, _ plan.TaskID, partitions []clien
 	for _, p := range partitions {
 		position := c.position(p)
 		if c.Rebuild != nil && !position.Committed {
-			position.Checkpoint = c.Rebuild.serving.position(p).Checkpoint.ForReplay()
+			served := c.Rebuild.serving.position(p)
+			commit := checkpoint.Commit{Offset: served.Offset, Checkpoint: served.Checkpoint}
+			position.Checkpoint = c.Rebuild.steering.FirstCheckpoint(p.Topic, commit)
 		}
 		at[p] = position
 	}

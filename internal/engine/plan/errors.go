@@ -104,7 +104,7 @@ type EarlyLookupsError struct {
 
 // Error implements error.
 func (e *EarlyLookupsError) Error() string {
-	remedy := "pass topology.LoadFirst() to the table's From"
+	remedy := "pass topology.LoadFirst() to the table's From (for TableFromSource, rename the source instead)"
 	if e.Versioned {
 		remedy = "give them an earlier EventTime, or use ToTable with topology.LoadFirst()"
 	}

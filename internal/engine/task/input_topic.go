@@ -61,7 +61,7 @@ func openTopic(p *partition, saved *checkpoint.Input) *topicInput {
 
 func (in *topicInput) save() checkpoint.Input {
 	saved := in.saveTimes(in.reached(), in.greatestSeen())
-	hasState := in.time != watermark.NoRecords || in.spec.LoadFirst
+	hasState := in.time != watermark.NoRecords || in.spec.LoadFirst || in.loadedUntil > 0
 	if hasState && in.loadedUntil != awaitingEnd {
 		saved.Clock = &checkpoint.Clock{Time: in.time, LoadedUntil: in.loadedUntil}
 	}

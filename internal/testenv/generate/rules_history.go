@@ -30,6 +30,19 @@ func (o *oracle) suffersFromCompaction(g graph, store int) bool {
 	})
 }
 
+// usesCurrentRows reports whether the rebuild needs a compacted source only for plain tables that a stream looks up.
+func (o *oracle) usesCurrentRows(source int) bool {
+	g := o.new
+	replayed := reach(g.inputs, g.all(o.isRebuilt)...)
+	fed := where(replayed, func(id int) bool { return slices.Contains(reach(g.senders, id), source) })
+	needsTime := func(id int) bool {
+		isPlainTable := (g.is(id, model.ToTable) || g.isDerived(id)) && g.steps[id].TTL == 0
+		return g.is(id, model.To) || (g.hasStore(id) && !isPlainTable)
+	}
+	looksUp := func(id int) bool { return overlap(g.inputs(id), fed) }
+	return !slices.ContainsFunc(fed, needsTime) && slices.ContainsFunc(except(replayed, fed), looksUp)
+}
+
 // lacksWindows reports whether retention has removed records from the windows in a store. Leat has to estimate the
 // times of the lost records, so the answer is certain only if they are very recent or far in the past.
 func (o *oracle) lacksWindows(g graph, id int) bool {

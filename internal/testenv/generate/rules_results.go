@@ -135,6 +135,7 @@ func (o *oracle) record() {
 		}
 	}
 	d := model.Deploy{From: o.old.steps, At: o.At, Actions: o.Actions, Replayed: o.replayed(), Corrected: o.corrected}
+	d.LoadedFirst = where(o.Compacted, o.usesCurrentRows)
 	if o.Truncated == nil {
 		d.Unexpired = where(o.old.all(o.old.keepsAllWindows), g.has)
 	}

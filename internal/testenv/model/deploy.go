@@ -25,6 +25,8 @@ type Deploy struct {
 	Actions map[int]Action
 	// Replayed is the input from which steps are rebuilt.
 	Replayed []Event
+	// LoadedFirst lists the sources whose replayed records precede all others, so that lookups find the current rows.
+	LoadedFirst []int
 	// Corrected lists the outputs that are corrected to match their table's rows.
 	Corrected []int
 	// Unexpired lists the steps that still store all of their windows.
@@ -80,8 +82,11 @@ func (m *machine) deploy(d Deploy, next Program) {
 	for id := range complete {
 		complete[id].CompleteFrom = 0
 	}
+	for _, id := range d.LoadedFirst {
+		complete[id].LoadFirst = true
+	}
 	scratch := newMachine(complete)
-	scratch.run(Turns(next, d.Replayed))
+	scratch.run(Turns(complete, d.Replayed))
 	scratch.fireBefore(m.now)
 
 	owed := make([][]Record, len(next))

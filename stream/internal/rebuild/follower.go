@@ -71,13 +71,11 @@ func (f *Follower) App() string { return f.app }
 // Cut implements [task.Config.Cut].
 func (f *Follower) Cut() *task.Cut { return f.cut.Load() }
 
-// FirstCheckpoint returns the rebuild's initial checkpoint for an input partition. It makes the rebuild preload the
-// same records as the serving app did, and process them in the same order.
+// FirstCheckpoint returns the checkpoint with which the rebuild starts in an input partition.
 func (f *Follower) FirstCheckpoint(ctx context.Context, p client.Partition) (checkpoint.Checkpoint, error) {
 	serving, err := plantopic.ReadOffsets(ctx, f.cfg.Client, f.cfg.Serving.App)
-	first := serving.Checkpoint(p).ForReplay()
-	first.Input.Shift = serving.Checkpoint(p).Input.Shift
-	return first, err
+	commit := checkpoint.Commit{Offset: serving[p].Offset, Checkpoint: serving.Checkpoint(p)}
+	return f.rebuild.FirstCheckpoint(p.Topic, commit), err
 }
 
 // ServingCommits returns the serving app's committed offsets.
