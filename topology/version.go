@@ -22,8 +22,9 @@ type VersionOption interface {
 	FromNow() VersionOption
 	// FromRetained rebuilds the stores from whatever input is still retained. An all-time count will then include only
 	// the retained records. If a stream looks up a table from a compacted topic, all of its past records will join against
-	// the table's current rows. The exceptions are versioned tables, tables with a time-to-live, and topics that the
-	// rebuild also aggregates as a stream. Their rows match only records that are newer than the row.
+	// the table's current rows. That isn't possible if the table is versioned, has a time-to-live or combines several
+	// topics, or if the rebuild also aggregates the topic as a stream. A row then matches only the records that are
+	// newer than it is, and --plan warns about that.
 	//
 	// FromRetained affects only the deploy that adds the store or raises the version to this number.
 	FromRetained() VersionOption

@@ -116,6 +116,8 @@ type comparison struct {
 	// decisions is keyed by store name. republished lists the outputs that the rebuild writes.
 	decisions   map[string]*Decision
 	republished []*ManifestOperator
+	// loadFirst lists the inputs that the rebuild loads before all others.
+	loadFirst []string
 }
 
 // add adds a difference. topic is the internal topic that it concerns, or "".

@@ -18,15 +18,31 @@ func (c *comparison) usesCurrentRows(source *ManifestOperator, replayed []*Manif
 	}
 	fed := c.new.behind(source.Name)
 	isFed := func(name string) bool { return slices.Contains(fed, find(c.new.Operators, name)) }
+	isOtherInput := func(o *ManifestOperator) bool { return o.Role == prop.Source && o != source }
 	isLookedUp := false
 	for _, o := range replayed {
-		if !isFed(o.Name) {
+		switch {
+		case !isFed(o.Name):
 			isLookedUp = isLookedUp || slices.ContainsFunc(o.Inputs, isFed)
-		} else if o.Role == prop.Sink || (o.Past != prop.NoPast && !c.new.isPlainTable(o)) {
+		case o.Role == prop.Sink, o.Past != prop.NoPast && !c.new.isPlainTable(o):
 			return false
+		case o.Past == prop.LatestRow && slices.ContainsFunc(c.new.walk(o.Inputs, c.new.dependencies), isOtherInput):
+			return false // the topic is merged or joined with another one, so their order decides what the rows are
 		}
 	}
 	return isLookedUp
+}
+
+// compactionCaveat explains how a compacted input affects an operator's rebuilt store.
+func (c *comparison) compactionCaveat(o *ManifestOperator, topic string) string {
+	gaps := c.new.Gaps(map[string]Loss{topic: {Compacted: true}})
+	switch {
+	case !slices.ContainsFunc(gaps, func(gap Gap) bool { return gap.Operator == o.Name }):
+		return "if the app lags on the compacted topic " + topic + ", rows with an unread update can be missing until it catches up"
+	case slices.Contains(c.loadFirst, topic):
+		return "past records join the current rows of topic " + topic + ", and can miss a row whose latest update the app hasn't read"
+	}
+	return "topic " + topic + " is compacted, so each key counts as absent until its oldest retained record, even in lookups"
 }
 
 // isPlainTable reports whether an operator holds the latest row for each key, or is derived from such rows, without

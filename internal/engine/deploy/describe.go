@@ -86,8 +86,8 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 	if len(c.choosers(o, plan.FromRetained)) > 0 {
 		cost += ", excluding records that are no longer retained"
 	}
-	if compacted != nil {
-		cost += "; if the app lags on the compacted " + listOf("topic", compacted) + ", rows with an unread update can be missing until it catches up"
+	for _, topic := range compacted {
+		cost += "; " + c.compactionCaveat(o, topic)
 	}
 	for _, input := range c.new.feedsBefore(o) {
 		if !input.Reloads {

@@ -8,7 +8,7 @@ import (
 )
 
 // ignoredLoadFirst refuses a deploy that adds LoadFirst to an input that the app has already read, because the option
-// would have no effect. A task decides only once which records to load first. Even a rebuild repeats that decision,
+// would have no effect. A task decides only once which records to load first. An exact rebuild repeats that decision,
 // to stay consistent with the stores that aren't rebuilt.
 func (c *comparison) ignoredLoadFirst() {
 	for _, input := range c.new.Topics {

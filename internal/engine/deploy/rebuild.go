@@ -96,11 +96,12 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 		if o.Role == prop.Source {
 			r.Inputs = append(r.Inputs, o.Topic)
 			if c.usesCurrentRows(o, replayed) {
-				r.LoadFirst = append(r.LoadFirst, o.Topic)
+				c.loadFirst = append(c.loadFirst, o.Topic)
 			}
 		}
 	}
 	slices.Sort(r.Inputs)
+	r.LoadFirst = c.loadFirst
 	r.AllowsHeadStart = c.allowsHeadStart(r)
 	return r
 }

@@ -29,8 +29,8 @@ type externalInput interface {
 // externalPartition is the state that the external inputs share.
 type externalPartition struct {
 	*partition
-	// loadedUntil is the offset below which records run before all others, see [plan.Source.LoadFirst]. It is 0 without
-	// that option, and awaitingEnd until the first offset snapshot has shown where the partition ends.
+	// loadedUntil is the offset below which records run before all others, see [plan.Source.LoadFirst]. It is 0 if there
+	// are none, and awaitingEnd until the first offset snapshot has shown where the partition ends.
 	loadedUntil int64
 	// seen is the greatest partition time among the records that were examined ahead of their turn.
 	seen int64

@@ -36,6 +36,9 @@ func (o *oracle) usesCurrentRows(source int) bool {
 	replayed := reach(g.inputs, g.all(o.isRebuilt)...)
 	fed := where(replayed, func(id int) bool { return slices.Contains(reach(g.senders, id), source) })
 	needsTime := func(id int) bool {
+		if g.is(id, model.ToTable) && len(where(reach(g.inputs, id), g.isA(model.From))) > 1 {
+			return true
+		}
 		isPlainTable := (g.is(id, model.ToTable) || g.isDerived(id)) && g.steps[id].TTL == 0
 		return g.is(id, model.To) || (g.hasStore(id) && !isPlainTable)
 	}
