@@ -32,7 +32,7 @@ type dataset struct {
 }
 
 // block is one encoded batch for each partition of each input topic. A partition without records has a nil batch.
-// Timestamps are relative to the time that the block gets as an [input].
+// Timestamps are relative to a base time, which [input] assigns.
 type block struct {
 	batches [][partitions][]byte
 	// checksum is what the block adds to the checksum of the job's output (see [checker]).

@@ -108,9 +108,9 @@ func goalSummary(all results) string {
 	t.atMost("Ordered windows, 256 partitions, 10 records/s: kB/s of network", own("ordered-slow", manyPartitions), 100)
 	t.show("Ordered windows, 256 partitions, 10 records/s: cores", find("ordered-slow", leat, manyPartitions, cores))
 	t.show("Ordered windows, 256 partitions, 1,000 records/s: median latency in ms", own("ordered", manyPartitions))
-	t.atMost("One command in synced produce requests, one broker", steps("commands", oneBroker), 4)
+	t.atMost("Command latency relative to a synced produce request, one broker", steps("commands", oneBroker), 4)
 	t.show("A bare transaction, for comparison", steps("transaction", oneBroker))
-	t.atMost("One command in synced produce requests, three brokers 2 ms apart", steps("commands", threeBrokers), 4)
+	t.atMost("Command latency relative to a synced produce request, three brokers 2 ms apart", steps("commands", threeBrokers), 4)
 	t.show("A bare transaction, for comparison", steps("transaction", threeBrokers))
 	compareClients := func(workload, path string) {
 		alone := own(workload+"-1", point{})

@@ -32,9 +32,9 @@ func updateScale(document string, files []string) error {
 func scaleSection(all results, image string) string {
 	return strings.Join([]string{
 		fmt.Sprintf("![Cost and latency over the number of partitions](%s)\n", image), describeSetups(all),
-		"Each cell has the figure for one process, and then that for four. A figure of Leat that misses its goal is bold.\n", goalTable(all),
-		"The median milliseconds of a command, and of a single produce request that all replicas acknowledge:\n", commandTable(all),
-		"What Leat asks of its own broker in a second:\n", requestTable(all),
+		"Each cell shows the result with one process, and then with four. Bold marks a goal that Leat missed.\n", goalTable(all),
+		"Median latency in milliseconds, for a command and for a single produce request that all replicas acknowledge:\n", commandTable(all),
+		"The load that a Leat app puts on a Leat broker, per second:\n", requestTable(all),
 	}, "\n")
 }
 
@@ -133,7 +133,7 @@ var goals = []goal{
 		func(v float64, f figures) bool { return v > 5*f.single("catch-up-short", partitions) }},
 	{"A record in 10 hopping windows: µs of CPU time", single("hopping-10", partitions), "", nil},
 	{"The same in 3,600 windows", single("hopping-3600", partitions), "", nil},
-	{"How often that record is added", single("hopping-3600-adds", partitions), "once", above(1.005)},
+	{"Aggregate updates for that record", single("hopping-3600-adds", partitions), "once", above(1.005)},
 	{"Three brokers, filter on a backlog: records/s", func(f figures) float64 { return f.replicated("backlog", false) }, "", nil},
 	{"The same with a round trip of 2 ms", func(f figures) float64 { return f.replicated("backlog", true) }, "85 % of the former",
 		func(v float64, f figures) bool { return v < 0.85*f.replicated("backlog", false) }},

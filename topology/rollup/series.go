@@ -215,7 +215,7 @@ func (s *series) remember(r *metric.Reading, watermark int64) {
 	s.replica = r.Replica
 	if hasNoValue(r) {
 		s.kind |= isStale
-		if !s.isColliding() { // the target was down, which explains a fall without a second sender
+		if !s.isColliding() { // the target was down, so a restart explains the counter's decrease
 			s.endDoubt()
 		}
 		return // the value stays, because a counter continues after a failed scrape

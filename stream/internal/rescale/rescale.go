@@ -276,7 +276,7 @@ func (r *rescale) endTransaction(ctx context.Context) error {
 }
 
 // setFlag sets the manifest flag that keeps the app from starting. Every attempt rewrites the flag and the progress,
-// because it may have read them from aborted records, which compaction will remove.
+// because the stored values may belong to an aborted transaction, and compaction would then remove them.
 func (r *rescale) setFlag(ctx context.Context) error {
 	r.manifest.Rescaling = r.work.To
 	manifest, err := r.manifest.Encode()
