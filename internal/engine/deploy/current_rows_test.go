@@ -18,7 +18,7 @@ func TestWhichCompactedTablesAreLoadedFirst(t *testing.T) {
 	for shape, want := range map[string]bool{"plain": true, "merged": false, "enriched": false, "expiring": false} {
 		manifest := func(version topology.VersionOption) *deploy.Manifest {
 			top := topology.New()
-			from := func(name string) topology.Stream[string, string] {
+			from := func(name string) *topology.Stream[string, string] {
 				return top.From(topology.NewTopic(name, serde.String, serde.String))
 			}
 			rows := from("rows")
