@@ -38,7 +38,7 @@ func (s *Snapshot) HasRecords(topic string) bool {
 //
 //  1. The horizon starts at 0, so no input is read. If an ordered operator has a record waiting, its task requests a
 //     later horizon in its next commit.
-//  2. The horizon moves past that record, and past the latest record that any task has processed. Neither earlier
+//  2. The horizon moves past that record, and past the latest record that any task has passed on. Neither earlier
 //     input nor watermarks can push it further, because both stop at the horizon.
 //  3. A task whose next input record is beyond the horizon notes this in its commit. Its watermark becomes the
 //     horizon, and ordered operators stop waiting for the rest of its partition. The partition never counts as idle,
@@ -49,7 +49,7 @@ func (s *Snapshot) Draining(p *plan.Physical, app string) (_ *Snapshot, horizon 
 	reached := int64(0)
 	timed := map[string]bool{}
 	for _, sub := range p.SubTopologies {
-		for _, source := range sub.Sources {
+		for index, source := range sub.Sources {
 			topic := source.FullName(app)
 			if !source.Internal && !source.Redrive {
 				inputs = append(inputs, topic)
@@ -58,7 +58,8 @@ func (s *Snapshot) Draining(p *plan.Physical, app string) (_ *Snapshot, horizon 
 			for i := range s.Topics[topic] {
 				m := &s.Topics[topic][i].Checkpoint
 				if source.Timed {
-					wanted, reached = max(wanted, m.Work.WantedHorizon), max(reached, m.Task.StreamTime+1)
+					wanted = max(wanted, m.Work.WantedHorizon)
+					reached = max(reached, latestPassedOn(&sub, index, m)+1)
 				}
 			}
 		}
@@ -76,6 +77,23 @@ func (s *Snapshot) Draining(p *plan.Physical, app string) (_ *Snapshot, horizon 
 			p.Unread = Postponed
 		}
 	}), horizon
+}
+
+// latestPassedOn returns the time up to which a source's records may be in flight downstream, or plan.NoTime. It only
+// saves round trips: if a later record is waiting, its task will ask for a later horizon.
+//
+// A task's stream time can be far too late if the task has several sources. Suppose that orders always arrive an hour
+// after their event time, and that a price has just changed. A drain up to the price's time would take an hour.
+func latestPassedOn(sub *plan.SubTopology, source int, saved *checkpoint.Checkpoint) int64 {
+	isOther := func(s plan.Source) bool { return !s.Redrive && s.Name != sub.Sources[source].Name }
+	if !slices.ContainsFunc(sub.Sources, isOther) {
+		return saved.Task.StreamTime
+	}
+	isFed := func(sink plan.Sink) bool { return sink.Internal && slices.Contains(sink.Feeds, source) }
+	if clock := saved.Input.Clock; clock != nil && slices.ContainsFunc(sub.Sinks, isFed) {
+		return min(clock.Time.Time, saved.Task.StreamTime)
+	}
+	return plan.NoTime
 }
 
 // Drained reports whether a drain is complete, and returns the places that still hold unfinished records. s must come

@@ -57,8 +57,8 @@ func (s *session) Emit(r source.Record[[]byte, []byte]) error {
 // warnOfLaterSnapshot warns that reloaded rows only apply from the given time on. Users may expect them to apply to
 // all input, as a table's first snapshot does.
 func (s *session) warnOfLaterSnapshot(at time.Time) {
-	s.log.Warn().Time("from", at).Msg("the table's new rows apply from this time on, so records with earlier event times will still " +
-		"join against its previous rows; to apply the new rows to all input, give the source a new name and start with --reset")
+	s.log.Warn().Time("from", at).Msg("the table's new rows apply from this time on, so results that were already computed " +
+		"keep using its previous rows; to apply the new rows to all input, give the source a new name and start with --reset")
 }
 
 // beginWrite notes that the source has found new input.
