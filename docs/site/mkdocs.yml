@@ -2,7 +2,6 @@
 site_name: Leat
 site_description: Stream processing in Go, with exactly-once results and a built-in log
 docs_dir: static
-site_dir: ../../.site
 hooks: [hooks.py]
 
 strict: true # every warning fails the build
