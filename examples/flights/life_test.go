@@ -272,7 +272,7 @@ func (l *life) run(release string, arguments ...string) {
 func (l *life) stop() {
 	l.t.Helper()
 	// A process that has only just started can't handle the signal yet.
-	await.True(l.t, "the process is running", func() bool { return strings.Contains(l.log(), "all tasks are running") })
+	await.True(l.t, "the process is running", func() bool { return strings.Contains(l.log(), "the app is ready") })
 	if status, err := l.process.Stop(); status != 0 || err != nil {
 		l.t.Fatalf("the process stopped with status %d and error %v", status, err)
 	}

@@ -483,7 +483,7 @@ func TestResultsMustHaveDifferentNames(t *testing.T) {
 			c.Rules[1].Name = "second"
 			c.Rules[1].Match = `x{job="a"}`
 		},
-		"[]": func(c *rollup.Config) { // the label tells their results apart
+		"<nil>": func(c *rollup.Config) { // valid, because the label tells their results apart
 			c.Rules[0].Match = `x{job="a"}`
 			c.Rules[0].By = []string{"job"}
 			c.Rules = append(c.Rules, c.Rules[0])
