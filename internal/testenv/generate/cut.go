@@ -16,7 +16,7 @@ import (
 )
 
 // This file splits a program into two apps. The first app writes a stream to a topic, and the second runs everything
-// downstream of it. In the model, a Cut has no effect.
+// downstream of it. In the model, records pass through a Cut unchanged.
 
 // sortAndCut gives some sources a disorder bound, and splits some programs into two apps.
 func (g *generator) sortAndCut(seed uint64) {

@@ -601,3 +601,25 @@ func TestHeadStartWithAnAddedProcessor(t *testing.T) {
 		},
 	})
 }
+
+func TestLookupInADownstreamAppDoesNotReorderTies(t *testing.T) {
+	check(t, Case{
+		Partitions: 1,
+		Program: model.Program{
+			0: {Op: "From", Salt: 609},
+			1: {Op: "From", Salt: 602},
+			2: {Op: "JoinStreams", In: []int{1, 0}, Salt: 567, Before: 10, After: 10},
+			3: {Op: "Cut", In: []int{1}},
+			4: {Op: "ToTable", In: []int{3}, Salt: 844},
+			5: {Op: "JoinTable", In: []int{3, 4}, Salt: 96},
+			6: {Op: "To", In: []int{2}, Salt: 83},
+			7: {Op: "To", In: []int{5}, Salt: 683},
+		},
+		Input: []model.Event{
+			{Source: 1, Key: "b", Value: "v11", Time: 1208},
+			{Key: "b", Value: "v13", Time: 1209},
+			{Source: 1, Key: "b", Value: "v15", Time: 1210},
+			{Key: "b", Value: "v16", Time: 1210},
+		},
+	})
+}

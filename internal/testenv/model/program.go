@@ -41,7 +41,7 @@ const (
 	InOrder       Op = "InOrder"
 	Distinct      Op = "Distinct"
 	Delay         Op = "Delay"
-	// Cut splits the program into two apps connected by a topic. It must not affect the results.
+	// Cut splits the program into two apps connected by a topic. Records pass through it unchanged.
 	Cut Op = "Cut"
 	// Retime is a processor without state that adds Span to the event time.
 	Retime Op = "Retime"

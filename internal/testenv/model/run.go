@@ -105,6 +105,9 @@ func Turns(p Program, input []Event) []Turn {
 	// A step's depth is the largest number of table lookups on any path downstream of it.
 	depth := make([]int, len(p))
 	for id, s := range slices.Backward(p) {
+		if s.Op == Cut {
+			continue // an app can't know how another app will use its output
+		}
 		for port, in := range s.In {
 			if port == 1 && (s.Op == JoinTable || s.Op == JoinTableWithin) {
 				depth[in] = max(depth[in], depth[id]+1)
