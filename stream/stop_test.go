@@ -120,3 +120,26 @@ func TestStaticMembersPromiseNoDrain(t *testing.T) {
 		t.Errorf("the plan is refused for %q", got)
 	}
 }
+
+// One producer is an hour behind the other. A drain up to the latest event time would have to read its records for an hour.
+func TestDrainEndsAlthoughAProducerIsLate(t *testing.T) {
+	r := newRebuilding(t)
+	program := r.trailing()
+	r.produce(r.in, row("0", "punctual", minute(60)))
+	app := r.start(program, drainsPatiently)
+	r.awaitRows(r.rows, map[string]string{"all": "punctual"})
+
+	want := "punctual"
+	writeUntil := func(what string, done func() bool) {
+		await.True(t, what, func() bool {
+			r.produce(r.in, row("1", "x", minute(1)))
+			want += "x"
+			return done()
+		})
+	}
+	writeUntil("late records are flowing", func() bool { return len(want) > 30 })
+	app.stop()
+	writeUntil("the app has drained", func() bool { return app.State() == stream.Stopped })
+	r.run(r.trailing(r.events)) // this deploy is refused if records are in flight
+	r.awaitRows(r.rows, map[string]string{"all": want})
+}

@@ -29,7 +29,7 @@ type Input struct {
 	// It includes records that are still waiting for their turn.
 	Seen int64 `cbor:"6,keyasint,omitzero" unit:"time"`
 	// Postponed is nonzero if the task has deliberately stopped reading the partition. During a drain, it is the event
-	// time from which records are left unprocessed. It is [UntilNextProgram] if this program can't read the next record.
+	// time from which records are left unprocessed. It is [UntilNextProgram] if this run will read no further.
 	Postponed int64 `cbor:"7,keyasint,omitzero" unit:"time"`
 	// Shift is added to a record's offset to give the offset in its turn. Suppose that a move to another cluster
 	// copies the record at offset 1000 to offset 0. Stores still contain turns with offsets up to 999, and the record
@@ -200,5 +200,5 @@ func (in Input) Due() int64 {
 }
 
 // UntilNextProgram is a special value for [Input.Postponed]. It means that only a newer program can read the
-// partition's next record.
+// partition's next record, or that the record arrived too late for a drain.
 const UntilNextProgram = 1<<63 - 1

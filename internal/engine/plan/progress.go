@@ -48,6 +48,9 @@ type InputProgress struct {
 	// Ends are the end offsets in the last snapshot. Idle marks the partitions that were idle in that snapshot.
 	Ends []int64
 	Idle []bool
+	// DrainEnds are the offsets at which a drain stops reading an input topic, whatever the records' times are. It is nil
+	// until the drain has lasted for a moment.
+	DrainEnds []int64 `json:"-"`
 	// Writers describes the tasks that write a repartition topic. A task may rely on it only after reading its
 	// partition up to Ends.
 	Writers Writers

@@ -122,7 +122,36 @@ func (t *Tracker) ObserveDraining(s *Snapshot, horizon int64) plan.Progress {
 	}
 	p := t.Observe(s)
 	p.Complete = 0 // wall time must not close windows while records are postponed
+	if horizon > 0 {
+		t.limitDrain(s, p.Inputs)
+	}
 	return p
+}
+
+// drainIntakeMS is how long a drain keeps accepting new input with times before its horizon, beyond [Limits.Order].
+const drainIntakeMS = 2000
+
+// limitDrain sets [plan.InputProgress.DrainEnds] once a drain has accepted new input for long enough.
+//
+// Suppose that the horizon is 12:00, and that one producer is always an hour late. Its records would keep the drain busy
+// for an hour. No record in flight has to wait for input that arrives so much later, so the next run can process it.
+// Topics that the app fills itself aren't limited, because their next records may be part of a backlog.
+func (t *Tracker) limitDrain(s *Snapshot, inputs []plan.InputProgress) {
+	if t.drainBegan == 0 {
+		t.drainBegan = s.Began
+	}
+	if t.drainEnd == nil && s.Began-t.drainBegan >= t.limits.Order.Milliseconds()+drainIntakeMS {
+		t.drainEnd = s
+	}
+	if t.drainEnd == nil {
+		return
+	}
+	for i, source := range t.sub.Sources {
+		isOwn := source.Internal || source.Redrive || source.Written || t.plan.FeedOf(source.Name) != nil
+		if source.Timed && !isOwn {
+			inputs[i].DrainEnds = t.drainEnd.Ends(source.Name)
+		}
+	}
 }
 
 // Backfilling returns a snapshot in which tasks with pending backfills are marked as busy. Otherwise a task that

@@ -52,6 +52,10 @@ type Tracker struct {
 	progress  plan.Progress
 	// idleAt is the wall time at which the next input partition becomes idle if nothing changes, or 0.
 	idleAt int64
+	// drainBegan is the wall time of the first snapshot in which a drain needed input, or 0. drainEnd is the snapshot after
+	// which the drain accepts no more input, or nil.
+	drainBegan int64
+	drainEnd   *Snapshot
 }
 
 // quiet tracks how long a partition has been without new records.

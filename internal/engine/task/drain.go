@@ -88,6 +88,18 @@ func (p *partition) isPostponedAt(horizon int64) bool {
 	return p.postponed > 0 && p.postponed >= horizon && p.postponed != checkpoint.UntilNextProgram
 }
 
+// arrivedTooLate reports whether a drain must leave the head, which has the given time, for the next run although it is
+// before the horizon. See [plan.InputProgress.DrainEnds]. That never applies to an input that sorts, which needs later
+// records to release the earlier ones.
+func (s *source) arrivedTooLate(time int64) bool {
+	in, isOrdinary := s.input.(*topicInput)
+	if !isOrdinary || time >= s.drain.horizon {
+		return false
+	}
+	end, isLimited := s.offsetIn(in.drainEnds)
+	return isLimited && in.position() >= end
+}
+
 // LeaveToNextProgram makes a drain finish without a record that has failed with [plan.ErrOutdated], and without the
 // rest of its partition. It applies until the next Rewind.
 //
@@ -108,14 +120,14 @@ func (m *merge) isUnreadable(s *source) bool {
 	return m.unreadable != nil && *m.unreadable == Record{Source: s.index, Offset: s.input.head(1)[0].Offset}
 }
 
-// announceUnreadable tells drains and rebuilds that this program will get no further in the partition.
-func (p *partition) announceUnreadable() {
+// announceStop tells drains and rebuilds that this run will get no further in the partition.
+func (p *partition) announceStop() {
 	if p.postponed != checkpoint.UntilNextProgram {
 		p.announcePostponed(checkpoint.UntilNextProgram)
 	}
 }
 
-// withdrawUnreadable undoes announceUnreadable after a retry has succeeded.
+// withdrawUnreadable undoes announceStop after a retry has succeeded.
 func (p *partition) withdrawUnreadable() {
 	if p.postponed == checkpoint.UntilNextProgram {
 		p.postponed = 0

@@ -30,6 +30,8 @@ type topicInput struct {
 	time watermark.PartitionTime
 	// followed is the time to which other partitions have advanced the watermark while this one was idle.
 	followed int64
+	// drainEnds is the latest [plan.InputProgress.DrainEnds].
+	drainEnds []int64
 
 	// headState caches what peek has found out about the head. Unless it is unexamined, afterHead is the partition
 	// time that the head will lead to.
@@ -233,6 +235,7 @@ func (in *topicInput) watermark(horizon int64) plan.Watermark {
 
 func (in *topicInput) observe(p *plan.InputProgress) bool {
 	in.learnLoadedUntil(p)
+	in.drainEnds = p.DrainEnds
 	return false
 }
 

@@ -105,8 +105,8 @@ func (m *merge) earliest() *source {
 			continue
 		}
 		if m.draining {
-			if m.isUnreadable(s) {
-				s.announceUnreadable()
+			if m.isUnreadable(s) || s.arrivedTooLate(turn.Time) {
+				s.announceStop()
 				continue
 			}
 			c.postponed = s.input.postponeHead(turn.Time)

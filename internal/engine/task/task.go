@@ -200,7 +200,7 @@ func (t *Task) nextSource() (*source, error) {
 	}
 	if t.failures.stopBefore(s) {
 		if t.merge.isUnreadable(s) {
-			s.announceUnreadable()
+			s.announceStop()
 		}
 		return nil, nil
 	}
