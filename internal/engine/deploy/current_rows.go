@@ -6,31 +6,59 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// usesCurrentRows reports whether a rebuild must load a source's topic before all other input. replayed lists the
-// operators that the rebuild runs.
-//
 // Suppose that a customer placed an order in May and moved in June. Compaction keeps only the row from June, so in time
-// order the order would find no customer at all. A rebuild with FromRetained therefore joins against the current rows.
-// That applies to a compacted topic that feeds nothing but plain tables, if a stream looks up one of those tables.
-func (c *comparison) usesCurrentRows(source *ManifestOperator, replayed []*ManifestOperator) bool {
-	if !c.history.Losses[source.Topic].Compacted {
+// order the order would find no customer at all. A rebuild with FromRetained therefore loads the compacted topic before
+// all other input, and joins against the current rows. If loading it first would change the rows, there is no rebuild.
+
+// needsCurrentRows reports whether a source's topic is compacted, and feeds a table that another input's records look up.
+// replayed lists the operators that the rebuild runs.
+func (c *comparison) needsCurrentRows(source *ManifestOperator, replayed []*ManifestOperator) bool {
+	if source.Role != prop.Source || !c.history.Losses[source.Topic].Compacted {
 		return false
 	}
 	fed := c.new.behind(source.Name)
 	isFed := func(name string) bool { return slices.Contains(fed, find(c.new.Operators, name)) }
-	isOtherInput := func(o *ManifestOperator) bool { return o.Role == prop.Source && o != source }
-	isLookedUp := false
-	for _, o := range replayed {
-		switch {
-		case !isFed(o.Name):
-			isLookedUp = isLookedUp || slices.ContainsFunc(o.Inputs, isFed)
-		case o.Role == prop.Sink, o.Past != prop.NoPast && !c.new.isPlainTable(o):
-			return false
-		case o.Past == prop.LatestRow && slices.ContainsFunc(c.new.walk(o.Inputs, c.new.dependencies), isOtherInput):
-			return false // the topic is merged or joined with another one, so their order decides what the rows are
+	looksUp := func(o *ManifestOperator) bool { return !isFed(o.Name) && slices.ContainsFunc(o.Inputs, isFed) }
+	return slices.ContainsFunc(replayed, looksUp)
+}
+
+// checkCurrentRows checks that each topic whose current rows are needed can be loaded first. All of a deploy's stores
+// share one rebuild, so it also considers the stores and outputs that are already part of it.
+func (c *comparison) checkCurrentRows(operators []string) obstacle {
+	operators = slices.Clone(operators)
+	for i := range c.new.Operators {
+		o := &c.new.Operators[i]
+		if d := c.decisions[o.Store]; (d != nil && d.Action == Replay) || slices.Contains(c.republished, o) {
+			operators = append(operators, o.Name)
 		}
 	}
-	return isLookedUp
+	replayed := c.new.walk(operators, c.new.dependencies)
+	for _, source := range replayed {
+		if !c.needsCurrentRows(source, replayed) {
+			continue
+		}
+		for _, o := range c.new.behind(source.Name) {
+			if slices.Contains(replayed, o) && c.new.needsTimeOrder(o, source) {
+				return because("topic %s is compacted, and its current rows can't stand in for the past ones in %q", source.Topic, o.Name)
+			}
+		}
+	}
+	return obstacle{}
+}
+
+// needsTimeOrder reports whether an operator's results could change if an upstream source were loaded first.
+func (m *Manifest) needsTimeOrder(o, source *ManifestOperator) bool {
+	switch {
+	case o.Role == prop.Sink:
+		return true
+	case o.Past == prop.NoPast:
+		return false
+	case !m.isPlainTable(o):
+		return true
+	}
+	// If several topics write the same table, their order decides which row is the latest.
+	isOtherInput := func(from *ManifestOperator) bool { return from.Role == prop.Source && from != source }
+	return o.Past == prop.LatestRow && slices.ContainsFunc(m.walk(o.Inputs, m.dependencies), isOtherInput)
 }
 
 // compactionCaveat explains how a compacted input affects an operator's rebuilt store.
@@ -42,7 +70,7 @@ func (c *comparison) compactionCaveat(o *ManifestOperator, topic string) string 
 	case slices.Contains(c.loadFirst, topic):
 		return "past records join the current rows of topic " + topic + ", and can miss a row whose latest update the app hasn't read"
 	}
-	return "topic " + topic + " is compacted, so each key counts as absent until its oldest retained record, even in lookups"
+	return "topic " + topic + " is compacted, so each key counts as absent until its oldest retained record"
 }
 
 // isPlainTable reports whether an operator holds the latest row for each key, or is derived from such rows, without

@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Loading a table first must not change its rows. If it would, the rebuild keeps the time order, and the plan warns.
+// Loading a table first must not change its rows. If it would, the deploy is refused.
 func TestWhichCompactedTablesAreLoadedFirst(t *testing.T) {
 	first := func(a, _ string) string { return a }
 	for shape, want := range map[string]bool{"plain": true, "merged": false, "enriched": false, "expiring": false} {
@@ -40,9 +40,18 @@ func TestWhichCompactedTablesAreLoadedFirst(t *testing.T) {
 		}
 		history := &deploy.History{Commits: committedAt(10), Losses: map[string]deploy.Loss{"rows": {Compacted: true}}}
 		got := deploy.NewComparison(manifest(topology.Version(1)), manifest(topology.Version(2).FromRetained()), history)
-		warns := strings.Contains(got.String(), "counts as absent")
-		if got.Rebuild == nil || slices.Contains(got.Rebuild.LoadFirst, "rows") != want || warns == want {
-			t.Errorf("%s: the rebuild is %+v:\n%s", shape, got.Rebuild, got)
+		if want {
+			if got.Rebuild == nil || !slices.Contains(got.Rebuild.LoadFirst, "rows") {
+				t.Errorf("%s: the rebuild is %+v:\n%s", shape, got.Rebuild, got)
+			}
+			continue
+		}
+		if text := got.String(); got.Class != deploy.Incompatible || strings.Contains(text, "FromRetained") || !strings.Contains(text, "Version(2).FromNow()") {
+			t.Errorf("%s: want a refusal that offers FromNow but not FromRetained:\n%s", shape, got)
+		}
+		advised := deploy.NewComparison(manifest(topology.Version(1)), manifest(topology.Version(2).FromNow()), history)
+		if advised.Class == deploy.Incompatible {
+			t.Errorf("%s: the advice doesn't work:\n%s", shape, advised)
 		}
 	}
 }

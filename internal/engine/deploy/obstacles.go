@@ -57,6 +57,7 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 			found = append(found, c.checkAdoptable(o), c.checkFinalResults(o, rebuilt))
 		}
 	}
+	found = append(found, c.checkCurrentRows(names))
 	for _, o := range c.needingAllInput(rebuilt) {
 		loss := cmp.Or(c.checkFeedFields(o), c.checkComplete(o))
 		loss.isLoss = loss.why != "" && !c.followsKeptTable(rebuilt[0], rebuilt)

@@ -95,7 +95,7 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 		r.Operators = append(r.Operators, o.Name)
 		if o.Role == prop.Source {
 			r.Inputs = append(r.Inputs, o.Topic)
-			if c.usesCurrentRows(o, replayed) {
+			if c.needsCurrentRows(o, replayed) {
 				c.loadFirst = append(c.loadFirst, o.Topic)
 			}
 		}

@@ -245,6 +245,9 @@ func (o *oracle) tryRebuild(first int) bool {
 	if !o.isReplayable(g, rebuilt) || slices.ContainsFunc(replayed, o.isStarted) || slices.ContainsFunc(rebuilt, o.isNarrowed) {
 		return false
 	}
+	if o.lacksCurrentRows(rebuilt) {
+		return false
+	}
 	exact := rebuilt
 	var followsKeptTable func(id int) bool
 	followsKeptTable = func(id int) bool {

@@ -30,11 +30,27 @@ func (o *oracle) suffersFromCompaction(g graph, store int) bool {
 	})
 }
 
-// usesCurrentRows reports whether the rebuild needs a compacted source only for plain tables that a stream looks up.
+// fedBy returns the steps in a list that receive a source's records.
+func (g graph) fedBy(source int, steps []int) []int {
+	return where(steps, func(id int) bool { return slices.Contains(reach(g.senders, id), source) })
+}
+
+// isLookedUp reports whether one of the replayed steps joins other input with a table that comes from a source.
+func (g graph) isLookedUp(source int, replayed []int) bool {
+	fed := g.fedBy(source, replayed)
+	return slices.ContainsFunc(except(replayed, fed), func(id int) bool { return overlap(g.inputs(id), fed) })
+}
+
+// usesCurrentRows reports whether the rebuild joins past records with a compacted source's current rows.
 func (o *oracle) usesCurrentRows(source int) bool {
+	return o.new.isLookedUp(source, reach(o.new.inputs, o.new.all(o.isRebuilt)...))
+}
+
+// lacksCurrentRows reports whether adding some steps to the rebuild would make it look up a compacted source that feeds
+// anything but plain tables.
+func (o *oracle) lacksCurrentRows(added []int) bool {
 	g := o.new
-	replayed := reach(g.inputs, g.all(o.isRebuilt)...)
-	fed := where(replayed, func(id int) bool { return slices.Contains(reach(g.senders, id), source) })
+	replayed := reach(g.inputs, slices.Concat(added, g.all(o.isRebuilt))...)
 	needsTime := func(id int) bool {
 		if g.is(id, model.ToTable) && len(where(reach(g.inputs, id), g.isA(model.From))) > 1 {
 			return true
@@ -42,8 +58,9 @@ func (o *oracle) usesCurrentRows(source int) bool {
 		isPlainTable := (g.is(id, model.ToTable) || g.isDerived(id)) && g.steps[id].TTL == 0
 		return g.is(id, model.To) || (g.hasStore(id) && !isPlainTable)
 	}
-	looksUp := func(id int) bool { return overlap(g.inputs(id), fed) }
-	return !slices.ContainsFunc(fed, needsTime) && slices.ContainsFunc(except(replayed, fed), looksUp)
+	return slices.ContainsFunc(o.Compacted, func(source int) bool {
+		return g.isLookedUp(source, replayed) && slices.ContainsFunc(g.fedBy(source, replayed), needsTime)
+	})
 }
 
 // lacksWindows reports whether retention has removed records from the windows in a store. Leat has to estimate the
