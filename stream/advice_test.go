@@ -339,3 +339,27 @@ func TestAdviceWorks(t *testing.T) {
 		})
 	}
 }
+
+func TestPermanentTypesSurviveResets(t *testing.T) {
+	r := newRebuilding(t)
+	type before struct{ Item string }
+	type after struct{ Product string }
+	permanent := topology.Permanent(r.prefix + "facts")
+	r.produce(r.in, row("k", "tea", 1))
+	r.run(planOf(t, func(from func(string) texts) {
+		from(r.in).MapValues(func(v string) before { return before{v} }).ToTable("latest", permanent)
+	}))
+	renamed := func(options ...topology.TableOption) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			from(r.in).MapValues(func(v string) after { return after{v} }).ToTable("latest", options...)
+		})
+	}
+	cfg := r.appConfig()
+	cfg.AcceptLostRecords = true
+	for range 2 {
+		must(admin.Reset(t.Context(), cfg, admin.ResetOptions{}))(t)
+		r.expectPlan(renamed(permanent), "even a reset keeps its rows")
+		r.refusal(renamed(permanent), "topology.Migrate(2")
+	}
+	r.run(renamed(permanent, topology.Migrate(2, func(old before) after { return after{old.Item} })))
+}

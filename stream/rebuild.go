@@ -43,6 +43,8 @@ type rebuildRun struct {
 	earlier []string
 	// check returns an error if the deploy would now be refused, for example because a new dead letter has arrived.
 	check func(context.Context) error
+	// checkSkew returns an error while the previous version lags too far in some partitions to be replaced.
+	checkSkew func(context.Context) error
 	// caughtUp is done once the rebuild is close enough for this process to join the serving app's group. Joining must
 	// not happen earlier, because it makes the process report ready, and a rolling update then stops a serving process.
 	caughtUp    context.Context
@@ -71,7 +73,9 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 		return err
 	}
 	app.follower = follower
-	r := &rebuildRun{app: app, follower: follower, stores: pending.Stores, earlier: append(earlier, pending.ID), check: p.topics.CheckRebuild}
+	r := &rebuildRun{app: app, follower: follower, stores: pending.Stores, earlier: append(earlier, pending.ID)}
+	r.check = p.topics.CheckRebuild
+	r.checkSkew = p.topics.CheckSkew
 	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Stores).Logger()
 	r.caughtUp, r.setCaughtUp = context.WithCancel(context.Background())
 	r.handedOver = make(chan struct{})
@@ -205,13 +209,16 @@ func (r *rebuildRun) run(ctx context.Context) (result error) {
 	logged := time.Now()
 	for {
 		status, err := r.follower.Poll(ctx)
+		if err == nil {
+			err = r.noticeStop(ctx)
+		}
 		switch {
 		case errors.Is(err, rebuild.ErrOver): // ignore any failure, which the cutover itself may have caused
 			r.setCaughtUp()
 			return nil
 		case failure != nil:
 			return failure
-		case errors.As(err, new(*rebuild.AheadError)), errors.Is(err, client.ErrNotAuthorized):
+		case errors.As(err, new(*rebuild.AheadError)), errors.As(err, new(*report.PlanError)), errors.Is(err, client.ErrNotAuthorized):
 			return err
 		}
 		isClose := err == nil && catchUp.Observe(status, time.Now())
@@ -222,8 +229,7 @@ func (r *rebuildRun) run(ctx context.Context) (result error) {
 			case errors.As(err, new(*report.PlanError)):
 				return err
 			case isClose && err == nil:
-				r.log.Info().Msg("the rebuild has nearly caught up; the app will switch to it when the previous version has left")
-				r.setCaughtUp()
+				r.tryToJoin(ctx)
 			default:
 				r.log.Info().Err(err).Msg("rebuilding: " + catchUp.Progress(logged).String())
 			}
@@ -240,6 +246,30 @@ func (r *rebuildRun) run(ctx context.Context) (result error) {
 	}
 }
 
+// noticeStop lets the rebuild finish if the previous version has stopped before this process was ready.
+func (r *rebuildRun) noticeStop(ctx context.Context) error {
+	if r.caughtUp.Err() != nil || !r.follower.AwaitsFinalCut() {
+		return nil
+	}
+	if stopped, err := r.follower.ServingHasStopped(ctx); err != nil || !stopped {
+		return err
+	}
+	if err := r.check(ctx); err != nil { // it may have stopped in the middle of a backlog
+		return err
+	}
+	return r.follower.DeclareFinal(ctx)
+}
+
+// tryToJoin lets the process join the app's group, unless the previous version has to catch up first.
+func (r *rebuildRun) tryToJoin(ctx context.Context) {
+	if err := r.checkSkew(ctx); err != nil {
+		r.log.Warn().Err(err).Msg("the rebuild is waiting for the previous version")
+		return
+	}
+	r.log.Info().Msg("the rebuild has nearly caught up; the app will switch to it when the previous version has left")
+	r.setCaughtUp()
+}
+
 // wake notifies the rebuild's tasks that their target offsets may have advanced.
 func (r *rebuildRun) wake() {
 	if p := r.app.process.Load(); p != nil {
@@ -252,6 +282,9 @@ func (r *rebuildRun) awaitComplete(ctx context.Context) (deploy.Outcome, error) 
 	logged := time.Now()
 	for {
 		status, err := r.follower.Poll(ctx)
+		if err == nil && r.follower.AwaitsFinalCut() {
+			err = r.follower.DeclareFinal(ctx)
+		}
 		switch {
 		case err != nil:
 			return deploy.Outcome{}, fmt.Errorf("wait for the rebuild: %w", err)

@@ -1,15 +1,18 @@
 package stream_test
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -443,14 +446,64 @@ func TestInterruptedHeadStart(t *testing.T) {
 	}
 }
 
-// A head start would hide record a from Peek.
-func TestLaggingPartitionIsCountedWithoutAHeadStart(t *testing.T) {
-	r := withLaggingPartition(t)
-	next := planOf(t, func(from func(string) texts) {
-		from(r.in).GroupBy("all", everything).Reduce("trail", concatenate).Stream().Peek(func(string) {}).To(textTopic(r.rows))
+// withoutHeadStart is like trailing, but its rebuild can't read ahead, because that would hide records from Peek.
+func (r *rebuilding) withoutHeadStart(version int) *topology.Plan {
+	return planOf(r.t, func(from func(string) texts) {
+		trail := from(r.in).GroupBy("all", everything).Reduce("trail", concatenate, topology.Version(version))
+		trail.Stream().Peek(func(string) {}).To(textTopic(r.rows))
 	})
+}
+
+// copying returns a program that needs no order. It calls each for every record.
+func (r *rebuilding) copying(each func(string)) *topology.Plan {
+	return planOf(r.t, func(from func(string) texts) { from(r.in).Peek(each).To(textTopic(r.events)) })
+}
+
+func TestSkewIsRefusedUntilThePreviousVersionHasCaughtUp(t *testing.T) {
+	r := withLaggingPartition(t)
+	r.expectPlan(r.withoutHeadStart(1), "4m0s further")
+	r.refusal(r.withoutHeadStart(1), "--until-end")
+	r.run(r.copying(func(string) {}))
+	r.produce(r.in, row("0", "d", minute(7)))
+	r.run(r.withoutHeadStart(1))
+	r.awaitRows(r.rows, map[string]string{"all": "abcd"})
+}
+
+func TestRollingRebuildWaitsForALaggingPartition(t *testing.T) {
+	r := withLaggingPartition(t)
+	blocked, unblock := context.WithCancel(t.Context())
+	defer unblock()
+	old := r.start(r.copying(func(string) { <-blocked.Done() }), nil)
+	await.True(t, "the previous version has its tasks", func() bool { return len(old.Health().Tasks) > 0 })
+	r.expectPlan(r.withoutHeadStart(1), "won't report ready")
+
+	var waits atomic.Bool
+	next := r.start(r.withoutHeadStart(1), func(cfg *stream.Config) {
+		cfg.Logger = cfg.Logger.Level(zerolog.WarnLevel).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, text string) {
+			if text == "the rebuild is waiting for the previous version" {
+				waits.Store(true)
+			}
+		}))
+	})
+	await.True(t, "the rebuild says why it waits", waits.Load)
+	if next.Ready() == nil {
+		t.Fatal("the new version is ready although a partition lags")
+	}
+	unblock()
+	r.awaitReady(next)
+	old.stopped()
+	r.produce(r.in, row("0", "d", minute(7)))
+	r.awaitRows(r.rows, map[string]string{"all": "abcd"})
+}
+
+// The previous version kept its partitions in step, so record a is out of order because its producer was late.
+func TestLateProducerIsCountedAfterARebuild(t *testing.T) {
+	r := newRebuilding(t)
+	r.produce(r.in, row("0", "b", minute(5)))
+	r.run(r.withoutHeadStart(1))
+	r.produce(r.in, row("1", "a", minute(1)))
 	metrics := prometheus.NewRegistry()
-	r.start(next, func(cfg *stream.Config) { cfg.Metrics = metrics })
+	app := r.start(r.withoutHeadStart(2), func(cfg *stream.Config) { cfg.Metrics = metrics })
 	await.True(t, "the record is counted as out of order", func() bool {
 		for _, family := range must(metrics.Gather())(t) {
 			for _, m := range family.GetMetric() {
@@ -461,4 +514,21 @@ func TestLaggingPartitionIsCountedWithoutAHeadStart(t *testing.T) {
 		}
 		return false
 	})
+	r.finish(app)
+
+	r.produce(r.in, row("0", "c", minute(6)))
+	r.run(r.withoutHeadStart(3)) // another rebuild sorts the records
+	r.awaitRows(r.rows, map[string]string{"all": "abc"})
+}
+
+func TestTurningCompactionOffDoesNotRestoreHistory(t *testing.T) {
+	r := newRebuilding(t)
+	r.in = r.topicWith("compacted", 2, map[string]string{"cleanup.policy": "compact"})
+	r.produce(r.in, row("k", "a", 1), row("k", "b", 2))
+	r.run(r.concatenating(1, ""))
+	if err := r.client.AlterConfigs(t.Context(), client.TopicResource(r.in), map[string]string{"cleanup.policy": "delete"}); err != nil {
+		t.Fatal(err)
+	}
+	r.run(r.concatenating(1, ""))
+	r.refusal(r.concatenating(2, ""), "is compacted, or once was")
 }

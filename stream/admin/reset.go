@@ -79,6 +79,9 @@ type reset struct {
 	offsets  plantopic.Offsets
 	obsolete []client.Partition // partitions that have committed offsets and are about to be deleted
 	report   ResetReport
+	// planTopic is nil if the app has none. permanentTypes is the part of its contents that survives the reset, or nil.
+	planTopic      *client.Topic
+	permanentTypes *deploy.Manifest
 }
 
 // prepare plans the reset and fills in the report, without changing anything.
@@ -87,6 +90,10 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	r.manifest, err = plantopic.ReadManifest(ctx, r.client, r.cfg.AppID)
+	if err != nil {
+		return err
+	}
+	r.permanentTypes, err = plantopic.ReadPermanentTypes(ctx, r.client, r.cfg.AppID)
 	if err != nil {
 		return err
 	}
@@ -124,6 +131,7 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	r.planTopic = topics[plan.ManifestTopicName(r.cfg.AppID)]
 	for p := range committed {
 		if t := topics[p.Topic]; own[p.Topic] && t != nil && int(p.Partition) < len(t.Partitions) {
 			r.obsolete = append(r.obsolete, p)
@@ -343,11 +351,9 @@ func (r *reset) run(ctx context.Context) error {
 // the plan that keeps the app from starting, and the last step deletes the plan. Every step is safe to repeat after
 // an interruption.
 func (r *reset) steps() []func(context.Context) error {
-	commit := r.commit
 	if r.manifest == nil { // without a plan there is no state to protect, so the flag isn't needed
-		return []func(context.Context) error{commit, func(ctx context.Context) error { return offline.DeleteTopics(ctx, r.client, r.report.Deleted...) }}
+		return []func(context.Context) error{r.commit, r.deleteState, r.deletePlan}
 	}
-	planTopic := plan.ManifestTopicName(r.cfg.AppID)
 	return []func(context.Context) error{
 		func(ctx context.Context) error {
 			if err := r.setResetting(ctx, true); err != nil {
@@ -360,12 +366,31 @@ func (r *reset) steps() []func(context.Context) error {
 			return err
 		},
 		r.deleteOffsets,
-		func(ctx context.Context) error {
-			return offline.DeleteTopics(ctx, r.client, slices.DeleteFunc(slices.Clone(r.report.Deleted), func(name string) bool { return name == planTopic })...)
-		},
-		commit,
-		func(ctx context.Context) error { return offline.DeleteTopics(ctx, r.client, planTopic) },
+		r.deleteState,
+		r.commit,
+		r.deletePlan,
 	}
+}
+
+// deleteState deletes the app's internal topics, except for the plan topic.
+func (r *reset) deleteState(ctx context.Context) error {
+	isPlan := func(name string) bool { return name == plan.ManifestTopicName(r.cfg.AppID) }
+	return offline.DeleteTopics(ctx, r.client, slices.DeleteFunc(slices.Clone(r.report.Deleted), isPlan)...)
+}
+
+// deletePlan deletes the plan topic. If the app has Permanent stores, a new plan topic keeps their types.
+func (r *reset) deletePlan(ctx context.Context) error {
+	if r.planTopic == nil {
+		return nil
+	}
+	if err := offline.DeleteTopics(ctx, r.client, r.planTopic.Name); err != nil || r.permanentTypes == nil {
+		return err
+	}
+	replicas := int16(len(r.planTopic.Partitions[0].Replicas))
+	if _, err := offline.CreateTopic(ctx, r.client, plantopic.Describe(r.cfg.AppID, replicas)); err != nil {
+		return err
+	}
+	return plantopic.WritePermanentTypes(ctx, r.client, r.permanentTypes, time.Now())
 }
 
 // deleteOffsets deletes the app's consumer group and all its offsets. If an input keeps its position or has lost

@@ -28,7 +28,7 @@ func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic
 		}
 	}
 	reread = slices.Compact(reread)
-	losses, err := plantopic.ReadLosses(ctx, r.client, reread, committed.ByTopic())
+	losses, err := plantopic.ReadLosses(ctx, r.client, r.manifest, reread, committed.ByTopic())
 	if err != nil {
 		return err
 	}

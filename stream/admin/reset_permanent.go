@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"slices"
@@ -35,7 +34,7 @@ func (r *reset) continues(o checkpoint.Commit, t *client.Topic) bool {
 // manifest.
 func (r *reset) ranWithOtherTopic(t *client.Topic) bool {
 	return slices.ContainsFunc(r.manifest.Topics, func(ran deploy.ManifestTopic) bool {
-		return ran.Topic == t.Name && ran.ID != "" && ran.ID != base64.RawURLEncoding.EncodeToString(t.ID[:])
+		return ran.Topic == t.Name && ran.ID != "" && ran.ID != plantopic.ManifestID(t.ID)
 	})
 }
 

@@ -64,6 +64,7 @@ func (d *Driver) rebuild(change *memcluster.Deploy) (deploy.Outcome, error) {
 	if err != nil {
 		return deploy.Outcome{}, err
 	}
+	cluster.Rebuild.ServingHasStopped = true
 	second := &Driver{t: d.t, plan: cluster.Plan(), cluster: cluster, now: d.now, cacheBytes: d.cacheBytes, observer: newObserver()}
 	readBack(second.plan)
 	second.start()

@@ -28,6 +28,8 @@ type Rebuild struct {
 	// merged holds the groups of input topics whose partitions are merged by event time. The rebuild reads each group up
 	// to a common time; see "The head start" in the package comment. It is nil if the deploy doesn't allow a head start.
 	merged [][]string
+	// awaitsStop is the result of AwaitsStop.
+	awaitsStop bool
 	// idleMS has each input's idle time.
 	idleMS map[string]int64
 	// timed lists the stores that depend on event time. feeds describes what is upstream of each such store and each
@@ -78,11 +80,19 @@ func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, id
 	}
 	r.adopted = pending.Stores
 	r.loadFirst = pending.LoadFirst
+	r.awaitsStop = len(pending.NewlyMerged(p, serving)) > 0
 	if pending.AllowsHeadStart {
-		r.merged = r.mergedInputs()
+		for _, group := range r.own.MergedInputs {
+			r.merged = append(r.merged, group.Topics)
+		}
 	}
 	return r
 }
+
+// AwaitsStop reports whether the rebuild may finish only at the serving program's final cut. Other rebuilds finish
+// whenever nothing is in flight, and continue if the cut moves. With a [deploy.Skew], that would process 12:05 although
+// the next cut may add 12:01.
+func (r *Rebuild) AwaitsStop() bool { return r.awaitsStop }
 
 // FirstCheckpoint returns the checkpoint with which the rebuild starts in an input partition, given the serving
 // program's commit there. The rebuild orders the records as that program did, unless it has to use a table's current rows.
@@ -128,12 +138,12 @@ type Position struct {
 	commits deploy.Commits
 }
 
-// At returns the rebuild's position.
-func (r *Rebuild) At(rebuilt, served *progress.Snapshot) *Position {
+// At returns the rebuild's position. isFinal reports whether the serving program has stopped at the cut with a number.
+func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal func(number int64) bool) *Position {
 	topics, places := r.ServingTopics()
 	cut := &task.Cut{
 		Inputs: map[string][]checkpoint.Commit{}, Bounds: map[string][]plan.Bounds{}, Ends: map[string][]int64{},
-		Step: checkpoint.Step{Cut: 1}, Drained: len(served.Waiting(places)) == 0,
+		Step: checkpoint.Step{Cut: 1},
 	}
 	p := &Position{Cut: cut, Rebuild: r, served: served, rebuilt: rebuilt, commits: commitsIn(served, topics)}
 	for _, partitions := range p.commits { // number the cut with a sum that grows with every commit
@@ -141,6 +151,8 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot) *Position {
 			cut.Step.Cut += commit.Offset + commit.Checkpoint.Task.Commits
 		}
 	}
+	mayFinish := !r.awaitsStop || isFinal(cut.Step.Cut)
+	cut.Drained = mayFinish && len(served.Waiting(places)) == 0
 	cut.HeadStarts = p.headStarts()
 	for _, h := range cut.HeadStarts { // extending a head start also raises the cut's number
 		cut.Step.Cut += h.Time

@@ -38,7 +38,8 @@
 // Extending the head start counts as a new cut, which all tasks must confirm again.
 //
 // Not every deploy allows that, see [deploy.Rebuild.AllowsHeadStart]. For example, an output stream would miss the results
-// of the skipped records. Such a rebuild stops at the serving program's offsets, and the app counts 12:01 as out of order.
+// of the skipped records. Such a rebuild stops at the serving program's offsets, so the deploy waits until that program has
+// caught up. See [deploy.Skew].
 //
 // The package is pure. Each process computes the next step from the committed offsets, so none of them has to lead.
 package cut

@@ -3,32 +3,9 @@ package cut
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/engine/task"
 )
-
-// mergedInputs returns the groups of input topics that need a head start. Each group feeds a sub-topology that orders
-// the records of several input partitions.
-func (r *Rebuild) mergedInputs() (groups [][]string) {
-	isOrdered := func(s plan.Source) bool { return s.Ordered }
-	isInternal := func(topic string) bool { return !slices.Contains(r.inputs, topic) }
-	for _, sub := range r.plan.SubTopologies {
-		var inputs, repartitions int
-		for _, s := range sub.Sources {
-			if s.Ordered && s.Internal {
-				repartitions++
-			} else if s.Ordered {
-				inputs++
-			}
-		}
-		if inputs > 1 || repartitions > 0 {
-			upstream := slices.Concat(r.plan.Upstream(r.own.App, sub.ID, isOrdered)...)
-			groups = append(groups, slices.DeleteFunc(upstream, isInternal))
-		}
-	}
-	return groups
-}
 
 // HeadStartTopics returns the inputs in which the rebuild can read further than the serving program. Include their
 // last stable offsets in the serving program's snapshot. Otherwise the cutover will wait for the producers' open

@@ -228,6 +228,11 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 			s.FormerInputs = m.formerInputs(&m.Operators[i], old)
 		}
 	}
+	for i := range m.Topics {
+		if t := &m.Topics[i]; t.Role == "source" && old.WasCompacted(t.Topic, t.ID) {
+			t.EverCompacted = true
+		}
+	}
 	m.Renewed = old.Renewed.Union(commits.renewed())
 	m.Ranks = keepRanks(m.Ranks, old.Ranks)
 	m.RebuiltTurns = old.RebuiltTurns

@@ -12,8 +12,14 @@ import (
 type Loss struct {
 	// Beginning is set if retention or a move to another cluster has removed the oldest records.
 	Beginning bool
-	// Compacted is set if the topic only promises to keep each key's latest record.
+	// Compacted is set if the topic is or was compacted, and so may have only each key's latest record.
 	Compacted bool
+}
+
+// WasCompacted reports whether the app has ever found an input compacted. id is the topic's current [ManifestTopic.ID].
+func (m *Manifest) WasCompacted(topic, id string) bool {
+	input := m.topic(ManifestTopic{Topic: topic, Role: "source"})
+	return input != nil && input.EverCompacted && input.ID == id
 }
 
 // Gap is a store or an output that can't be recomputed exactly, because an input has lost records.
@@ -45,7 +51,7 @@ func (m *Manifest) Gaps(losses map[string]Loss) (gaps []Gap) {
 			case truncated[o.Name]:
 				gaps = append(gaps, Gap{o.Name, o.Store, topic, "topic " + topic + " has lost its oldest records"})
 			case compacted[o.Name]:
-				why := "topic " + topic + " is compacted and keeps only each key's latest record"
+				why := "topic " + topic + " is compacted, or once was, and may have only each key's latest record"
 				gaps = append(gaps, Gap{o.Name, o.Store, topic, why})
 			}
 		}

@@ -48,6 +48,8 @@ type Manifest struct {
 	Stores    []ManifestStore    `json:"stores"`
 	// Repartitions lists the topics between sub-topologies, and the topics that buffer records for external sinks.
 	Repartitions []ManifestTopic `json:"repartitions"`
+	// MergedInputs lists the inputs whose partitions the program keeps in step. See [Rebuild.NewlyMerged].
+	MergedInputs []plan.MergedInputs `json:"merged_inputs,omitempty"`
 	// Entities are the event-sourced entities that the app runs.
 	Entities []entityinfo.Entity `json:"entities,omitempty"`
 	// Dropped lists the stores that the program declares as dropped.
@@ -109,6 +111,9 @@ type ManifestTopic struct {
 	Types []plan.StoredType `json:"types,omitempty"`
 	// ID is an input topic's ID, or "" if unknown. It changes when the topic is recreated. Compare ignores it.
 	ID string `json:"id,omitempty"`
+	// EverCompacted is set if an input topic was compacted at any of the app's starts. Turning compaction off doesn't bring
+	// the removed records back.
+	EverCompacted bool `json:"ever_compacted,omitempty"`
 	// Partitioner is the partitioner that an input topic's producers use.
 	Partitioner plan.Partitioner `json:"partitioner,omitempty"`
 	// SkipsByClock is set if the source uses StartLatest or MaxAhead, so that the records it accepts depend on when it
@@ -203,7 +208,7 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 	m := &Manifest{
 		Format: ManifestFormat, App: app, Topics: []ManifestTopic{}, Operators: []ManifestOperator{},
 		Stores: []ManifestStore{}, Repartitions: []ManifestTopic{}, Globals: p.Globals, Entities: p.Entities, Ranks: firstRanks(p),
-		Dropped: p.Dropped,
+		Dropped: p.Dropped, MergedInputs: p.MergedInputs(app),
 	}
 	for i := range p.SubTopologies {
 		s := &p.SubTopologies[i]

@@ -157,14 +157,24 @@ func (c typeComparison) version(role string, was, now plan.TypeVersion, current 
 	}
 }
 
-// UnreadablePermanentStores returns a refusal for each Permanent store whose rows the program would misread. running is
-// the app's recorded manifest, or nil. Call it before a reset, which keeps the rows but deletes that manifest.
-func (m *Manifest) UnreadablePermanentStores(running *Manifest) []Difference {
-	if running == nil {
+// PermanentTypes returns a manifest with only the Permanent stores that hold the user's types, including retired ones.
+// It returns nil if there are no such stores.
+func (m *Manifest) PermanentTypes() *Manifest {
+	stores := slices.DeleteFunc(slices.Concat(m.Stores, m.RetiredStores), func(s ManifestStore) bool { return !s.Permanent || len(s.Types) == 0 })
+	if len(stores) == 0 {
 		return nil
 	}
-	c := &comparison{old: running, new: m}
-	previous := slices.Concat(running.Stores, running.RetiredStores)
+	return &Manifest{Format: ManifestFormat, App: m.App, Stores: stores}
+}
+
+// UnreadablePermanentStores returns a refusal for each Permanent store whose rows the program would misread. stored is
+// from [Manifest.PermanentTypes], and may be nil.
+func (m *Manifest) UnreadablePermanentStores(stored *Manifest) []Difference {
+	if stored == nil {
+		return nil
+	}
+	c := &comparison{old: stored, new: m}
+	previous := stored.Stores
 	for _, now := range m.Stores {
 		i := slices.IndexFunc(previous, func(was ManifestStore) bool { return was.Changelog == now.Changelog })
 		if !now.Permanent || len(now.Types) == 0 || i < 0 {

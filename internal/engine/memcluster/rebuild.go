@@ -11,6 +11,8 @@ import (
 
 // Rebuild ties a rebuild's cluster to the serving program's. All views of the rebuild's cluster share it.
 type Rebuild struct {
+	// ServingHasStopped must be set while the app waits for the rebuild to complete.
+	ServingHasStopped bool
 	// Over must be set when the app adopts the rebuild. The rebuild's processes then stop following the serving program.
 	Over bool
 	// Written counts the records that the rebuild has committed.
@@ -43,7 +45,8 @@ func (d *Deploy) StartRebuild() (*Cluster, error) {
 // Position compares the rebuild's commits with the serving program's.
 func (r *Rebuild) Position(now time.Time) *cut.Position {
 	topics, _ := r.steering.ServingTopics()
-	return r.steering.At(r.own.Snapshot(now), r.serving.snapshotOf(topics, now))
+	isFinal := func(int64) bool { return r.ServingHasStopped }
+	return r.steering.At(r.own.Snapshot(now), r.serving.snapshotOf(topics, now), isFinal)
 }
 
 // Discard deletes the topics of a rebuild that has failed, and empties the outputs that it has written.

@@ -2,6 +2,7 @@ package plantopic
 
 import (
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -136,3 +137,11 @@ func BeginsAt(ctx context.Context, c *client.Client, app string, partitions []cl
 
 // TopicID formats a topic ID in hexadecimal, as it is stored in the plan topic.
 func TopicID(id [16]byte) string { return fmt.Sprintf("%x", id) }
+
+// ManifestID formats a topic ID for [deploy.ManifestTopic.ID]. It returns "" if the cluster has no topic IDs.
+func ManifestID(id [16]byte) string {
+	if id == [16]byte{} {
+		return ""
+	}
+	return base64.RawURLEncoding.EncodeToString(id[:])
+}

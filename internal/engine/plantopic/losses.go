@@ -10,8 +10,9 @@ import (
 )
 
 // ReadLosses returns what some input topics have lost, for [deploy.Manifest.Gaps]. It leaves out the topics that are
-// complete or don't exist. The app's commits tell whether a move to this cluster has left records behind.
-func ReadLosses(ctx context.Context, c *client.Client, inputs []string, commits deploy.Commits) (map[string]deploy.Loss, error) {
+// complete or don't exist. The app's manifest tells whether a topic used to be compacted, and its commits tell whether a
+// move to this cluster has left records behind.
+func ReadLosses(ctx context.Context, c *client.Client, running *deploy.Manifest, inputs []string, commits deploy.Commits) (map[string]deploy.Loss, error) {
 	losses := map[string]deploy.Loss{}
 	if len(inputs) == 0 {
 		return losses, nil
@@ -25,6 +26,7 @@ func ReadLosses(ctx context.Context, c *client.Client, inputs []string, commits 
 		if err != nil {
 			return nil, fmt.Errorf("check whether topic %s still has all of its records: %w", name, err)
 		}
+		loss.Compacted = loss.Compacted || running.WasCompacted(name, ManifestID(topic.ID))
 		if loss != (deploy.Loss{}) {
 			losses[name] = loss
 		}

@@ -59,6 +59,11 @@ func Write(ctx context.Context, c *client.Client, app, key string, value []byte,
 // app has not run yet, or it was reset. The error wraps [deploy.ErrManifest] if this
 // release cannot read the manifest.
 func ReadManifest(ctx context.Context, c *client.Client, app string) (*deploy.Manifest, error) {
+	return readManifestAt(ctx, c, app, app)
+}
+
+// readManifestAt returns the last manifest with a key in the app's plan topic, or nil.
+func readManifestAt(ctx context.Context, c *client.Client, app, key string) (*deploy.Manifest, error) {
 	name := plan.ManifestTopicName(app)
 	topics, err := c.Topics(ctx, name)
 	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // a plan topic has one partition; don't read an unrelated topic
@@ -69,7 +74,7 @@ func ReadManifest(ctx context.Context, c *client.Client, app string) (*deploy.Ma
 	const maxCommas = 1 << 17
 	var last []byte
 	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {
-		if string(r.Key) == app {
+		if string(r.Key) == key {
 			last = bytes.Clone(r.Value)
 		}
 		return nil

@@ -29,7 +29,7 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 			inputs = append(inputs, t.Topic)
 		}
 	}
-	h.Losses, err = ReadLosses(ctx, c, inputs, commits)
+	h.Losses, err = ReadLosses(ctx, c, running, inputs, commits)
 	if err != nil {
 		return nil, err
 	}

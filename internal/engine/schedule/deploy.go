@@ -29,8 +29,6 @@ type rebuild struct {
 	*memcluster.Rebuild
 	id  string
 	app *app
-	// isFinal is set while the serving program is stopped for the cutover.
-	isFinal bool
 	// isComplete is set from the first commit at which the app could have adopted the rebuild. writtenThen is the value
 	// of Written at that commit.
 	isComplete  bool
@@ -49,6 +47,9 @@ func (w *World) chooseMoments(in Input) {
 		}
 	}
 	w.moments = deployMoments{prepare: w.random.IntN(records + 1), cutOver: w.random.IntN(records + 1)}
+	if w.opts.CatchesUp {
+		w.moments.cutOver = records
+	}
 }
 
 // deployIfDue takes the next step in replacing Options.Former with p.
@@ -67,7 +68,7 @@ func (w *World) deployIfDue(p *plan.Physical, isLastChance bool) {
 	if committed < w.moments.cutOver && !isLastChance {
 		return
 	}
-	if w.oneIn(3) { // let as many windows close as possible, including through idleness
+	if w.opts.CatchesUp || w.oneIn(3) { // let as many windows close as possible, including through idleness
 		w.Settle(0)
 		if w.maySkipIdleTime() && w.oneIn(2) {
 			w.Settle(w.idleTime)
@@ -156,7 +157,7 @@ func (w *World) useRebuild(d *memcluster.Deploy) {
 // completeRebuild runs the rebuild until the app can adopt it.
 func (w *World) completeRebuild() {
 	r := w.rebuild
-	r.isFinal = true
+	r.ServingHasStopped = true
 	w.watchRebuild()
 	for rounds := w.random.IntN(100); rounds > 0 && !r.isComplete && w.err == nil; rounds-- {
 		w.Round()
@@ -187,7 +188,7 @@ func (w *World) returnsToServing() bool {
 	if gap == nil && (w.opts.Calm || !w.oneIn(8)) {
 		return false
 	}
-	r.isFinal = false
+	r.ServingHasStopped = false
 	r.isComplete = false
 	w.startWithRandomWorkers(old)
 	w.Settle(0)
@@ -224,7 +225,7 @@ func (a *app) wasInterrupted() bool {
 // watchRebuild is called after each commit. It fails the run if a rebuild writes after it was complete.
 func (w *World) watchRebuild() {
 	switch r := w.rebuild; {
-	case r == nil || !r.isFinal:
+	case r == nil || !r.ServingHasStopped:
 	case !r.isComplete:
 		r.isComplete = r.Position(w.now).Complete()
 		r.writtenThen = r.Written

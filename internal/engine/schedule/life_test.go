@@ -136,3 +136,31 @@ func TestOperatorThatCannotGetItsRowsIsRefused(t *testing.T) {
 		}
 	}
 }
+
+// The previous program reads its partitions at different speeds, and Peek rules out a head start. The rebuild must wait for
+// the slowest partition, although the previous program never has a record in flight.
+func TestRebuildKeepsOrderWhileThePreviousProgramLags(t *testing.T) {
+	former, next := versions(t, func(top *topology.Topology, added bool) {
+		in := top.From(topic("in"))
+		in.To(topic("copy"))
+		if added {
+			trail := in.GroupBy("all", func(string) string { return "all" }).Reduce("trail", func(a, b string) string { return a + b })
+			trail.Stream().Peek(func(string) {}).To(topic("out"))
+		}
+	})
+	const want = "abcdefghijklmnopqrstuvwxyz"
+	partitions := make([][]plan.Record, 3)
+	for i, letter := range want {
+		partitions[i%3] = append(partitions[i%3], at(int64(1+i), fmt.Sprint(i%3), string(letter)))
+	}
+	options := schedule.Options{Former: former, CatchesUp: true, Pace: schedule.Backlog, Stores: true}
+	for seed := range uint64(100) {
+		o, err := schedule.Run(next, schedule.Input{Records: map[string][][]plan.Record{"in": partitions}}, seed, options)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := string(o.Stores["trail"]["all"]); got != want {
+			t.Fatalf("%s: the store has %q", o.Schedule, got)
+		}
+	}
+}

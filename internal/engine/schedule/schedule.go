@@ -74,6 +74,8 @@ type Options struct {
 	Stores bool
 	// Former is an optional plan to run first. At a random moment, a deploy replaces it with the plan passed to [Run].
 	Former *plan.Physical
+	// CatchesUp postpones that deploy until Former has processed all input. A rebuild still starts at a random moment.
+	CatchesUp bool
 	// Drain makes the first app drain and restart at a random moment.
 	Drain bool
 	// AtLeastOnce runs the apps without transactions. Output becomes visible before its commit, and a crash can interrupt a commit.

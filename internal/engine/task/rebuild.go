@@ -13,8 +13,8 @@ type Cut struct {
 	Inputs map[string][]checkpoint.Commit
 	// Bounds limits event time, by store and partition.
 	Bounds map[string][]plan.Bounds
-	// Step is the step that tasks should complete next. Drained is set if the serving program has no records in flight.
-	// Until then, only Step.Cut is valid, and tasks just read up to the offsets in Inputs.
+	// Step is the step that tasks should complete next. Drained is set if the serving program has no records in flight,
+	// and the rebuild may finish at this cut. Until then, only Step.Cut is valid, and tasks just read up to Inputs.
 	Step    checkpoint.Step
 	Drained bool
 	// Ends holds the end offsets of the topics that will receive no further records before the cut. They exclude the

@@ -53,6 +53,9 @@ type Follower struct {
 	reading sync.Mutex
 	// planRead is how far checkServing has read the serving app's plan topic.
 	planRead int64
+	// finalCut is the last cut number from [Follower.DeclareFinal] that is below the offset ownPlanRead, or 0.
+	finalCut    int64
+	ownPlanRead int64
 }
 
 // Offsets maps partitions to offsets.
@@ -102,7 +105,10 @@ func (f *Follower) advance(ctx context.Context) (*cut.Position, *progress.Snapsh
 	if err := f.checkServing(ctx); err != nil {
 		return nil, nil, err
 	}
-	position := f.rebuild.At(own, served)
+	if err := f.readFinalCut(ctx); err != nil {
+		return nil, nil, err
+	}
+	position := f.rebuild.At(own, served, func(number int64) bool { return number == f.finalCut })
 	f.cut.Store(position.Cut)
 	return position, own, nil
 }
@@ -202,6 +208,9 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 			if i >= len(served) {
 				if at.Checkpoint.Input.Sorter != nil {
 					s.Sorting[p] = at.Checkpoint.Task.LatestTurn
+				}
+				if f.rebuild.AwaitsStop() { // the records in a sorter may have to stay there until the cutover
+					s.Committed[p] = max(at.Processed, at.Checkpoint.Input.ReadUntil())
 				}
 				continue
 			}

@@ -3,11 +3,14 @@ package topics
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 )
@@ -70,7 +73,7 @@ func (t *topicIDs) note(topics map[string]*client.Topic) {
 	}
 }
 
-// noteSources adds the ids of the topics that the app reads to its manifest.
+// noteSources adds the input topics' IDs to the app's manifest, and marks the compacted ones.
 func (m *Manager) noteSources(ctx context.Context, manifest *deploy.Manifest) error {
 	var names []string
 	for _, t := range manifest.Topics {
@@ -82,10 +85,15 @@ func (m *Manager) noteSources(ctx context.Context, manifest *deploy.Manifest) er
 	if err != nil {
 		return err
 	}
+	isMissing := func(name string) bool { _, found := ids[name]; return !found }
+	configs, err := m.client.TopicConfigs(ctx, slices.DeleteFunc(names, isMissing)...)
+	if err != nil && !errors.Is(err, client.ErrNotAuthorized) { // only a rebuild or a reset requires this permission
+		return err
+	}
 	for i := range manifest.Topics {
-		t := &manifest.Topics[i]
-		if id := ids[t.Topic].Topic; t.Role == "source" && id != [16]byte{} {
-			t.ID = base64.RawURLEncoding.EncodeToString(id[:])
+		if t := &manifest.Topics[i]; t.Role == "source" {
+			t.ID = plantopic.ManifestID(ids[t.Topic].Topic)
+			t.EverCompacted = strings.Contains(configs[t.Topic]["cleanup.policy"].Value, "compact")
 		}
 	}
 	return nil

@@ -94,26 +94,32 @@ func (m *Manager) Check(ctx context.Context) error {
 	if unreadable := program.UnreadableFeeds(); len(unreadable) > 0 {
 		return refusal(unreadable)
 	}
-	return m.checkPermanentStores(ctx, program)
+	unreadable, err := m.unreadablePermanentStores(ctx, program)
+	if len(unreadable) > 0 {
+		return refusal(unreadable)
+	}
+	return err
 }
 
-// checkPermanentStores returns an error if the program would misread the rows of a Permanent store.
-func (m *Manager) checkPermanentStores(ctx context.Context, program *deploy.Manifest) error {
-	running, err := plantopic.ReadManifest(ctx, m.client, m.app)
-	if err != nil {
-		return err
+// unreadablePermanentStores returns a refusal for each Permanent store whose rows the program would misread.
+func (m *Manager) unreadablePermanentStores(ctx context.Context, program *deploy.Manifest) (unreadable []deploy.Difference, err error) {
+	if program.PermanentTypes() == nil {
+		return nil, nil
 	}
-	unreadable := program.UnreadablePermanentStores(running)
-	for _, d := range unreadable {
+	stored, err := plantopic.ReadPermanentTypes(ctx, m.client, m.app)
+	if err != nil {
+		return nil, err
+	}
+	for _, d := range program.UnreadablePermanentStores(stored) {
 		found, err := m.client.Topics(ctx, d.Topics...)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		if len(found) > 0 { // if the topics were deleted, there are no rows to misread
-			return refusal(unreadable)
+		if len(found) > 0 { // if the topic was deleted, there are no rows to misread
+			unreadable = append(unreadable, d)
 		}
 	}
-	return nil
+	return unreadable, nil
 }
 
 // Manifest describes the durable state of the app.
@@ -308,6 +314,18 @@ func (m *Manager) comparePlans(ctx context.Context, old, program *deploy.Manifes
 	compared, err := plantopic.Compare(ctx, m.client, old, program, plantopic.CompareOptions{Admitted: admitted, Truncations: m.truncationsOf})
 	if err != nil {
 		return nil, err
+	}
+	if !old.IsRecorded() { // the app may have been reset
+		unreadable, err := m.unreadablePermanentStores(ctx, program)
+		if err != nil {
+			return nil, err
+		}
+		compared.Amend(unreadable)
+	}
+	if !admitted { // an admitted process has already passed CheckSkew
+		if err := m.compareSkew(ctx, compared); err != nil {
+			return nil, err
+		}
 	}
 	return compared, m.refuseDeadLetters(ctx, compared)
 }

@@ -3,9 +3,7 @@ package topics
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
@@ -52,22 +50,15 @@ func (m *Manager) leaveOutTruncated(ctx context.Context, old, mine *deploy.Manif
 
 // truncationsOf implements [plantopic.CompareOptions.Truncations].
 func (m *Manager) truncationsOf(ctx context.Context, topic string, commits []checkpoint.Commit) ([]deploy.Truncation, error) {
-	for _, sub := range m.plan.SubTopologies {
-		for _, source := range sub.Sources {
-			if source.Name == topic && source.Timed && !source.Internal && !source.Redrive {
-				return m.truncations(ctx, &source, commits)
-			}
-		}
+	if source := m.plan.Input(topic); source != nil && source.Timed {
+		return m.truncations(ctx, source, commits)
 	}
 	return nil, nil
 }
 
 // truncations describes the partitions of an input that have lost their beginning.
 func (m *Manager) truncations(ctx context.Context, source *plan.Source, commits []checkpoint.Commit) (found []deploy.Truncation, err error) {
-	var partitions []client.Partition
-	for i := range m.Layout().Partitions[source.Name] {
-		partitions = append(partitions, client.Partition{Topic: source.Name, Partition: i})
-	}
+	partitions := m.partitionsOf(source.Name)
 	starts, err := m.client.ListOffsets(ctx, partitions, client.EarliestOffset, false)
 	if err != nil {
 		return nil, err
@@ -109,26 +100,12 @@ func (m *Manager) oldestTime(ctx context.Context, source *plan.Source, p client.
 		most   = 10_000
 	)
 	left := min(max((end-start)/share, fewest), most)
-	codec := source.NewCodec(m.plan.Registry)
 	clock := watermark.NoRecords
-	err := m.client.ReadRange(ctx, p, start, end, true, func(r *plan.Record) error {
-		eventTime, moves, err := codec.Time(r)
-		if errors.Is(err, plan.ErrTemporary) {
-			return err
-		}
-		if err != nil || !moves { // the task will apply the source's error policy
-			return nil
-		}
+	err := m.eachEventTime(ctx, source, p, start, end, func(r *plan.Record, eventTime int64) (more bool) {
 		clock, _ = clock.After(eventTime, r.Timestamp, source.Guards)
 		left--
-		if left == 0 {
-			return io.EOF
-		}
-		return nil
+		return left > 0
 	})
-	if _, unreadable := errors.AsType[*client.UnreadableError](err); unreadable { // the task will report or skip the batch
-		err = nil
-	}
 	if clock.Time == plan.NoTime {
 		return plan.NoTime, err
 	}

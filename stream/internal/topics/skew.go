@@ -1,0 +1,175 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/engine/watermark"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/internal/rebuild"
+)
+
+// This file measures whether the previous version's partitions are close enough in event time for a rebuild to take
+// over. See [deploy.Skew].
+
+const (
+	// boundarySample is the number of offsets before the committed one from which a partition's time is computed. The
+	// checkpoint has a time too, but the previous version may have assigned event times differently.
+	boundarySample = 100
+	// caughtUpWithin is how quickly an app must commit the input that exists now in order to count as caught up.
+	caughtUpWithin = 3 * time.Second
+)
+
+// compareSkew adds any skew in the rebuild's input to a comparison.
+func (m *Manager) compareSkew(ctx context.Context, compared *deploy.Comparison) error {
+	skew, _, err := m.findSkew(ctx, compared.Rebuild, compared.Running)
+	if err != nil || skew == nil {
+		return err
+	}
+	group, err := m.client.DescribeGroup(ctx, m.app)
+	if err != nil {
+		return err
+	}
+	compared.AddSkew(skew, len(group.Members) > 0)
+	return nil
+}
+
+// CheckSkew returns an error while the previous version must keep running, because it lags in some of the rebuild's
+// input partitions. It can take a few seconds. Call it between Prepare and Settle.
+//
+// Skew alone isn't a reason to wait. If one producer is always an hour late, the skew never goes away, and the new
+// version would have seen the same order.
+func (m *Manager) CheckSkew(ctx context.Context) error {
+	skew, ends, err := m.findSkew(ctx, m.atStart.rebuild, m.atStart.previous)
+	if err != nil || skew == nil {
+		return err
+	}
+	deadline := time.Now().Add(caughtUpWithin)
+	for time.Now().Before(deadline) && pause.For(ctx, rebuild.PollInterval) {
+		committed, err := plantopic.ReadOffsets(ctx, m.client, m.app)
+		if err != nil {
+			return err
+		}
+		maps.DeleteFunc(ends, func(p client.Partition, end int64) bool { return firstUnread(committed[p]) >= end })
+		if len(ends) == 0 {
+			return nil
+		}
+	}
+	return fmt.Errorf("%v: this process will report ready when that version has caught up", skew)
+}
+
+// findSkew returns a skew in a rebuild's input, or nil. It also returns the end offsets of the examined partitions that
+// have unread records. pending may be nil.
+func (m *Manager) findSkew(ctx context.Context, pending *deploy.Rebuild, previous *deploy.Manifest) (*deploy.Skew, rebuild.Offsets, error) {
+	if pending == nil {
+		return nil, nil, nil
+	}
+	groups := pending.NewlyMerged(m.plan.ForRebuild(pending.Operators), previous)
+	if len(groups) == 0 {
+		return nil, nil, nil
+	}
+	committed, err := plantopic.ReadOffsets(ctx, m.client, m.app)
+	if err != nil {
+		return nil, nil, err
+	}
+	var skew *deploy.Skew
+	unreadEnds := rebuild.Offsets{}
+	for _, group := range groups {
+		partitions := m.partitionsOf(group.Topics...)
+		ends, err := m.client.ListOffsets(ctx, partitions, client.LatestOffset, true)
+		if err != nil {
+			return nil, nil, err
+		}
+		var boundaries []deploy.Boundary
+		for _, p := range partitions {
+			commit := committed[p]
+			loadedUntil := commit.Checkpoint.Input.LoadedUntil()
+			if slices.Contains(pending.LoadFirst, p.Topic) {
+				loadedUntil = max(loadedUntil, commit.Offset)
+			}
+			b, err := m.readBoundary(ctx, p, loadedUntil, firstUnread(commit), ends[p])
+			if err != nil {
+				return nil, nil, fmt.Errorf("find the event time that the app has reached in %s: %w", p, err)
+			}
+			if commit.Checkpoint.Input.Postponed == checkpoint.UntilNextProgram { // the previous version can't catch up here
+				b.Unread = plan.NoTime
+			}
+			boundaries = append(boundaries, b)
+			if b.Unread != plan.NoTime {
+				unreadEnds[p] = ends[p]
+			}
+		}
+		if skew == nil {
+			skew = deploy.FindSkew(group, boundaries)
+		}
+	}
+	return skew, unreadEnds, nil
+}
+
+// firstUnread returns the offset from which a task has read nothing. A task that sorts its input reads beyond its commit.
+func firstUnread(c checkpoint.Commit) int64 { return max(c.Offset, c.Checkpoint.Input.ReadUntil()) }
+
+// readBoundary reads the records around the offset unread. It ignores those below loadedUntil, which are processed
+// before all other input regardless of their times.
+func (m *Manager) readBoundary(ctx context.Context, p client.Partition, loadedUntil, unread, end int64) (deploy.Boundary, error) {
+	source := m.plan.Input(p.Topic)
+	b := deploy.Boundary{Topic: p.Topic, Partition: p.Partition, Processed: plan.NoTime, Unread: plan.NoTime}
+	clock := watermark.NoRecords
+	from := max(0, loadedUntil, unread-boundarySample)
+	err := m.eachEventTime(ctx, source, p, from, end, func(r *plan.Record, eventTime int64) (more bool) {
+		if source.HasSnapshot && plan.IsSnapshot(r.Headers) {
+			return true
+		}
+		if r.Offset >= unread {
+			b.Unread = max(clock.Time, eventTime) + source.DisorderMS
+			return false
+		}
+		clock, _ = clock.After(eventTime, r.Timestamp, source.Guards)
+		b.Processed = clock.Time
+		return true
+	})
+	return b, err
+}
+
+// eachEventTime visits the committed records that have an event time in the offset range [from, to), until visit returns false.
+func (m *Manager) eachEventTime(ctx context.Context, source *plan.Source, p client.Partition, from, to int64,
+	visit func(r *plan.Record, eventTime int64) (more bool),
+) error {
+	codec := source.NewCodec(m.plan.Registry)
+	err := m.client.ReadRange(ctx, p, from, to, true, func(r *plan.Record) error {
+		eventTime, moves, err := codec.Time(r)
+		if errors.Is(err, plan.ErrTemporary) {
+			return err
+		}
+		if err != nil || !moves { // the task will apply the source's error policy
+			return nil
+		}
+		if !visit(r, eventTime) {
+			return io.EOF
+		}
+		return nil
+	})
+	if _, unreadable := errors.AsType[*client.UnreadableError](err); unreadable { // the task will report or skip the batch
+		return nil
+	}
+	return err
+}
+
+func (m *Manager) partitionsOf(topics ...string) (partitions []client.Partition) {
+	for _, topic := range topics {
+		for i := range m.Layout().Partitions[topic] {
+			partitions = append(partitions, client.Partition{Topic: topic, Partition: i})
+		}
+	}
+	return partitions
+}
