@@ -235,9 +235,23 @@ func (s *steady) placeOrders(ctx context.Context, round int) error {
 	return errors.Join(errs...)
 }
 
-// deposit sends two commands to some of 100 accounts, and reads one. An entity keeps its keys for ever, so they do not change.
+// deposit uses ten of 100 accounts. An entity keeps its keys forever, so the keys don't change.
+//
+// The service's heap grows until its newest events move to disk, and then drops by a third. checkLevels needs at least
+// one such cycle in each sixth of the run. With one account per round, a cycle would take half an hour.
 func (s *steady) deposit(ctx context.Context, round int) error {
-	key := strconv.Itoa(round % 100)
+	const accountsPerRound = 10
+	var callers sync.WaitGroup
+	errs := make([]error, accountsPerRound)
+	for i := range accountsPerRound {
+		callers.Go(func() { errs[i] = s.useAccount(ctx, strconv.Itoa((round*accountsPerRound+i)%100)) })
+	}
+	callers.Wait()
+	return errors.Join(errs...)
+}
+
+// useAccount sends two commands to an account, and reads its state.
+func (s *steady) useAccount(ctx context.Context, key string) error {
 	for _, term := range []time.Duration{0, 5 * time.Second} {
 		if _, err := s.accounts.Send(ctx, key, Deposit{1, term}); err != nil {
 			return err
