@@ -182,8 +182,8 @@ type courier struct {
 	queues map[string][][]byte // a member has an entry while its delivery goroutine runs
 }
 
-// maxDeadLetters is the maximum number of messages queued for one member.
-const maxDeadLetters = 16
+// maxQueuedMessages is the maximum number of messages queued for one member.
+const maxQueuedMessages = 16
 
 func newCourier(send func(to string, body []byte) error) *courier {
 	return &courier{send: send, queues: map[string][][]byte{}}
@@ -193,7 +193,7 @@ func (c *courier) post(to string, body []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	queue, busy := c.queues[to]
-	if c.closed || len(queue) >= maxDeadLetters {
+	if c.closed || len(queue) >= maxQueuedMessages {
 		return
 	}
 	c.queues[to] = append(queue, body)

@@ -75,7 +75,7 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 	app.follower = follower
 	r := &rebuildRun{app: app, follower: follower, stores: pending.Stores, earlier: append(earlier, pending.ID)}
 	r.check = p.topics.CheckRebuild
-	r.checkSkew = p.topics.CheckSkew
+	r.checkSkew = func(ctx context.Context) error { return p.topics.CheckSkew(ctx, a.cfg.CommitInterval) }
 	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Stores).Logger()
 	r.caughtUp, r.setCaughtUp = context.WithCancel(context.Background())
 	r.handedOver = make(chan struct{})

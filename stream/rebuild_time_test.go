@@ -469,6 +469,21 @@ func TestSkewIsRefusedUntilThePreviousVersionHasCaughtUp(t *testing.T) {
 	r.awaitRows(r.rows, map[string]string{"all": "abcd"})
 }
 
+// An old record that was written after the previous version had stopped isn't a backlog. Refusing the deploy wouldn't help,
+// because its producer may always be late.
+func TestLateProducerIsNotSkew(t *testing.T) {
+	r := newRebuilding(t)
+	r.produce(r.in, row("0", "5", time.Now().Unix()))
+	r.run(r.copying(func(string) {}))
+	r.produce(r.in, row("1", "1", time.Now().Unix()))
+
+	top := topology.New()
+	eventTime := topology.EventTime(func(v string) time.Time { return time.Unix(minute(int(v[0]-'0')), 0) })
+	top.From(textTopic(r.in), eventTime).GroupBy("all", everything).Reduce("trail", concatenate).Stream().Peek(func(string) {}).To(textTopic(r.rows))
+	r.run(must(top.Build())(t))
+	r.awaitRows(r.rows, map[string]string{"all": "51"})
+}
+
 func TestRollingRebuildWaitsForALaggingPartition(t *testing.T) {
 	r := withLaggingPartition(t)
 	blocked, unblock := context.WithCancel(t.Context())
@@ -526,7 +541,7 @@ func TestTurningCompactionOffDoesNotRestoreHistory(t *testing.T) {
 	r.in = r.topicWith("compacted", 2, map[string]string{"cleanup.policy": "compact"})
 	r.produce(r.in, row("k", "a", 1), row("k", "b", 2))
 	r.run(r.concatenating(1, ""))
-	if err := r.client.AlterConfigs(t.Context(), client.TopicResource(r.in), map[string]string{"cleanup.policy": "delete"}); err != nil {
+	if err := r.client.AlterConfigs(t.Context(), client.TopicResource(r.in), map[string]string{"cleanup.policy": "delete", "retention.ms": "-1"}); err != nil {
 		t.Fatal(err)
 	}
 	r.run(r.concatenating(1, ""))

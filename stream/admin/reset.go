@@ -356,11 +356,12 @@ func (r *reset) steps() []func(context.Context) error {
 	}
 	return []func(context.Context) error{
 		func(ctx context.Context) error {
+			isRetry := r.manifest.Resetting
 			if err := r.setResetting(ctx, true); err != nil {
 				return err
 			}
 			err := offline.CheckStopped(ctx, r.client, r.cfg.AppID)
-			if err != nil { // the app started before the flag was set
+			if err != nil && !isRetry { // the app started before the flag was set, and its state is still intact
 				err = errors.Join(err, r.setResetting(ctx, false))
 			}
 			return err
@@ -378,7 +379,8 @@ func (r *reset) deleteState(ctx context.Context) error {
 	return offline.DeleteTopics(ctx, r.client, slices.DeleteFunc(slices.Clone(r.report.Deleted), isPlan)...)
 }
 
-// deletePlan deletes the plan topic. If the app has Permanent stores, a new plan topic keeps their types.
+// deletePlan deletes the plan topic. If the app has Permanent stores, a new plan topic keeps their types. If this
+// step is interrupted, the reset is still complete, but the next start can't check those types.
 func (r *reset) deletePlan(ctx context.Context) error {
 	if r.planTopic == nil {
 		return nil

@@ -90,8 +90,8 @@ func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, id
 }
 
 // AwaitsStop reports whether the rebuild may finish only at the serving program's final cut. Other rebuilds finish
-// whenever nothing is in flight, and continue if the cut moves. With a [deploy.Skew], that would process 12:05 although
-// the next cut may add 12:01.
+// whenever nothing is in flight, and continue if the cut moves. But if the serving program doesn't keep its partitions in
+// step, finishing early would process 12:05 although the next cut may add 12:01.
 func (r *Rebuild) AwaitsStop() bool { return r.awaitsStop }
 
 // FirstCheckpoint returns the checkpoint with which the rebuild starts in an input partition, given the serving
@@ -151,7 +151,7 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal func(number int
 			cut.Step.Cut += commit.Offset + commit.Checkpoint.Task.Commits
 		}
 	}
-	mayFinish := !r.awaitsStop || isFinal(cut.Step.Cut)
+	mayFinish := !r.awaitsStop || isFinal(cut.Step.Cut) || p.ServingHasGivenUp()
 	cut.Drained = mayFinish && len(served.Waiting(places)) == 0
 	cut.HeadStarts = p.headStarts()
 	for _, h := range cut.HeadStarts { // extending a head start also raises the cut's number
@@ -181,6 +181,13 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal func(number int
 	cut.Step.Finished = checkpoint.SetOf(finishing)
 	cut.Step.Rests = p.hasEnded(feed{all, timed})
 	return p
+}
+
+// ServingHasGivenUp reports whether the serving program has left the rest of an input partition to its successor, for
+// example because it can't read the next record. Waiting for that partition would deadlock the deploy.
+func (p *Position) ServingHasGivenUp() bool {
+	hasGivenUp := func(c checkpoint.Commit) bool { return c.Checkpoint.Input.Postponed == checkpoint.UntilNextProgram }
+	return slices.ContainsFunc(p.inputs, func(topic string) bool { return slices.ContainsFunc(p.commits[topic], hasGivenUp) })
 }
 
 func commitsIn(s *progress.Snapshot, topics []string) deploy.Commits {

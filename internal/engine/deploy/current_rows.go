@@ -16,7 +16,7 @@ func (c *comparison) needsCurrentRows(source *ManifestOperator, replayed []*Mani
 	if source.Role != prop.Source || !c.history.Losses[source.Topic].Compacted {
 		return false
 	}
-	fed := c.new.behind(source.Name)
+	fed := c.new.behind(source.Name) // a lookup doesn't receive the table's records, so it isn't included
 	isFed := func(name string) bool { return slices.Contains(fed, find(c.new.Operators, name)) }
 	looksUp := func(o *ManifestOperator) bool { return !isFed(o.Name) && slices.ContainsFunc(o.Inputs, isFed) }
 	return slices.ContainsFunc(replayed, looksUp)

@@ -33,7 +33,7 @@ func (r *Rebuild) NewlyMerged(own *plan.Physical, previous *Manifest) []plan.Mer
 type Boundary struct {
 	Topic     string
 	Partition int32
-	// Processed is the partition time at the offset, and Unread is the partition time after the next record. Each is
+	// Processed is the partition time at the offset, and Unread is the time of the backlog's first record. Each is
 	// plan.NoTime if there is no such record.
 	Processed, Unread int64
 }

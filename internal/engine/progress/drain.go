@@ -135,7 +135,6 @@ const drainIntakeMS = 2000
 //
 // Suppose that the horizon is 12:00, and that one producer is always an hour late. Its records would keep the drain busy
 // for an hour. No record in flight has to wait for input that arrives so much later, so the next run can process it.
-// Topics that the app fills itself aren't limited, because their next records may be part of a backlog.
 func (t *Tracker) limitDrain(s *Snapshot, inputs []plan.InputProgress) {
 	if t.drainBegan == 0 {
 		t.drainBegan = s.Began
@@ -147,11 +146,22 @@ func (t *Tracker) limitDrain(s *Snapshot, inputs []plan.InputProgress) {
 		return
 	}
 	for i, source := range t.sub.Sources {
-		isOwn := source.Internal || source.Redrive || source.Written || t.plan.FeedOf(source.Name) != nil
-		if source.Timed && !isOwn {
+		if source.Timed && !t.needsLaterInput(source) {
 			inputs[i].DrainEnds = t.drainEnd.Ends(source.Name)
 		}
 	}
+}
+
+// needsLaterInput reports whether a record in flight may have to wait for records that a source hasn't received yet.
+// That happens if the app fills the topic itself, or if only those records can close a window that the record waits for.
+func (t *Tracker) needsLaterInput(source plan.Source) bool {
+	if source.Internal || source.Redrive || source.Written || t.plan.FeedOf(source.Name) != nil {
+		return true
+	}
+	awaitsWindows := func(s plan.Source) bool { return s.Ordered && s.Held }
+	return slices.ContainsFunc(t.plan.SubTopologies, func(sub plan.SubTopology) bool {
+		return slices.Contains(slices.Concat(t.plan.Upstream(t.app, sub.ID, awaitsWindows)...), source.Name)
+	})
 }
 
 // Backfilling returns a snapshot in which tasks with pending backfills are marked as busy. Otherwise a task that

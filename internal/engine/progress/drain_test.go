@@ -1,6 +1,7 @@
 package progress
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
@@ -32,5 +33,29 @@ func TestDrainIgnoresATableThatIsAheadOfTheStream(t *testing.T) {
 
 	if _, horizon := s.Draining(p, "app"); horizon != order+1 {
 		t.Errorf("the horizon is %d, want %d", horizon, order+1)
+	}
+}
+
+func TestDrainStopsReadingUnlessAWindowNeedsTheInput(t *testing.T) {
+	for _, held := range []bool{false, true} {
+		rekeyed := plan.Topic{Name: "by-shop", Internal: true}
+		p := &plan.Physical{SubTopologies: []plan.SubTopology{
+			{Sources: []plan.Source{{Topic: plan.Topic{Name: "sales"}, Timed: true}}, Sinks: []plan.Sink{{Topic: rekeyed}}},
+			{ID: 1, Sources: []plan.Source{{Topic: rekeyed, Timed: true, Ordered: true, Held: held}}},
+		}}
+		tracker := NewTracker(p, "app", 0, DefaultLimits)
+		var got []int64
+		for second := int64(1); second <= 5; second++ { // a record arrives every second
+			s := NewSnapshot(second * 1000)
+			s.Add("sales", 0, checkpoint.Initial(), second)
+			got = append(got, tracker.ObserveDraining(s, 100).Inputs[0].DrainEnds...)
+		}
+		want := []int64{4, 4}
+		if held {
+			want = nil
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("with Held=%v, the drain's limits are %v, want %v", held, got, want)
+		}
 	}
 }

@@ -52,7 +52,7 @@ func (t *Task) Begin(source int, offset int64, committed bool, saved checkpoint.
 	if t.drain.active || t.cfg.Cut != nil {
 		t.drain.wanted = max(t.drain.wanted, saved.Work.WantedHorizon)
 	}
-	if s.postponed == checkpoint.UntilNextProgram { // the previous program couldn't read the next record, but this one may
+	if s.postponed == checkpoint.UntilNextProgram { // the previous run left the next record to this one
 		s.postponed = 0
 		t.markDirty()
 	}

@@ -70,7 +70,7 @@ func (c *CatchUp) Observe(s Status, now time.Time) bool {
 // either, so it holds back later records from other partitions until the serving program stops. But the serving
 // program is only stopped once this process is ready. Waiting for those records would deadlock the deploy.
 func (c *CatchUp) reachableTargets() Offsets {
-	if !c.last.ServingIsOutdated || c.stillPolls < closePolls {
+	if !c.last.ServingHasGivenUp || c.stillPolls < closePolls {
 		return c.targets
 	}
 	targets := maps.Clone(c.targets)

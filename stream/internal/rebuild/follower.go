@@ -53,7 +53,8 @@ type Follower struct {
 	reading sync.Mutex
 	// planRead is how far checkServing has read the serving app's plan topic.
 	planRead int64
-	// finalCut is the last cut number from [Follower.DeclareFinal] that is below the offset ownPlanRead, or 0.
+	// finalCut is the latest cut number from [Follower.DeclareFinal], or 0. ownPlanRead is how far readFinalCut has read
+	// the rebuild's plan topic.
 	finalCut    int64
 	ownPlanRead int64
 }
@@ -149,8 +150,8 @@ func (f *Follower) checkServing(ctx context.Context) error {
 }
 
 // EndAtCut makes the inputs in a rebuild's snapshot appear to end at the cut, so that ordered tasks stop waiting for
-// later records. That is only safe once the serving app has drained. Until then, EndAtCut returns s unchanged and
-// false.
+// later records. That is only safe once the rebuild may finish; see [task.Cut.Drained]. Until then, EndAtCut returns s
+// unchanged and false.
 //
 // It rereads the cut, because s can include results from another process that has seen a newer cut.
 func (f *Follower) EndAtCut(ctx context.Context, s *progress.Snapshot) (*progress.Snapshot, bool) {
@@ -171,8 +172,8 @@ type Status struct {
 	// Sorting holds the position in the processing order of each task that is holding back records from one of the
 	// rebuild's repartition topics.
 	Sorting map[client.Partition]plan.Turn
-	// ServingIsOutdated is set if the serving program has stopped at an input record that it can't read.
-	ServingIsOutdated bool
+	// ServingHasGivenUp is set if the serving program has left the rest of an input partition to its successor.
+	ServingHasGivenUp bool
 	// Complete is set if the rebuilt changelogs hold the results of all records below the cut.
 	Complete bool
 	// Gap, if not nil, explains why a cutover at this point wouldn't be seamless. See [cut.Position.CheckSeamless].
@@ -197,6 +198,7 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 	}
 	s := Status{Cut: Offsets{}, Targets: Offsets{}, Committed: Offsets{}, Complete: position.Complete(), Gap: position.CheckSeamless()}
 	s.Outcome = position.Outcome()
+	s.ServingHasGivenUp = position.ServingHasGivenUp()
 	s.Sorting = map[client.Partition]plan.Turn{}
 	topics, _ := f.rebuild.OwnTopics()
 	for _, topic := range topics {
@@ -213,9 +215,6 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 					s.Committed[p] = max(at.Processed, at.Checkpoint.Input.ReadUntil())
 				}
 				continue
-			}
-			if served[i].Checkpoint.Input.Postponed == checkpoint.UntilNextProgram {
-				s.ServingIsOutdated = true
 			}
 			s.Cut[p] = served[i].Offset
 			s.Targets[p] = served[i].Offset

@@ -26,13 +26,13 @@ const (
 	// boundarySample is the number of offsets before the committed one from which a partition's time is computed. The
 	// checkpoint has a time too, but the previous version may have assigned event times differently.
 	boundarySample = 100
-	// caughtUpWithin is how quickly an app must commit the input that exists now in order to count as caught up.
+	// caughtUpWithin is how long a record may stay unread before it counts as a backlog.
 	caughtUpWithin = 3 * time.Second
 )
 
 // compareSkew adds any skew in the rebuild's input to a comparison.
 func (m *Manager) compareSkew(ctx context.Context, compared *deploy.Comparison) error {
-	skew, _, err := m.findSkew(ctx, compared.Rebuild, compared.Running)
+	skew, _, err := m.measureSkew(ctx, compared.Rebuild, compared.Running)
 	if err != nil || skew == nil {
 		return err
 	}
@@ -49,12 +49,12 @@ func (m *Manager) compareSkew(ctx context.Context, compared *deploy.Comparison) 
 //
 // Skew alone isn't a reason to wait. If one producer is always an hour late, the skew never goes away, and the new
 // version would have seen the same order.
-func (m *Manager) CheckSkew(ctx context.Context) error {
-	skew, ends, err := m.findSkew(ctx, m.atStart.rebuild, m.atStart.previous)
+func (m *Manager) CheckSkew(ctx context.Context, commitInterval time.Duration) error {
+	skew, ends, err := m.measureSkew(ctx, m.atStart.rebuild, m.atStart.previous)
 	if err != nil || skew == nil {
 		return err
 	}
-	deadline := time.Now().Add(caughtUpWithin)
+	deadline := time.Now().Add(caughtUpWithin + commitInterval)
 	for time.Now().Before(deadline) && pause.For(ctx, rebuild.PollInterval) {
 		committed, err := plantopic.ReadOffsets(ctx, m.client, m.app)
 		if err != nil {
@@ -68,9 +68,9 @@ func (m *Manager) CheckSkew(ctx context.Context) error {
 	return fmt.Errorf("%v: this process will report ready when that version has caught up", skew)
 }
 
-// findSkew returns a skew in a rebuild's input, or nil. It also returns the end offsets of the examined partitions that
+// measureSkew returns a skew in a rebuild's input, or nil. It also returns the end offsets of the examined partitions that
 // have unread records. pending may be nil.
-func (m *Manager) findSkew(ctx context.Context, pending *deploy.Rebuild, previous *deploy.Manifest) (*deploy.Skew, rebuild.Offsets, error) {
+func (m *Manager) measureSkew(ctx context.Context, pending *deploy.Rebuild, previous *deploy.Manifest) (*deploy.Skew, rebuild.Offsets, error) {
 	if pending == nil {
 		return nil, nil, nil
 	}
@@ -82,6 +82,12 @@ func (m *Manager) findSkew(ctx context.Context, pending *deploy.Rebuild, previou
 	if err != nil {
 		return nil, nil, err
 	}
+	var lastCommit int64
+	for _, commit := range committed {
+		lastCommit = max(lastCommit, commit.Checkpoint.Provenance.At)
+	}
+	backlogBefore := time.Unix(lastCommit, 0).Add(-caughtUpWithin)
+
 	var skew *deploy.Skew
 	unreadEnds := rebuild.Offsets{}
 	for _, group := range groups {
@@ -97,11 +103,12 @@ func (m *Manager) findSkew(ctx context.Context, pending *deploy.Rebuild, previou
 			if slices.Contains(pending.LoadFirst, p.Topic) {
 				loadedUntil = max(loadedUntil, commit.Offset)
 			}
-			b, err := m.readBoundary(ctx, p, loadedUntil, firstUnread(commit), ends[p])
+			b, written, err := m.readBoundary(ctx, p, loadedUntil, firstUnread(commit), ends[p])
 			if err != nil {
 				return nil, nil, fmt.Errorf("find the event time that the app has reached in %s: %w", p, err)
 			}
-			if commit.Checkpoint.Input.Postponed == checkpoint.UntilNextProgram { // the previous version can't catch up here
+			cannotCatchUp := commit.Checkpoint.Input.Postponed == checkpoint.UntilNextProgram
+			if cannotCatchUp || written.After(backlogBefore) {
 				b.Unread = plan.NoTime
 			}
 			boundaries = append(boundaries, b)
@@ -120,25 +127,29 @@ func (m *Manager) findSkew(ctx context.Context, pending *deploy.Rebuild, previou
 func firstUnread(c checkpoint.Commit) int64 { return max(c.Offset, c.Checkpoint.Input.ReadUntil()) }
 
 // readBoundary reads the records around the offset unread. It ignores those below loadedUntil, which are processed
-// before all other input regardless of their times.
-func (m *Manager) readBoundary(ctx context.Context, p client.Partition, loadedUntil, unread, end int64) (deploy.Boundary, error) {
+// before all other input regardless of their times. written is the first unread record's Kafka timestamp.
+func (m *Manager) readBoundary(ctx context.Context, p client.Partition, loadedUntil, unread, end int64) (b deploy.Boundary, written time.Time, err error) {
 	source := m.plan.Input(p.Topic)
-	b := deploy.Boundary{Topic: p.Topic, Partition: p.Partition, Processed: plan.NoTime, Unread: plan.NoTime}
+	b = deploy.Boundary{Topic: p.Topic, Partition: p.Partition, Processed: plan.NoTime, Unread: plan.NoTime}
 	clock := watermark.NoRecords
 	from := max(0, loadedUntil, unread-boundarySample)
-	err := m.eachEventTime(ctx, source, p, from, end, func(r *plan.Record, eventTime int64) (more bool) {
+	err = m.eachEventTime(ctx, source, p, from, end, func(r *plan.Record, eventTime int64) (more bool) {
 		if source.HasSnapshot && plan.IsSnapshot(r.Headers) {
 			return true
 		}
-		if r.Offset >= unread {
-			b.Unread = max(clock.Time, eventTime) + source.DisorderMS
-			return false
-		}
 		clock, _ = clock.After(eventTime, r.Timestamp, source.Guards)
-		b.Processed = clock.Time
-		return true
+		if r.Offset < unread {
+			b.Processed = clock.Time
+			return true
+		}
+		written = time.UnixMilli(r.Timestamp)
+		b.Unread = max(clock.Time, clock.Jump)
+		if b.Unread != plan.NoTime {
+			b.Unread += source.DisorderMS // partitions can differ by this much even if they are in step
+		}
+		return false
 	})
-	return b, err
+	return b, written, err
 }
 
 // eachEventTime visits the committed records that have an event time in the offset range [from, to), until visit returns false.
