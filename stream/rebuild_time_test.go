@@ -320,7 +320,40 @@ func TestFromRetainedJoinsAgainstCurrentRows(t *testing.T) {
 	r.produce(customers, row("k", "Rome", minute(60)))
 	r.produce(r.in, row("k", "4", minute(50)), row("k", "5", minute(70)))
 	r.run(program(topology.Version(2).FromRetained()))
-	r.awaitRows(r.rows, map[string]string{"k": "1Oslo2Oslo3Oslo4Oslo5Rome"})
+	r.awaitRows(r.rows, map[string]string{"k": "1Rome2Rome3Rome4Oslo5Rome"}) // order 4 is new, and joins in time order
+}
+
+// Compaction has removed the customer's first row, and the app hasn't read the second one.
+func TestFromRetainedWithAnUnreadUpdate(t *testing.T) {
+	for name, tableVersion := range map[string]int{"kept table": 1, "rebuilt table": 2} {
+		t.Run(name, func(t *testing.T) {
+			r := newRebuilding(t)
+			customers := r.topicWith("customers", 2, map[string]string{"cleanup.policy": "compact,delete", "retention.ms": "-1"})
+			program := func(tableVersion int, version topology.VersionOption) *topology.Plan {
+				return planOf(t, func(from func(string) texts) {
+					table := from(customers).ToTable("customers", topology.Version(tableVersion).FromRetained())
+					from(r.in).JoinTable(table, concatenate).GroupByKey().Reduce("all", concatenate, version).To(textTopic(r.rows))
+				})
+			}
+			previous := program(1, topology.Version(1))
+			r.produce(customers, row("k", "Oslo", minute(0)))
+			r.produce(r.in, row("k", "1", minute(1)))
+			r.run(previous)
+			r.produce(customers, row("k", "Rome", minute(60)))
+			firstRow := map[client.Partition]int64{{Topic: customers, Partition: client.PartitionOf([]byte("k"), 2)}: 1}
+			if err := r.client.DeleteRecords(t.Context(), firstRow); err != nil {
+				t.Fatal(err)
+			}
+
+			next := program(tableVersion, topology.Version(2).FromRetained())
+			if tableVersion == 2 {
+				r.refusal(next, "unread updates")
+				r.run(previous)
+			}
+			r.run(next)
+			r.awaitRows(r.rows, map[string]string{"k": "1Rome"})
+		})
+	}
 }
 
 func TestWindowsStartOverWithANewInput(t *testing.T) {

@@ -23,8 +23,9 @@ type Rebuild struct {
 	inputs       []string
 	// adopted has the stores that the app will take over.
 	adopted []string
-	// loadFirst lists the inputs whose current rows precede all other input.
-	loadFirst []string
+	// loadFirst lists the inputs whose current rows precede all other input. See [deploy.Rebuild.LoadToEnd] for
+	// loadToEnd.
+	loadFirst, loadToEnd []string
 	// merged holds the groups of input topics whose partitions are merged by event time. The rebuild reads each group up
 	// to a common time; see "The head start" in the package comment. It is nil if the deploy doesn't allow a head start.
 	merged [][]string
@@ -80,6 +81,7 @@ func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, id
 	}
 	r.adopted = pending.Stores
 	r.loadFirst = pending.LoadFirst
+	r.loadToEnd = pending.LoadToEnd
 	r.awaitsStop = len(pending.NewlyMerged(p, serving)) > 0
 	if pending.AllowsHeadStart {
 		for _, group := range r.own.MergedInputs {
@@ -93,17 +95,6 @@ func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, id
 // whenever nothing is in flight, and continue if the cut moves. But if the serving program doesn't keep its partitions in
 // step, finishing early would process 12:05 although the next cut may add 12:01.
 func (r *Rebuild) AwaitsStop() bool { return r.awaitsStop }
-
-// FirstCheckpoint returns the checkpoint with which the rebuild starts in an input partition, given the serving
-// program's commit there. The rebuild orders the records as that program did, unless it has to use a table's current rows.
-func (r *Rebuild) FirstCheckpoint(topic string, served checkpoint.Commit) checkpoint.Checkpoint {
-	first := served.Checkpoint.ForReplay()
-	first.Input.Shift = served.Checkpoint.Input.Shift
-	if slices.Contains(r.loadFirst, topic) && served.Offset > first.Input.LoadedUntil() {
-		first.Input.Clock = &checkpoint.Clock{Time: watermark.NoRecords, LoadedUntil: served.Offset}
-	}
-	return first
-}
 
 // ServingTopics returns the topics that a snapshot of the serving program must include. places lists the repartition
 // topics among them, which must also be inspected for unread records.
@@ -158,7 +149,7 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal func(number int
 		cut.Step.Cut += h.Time
 	}
 	for _, topic := range r.inputs {
-		cut.Inputs[topic] = p.commits[topic]
+		cut.Inputs[topic] = p.targetsIn(topic)
 		for partition := 0; cut.Drained && partition < len(p.commits[topic]); partition++ {
 			cut.Ends[topic] = append(cut.Ends[topic], cut.ReadUntil(topic, int32(partition)))
 		}
@@ -181,6 +172,38 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal func(number int
 	cut.Step.Finished = checkpoint.SetOf(finishing)
 	cut.Step.Rests = p.hasEnded(feed{all, timed})
 	return p
+}
+
+// targetsIn returns the commits that the rebuild must reach in an input. They are the serving program's, unless the
+// rebuild loads all rows that the topic had when the rebuild began.
+func (p *Position) targetsIn(topic string) []checkpoint.Commit {
+	if !slices.Contains(p.loadToEnd, topic) {
+		return p.commits[topic]
+	}
+	targets := slices.Clone(p.commits[topic])
+	own := p.rebuilt.Topics[topic]
+	for i, end := range readableEnds(p.served.Topics[topic]) {
+		if hasBegun := i < len(own) && own[i].Checkpoint.Task.Commits > 0; hasBegun {
+			end = max(own[i].Checkpoint.Input.LoadedUntil(), own[i].Committed)
+		}
+		targets[i].Offset = max(targets[i].Offset, end)
+	}
+	return targets
+}
+
+// FirstCheckpoint returns the checkpoint with which the rebuild starts in an input partition, at the current cut.
+// The rebuild orders the records as the serving program did, unless it has to use a table's current rows.
+func (p *Position) FirstCheckpoint(topic string, partition int32) checkpoint.Checkpoint {
+	served := checkpoint.Commit{Checkpoint: checkpoint.Initial()}
+	if commits := p.Cut.Inputs[topic]; int(partition) < len(commits) {
+		served = commits[partition]
+	}
+	first := served.Checkpoint.ForReplay()
+	first.Input.Shift = served.Checkpoint.Input.Shift
+	if slices.Contains(p.loadFirst, topic) && served.Offset > first.Input.LoadedUntil() {
+		first.Input.Clock = &checkpoint.Clock{Time: watermark.NoRecords, LoadedUntil: served.Offset}
+	}
+	return first
 }
 
 // ServingHasGivenUp reports whether the serving program has left the rest of an input partition to its successor, for

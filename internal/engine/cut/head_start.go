@@ -7,10 +7,12 @@ import (
 	"github.com/leatlog/leat/internal/engine/task"
 )
 
-// HeadStartTopics returns the inputs in which the rebuild can read further than the serving program. Include their
+// ReadAheadTopics returns the inputs in which the rebuild can read further than the serving program. Include their
 // last stable offsets in the serving program's snapshot. Otherwise the cutover will wait for the producers' open
 // transactions.
-func (r *Rebuild) HeadStartTopics() []string { return slices.Concat(r.merged...) }
+func (r *Rebuild) ReadAheadTopics() []string {
+	return append(slices.Concat(r.merged...), r.loadToEnd...)
+}
 
 // headStarts returns how far the rebuild may read past the serving program in each input. Inputs that are merged by
 // event time all advance to the greatest time that any of their partitions has reached.

@@ -68,7 +68,7 @@ func (c *comparison) compactionCaveat(o *ManifestOperator, topic string) string 
 	case !slices.ContainsFunc(gaps, func(gap Gap) bool { return gap.Operator == o.Name }):
 		return "if the app lags on the compacted topic " + topic + ", rows with an unread update can be missing until it catches up"
 	case slices.Contains(c.loadFirst, topic):
-		return "past records join the current rows of topic " + topic + ", and can miss a row whose latest update the app hasn't read"
+		return "past records join the current rows of topic " + topic
 	}
 	return "topic " + topic + " is compacted, so each key counts as absent until its oldest retained record"
 }

@@ -26,6 +26,10 @@ type Rebuild struct {
 	Inputs []string `json:"inputs"`
 	// LoadFirst lists the compacted inputs whose current rows the rebuild loads before all other input.
 	LoadFirst []string `json:"load_first,omitempty"`
+	// LoadToEnd lists those of them that are loaded even beyond the app's offsets. If the app hasn't read a customer's new
+	// address, compaction may still have removed the old one. Reading further is only safe if the app adopts none of the
+	// topic's tables, because it will process the same updates again.
+	LoadToEnd []string `json:"load_to_end,omitempty"`
 	// AllowsHeadStart is set if the rebuild may read beyond the app's offsets, see [HeadStart].
 	AllowsHeadStart bool `json:"-"`
 }
@@ -95,8 +99,12 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 		r.Operators = append(r.Operators, o.Name)
 		if o.Role == prop.Source {
 			r.Inputs = append(r.Inputs, o.Topic)
-			if c.needsCurrentRows(o, replayed) {
-				c.loadFirst = append(c.loadFirst, o.Topic)
+		}
+		if c.needsCurrentRows(o, replayed) {
+			c.loadFirst = append(c.loadFirst, o.Topic)
+			isAdopted := func(table *ManifestOperator) bool { return c.new.isRebuilt(table.Store) }
+			if !slices.ContainsFunc(c.new.behind(o.Name), isAdopted) {
+				r.LoadToEnd = append(r.LoadToEnd, o.Topic)
 			}
 		}
 	}

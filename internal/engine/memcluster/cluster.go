@@ -175,9 +175,8 @@ func (c *Cluster) Positions(_ context.Context, _ plan.TaskID, partitions []clien
 	for _, p := range partitions {
 		position := c.position(p)
 		if c.Rebuild != nil && !position.Committed {
-			served := c.Rebuild.serving.position(p)
-			commit := checkpoint.Commit{Offset: served.Offset, Checkpoint: served.Checkpoint}
-			position.Checkpoint = c.Rebuild.steering.FirstCheckpoint(p.Topic, commit)
+			anyTime := time.Unix(0, 0) // only watermarks depend on the time
+			position.Checkpoint = c.Rebuild.Position(anyTime).FirstCheckpoint(p.Topic, p.Partition)
 		}
 		at[p] = position
 	}

@@ -48,7 +48,8 @@ type Follower struct {
 	cfg     Config
 	app     string
 	rebuild *cut.Rebuild
-	cut     atomic.Pointer[task.Cut]
+	// position is nil until the first successful read of the cut.
+	position atomic.Pointer[cut.Position]
 	// reading serializes reads of the cut, so that an older result can't overwrite a newer one.
 	reading sync.Mutex
 	// planRead is how far checkServing has read the serving app's plan topic.
@@ -73,13 +74,23 @@ func New(cfg Config) *Follower {
 func (f *Follower) App() string { return f.app }
 
 // Cut implements [task.Config.Cut].
-func (f *Follower) Cut() *task.Cut { return f.cut.Load() }
+func (f *Follower) Cut() *task.Cut {
+	if position := f.position.Load(); position != nil {
+		return position.Cut
+	}
+	return nil
+}
 
 // FirstCheckpoint returns the checkpoint with which the rebuild starts in an input partition.
 func (f *Follower) FirstCheckpoint(ctx context.Context, p client.Partition) (checkpoint.Checkpoint, error) {
-	serving, err := plantopic.ReadOffsets(ctx, f.cfg.Client, f.cfg.Serving.App)
-	commit := checkpoint.Commit{Offset: serving[p].Offset, Checkpoint: serving.Checkpoint(p)}
-	return f.rebuild.FirstCheckpoint(p.Topic, commit), err
+	position := f.position.Load()
+	if position == nil {
+		var err error
+		if position, _, err = f.advance(ctx); err != nil {
+			return checkpoint.Checkpoint{}, err
+		}
+	}
+	return position.FirstCheckpoint(p.Topic, p.Partition), nil
 }
 
 // ServingCommits returns the serving app's committed offsets.
@@ -97,7 +108,7 @@ func (f *Follower) advance(ctx context.Context) (*cut.Position, *progress.Snapsh
 	if err != nil {
 		return nil, nil, err
 	}
-	served, err := f.snapshot(ctx, f.cfg.Serving.App, f.rebuild.ServingTopics, f.rebuild.HeadStartTopics())
+	served, err := f.snapshot(ctx, f.cfg.Serving.App, f.rebuild.ServingTopics, f.rebuild.ReadAheadTopics())
 	if err != nil {
 		return nil, nil, err
 	}
@@ -110,7 +121,7 @@ func (f *Follower) advance(ctx context.Context) (*cut.Position, *progress.Snapsh
 		return nil, nil, err
 	}
 	position := f.rebuild.At(own, served, func(number int64) bool { return number == f.finalCut })
-	f.cut.Store(position.Cut)
+	f.position.Store(position)
 	return position, own, nil
 }
 

@@ -58,6 +58,11 @@ func (m *Manager) Compare(ctx context.Context) (*deploy.Comparison, error) {
 	if err != nil {
 		return nil, err
 	}
+	unread, err := m.unreadUpdates(ctx, compared.Rebuild)
+	if err != nil {
+		return nil, err
+	}
+	compared.Amend(unread)
 	compared.Amend(m.misplacedKeys(ctx, commits, compared.Rebuild))
 	for _, t := range missing {
 		compared.Missing = append(compared.Missing, m.plan.SettingsOf(t, m.Layout().Partitions).CreateCommand(t))

@@ -108,9 +108,13 @@ func (m *Manager) compareAtStart(ctx context.Context) (v verdict, err error) {
 	if v, err = m.judge(ctx, found, commits, false); err != nil {
 		return v, err
 	}
-	misplaced := m.misplacedKeys(ctx, commits, v.rebuild)
-	v.differences = append(v.differences, misplaced...)
-	if misplaced != nil {
+	refusals, err := m.unreadUpdates(ctx, v.rebuild)
+	if err != nil {
+		return v, err
+	}
+	refusals = append(refusals, m.misplacedKeys(ctx, commits, v.rebuild)...)
+	v.differences = append(v.differences, refusals...)
+	if len(refusals) > 0 {
 		return v, refusal(v.differences)
 	}
 	return v, nil
