@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/rebuild"
 	"github.com/leatlog/leat/stream/internal/runner"
+	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -28,6 +29,8 @@ const (
 	rebuildDirectory = "rebuilds"
 	// rebuildLogInterval is how often a rebuild's progress is logged.
 	rebuildLogInterval = 5 * time.Second
+	// deadLetterInterval is how often a process looks for dead letters while it waits for the previous version to leave.
+	deadLetterInterval = time.Second
 	// cutoverPoll is how often a process checks the rebuild while the app's output is paused for it.
 	cutoverPoll = 50 * time.Millisecond
 )
@@ -41,10 +44,8 @@ type rebuildRun struct {
 	log      zerolog.Logger
 	// earlier lists the IDs of rebuilds that existed before the cutover. They are all obsolete once it completes.
 	earlier []string
-	// check returns an error if the deploy would now be refused, for example because a new dead letter has arrived.
-	check func(context.Context) error
-	// checkSkew returns an error while the previous version lags too far in some partitions to be replaced.
-	checkSkew func(context.Context) error
+	// topics belongs to the app that will adopt the stores. It checks whether the deploy can still go ahead.
+	topics *topics.Manager
 	// caughtUp is done once the rebuild is close enough for this process to join the serving app's group. Joining must
 	// not happen earlier, because it makes the process report ready, and a rolling update then stops a serving process.
 	caughtUp    context.Context
@@ -73,9 +74,7 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 		return err
 	}
 	app.follower = follower
-	r := &rebuildRun{app: app, follower: follower, stores: pending.Stores, earlier: append(earlier, pending.ID)}
-	r.check = p.topics.CheckRebuild
-	r.checkSkew = func(ctx context.Context) error { return p.topics.CheckSkew(ctx, a.cfg.CommitInterval) }
+	r := &rebuildRun{app: app, follower: follower, stores: pending.Stores, earlier: append(earlier, pending.ID), topics: p.topics}
 	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Stores).Logger()
 	r.caughtUp, r.setCaughtUp = context.WithCancel(context.Background())
 	r.handedOver = make(chan struct{})
@@ -206,6 +205,7 @@ func (r *rebuildRun) run(ctx context.Context) (result error) {
 
 	catchUp := rebuild.CatchUp{Stages: len(r.app.plan.SubTopologies)}
 	var failure error
+	checked := time.Now()
 	logged := time.Now()
 	for {
 		status, err := r.follower.Poll(ctx)
@@ -224,7 +224,7 @@ func (r *rebuildRun) run(ctx context.Context) (result error) {
 		isClose := err == nil && catchUp.Observe(status, time.Now())
 		if r.caughtUp.Err() == nil && (isClose || time.Since(logged) >= rebuildLogInterval) {
 			logged = time.Now()
-			err = cmp.Or(err, r.check(ctx))
+			err = cmp.Or(err, r.topics.CheckRebuild(ctx))
 			switch {
 			case errors.As(err, new(*report.PlanError)):
 				return err
@@ -232,6 +232,12 @@ func (r *rebuildRun) run(ctx context.Context) (result error) {
 				r.tryToJoin(ctx)
 			default:
 				r.log.Info().Err(err).Msg("rebuilding: " + catchUp.Progress(logged).String())
+			}
+		}
+		if r.caughtUp.Err() != nil && time.Since(checked) >= deadLetterInterval {
+			checked = time.Now()
+			if err := r.topics.CheckDeadLetters(ctx); errors.As(err, new(*report.PlanError)) {
+				failure = err // the next poll shows whether the dead letter came after the cutover
 			}
 		}
 		r.app.rebuildStanding.Store(catchUp.Standing(r.stores, r.caughtUp.Err() != nil, time.Now()))
@@ -254,7 +260,7 @@ func (r *rebuildRun) noticeStop(ctx context.Context) error {
 	if stopped, err := r.follower.ServingHasStopped(ctx); err != nil || !stopped {
 		return err
 	}
-	if err := r.check(ctx); err != nil { // it may have stopped in the middle of a backlog
+	if err := r.topics.CheckRebuild(ctx); err != nil { // it may have stopped in the middle of a backlog
 		return err
 	}
 	return r.follower.DeclareFinal(ctx)
@@ -262,7 +268,7 @@ func (r *rebuildRun) noticeStop(ctx context.Context) error {
 
 // tryToJoin lets the process join the app's group, unless the previous version has to catch up first.
 func (r *rebuildRun) tryToJoin(ctx context.Context) {
-	if err := r.checkSkew(ctx); err != nil {
+	if err := r.topics.CheckSkew(ctx, r.app.cfg.CommitInterval); err != nil {
 		r.log.Warn().Err(err).Msg("the rebuild is waiting for the previous version")
 		return
 	}

@@ -413,6 +413,15 @@ func TestRebuildIsRefusedWhileDeadLettersWait(t *testing.T) {
 	r.run(program(2, "y"))
 	r.expect(r.rows, "k=a k=xa")
 	r.expect(r.events, "")
+
+	// A process that is already ready must fail while the previous version still runs.
+	r.start(program(2, "y"), nil).reach(stream.Running)
+	next := r.start(program(3, ""), nil)
+	r.awaitReady(next)
+	r.produce(r.in, row("k", "y", 4))
+	if err := next.wait(); !strings.Contains(fmt.Sprint(err), "dead letters are waiting") {
+		t.Fatalf("the process has ended with %v", err)
+	}
 }
 
 func TestRebuildIsRefusedIfTheInputsDoNotExplainAStore(t *testing.T) {

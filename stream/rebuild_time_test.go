@@ -3,6 +3,7 @@ package stream_test
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -495,7 +496,7 @@ func (r *rebuilding) copying(each func(string)) *topology.Plan {
 func TestSkewIsRefusedUntilThePreviousVersionHasCaughtUp(t *testing.T) {
 	r := withLaggingPartition(t)
 	r.expectPlan(r.withoutHeadStart(1), "4m0s further")
-	r.refusal(r.withoutHeadStart(1), "--until-end")
+	r.refusal(r.withoutHeadStart(1), "let it catch up")
 	r.run(r.copying(func(string) {}))
 	r.produce(r.in, row("0", "d", minute(7)))
 	r.run(r.withoutHeadStart(1))
@@ -542,6 +543,42 @@ func TestRollingRebuildWaitsForALaggingPartition(t *testing.T) {
 	old.stopped()
 	r.produce(r.in, row("0", "d", minute(7)))
 	r.awaitRows(r.rows, map[string]string{"all": "abcd"})
+}
+
+// The backlog arrives after the new version has reported ready, and partition 1 is stuck until the previous one stops.
+func TestPreviousVersionFinishesItsBacklogForARebuild(t *testing.T) {
+	r := newRebuilding(t)
+	stopping, announceStop := context.WithCancel(t.Context())
+	defer announceStop()
+	hold := func(record *topology.Record[string, string]) (string, error) {
+		if record.Key == "1" && stopping.Err() == nil {
+			return "", errors.New("the record is held back")
+		}
+		return record.Value, nil
+	}
+	old := r.start(planOf(t, func(from func(string) texts) {
+		from(r.in).MapValuesRecord(hold, topology.OnError(topology.Retry(1000, 200*time.Millisecond))).To(textTopic(r.events))
+	}), drainsPatiently)
+	r.produce(r.in, row("0", "a", minute(1)))
+	r.awaitRows(r.events, map[string]string{"0": "a"})
+	r.awaitReady(r.start(r.withoutHeadStart(1), nil))
+
+	r.produce(r.in, row("1", "b", minute(2)), row("0", "c", minute(5)))
+	r.awaitRows(r.events, map[string]string{"0": "c"})
+	old.stop()
+	announceStop()
+	old.stopped()
+	r.produce(r.in, row("0", "d", minute(7)))
+	r.awaitRows(r.rows, map[string]string{"all": "abcd"})
+}
+
+func TestDeadLetterPolicyAllowsAHeadStart(t *testing.T) {
+	r := withLaggingPartition(t)
+	policy := topology.OnError(topology.DeadLetter(r.topic("letters", 1)))
+	r.run(planOf(t, func(from func(string) texts) {
+		from(r.in).GroupBy("all", everything).Reduce("trail", concatenate, policy).To(textTopic(r.rows))
+	}))
+	r.awaitRows(r.rows, map[string]string{"all": "abc"})
 }
 
 // The previous version kept its partitions in step, so record a is out of order because its producer was late.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/internal/rebuild"
 	"github.com/leatlog/leat/stream/internal/topics"
 )
 
@@ -16,7 +17,8 @@ import (
 //
 // Correctness doesn't depend on this drain. Unfinished records stay where they are, and a successor that can't
 // process them refuses to start. So one rule covers failing operators, hung calls and an unreachable cluster: give up
-// as soon as the drain stops making progress.
+// as soon as the drain stops making progress. But if a rebuild is waiting to take over, giving up would cause an outage,
+// so the process uses all the time that it has.
 
 // stopDrainInterval is how long the tasks run between checks for records in flight.
 const stopDrainInterval = 50 * time.Millisecond
@@ -24,7 +26,7 @@ const stopDrainInterval = 50 * time.Millisecond
 // drainAtStop finishes the records in flight if this is the app's last process. It returns an error only if the app
 // fails meanwhile.
 func (a *App) drainAtStop(p *process) error {
-	if !p.topics.IsSettled() || a.cfg.Drain || len(p.topics.Manifest().DrainablePlaces()) == 0 {
+	if !p.topics.IsSettled() || a.cfg.Drain {
 		return nil
 	}
 	ctx, giveUp := context.WithTimeout(context.Background(), a.cfg.tuning.StopTimeout/2)
@@ -54,6 +56,8 @@ type stopDrain struct {
 	process *process
 	// stalled aborts the drain when it fires. Any progress resets the timer.
 	stalled *time.Timer
+	// hasSuccessor is set if a rebuild is running. The timer is then off.
+	hasSuccessor bool
 	// inFlight and restored are the latest measurements of progress.
 	inFlight topics.InFlight
 	restored int64
@@ -64,9 +68,19 @@ type stopDrain struct {
 // run drains until this process has nothing left to finish. It may leave the workers paused.
 func (d *stopDrain) run(ctx context.Context) error {
 	p := d.process
-	isLast, err := p.member.AwaitLast(ctx, d.app.cfg.tuning.Now())
+	began := d.app.cfg.tuning.Now()
+	d.hasSuccessor = rebuild.IsRunning(ctx, p.client, d.app.cfg.AppID, p.topics.AdoptedRebuilds())
+	if d.hasSuccessor {
+		d.stalled.Stop()
+	} else if len(p.topics.Manifest().DrainablePlaces()) == 0 {
+		return nil
+	}
+	isLast, err := p.member.AwaitLast(ctx, began)
 	if err != nil || !isLast {
 		return err
+	}
+	if d.hasSuccessor && !d.app.isPaused() {
+		d.finishBacklog(ctx)
 	}
 	sinks := p.topics.Manifest().SinkTopics()
 	needsTasks := func(place deploy.Place) bool { return !slices.Contains(sinks, place.Topic) }
@@ -91,6 +105,16 @@ func (d *stopDrain) run(ctx context.Context) error {
 	return nil
 }
 
+// finishBacklog spends up to a third of the drain's time on unread input, because some rebuilds need all partitions to
+// stop at about the same event time. See [deploy.Skew].
+func (d *stopDrain) finishBacklog(ctx context.Context) {
+	deadline, _ := ctx.Deadline()
+	if !d.process.topics.FinishBacklog(ctx, time.Until(deadline)/3) {
+		d.app.monitor.Log.Warn().Msg("the app stops in the middle of a backlog; if the next version reports records out of order, " +
+			"let it catch up and then raise the Version of its rebuilt stores")
+	}
+}
+
 // measure looks for records in flight. It first pauses the workers and commits, so that the result stays true.
 func (d *stopDrain) measure(ctx context.Context) error {
 	if err := awaitWorkers(ctx, d.process.restWorkers); err != nil {
@@ -101,7 +125,8 @@ func (d *stopDrain) measure(ctx context.Context) error {
 		return err
 	}
 	restored := d.app.monitor.RestoredOffsets()
-	if inFlight.Progress != d.inFlight.Progress || restored != d.restored {
+	hasProgressed := inFlight.Progress != d.inFlight.Progress || restored != d.restored
+	if hasProgressed && !d.hasSuccessor {
 		d.stalled.Reset(d.app.cfg.tuning.DrainPatience)
 	}
 	d.inFlight = inFlight

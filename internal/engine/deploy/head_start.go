@@ -183,7 +183,9 @@ func (c *comparison) needsEveryResult(o *ManifestOperator) bool {
 	switch {
 	case o.Role == prop.Sink:
 		return c.existedBefore(o) && c.missesResults(o)
-	case o.HasDeadLetters: // a rebuild writes no dead letters, so they would be lost
+	case o.HasDeadLetters && !c.mergesMoreInputs():
+		// A rebuild only counts the records that fail, and writes no dead letters. A head start extends that to a few more
+		// records, which is worth it only if the previous program didn't keep its partitions in step.
 		return true
 	case m.isRebuilt(o.Store):
 		return false

@@ -14,9 +14,15 @@ import (
 //
 // A [HeadStart] removes the skew. If the deploy doesn't allow one, the previous program must catch up first.
 
-// maxSkewMS is the skew that a deploy accepts. It can't be 0, because even an app that has caught up doesn't stop all of
-// its partitions at the same instant. For the rebuilt store, that is the same as a producer that was delayed for a moment.
-const maxSkewMS = 1000
+// Even an app that has caught up doesn't stop all of its partitions at the same instant, so a deploy has to accept some
+// skew. For the rebuilt store, that is the same as a producer that was delayed for a moment.
+const (
+	// maxSkewMS is the accepted difference in event time.
+	maxSkewMS = 1000
+	// maxOvertakingMS is the accepted difference between the records' Kafka timestamps. If the older record wasn't written
+	// any earlier than that, its producer was late, and catching up wouldn't help.
+	maxOvertakingMS = 100
+)
 
 // NewlyMerged returns the inputs that the rebuild's own plan merges by event time, unless a head start or the previous
 // program keeps their partitions in step. Check each group with [FindSkew].
@@ -24,18 +30,32 @@ func (r *Rebuild) NewlyMerged(own *plan.Physical, previous *Manifest) []plan.Mer
 	if r.AllowsHeadStart {
 		return nil
 	}
-	return slices.DeleteFunc(own.MergedInputs(previous.App), func(now plan.MergedInputs) bool {
-		return slices.ContainsFunc(previous.MergedInputs, func(was plan.MergedInputs) bool { return was.Includes(now) })
-	})
+	return slices.DeleteFunc(own.MergedInputs(previous.App), previous.keepsInStep)
+}
+
+func (m *Manifest) keepsInStep(group plan.MergedInputs) bool {
+	return slices.ContainsFunc(m.MergedInputs, func(own plan.MergedInputs) bool { return own.Includes(group) })
+}
+
+// mergesMoreInputs reports whether the new program needs an order that the previous one didn't keep.
+func (c *comparison) mergesMoreInputs() bool {
+	return slices.ContainsFunc(c.new.MergedInputs, func(group plan.MergedInputs) bool { return !c.old.keepsInStep(group) })
 }
 
 // Boundary has the event times on both sides of an input partition's committed offset.
 type Boundary struct {
 	Topic     string
 	Partition int32
-	// Processed is the partition time at the offset, and Unread is the time of the backlog's first record. Each is
-	// plan.NoTime if there is no such record.
-	Processed, Unread int64
+	// Processed describes the last record before the offset, and Unread the next one. Each is nil if there is none.
+	Processed, Unread *RecordTimes
+}
+
+// RecordTimes has the event time by which a record is ordered, and its Kafka timestamp, in Unix milliseconds.
+type RecordTimes struct{ Event, Written int64 }
+
+// overtakes reports whether processing r before other is more than the accepted skew.
+func (r *RecordTimes) overtakes(other *RecordTimes) bool {
+	return r.Event > other.Event+maxSkewMS && r.Written > other.Written+maxOvertakingMS
 }
 
 // Skew is a pair of partitions whose records would reach a rebuilt store in the wrong order.
@@ -44,12 +64,12 @@ type Skew struct{ Leading, Lagging Boundary }
 // FindSkew returns two partitions that are too far apart, or nil. boundaries describes all of the group's partitions.
 func FindSkew(group plan.MergedInputs, boundaries []Boundary) *Skew {
 	for _, lagging := range boundaries {
-		if lagging.Unread == plan.NoTime {
+		if lagging.Unread == nil {
 			continue
 		}
 		for _, leading := range boundaries {
 			meet := group.Repartitioned || leading.Partition == lagging.Partition
-			if meet && leading.Processed > lagging.Unread+maxSkewMS {
+			if meet && leading.Processed != nil && leading.Processed.overtakes(lagging.Unread) {
 				return &Skew{Leading: leading, Lagging: lagging}
 			}
 		}
@@ -58,7 +78,7 @@ func FindSkew(group plan.MergedInputs, boundaries []Boundary) *Skew {
 }
 
 func (s *Skew) String() string {
-	distance := time.Duration(s.Leading.Processed-s.Lagging.Unread) * time.Millisecond
+	distance := time.Duration(s.Leading.Processed.Event-s.Lagging.Unread.Event) * time.Millisecond
 	return fmt.Sprintf("the previous version is %v further in %s/%d than in %s/%d, so the rebuilt stores would receive records out of order",
 		distance, s.Leading.Topic, s.Leading.Partition, s.Lagging.Topic, s.Lagging.Partition)
 }
@@ -70,7 +90,7 @@ func (c *Comparison) AddSkew(s *Skew, previousIsRunning bool) {
 	d := Difference{Class: Safe, Operator: source.Operator, What: s.String(), Do: "new processes won't report ready until it has caught up"}
 	if !previousIsRunning {
 		d.Class = Incompatible
-		d.Do = "run the previous version with --until-end first, or keep it running until this version is ready"
+		d.Do = "start the previous version again, and let it catch up; if possible, keep it running until this version is ready"
 	}
 	c.Amend([]Difference{d})
 }

@@ -24,6 +24,18 @@ func List(ctx context.Context, c *client.Client, app string) (ids []string, err 
 	return ids, err
 }
 
+// IsRunning reports whether one of an app's rebuilds is known to have a process. It ignores the rebuilds in adopted.
+func IsRunning(ctx context.Context, c *client.Client, app string, adopted []string) bool {
+	ids, err := List(ctx, c, app)
+	return err == nil && slices.ContainsFunc(ids, func(id string) bool {
+		if slices.Contains(adopted, id) {
+			return false
+		}
+		group, err := c.DescribeGroup(ctx, plan.RebuildApp(app, id))
+		return err == nil && len(group.Members) > 0
+	})
+}
+
 // Remove deletes a rebuild's group and topics, except for the changelogs that the app has adopted. It fails
 // while the rebuild still has processes, and can be repeated after any failure.
 func Remove(ctx context.Context, c *client.Client, app, id string) error {

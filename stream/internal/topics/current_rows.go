@@ -35,7 +35,7 @@ func (m *Manager) unreadUpdates(ctx context.Context, pending *deploy.Rebuild) (r
 			refusals = append(refusals, deploy.Difference{
 				Class: deploy.Incompatible, Operator: m.plan.Input(topic).Operator,
 				What: fmt.Sprintf("the app has unread updates in topic %s, and compaction may have removed the rows that they replace", topic),
-				Do:   "let the previous version catch up first, for example with --until-end",
+				Do:   "let the previous version run until it has caught up",
 			})
 		}
 	}

@@ -73,6 +73,19 @@ func (m *Manager) CheckRebuild(ctx context.Context) error {
 	return err
 }
 
+// CheckDeadLetters is the part of [Manager.CheckRebuild] that a ready process keeps repeating. If it noticed a new dead
+// letter only at the cutover, the previous version would already be gone.
+func (m *Manager) CheckDeadLetters(ctx context.Context) error {
+	compared := &deploy.Comparison{Running: m.atStart.previous, Program: m.atStart.manifest, Rebuild: m.atStart.rebuild}
+	if err := m.refuseDeadLetters(ctx, compared); err != nil {
+		return err
+	}
+	if len(compared.Differences) > 0 {
+		return refusal(compared.Differences)
+	}
+	return nil
+}
+
 var errOtherRebuild = errors.New("the app or its input has changed since this process started, and now needs a different rebuild: start the process again")
 
 // hasChangelogsOf reports whether v's manifest uses the same rebuilt changelogs that this process chose at startup.
@@ -119,7 +132,9 @@ func (m *Manager) refuseDeadLetters(ctx context.Context, compared *deploy.Compar
 		}
 		if slices.ContainsFunc(letters.Operators, compared.MayReplay) {
 			compared.RefuseRebuild(t.Operator, "dead letters are waiting in topic "+t.Topic,
-				fmt.Sprintf("process them with `leat app redrive %s`; or add --discard, after which only the rebuilt stores will include their records", t.Topic))
+				fmt.Sprintf("if the previous version is running and can process them now, use `leat app redrive %s`; "+
+					"otherwise add --discard, after which only the rebuilt stores will include their records; "+
+					"if more keep arriving, stop the previous version before you discard them", t.Topic))
 		}
 	}
 	var redrives []deploy.Place

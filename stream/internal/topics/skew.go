@@ -26,7 +26,7 @@ const (
 	// boundarySample is the number of offsets before the committed one from which a partition's time is computed. The
 	// checkpoint has a time too, but the previous version may have assigned event times differently.
 	boundarySample = 100
-	// caughtUpWithin is how long a record may stay unread before it counts as a backlog.
+	// caughtUpWithin is how quickly an app must process the input that exists now in order to count as caught up.
 	caughtUpWithin = 3 * time.Second
 )
 
@@ -54,18 +54,47 @@ func (m *Manager) CheckSkew(ctx context.Context, commitInterval time.Duration) e
 	if err != nil || skew == nil {
 		return err
 	}
-	deadline := time.Now().Add(caughtUpWithin + commitInterval)
-	for time.Now().Before(deadline) && pause.For(ctx, rebuild.PollInterval) {
-		committed, err := plantopic.ReadOffsets(ctx, m.client, m.app)
-		if err != nil {
-			return err
-		}
-		maps.DeleteFunc(ends, func(p client.Partition, end int64) bool { return firstUnread(committed[p]) >= end })
-		if len(ends) == 0 {
-			return nil
-		}
+	if m.awaitRead(ctx, ends, caughtUpWithin+commitInterval) {
+		return nil
 	}
 	return fmt.Errorf("%v: this process will report ready when that version has caught up", skew)
+}
+
+// FinishBacklog waits until the app has read the input that exists now, and reports whether it did so in time. An app
+// that stops right afterwards leaves no skew.
+func (m *Manager) FinishBacklog(ctx context.Context, timeout time.Duration) bool {
+	read, _, _ := m.plan.Topics(m.app)
+	inputs := m.partitionsOf(slices.DeleteFunc(read, func(topic string) bool { return m.plan.Input(topic) == nil })...)
+	starts, err := m.client.ListOffsets(ctx, inputs, client.EarliestOffset, false)
+	if err != nil {
+		return false
+	}
+	ends, err := m.client.ListOffsets(ctx, inputs, client.LatestOffset, true)
+	if err != nil {
+		return false
+	}
+	maps.DeleteFunc(ends, func(p client.Partition, end int64) bool { return end <= starts[p] }) // an empty partition may have no commit
+	return m.awaitRead(ctx, ends, timeout)
+}
+
+// awaitRead reports whether the app reads up to some offsets in time, apart from records that it can't read. It removes
+// the offsets that the app has reached.
+func (m *Manager) awaitRead(ctx context.Context, ends rebuild.Offsets, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		if committed, err := plantopic.ReadOffsets(ctx, m.client, m.app); err == nil {
+			maps.DeleteFunc(ends, func(p client.Partition, end int64) bool {
+				return firstUnread(committed[p]) >= end || committed[p].Checkpoint.Input.Postponed == checkpoint.UntilNextProgram
+			})
+		}
+		if len(ends) == 0 {
+			return true
+		}
+		if !pause.For(ctx, drainInterval) {
+			return false
+		}
+	}
 }
 
 // measureSkew returns a skew in a rebuild's input, or nil. It also returns the end offsets of the examined partitions that
@@ -82,12 +111,6 @@ func (m *Manager) measureSkew(ctx context.Context, pending *deploy.Rebuild, prev
 	if err != nil {
 		return nil, nil, err
 	}
-	var lastCommit int64
-	for _, commit := range committed {
-		lastCommit = max(lastCommit, commit.Checkpoint.Provenance.At)
-	}
-	backlogBefore := time.Unix(lastCommit, 0).Add(-caughtUpWithin)
-
 	var skew *deploy.Skew
 	unreadEnds := rebuild.Offsets{}
 	for _, group := range groups {
@@ -103,16 +126,15 @@ func (m *Manager) measureSkew(ctx context.Context, pending *deploy.Rebuild, prev
 			if slices.Contains(pending.LoadFirst, p.Topic) {
 				loadedUntil = max(loadedUntil, commit.Offset)
 			}
-			b, written, err := m.readBoundary(ctx, p, loadedUntil, firstUnread(commit), ends[p])
+			b, err := m.readBoundary(ctx, p, loadedUntil, firstUnread(commit), ends[p])
 			if err != nil {
 				return nil, nil, fmt.Errorf("find the event time that the app has reached in %s: %w", p, err)
 			}
-			cannotCatchUp := commit.Checkpoint.Input.Postponed == checkpoint.UntilNextProgram
-			if cannotCatchUp || written.After(backlogBefore) {
-				b.Unread = plan.NoTime
+			if commit.Checkpoint.Input.Postponed == checkpoint.UntilNextProgram { // the previous version can't catch up here
+				b.Unread = nil
 			}
 			boundaries = append(boundaries, b)
-			if b.Unread != plan.NoTime {
+			if b.Unread != nil {
 				unreadEnds[p] = ends[p]
 			}
 		}
@@ -127,29 +149,29 @@ func (m *Manager) measureSkew(ctx context.Context, pending *deploy.Rebuild, prev
 func firstUnread(c checkpoint.Commit) int64 { return max(c.Offset, c.Checkpoint.Input.ReadUntil()) }
 
 // readBoundary reads the records around the offset unread. It ignores those below loadedUntil, which are processed
-// before all other input regardless of their times. written is the first unread record's Kafka timestamp.
-func (m *Manager) readBoundary(ctx context.Context, p client.Partition, loadedUntil, unread, end int64) (b deploy.Boundary, written time.Time, err error) {
+// before all other input regardless of their times.
+func (m *Manager) readBoundary(ctx context.Context, p client.Partition, loadedUntil, unread, end int64) (deploy.Boundary, error) {
 	source := m.plan.Input(p.Topic)
-	b = deploy.Boundary{Topic: p.Topic, Partition: p.Partition, Processed: plan.NoTime, Unread: plan.NoTime}
+	b := deploy.Boundary{Topic: p.Topic, Partition: p.Partition}
 	clock := watermark.NoRecords
 	from := max(0, loadedUntil, unread-boundarySample)
-	err = m.eachEventTime(ctx, source, p, from, end, func(r *plan.Record, eventTime int64) (more bool) {
+	err := m.eachEventTime(ctx, source, p, from, end, func(r *plan.Record, eventTime int64) (more bool) {
 		if source.HasSnapshot && plan.IsSnapshot(r.Headers) {
 			return true
 		}
 		clock, _ = clock.After(eventTime, r.Timestamp, source.Guards)
-		if r.Offset < unread {
-			b.Processed = clock.Time
+		if clock.Time == plan.NoTime {
 			return true
 		}
-		written = time.UnixMilli(r.Timestamp)
-		b.Unread = max(clock.Time, clock.Jump)
-		if b.Unread != plan.NoTime {
-			b.Unread += source.DisorderMS // partitions can differ by this much even if they are in step
+		if r.Offset < unread {
+			b.Processed = &deploy.RecordTimes{Event: clock.Time, Written: r.Timestamp}
+			return true
 		}
+		// Partitions can differ by the disorder bound even if they are in step.
+		b.Unread = &deploy.RecordTimes{Event: max(clock.Time, clock.Jump) + source.DisorderMS, Written: r.Timestamp}
 		return false
 	})
-	return b, written, err
+	return b, err
 }
 
 // eachEventTime visits the committed records that have an event time in the offset range [from, to), until visit returns false.
