@@ -107,7 +107,7 @@ func resetRemedy(unfinished bool, committed plantopic.Offsets) string {
 	case unreadable:
 		return "if you can, finish those records with --until-end and the version of Leat that wrote the checkpoints; then " + accept
 	}
-	return "first run the app's last version with --until-end; or, to accept that, " + accept
+	return "first pause the producers and run the app's last version with --until-end; or, to accept that, " + accept
 }
 
 // unfinished returns the topics and stores for which the committed offsets don't show which records have reached a

@@ -375,7 +375,7 @@ func (p *Position) CheckSeamless() error {
 			isAhead := own.OfTask(s.Sources, i).Task.Closed.Of(s.Name) > max(b.Closed, served.Task.LatestTurn.Time-was.Windows.GraceMS)
 			if served.Work.Holding.Contains(s.Name) && (wasInterrupted || isAhead) {
 				return fmt.Errorf("the previous program has stopped before store %q had emitted all results that were due: "+
-					"run that program with --until-end, and then start this one again", s.Name)
+					"pause the producers, run that program with --until-end, and then start this one again", s.Name)
 			}
 		}
 	}

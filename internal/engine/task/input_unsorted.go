@@ -182,7 +182,7 @@ func (in *sortingInput) keepPromise(offset int64) {
 func (in *sortingInput) changedEventTimeError(time int64) error {
 	return fmt.Errorf("the record at %s-%d@%d has the time %s, but had %s when the last commit left it waiting to be "+
 		"sorted, so the task cannot tell which records it has processed: "+
-		"run the program with its previous EventTime and --until-end before you change EventTime",
+		"pause the producers, and run the program with its previous EventTime and --until-end before you change EventTime",
 		in.topic, in.number, in.sample.offset, plan.TimeText(time), plan.TimeText(in.sample.time))
 }
 

@@ -154,7 +154,7 @@ func newVersion(l *life) {
 	facts := l.facts()
 	p := l.proposeEdits(facts, generate.RaiseVersion)
 	onlyRebuilds := p != nil && len(p.Refusals) == 0 && !slices.Contains(slices.Collect(maps.Values(p.Actions)), model.Start)
-	if !onlyRebuilds || l.canFail() || p.usesCurrentRows() || !l.program.IsRepeatedBy(p.Next, facts) {
+	if !onlyRebuilds || l.canFail() || usesCurrentRows(p.Next) || !l.program.IsRepeatedBy(p.Next, facts) {
 		l.fence()
 		l.carryOut(l.proposeEdits(l.facts(), generate.RaiseVersion))
 		return
@@ -166,8 +166,8 @@ func newVersion(l *life) {
 
 // usesCurrentRows reports whether the rebuild joins past records with the rows that a compacted topic has when the
 // rebuild begins. The model doesn't know that moment, so the topic must not change during the deploy.
-func (p *proposal) usesCurrentRows() bool {
-	deploys := p.Next.Deploys
+func usesCurrentRows(next generate.Case) bool {
+	deploys := next.Deploys
 	return len(deploys) > 0 && len(deploys[len(deploys)-1].LoadedFirst) > 0
 }
 
@@ -367,7 +367,7 @@ func (l *life) cutOver(p generate.Prediction) {
 	if l.hasRecordsInFlight() {
 		l.drain()
 	}
-	l.holdsInput = p.usesCurrentRows()
+	l.holdsInput = usesCurrentRows(p.Next)
 	l.write()
 	for range l.IntN(3) {
 		l.killDuringDeploy(p.Next)

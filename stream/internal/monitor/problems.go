@@ -55,6 +55,7 @@ var summaries = map[string]struct{ subject, message string }{
 	status.Disorder:       {"operator", "records were too far out of order within their partition; sort them with topology.Disorder at their source"},
 	status.OutOfOrder: {"topic", "records arrived after newer records from other partitions, so a replay may give different results; " +
 		"if their producer is slow, increase Config.OrderDelay; if a table read with From is newer than its stream, use topology.LoadFirst; " +
+		"if a rebuild has just taken over, raise the store's Version once the app has caught up; " +
 		"if another app writes the topic, check whether one of its processes was stuck"},
 }
 
