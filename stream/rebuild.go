@@ -268,7 +268,11 @@ func (r *rebuildRun) noticeStop(ctx context.Context) error {
 
 // tryToJoin lets the process join the app's group, unless the previous version has to catch up first.
 func (r *rebuildRun) tryToJoin(ctx context.Context) {
-	if err := r.topics.CheckSkew(ctx, r.app.cfg.CommitInterval); err != nil {
+	err := r.topics.CheckSkew(ctx, r.app.cfg.CommitInterval)
+	if err == nil {
+		err = r.follower.RequestCatchUp(ctx)
+	}
+	if err != nil {
 		r.log.Warn().Err(err).Msg("the rebuild is waiting for the previous version")
 		return
 	}

@@ -572,13 +572,19 @@ func TestPreviousVersionFinishesItsBacklogForARebuild(t *testing.T) {
 	r.awaitRows(r.rows, map[string]string{"all": "abcd"})
 }
 
-func TestDeadLetterPolicyAllowsAHeadStart(t *testing.T) {
-	r := withLaggingPartition(t)
-	policy := topology.OnError(topology.DeadLetter(r.topic("letters", 1)))
-	r.run(planOf(t, func(from func(string) texts) {
-		from(r.in).GroupBy("all", everything).Reduce("trail", concatenate, policy).To(textTopic(r.rows))
-	}))
-	r.awaitRows(r.rows, map[string]string{"all": "abc"})
+// Reading ahead would apply record a without emitting its update.
+func TestUpdateStreamHasNoGapAtACutover(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(version int) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			from(r.in).GroupBy("all", everything).Reduce("trail", concatenate, topology.Version(version)).Stream().To(textTopic(r.events))
+		})
+	}
+	r.produce(r.in, row("0", "x", minute(5)))
+	r.run(program(1))
+	r.produce(r.in, row("1", "a", minute(1)), row("1", "b", minute(2)))
+	r.run(program(2))
+	r.expect(r.events, "all=x all=xa all=xab")
 }
 
 // The previous version kept its partitions in step, so record a is out of order because its producer was late.

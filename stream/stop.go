@@ -68,20 +68,21 @@ type stopDrain struct {
 // run drains until this process has nothing left to finish. It may leave the workers paused.
 func (d *stopDrain) run(ctx context.Context) error {
 	p := d.process
-	began := d.app.cfg.tuning.Now()
-	d.hasSuccessor = rebuild.IsRunning(ctx, p.client, d.app.cfg.AppID, p.topics.AdoptedRebuilds())
+	rebuilds, err := rebuild.Running(ctx, p.client, d.app.cfg.AppID, p.topics.AdoptedRebuilds())
+	if err != nil {
+		d.app.monitor.Log.Debug().Err(err).Msg("could not look for a rebuild; stopping as if there were none")
+	}
+	d.hasSuccessor = len(rebuilds) > 0
 	if d.hasSuccessor {
 		d.stalled.Stop()
 	} else if len(p.topics.Manifest().DrainablePlaces()) == 0 {
 		return nil
 	}
-	isLast, err := p.member.AwaitLast(ctx, began)
+	isLast, err := p.member.AwaitLast(ctx, d.app.cfg.tuning.Now())
 	if err != nil || !isLast {
 		return err
 	}
-	if d.hasSuccessor && !d.app.isPaused() {
-		d.finishBacklog(ctx)
-	}
+	d.finishBacklog(ctx, rebuilds)
 	sinks := p.topics.Manifest().SinkTopics()
 	needsTasks := func(place deploy.Place) bool { return !slices.Contains(sinks, place.Topic) }
 	for !d.app.isPaused() {
@@ -105,9 +106,16 @@ func (d *stopDrain) run(ctx context.Context) error {
 	return nil
 }
 
-// finishBacklog spends up to a third of the drain's time on unread input, because some rebuilds need all partitions to
+// finishBacklog spends up to a third of the drain's time on unread input, if one of the rebuilds needs all partitions to
 // stop at about the same event time. See [deploy.Skew].
-func (d *stopDrain) finishBacklog(ctx context.Context) {
+func (d *stopDrain) finishBacklog(ctx context.Context, rebuilds []string) {
+	mayWantCatchUp := func(rebuildApp string) bool {
+		wants, err := rebuild.WantsCatchUp(ctx, d.process.client, rebuildApp)
+		return wants || err != nil
+	}
+	if d.app.isPaused() || !slices.ContainsFunc(rebuilds, mayWantCatchUp) {
+		return
+	}
 	deadline, _ := ctx.Deadline()
 	if !d.process.topics.FinishBacklog(ctx, time.Until(deadline)/3) {
 		d.app.monitor.Log.Warn().Msg("the app stops in the middle of a backlog; if the next version reports records out of order, " +

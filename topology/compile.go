@@ -191,6 +191,7 @@ func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator
 	o.VersionPast = n.VersionPast
 	o.WithHistory = n.WithHistory
 	o.AppendOnly = n.AppendOnly
+	o.SkipsUpdates = n.SkipsUpdates
 	o.HasDeadLetters = n.DeadLetter != ""
 	for _, input := range n.Inputs {
 		o.Inputs = append(o.Inputs, g.Nodes[input].Name)

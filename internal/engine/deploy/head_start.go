@@ -183,9 +183,7 @@ func (c *comparison) needsEveryResult(o *ManifestOperator) bool {
 	switch {
 	case o.Role == prop.Sink:
 		return c.existedBefore(o) && c.missesResults(o)
-	case o.HasDeadLetters && !c.mergesMoreInputs():
-		// A rebuild only counts the records that fail, and writes no dead letters. A head start extends that to a few more
-		// records, which is worth it only if the previous program didn't keep its partitions in step.
+	case o.HasDeadLetters: // a rebuild writes no dead letters, so they would be lost
 		return true
 	case m.isRebuilt(o.Store):
 		return false
@@ -226,14 +224,15 @@ func (c *comparison) exposesLookups(o *ManifestOperator) bool {
 	})
 }
 
-// missesResults reports whether a [HeadStart] would leave a gap in an existing output. A table output is safe,
-// because it is corrected at the cutover. So are final window results, if the rebuild leaves those windows open for
-// the app to emit.
+// missesResults reports whether a [HeadStart] would leave a gap in an existing output. A table output is safe unless it
+// needs every update, because it is corrected at the cutover. So are final window results, if the rebuild leaves those
+// windows open for the app to emit.
 func (c *comparison) missesResults(sink *ManifestOperator) bool {
 	m := c.new
 	if slices.ContainsFunc(m.pathTo(sink), func(o *ManifestOperator) bool { return o.Role == prop.LateOutput }) {
 		return true
 	}
+	needsEveryUpdate := slices.ContainsFunc(sink.Inputs, func(name string) bool { return !find(m.Operators, name).SkipsUpdates })
 	return slices.ContainsFunc(m.storeOperators(), func(store *ManifestOperator) bool {
 		if !m.isRebuilt(store.Store) {
 			return false
@@ -241,7 +240,7 @@ func (c *comparison) missesResults(sink *ManifestOperator) bool {
 		outputs := m.outputsOf(store)
 		isPinned := c.old.Pins(m, store.Store) != nil
 		if slices.Contains(outputs.tables, sink) {
-			return store.Windows != nil && !isPinned
+			return needsEveryUpdate || (store.Windows != nil && !isPinned)
 		}
 		return slices.Contains(outputs.streams, sink) && !(store.Final() && isPinned)
 	})

@@ -152,6 +152,7 @@ type ManifestOperator struct {
 	Rules          []rollupinfo.Rule `json:"rules,omitempty"`
 	Lookups        int               `json:"lookups,omitempty"`
 	CopyOf         string            `json:"copy_of,omitempty"`
+	SkipsUpdates   bool              `json:"-"`
 	HasDeadLetters bool              `json:"-"`
 }
 
@@ -291,6 +292,7 @@ func (m *Manifest) addOperators(s *plan.SubTopology) {
 			Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Inputs: o.Inputs, Topic: o.Topic, Store: o.Store, Formerly: o.Formerly,
 			Windows: o.Windows, Detail: o.Detail, Rules: o.Rules, Lookups: o.Lookups, CopyOf: o.CopyOf, Version: o.Version,
 			VersionPast: o.VersionPast, WithHistory: o.WithHistory, AppendOnly: o.AppendOnly, HasDeadLetters: o.HasDeadLetters,
+			SkipsUpdates: o.SkipsUpdates,
 		})
 	}
 }

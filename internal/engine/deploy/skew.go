@@ -37,11 +37,6 @@ func (m *Manifest) keepsInStep(group plan.MergedInputs) bool {
 	return slices.ContainsFunc(m.MergedInputs, func(own plan.MergedInputs) bool { return own.Includes(group) })
 }
 
-// mergesMoreInputs reports whether the new program needs an order that the previous one didn't keep.
-func (c *comparison) mergesMoreInputs() bool {
-	return slices.ContainsFunc(c.new.MergedInputs, func(group plan.MergedInputs) bool { return !c.old.keepsInStep(group) })
-}
-
 // Boundary has the event times on both sides of an input partition's committed offset.
 type Boundary struct {
 	Topic     string
@@ -90,7 +85,7 @@ func (c *Comparison) AddSkew(s *Skew, previousIsRunning bool) {
 	d := Difference{Class: Safe, Operator: source.Operator, What: s.String(), Do: "new processes won't report ready until it has caught up"}
 	if !previousIsRunning {
 		d.Class = Incompatible
-		d.Do = "start the previous version again, and let it catch up; if possible, keep it running until this version is ready"
+		d.Do = "start the previous version again, and let it catch up; if a producer is always late, keep it running until this version is ready"
 	}
 	c.Amend([]Difference{d})
 }

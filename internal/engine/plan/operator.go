@@ -29,6 +29,8 @@ type Operator struct {
 	Fold string `json:"-"`
 	// CopyOf names the original table's store if this operator is a copy of that table in a later stage.
 	CopyOf string `json:"-"`
+	// SkipsUpdates is set if the operator passes on a table's updates, and may omit the intermediate ones.
+	SkipsUpdates bool `json:"-"`
 	// HasDeadLetters is set if the operator sends failed records to a dead-letter topic.
 	HasDeadLetters bool `json:"-"`
 	// StoreSuffix is what Leat appends to the user's name to form the store name, or "".

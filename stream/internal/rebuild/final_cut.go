@@ -2,7 +2,6 @@ package rebuild
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -18,6 +17,22 @@ import (
 
 func (f *Follower) finalCutKey() string { return f.app + "/final-cut" }
 
+func catchUpKey(rebuildApp string) string { return rebuildApp + "/catch-up" }
+
+// RequestCatchUp asks the serving program to finish its backlog before it stops, if the rebuild needs that.
+func (f *Follower) RequestCatchUp(ctx context.Context) error {
+	if !f.rebuild.AwaitsStop() {
+		return nil
+	}
+	return plantopic.Write(ctx, f.cfg.Client, f.app, catchUpKey(f.app), []byte("true"), time.Now())
+}
+
+// WantsCatchUp reports whether a running rebuild has called [Follower.RequestCatchUp].
+func WantsCatchUp(ctx context.Context, c *client.Client, rebuildApp string) (bool, error) {
+	requests, _, err := plantopic.Values(ctx, c, rebuildApp, catchUpKey(rebuildApp), 0)
+	return len(requests) > 0, err
+}
+
 // AwaitsFinalCut reports whether the rebuild can't finish at its current cut without [Follower.DeclareFinal].
 func (f *Follower) AwaitsFinalCut() bool {
 	f.reading.Lock()
@@ -28,11 +43,7 @@ func (f *Follower) AwaitsFinalCut() bool {
 
 // ServingHasStopped reports whether the serving app's group is empty.
 func (f *Follower) ServingHasStopped(ctx context.Context) (bool, error) {
-	group, err := f.cfg.Client.DescribeGroup(ctx, f.cfg.Serving.App)
-	if errors.Is(err, client.ErrUnknownGroup) {
-		return true, nil
-	}
-	return err == nil && len(group.Members) == 0, err
+	return hasStopped(ctx, f.cfg.Client, f.cfg.Serving.App)
 }
 
 // DeclareFinal tells all of the rebuild's processes that the serving program has stopped at the current cut. It does

@@ -24,16 +24,34 @@ func List(ctx context.Context, c *client.Client, app string) (ids []string, err 
 	return ids, err
 }
 
-// IsRunning reports whether one of an app's rebuilds is known to have a process. It ignores the rebuilds in adopted.
-func IsRunning(ctx context.Context, c *client.Client, app string, adopted []string) bool {
+// Running returns the app IDs of an app's rebuilds that have a process. It ignores the rebuilds in adopted.
+func Running(ctx context.Context, c *client.Client, app string, adopted []string) (running []string, err error) {
 	ids, err := List(ctx, c, app)
-	return err == nil && slices.ContainsFunc(ids, func(id string) bool {
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range ids {
 		if slices.Contains(adopted, id) {
-			return false
+			continue
 		}
-		group, err := c.DescribeGroup(ctx, plan.RebuildApp(app, id))
-		return err == nil && len(group.Members) > 0
-	})
+		stopped, err := hasStopped(ctx, c, plan.RebuildApp(app, id))
+		if err != nil {
+			return nil, err
+		}
+		if !stopped {
+			running = append(running, plan.RebuildApp(app, id))
+		}
+	}
+	return running, nil
+}
+
+// hasStopped reports whether an app's group is empty.
+func hasStopped(ctx context.Context, c *client.Client, app string) (bool, error) {
+	group, err := c.DescribeGroup(ctx, app)
+	if errors.Is(err, client.ErrUnknownGroup) {
+		return true, nil
+	}
+	return err == nil && len(group.Members) == 0, err
 }
 
 // Remove deletes a rebuild's group and topics, except for the changelogs that the app has adopted. It fails

@@ -64,17 +64,21 @@ func (m *Manager) CheckSkew(ctx context.Context, commitInterval time.Duration) e
 // that stops right afterwards leaves no skew.
 func (m *Manager) FinishBacklog(ctx context.Context, timeout time.Duration) bool {
 	read, _, _ := m.plan.Topics(m.app)
-	inputs := m.partitionsOf(slices.DeleteFunc(read, func(topic string) bool { return m.plan.Input(topic) == nil })...)
-	starts, err := m.client.ListOffsets(ctx, inputs, client.EarliestOffset, false)
+	inputs := slices.DeleteFunc(read, func(topic string) bool { return m.plan.Input(topic) == nil })
+	ends, err := m.stableEnds(ctx, inputs...)
+	return err == nil && m.awaitRead(ctx, ends, timeout)
+}
+
+// stableEnds returns the last stable offsets of some topics. It omits empty partitions, in which the app may never commit.
+func (m *Manager) stableEnds(ctx context.Context, topics ...string) (rebuild.Offsets, error) {
+	partitions := m.partitionsOf(topics...)
+	starts, err := m.client.ListOffsets(ctx, partitions, client.EarliestOffset, false)
 	if err != nil {
-		return false
+		return nil, err
 	}
-	ends, err := m.client.ListOffsets(ctx, inputs, client.LatestOffset, true)
-	if err != nil {
-		return false
-	}
-	maps.DeleteFunc(ends, func(p client.Partition, end int64) bool { return end <= starts[p] }) // an empty partition may have no commit
-	return m.awaitRead(ctx, ends, timeout)
+	ends, err := m.client.ListOffsets(ctx, partitions, client.LatestOffset, true)
+	maps.DeleteFunc(ends, func(p client.Partition, end int64) bool { return end <= starts[p] })
+	return ends, err
 }
 
 // awaitRead reports whether the app reads up to some offsets in time, apart from records that it can't read. It removes
