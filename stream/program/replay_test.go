@@ -232,6 +232,28 @@ func TestReplayComparesStreamsAsMultisets(t *testing.T) {
 	c.diff(copying(split), "..", program.ErrInconclusive, "1 perhaps not written yet", `group "app" has no offsets`)
 }
 
+// The unprocessed record is from second 21, but its result is dated before that.
+func TestBackdatedResultOfUnprocessedInputIsNoDifference(t *testing.T) {
+	backdating := func() *topology.Topology {
+		top := topology.New()
+		out := topology.NewOutput("backdated", serde.String, serde.String)
+		top.From(text("in")).Process(topology.Processor[string, string]{
+			Outputs: []topology.ProcessorOutput{out},
+			Process: func(c *topology.ProcessorContext, r *topology.Record[string, string]) error {
+				backdated := *r
+				backdated.Time = r.Time.Add(-10 * time.Second)
+				return out.ForwardRecord(c, &backdated)
+			},
+		}).Output(out).To(text("out"))
+		return top
+	}
+	c := newRecorded(t)
+	c.write("in", true, "20 0 x", "20 1 x")
+	c.deploy(backdating())
+	c.write("in", true, "21 0 y")
+	c.diff(backdating(), "..", program.ErrInconclusive, "1 perhaps not written yet")
+}
+
 func TestReplayAfterRetention(t *testing.T) {
 	c := newRecorded(t)
 	app := func() *topology.Topology {

@@ -27,6 +27,8 @@ type comparison struct {
 	*output
 	summary *summary
 	loop    bool
+	// unseen is set if the deployed app may owe results with times before its horizon.
+	unseen bool
 	// These fields describe each partition of the deployed app's output topic, to explain why a result may be absent.
 	// written is the highest record timestamp. closed is the highest watermark that the app must have reached to emit
 	// those records. deleted is the event time up to which retention may have deleted records.
@@ -40,6 +42,8 @@ func (r *replay) examine(ctx context.Context, o *output) (err error) {
 		return nil
 	}
 	c := &comparison{replay: r, output: o, summary: &summary{name: o.name}, loop: r.graph.isLoop(o.topic)}
+	hasUnprocessed := r.deployed.horizon < latest
+	c.unseen = r.deployed.unseen || (hasUnprocessed && o.mayBeBackdated())
 	r.report.outputs = append(r.report.outputs, c.summary)
 	if r.Diff {
 		if err := c.readSettings(ctx); err != nil || c.summary.obstacle != "" {
@@ -133,13 +137,16 @@ func (c *comparison) readDeployed(ctx context.Context, into *rows) error {
 	waits := c.extent(0, nil).closes > 0 && all(upstream(c.writers...), func(n *node) bool {
 		return n.Holds != prop.HoldsUnmatched && !(n.Holds == prop.HoldsWindows && n.Emits == prop.Records)
 	})
+	hidesWindow := !c.codec.Windowed && c.hasOverlappingWindows()
 	for i, p := range c.partitions(c.topic) {
 		if from[p] < 0 { // all its records are older
 			continue
 		}
 		if err := c.read(ctx, p, from[p], c.deployed.ends[p], func(r *plan.Record) error {
 			c.written[i] = max(c.written[i], r.Timestamp)
-			if waits {
+			if waits && hidesWindow { // the record may be from the first window that contains its time
+				c.closed[i] = max(c.closed[i], r.Timestamp+1)
+			} else if waits {
 				c.closed[i] = max(c.closed[i], c.extentOf(r).closes)
 			}
 			if !c.keeps(r) {
@@ -277,11 +284,11 @@ func (c *comparison) judge(old, replay *row) outcome {
 		return expired
 	case c.topics[c.topic] == nil:
 	case !later:
-	case afterLastClosed && (c.deployed.unseen || e.closes > min(e.passed, c.deployed.watermark)):
+	case afterLastClosed && (c.unseen || e.closes > min(e.passed, c.deployed.watermark)):
 		return unwritten // a quiet partition may still be holding back the deployed app's watermark
 	case e.closes > max(0, e.passed, c.deployed.holding):
 		return unwritten // a quiet partition's task may still hold this result, even if others have written later ones
-	case e.closes == 0 && replay.Timestamp >= written && c.deployed.unseen:
+	case e.closes == 0 && replay.Timestamp >= written && c.unseen:
 		return unwritten
 	}
 	switch {

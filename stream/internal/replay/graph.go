@@ -228,6 +228,24 @@ func (o *output) comesFromEntity() bool {
 	return slices.ContainsFunc(upstream(o.writers...), func(n *node) bool { return n.spec.Kind == state.Events })
 }
 
+// mayBeBackdated reports whether a result can have an earlier time than the input that caused it. A processor can set any
+// time on the records that it sends to its side outputs.
+func (o *output) mayBeBackdated() bool {
+	return slices.ContainsFunc(upstream(o.writers...), func(n *node) bool { return n.Role == prop.SideOutput })
+}
+
+// hasOverlappingWindows reports whether a result's time can belong to several upstream windows.
+func (o *output) hasOverlappingWindows() bool {
+	return slices.ContainsFunc(upstream(o.writers...), func(n *node) bool {
+		w := n.Windows
+		if w == nil {
+			return false
+		}
+		isHopping := w.AdvanceMS > 0 && w.AdvanceMS < w.SizeMS
+		return isHopping || w.Kind == plan.SlidingWindows
+	})
+}
+
 // mixesKeys reports whether records with the same key can reach the output along different paths.
 func (o *output) mixesKeys() bool {
 	return len(o.writers) > 1 || slices.ContainsFunc(upstream(o.writers...), func(n *node) bool {
