@@ -129,7 +129,7 @@ var goals = []goal{
 	{"Join, 4 partitions, 1,000 records/s: median latency in ms", single("join", 4), "", nil},
 	{"The same with 256 partitions", single("join", 256), "650", above(650)},
 	{"Ordered catch-up of 200,000 records: MB received", single("catch-up-short", partitions), "", nil},
-	{"The same with 800,000 records", single("catch-up-long", partitions), "at most five times as many",
+	{"The same with 800,000 records", single("catch-up-long", partitions), "at most five times the row above",
 		func(v float64, f figures) bool { return v > 5*f.single("catch-up-short", partitions) }},
 	{"A record in 10 hopping windows: µs of CPU time", single("hopping-10", partitions), "", nil},
 	{"The same in 3,600 windows", single("hopping-3600", partitions), "", nil},

@@ -67,7 +67,8 @@ func (p *partition) awaitHorizon(time, upstreamWatermark int64) bool {
 	return true
 }
 
-// requestHorizon asks all tasks, through the next commit, to process their input before a time.
+// requestHorizon asks all tasks to process the input whose event time is less than time. The next commit publishes
+// the request.
 func (p *partition) requestHorizon(time int64) {
 	if time > p.drain.wanted {
 		p.drain.wanted = time

@@ -10,7 +10,8 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// site is the non-generic part of an operator's input. Avoid adding methods to it, because generic types embed it.
+// site identifies an operator and holds its error policy. Avoid adding methods: generic types embed site, so each method
+// is compiled again for every instantiation, which slows users' builds.
 type site struct {
 	Policy   Policy
 	I        *Instance

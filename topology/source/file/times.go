@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// layouts are the built-in time formats. No text has different meanings in two of them, so their order doesn't matter.
-// Package time accepts fractions of a second without being told.
+// layouts are the built-in time formats. Their order doesn't matter: if two layouts match a string, they yield the same
+// time. They omit fractional seconds, which time.Parse accepts anyway.
 var layouts = func() []string {
 	all := []string{
 		time.RFC3339, "2006-01-02", "2006/1/2", "20060102", "20060102150405", "20060102T150405", "20060102T150405Z0700",
