@@ -200,7 +200,7 @@ func (a *App) newTopics(c *client.Client, snapshots *poller.Poller) *topics.Mana
 	return topics.New(topics.Config{
 		App: a.cfg.AppID, Plan: a.plan, Client: c, Poller: snapshots, Monitor: a.monitor, Follower: a.follower,
 		Now: a.cfg.tuning.Now, ReplicationFactor: a.cfg.ReplicationFactor, Drain: a.cfg.Drain,
-		StateDir: a.cfg.StateDir, AcceptLostRecords: a.cfg.AcceptLostRecords,
+		StateDir: a.cfg.StateDir, AcceptLostRecords: a.cfg.AcceptLostRecords, CommitInterval: a.cfg.CommitInterval,
 	})
 }
 

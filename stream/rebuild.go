@@ -205,6 +205,7 @@ func (r *rebuildRun) run(ctx context.Context) (result error) {
 
 	catchUp := rebuild.CatchUp{Stages: len(r.app.plan.SubTopologies)}
 	var failure error
+	deadLetters := topics.DeadLetterCounters{}
 	checked := time.Now()
 	logged := time.Now()
 	for {
@@ -236,7 +237,7 @@ func (r *rebuildRun) run(ctx context.Context) (result error) {
 		}
 		if r.caughtUp.Err() != nil && time.Since(checked) >= deadLetterInterval {
 			checked = time.Now()
-			if err := r.topics.CheckDeadLetters(ctx); errors.As(err, new(*report.PlanError)) {
+			if err := r.topics.CheckDeadLetters(ctx, deadLetters); errors.As(err, new(*report.PlanError)) {
 				failure = err // the next poll shows whether the dead letter came after the cutover
 			}
 		}
@@ -268,7 +269,7 @@ func (r *rebuildRun) noticeStop(ctx context.Context) error {
 
 // tryToJoin lets the process join the app's group, unless the previous version has to catch up first.
 func (r *rebuildRun) tryToJoin(ctx context.Context) {
-	err := r.topics.CheckSkew(ctx, r.app.cfg.CommitInterval)
+	err := r.topics.CheckSkew(ctx)
 	if err == nil {
 		err = r.follower.RequestCatchUp(ctx)
 	}

@@ -73,9 +73,13 @@ func (d *stopDrain) run(ctx context.Context) error {
 		d.app.monitor.Log.Debug().Err(err).Msg("could not look for a rebuild; stopping as if there were none")
 	}
 	d.hasSuccessor = len(rebuilds) > 0
-	if d.hasSuccessor {
+	canDrain := len(p.topics.Manifest().DrainablePlaces()) > 0
+	switch {
+	case d.hasSuccessor:
 		d.stalled.Stop()
-	} else if len(p.topics.Manifest().DrainablePlaces()) == 0 {
+	case canDrain:
+		d.stalled.Reset(d.app.cfg.tuning.DrainPatience)
+	default:
 		return nil
 	}
 	isLast, err := p.member.AwaitLast(ctx, d.app.cfg.tuning.Now())
@@ -85,7 +89,7 @@ func (d *stopDrain) run(ctx context.Context) error {
 	d.finishBacklog(ctx, rebuilds)
 	sinks := p.topics.Manifest().SinkTopics()
 	needsTasks := func(place deploy.Place) bool { return !slices.Contains(sinks, place.Topic) }
-	for !d.app.isPaused() {
+	for canDrain && !d.app.isPaused() {
 		if err := d.measure(ctx); err != nil || len(d.inFlight.Places) == 0 {
 			return err
 		}

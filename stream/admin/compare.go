@@ -48,6 +48,7 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 		compared, err = topics.New(topics.Config{
 			App: cfg.AppID, Plan: redrive.WithSources(physical, cfg.AppID), Client: c, Monitor: m, Now: time.Now,
 			ReplicationFactor: cmp.Or(cfg.ReplicationFactor, -1),
+			CommitInterval:    cfg.CommitInterval,
 			AcceptLostRecords: cfg.AcceptLostRecords,
 		}).Compare(ctx)
 	}

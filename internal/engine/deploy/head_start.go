@@ -124,6 +124,9 @@ func (c *comparison) allowsHeadStart(r *Rebuild) bool {
 	if len(r.Outputs) > 0 || slices.ContainsFunc(r.Inputs, c.isReadOutOfOffsetOrder) {
 		return false
 	}
+	if len(r.LoadToEnd) > 0 { // the extra records would join against rows from their future
+		return false
+	}
 	for i := range c.new.Operators {
 		o := &c.new.Operators[i]
 		if c.new.isRebuilt(o.Store) && c.new.isFedByKeptStore(o) {

@@ -22,7 +22,7 @@ func (m *Manager) unreadUpdates(ctx context.Context, pending *deploy.Rebuild) (r
 		if err != nil {
 			return nil, fmt.Errorf("look for unread updates in topic %s: %w", topic, err)
 		}
-		if !m.awaitRead(ctx, ends, caughtUpWithin) {
+		if !m.awaitRead(ctx, ends, caughtUpWithin+m.cfg.CommitInterval) {
 			refusals = append(refusals, deploy.Difference{
 				Class: deploy.Incompatible, Operator: m.plan.Input(topic).Operator,
 				What: fmt.Sprintf("the app has unread updates in topic %s, and compaction may have removed the rows that they replace", topic),

@@ -85,16 +85,18 @@ func (m *Manager) noteSources(ctx context.Context, manifest *deploy.Manifest) er
 	if err != nil {
 		return err
 	}
-	isMissing := func(name string) bool { _, found := ids[name]; return !found }
-	configs, err := m.client.TopicConfigs(ctx, slices.DeleteFunc(names, isMissing)...)
-	if err != nil && !errors.Is(err, client.ErrNotAuthorized) { // only a rebuild or a reset requires this permission
-		return err
-	}
 	for i := range manifest.Topics {
-		if t := &manifest.Topics[i]; t.Role == "source" {
-			t.ID = plantopic.ManifestID(ids[t.Topic].Topic)
-			t.EverCompacted = strings.Contains(configs[t.Topic]["cleanup.policy"].Value, "compact")
+		t := &manifest.Topics[i]
+		id, exists := ids[t.Topic]
+		if t.Role != "source" || !exists {
+			continue
 		}
+		t.ID = plantopic.ManifestID(id.Topic)
+		configs, err := m.client.TopicConfigs(ctx, t.Topic)
+		if err != nil && !errors.Is(err, client.ErrNotAuthorized) { // only a rebuild or a reset requires this permission
+			return err
+		}
+		t.EverCompacted = strings.Contains(configs[t.Topic]["cleanup.policy"].Value, "compact")
 	}
 	return nil
 }

@@ -327,12 +327,18 @@ func (m *Manager) comparePlans(ctx context.Context, old, program *deploy.Manifes
 		}
 		compared.Amend(unreadable)
 	}
+	if compared.Rebuild == nil {
+		return compared, nil
+	}
 	if !admitted { // an admitted process has already passed CheckSkew
 		if err := m.compareSkew(ctx, compared); err != nil {
 			return nil, err
 		}
 	}
-	return compared, m.refuseDeadLetters(ctx, compared)
+	if err := m.refuseDeadLetters(ctx, compared, DeadLetterCounters{}); err != nil {
+		return nil, err
+	}
+	return compared, m.refuseRedriven(ctx, compared)
 }
 
 // take applies a comparison to the verdict, and returns an error if the program must not run.

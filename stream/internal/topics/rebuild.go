@@ -73,11 +73,15 @@ func (m *Manager) CheckRebuild(ctx context.Context) error {
 	return err
 }
 
+// DeadLetterCounters has a counter for each dead-letter topic.
+type DeadLetterCounters map[string]*redrive.Counter
+
 // CheckDeadLetters is the part of [Manager.CheckRebuild] that a ready process keeps repeating. If it noticed a new dead
-// letter only at the cutover, the previous version would already be gone.
-func (m *Manager) CheckDeadLetters(ctx context.Context) error {
+// letter only at the cutover, the previous version would already be gone. Pass the same counters each time, so that
+// only new dead letters are read.
+func (m *Manager) CheckDeadLetters(ctx context.Context, counters DeadLetterCounters) error {
 	compared := &deploy.Comparison{Running: m.atStart.previous, Program: m.atStart.manifest, Rebuild: m.atStart.rebuild}
-	if err := m.refuseDeadLetters(ctx, compared); err != nil {
+	if err := m.refuseDeadLetters(ctx, compared, counters); err != nil {
 		return err
 	}
 	if len(compared.Differences) > 0 {
@@ -114,10 +118,7 @@ func (m *Manager) awaitRebuild(ctx context.Context, v *verdict) error {
 
 // refuseDeadLetters refuses a rebuild while dead letters wait. The rebuild reads their records again, so a redrive would
 // count them twice.
-func (m *Manager) refuseDeadLetters(ctx context.Context, compared *deploy.Comparison) error {
-	if compared.Rebuild == nil {
-		return nil
-	}
+func (m *Manager) refuseDeadLetters(ctx context.Context, compared *deploy.Comparison, counters DeadLetterCounters) error {
 	topics := compared.Running.Topics
 	if !compared.Running.IsRecorded() {
 		topics = compared.Program.Topics
@@ -126,7 +127,10 @@ func (m *Manager) refuseDeadLetters(ctx context.Context, compared *deploy.Compar
 		if t.Role != "sink" || t.Value != "" { // only outputs without a serde are dead-letter topics
 			continue
 		}
-		letters := redrive.Counter{App: m.app, Topic: t.Topic}
+		if counters[t.Topic] == nil {
+			counters[t.Topic] = &redrive.Counter{App: m.app, Topic: t.Topic}
+		}
+		letters := counters[t.Topic]
 		if err := letters.Update(ctx, m.client); err != nil && !errors.Is(err, client.ErrUnknownTopic) {
 			return fmt.Errorf("look for dead letters before the rebuild: %w", err)
 		}
@@ -137,6 +141,11 @@ func (m *Manager) refuseDeadLetters(ctx context.Context, compared *deploy.Compar
 					"if more keep arriving, stop the previous version before you discard them", t.Topic))
 		}
 	}
+	return nil
+}
+
+// refuseRedriven refuses a rebuild while the app has yet to process some redriven dead letters.
+func (m *Manager) refuseRedriven(ctx context.Context, compared *deploy.Comparison) error {
 	var redrives []deploy.Place
 	for _, source := range compared.Running.Redrives {
 		redrives = append(redrives, deploy.Place{Operator: source, Topic: plan.RedriveTopic(m.app, source)})

@@ -49,12 +49,12 @@ func (m *Manager) compareSkew(ctx context.Context, compared *deploy.Comparison) 
 //
 // Skew alone isn't a reason to wait. If one producer is always an hour late, the skew never goes away, and the new
 // version would have seen the same order.
-func (m *Manager) CheckSkew(ctx context.Context, commitInterval time.Duration) error {
+func (m *Manager) CheckSkew(ctx context.Context) error {
 	skew, ends, err := m.measureSkew(ctx, m.atStart.rebuild, m.atStart.previous)
 	if err != nil || skew == nil {
 		return err
 	}
-	if m.awaitRead(ctx, ends, caughtUpWithin+commitInterval) {
+	if m.awaitRead(ctx, ends, caughtUpWithin+m.cfg.CommitInterval) {
 		return nil
 	}
 	return fmt.Errorf("%v: this process will report ready when that version has caught up", skew)
@@ -102,11 +102,8 @@ func (m *Manager) awaitRead(ctx context.Context, ends rebuild.Offsets, timeout t
 }
 
 // measureSkew returns a skew in a rebuild's input, or nil. It also returns the end offsets of the examined partitions that
-// have unread records. pending may be nil.
+// have unread records.
 func (m *Manager) measureSkew(ctx context.Context, pending *deploy.Rebuild, previous *deploy.Manifest) (*deploy.Skew, rebuild.Offsets, error) {
-	if pending == nil {
-		return nil, nil, nil
-	}
 	groups := pending.NewlyMerged(m.plan.ForRebuild(pending.Operators), previous)
 	if len(groups) == 0 {
 		return nil, nil, nil

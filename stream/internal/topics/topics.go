@@ -43,6 +43,7 @@ type Config struct {
 	// These fields are copied from stream.Config.
 	Now               func() time.Time
 	ReplicationFactor int16
+	CommitInterval    time.Duration
 	Drain             bool
 	StateDir          string
 	AcceptLostRecords bool
