@@ -545,31 +545,68 @@ func TestRollingRebuildWaitsForALaggingPartition(t *testing.T) {
 	r.awaitRows(r.rows, map[string]string{"all": "abcd"})
 }
 
-// The backlog arrives after the new version has reported ready, and partition 1 is stuck until the previous one stops.
-func TestPreviousVersionFinishesItsBacklogForARebuild(t *testing.T) {
-	r := newRebuilding(t)
-	stopping, announceStop := context.WithCancel(t.Context())
-	defer announceStop()
+// withLateBacklog returns both versions of a rolling update. After the next one was ready, the old one has processed c at
+// minute 5. It can't process b at minute 2 until isReleased is set.
+func (r *rebuilding) withLateBacklog(isReleased *atomic.Bool) (old, next *running) {
 	hold := func(record *topology.Record[string, string]) (string, error) {
-		if record.Key == "1" && stopping.Err() == nil {
+		if record.Key == "1" && !isReleased.Load() {
 			return "", errors.New("the record is held back")
 		}
 		return record.Value, nil
 	}
-	old := r.start(planOf(t, func(from func(string) texts) {
+	old = r.start(planOf(r.t, func(from func(string) texts) {
 		from(r.in).MapValuesRecord(hold, topology.OnError(topology.Retry(1000, 200*time.Millisecond))).To(textTopic(r.events))
 	}), drainsPatiently)
 	r.produce(r.in, row("0", "a", minute(1)))
 	r.awaitRows(r.events, map[string]string{"0": "a"})
-	r.awaitReady(r.start(r.withoutHeadStart(1), nil))
+	next = r.start(r.withoutHeadStart(1), nil)
+	r.awaitReady(next)
 
 	r.produce(r.in, row("1", "b", minute(2)), row("0", "c", minute(5)))
 	r.awaitRows(r.events, map[string]string{"0": "c"})
+	return old, next
+}
+
+func TestSkewIsRefusedAtTheCutover(t *testing.T) {
+	r := newRebuilding(t)
+	old, next := r.withLateBacklog(new(atomic.Bool))
+	old.stoppedWithoutDrain()
+	if err := next.wait(); !strings.Contains(fmt.Sprint(err), "let it catch up") {
+		t.Fatalf("the process has ended with %v", err)
+	}
+	r.run(r.copying(func(string) {}))
+	r.produce(r.in, row("0", "d", minute(7)))
+	r.run(r.withoutHeadStart(1))
+	r.awaitRows(r.rows, map[string]string{"all": "abcd"})
+}
+
+func TestPreviousVersionFinishesItsBacklogForARebuild(t *testing.T) {
+	r := newRebuilding(t)
+	var isReleased atomic.Bool
+	old, _ := r.withLateBacklog(&isReleased)
 	old.stop()
-	announceStop()
+	isReleased.Store(true)
 	old.stopped()
 	r.produce(r.in, row("0", "d", minute(7)))
 	r.awaitRows(r.rows, map[string]string{"all": "abcd"})
+}
+
+// The producer's timestamps look like a backlog at every moment, but the previous version knows that it has caught up.
+func TestRollingRebuildWithALateProducer(t *testing.T) {
+	r := newRebuilding(t)
+	r.produce(r.in, row("0", "punctual", minute(60)))
+	old := r.start(r.copying(func(string) {}), drainsPatiently)
+	r.awaitRows(r.events, map[string]string{"0": "punctual"})
+	writeUntil := func(what string, done func() bool) {
+		await.True(t, what, func() bool {
+			r.produce(r.in, row("1", "x", minute(1)))
+			return done()
+		})
+	}
+	next := r.start(r.withoutHeadStart(1), nil)
+	writeUntil("the next process is ready", func() bool { return next.Ready() == nil })
+	old.stop()
+	writeUntil("the next version runs", func() bool { return next.State() == stream.Running })
 }
 
 // Reading ahead would apply record a without emitting its update.

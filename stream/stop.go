@@ -2,6 +2,7 @@ package stream
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -86,7 +87,11 @@ func (d *stopDrain) run(ctx context.Context) error {
 	if err != nil || !isLast {
 		return err
 	}
-	d.finishBacklog(ctx, rebuilds)
+	for _, rebuildApp := range rebuilds {
+		if err := d.finishBacklog(ctx, rebuildApp); err != nil {
+			d.app.monitor.Log.Warn().Err(err).Msg("the app stops without catching up; if the next version refuses to start, start this one again")
+		}
+	}
 	sinks := p.topics.Manifest().SinkTopics()
 	needsTasks := func(place deploy.Place) bool { return !slices.Contains(sinks, place.Topic) }
 	for canDrain && !d.app.isPaused() {
@@ -110,21 +115,18 @@ func (d *stopDrain) run(ctx context.Context) error {
 	return nil
 }
 
-// finishBacklog spends up to a third of the drain's time on unread input, if one of the rebuilds needs all partitions to
-// stop at about the same event time. See [deploy.Skew].
-func (d *stopDrain) finishBacklog(ctx context.Context, rebuilds []string) {
-	mayWantCatchUp := func(rebuildApp string) bool {
-		wants, err := rebuild.WantsCatchUp(ctx, d.process.client, rebuildApp)
-		return wants || err != nil
-	}
-	if d.app.isPaused() || !slices.ContainsFunc(rebuilds, mayWantCatchUp) {
-		return
+// finishBacklog spends up to a third of the drain's time on unread input, if a rebuild needs all partitions to stop at
+// about the same event time. See [deploy.Skew].
+func (d *stopDrain) finishBacklog(ctx context.Context, rebuildApp string) error {
+	p := d.process
+	if isAwaited, err := rebuild.AwaitsCatchUp(ctx, p.client, rebuildApp); err != nil || !isAwaited {
+		return err
 	}
 	deadline, _ := ctx.Deadline()
-	if !d.process.topics.FinishBacklog(ctx, time.Until(deadline)/3) {
-		d.app.monitor.Log.Warn().Msg("the app stops in the middle of a backlog; if the next version reports records out of order, " +
-			"let it catch up and then raise the Version of its rebuilt stores")
+	if d.app.isPaused() || !p.topics.FinishBacklog(ctx, time.Until(deadline)/3) {
+		return errors.New("the app is paused or too far behind")
 	}
+	return rebuild.ConfirmCatchUp(ctx, p.client, rebuildApp)
 }
 
 // measure looks for records in flight. It first pauses the workers and commits, so that the result stays true.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
-	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // Some rebuilds may finish only once the serving program has stopped; see cut.Rebuild.AwaitsStop. During the cutover,
@@ -16,22 +15,6 @@ import (
 // The record holds the cut's number, which makes it obsolete if the serving program comes back and commits again.
 
 func (f *Follower) finalCutKey() string { return f.app + "/final-cut" }
-
-func catchUpKey(rebuildApp string) string { return rebuildApp + "/catch-up" }
-
-// RequestCatchUp asks the serving program to finish its backlog before it stops, if the rebuild needs that.
-func (f *Follower) RequestCatchUp(ctx context.Context) error {
-	if !f.rebuild.AwaitsStop() {
-		return nil
-	}
-	return plantopic.Write(ctx, f.cfg.Client, f.app, catchUpKey(f.app), []byte("true"), time.Now())
-}
-
-// WantsCatchUp reports whether a running rebuild has called [Follower.RequestCatchUp].
-func WantsCatchUp(ctx context.Context, c *client.Client, rebuildApp string) (bool, error) {
-	requests, _, err := plantopic.Values(ctx, c, rebuildApp, catchUpKey(rebuildApp), 0)
-	return len(requests) > 0, err
-}
 
 // AwaitsFinalCut reports whether the rebuild can't finish at its current cut without [Follower.DeclareFinal].
 func (f *Follower) AwaitsFinalCut() bool {

@@ -330,10 +330,8 @@ func (m *Manager) comparePlans(ctx context.Context, old, program *deploy.Manifes
 	if compared.Rebuild == nil {
 		return compared, nil
 	}
-	if !admitted { // an admitted process has already passed CheckSkew
-		if err := m.compareSkew(ctx, compared); err != nil {
-			return nil, err
-		}
+	if err := m.compareSkew(ctx, compared, admitted); err != nil {
+		return nil, err
 	}
 	if err := m.refuseDeadLetters(ctx, compared, DeadLetterCounters{}); err != nil {
 		return nil, err

@@ -30,10 +30,20 @@ const (
 	caughtUpWithin = 3 * time.Second
 )
 
-// compareSkew adds any skew in the rebuild's input to a comparison.
-func (m *Manager) compareSkew(ctx context.Context, compared *deploy.Comparison) error {
+// compareSkew adds any skew in the rebuild's input to a comparison. admitted is set at the cutover.
+func (m *Manager) compareSkew(ctx context.Context, compared *deploy.Comparison, admitted bool) error {
 	skew, _, err := m.measureSkew(ctx, compared.Rebuild, compared.Running)
 	if err != nil || skew == nil {
+		return err
+	}
+	if admitted { // if the previous version caught up just before it stopped, the skew comes from a late producer
+		if m.atStart.rebuild == nil {
+			return errOtherRebuild
+		}
+		isUnconfirmed, err := rebuild.AwaitsCatchUp(ctx, m.client, plan.RebuildApp(m.app, m.atStart.rebuild.ID))
+		if isUnconfirmed {
+			compared.AddSkew(skew, false)
+		}
 		return err
 	}
 	group, err := m.client.DescribeGroup(ctx, m.app)
