@@ -163,7 +163,7 @@ func (c *comparison) repartitions() {
 		if was.Partials != now.Partials && (was.Combined || now.Combined) {
 			c.add(Safe, now.Operator, now.Topic,
 				fmt.Sprintf("%s: the aggregation that merges its partial aggregates changed from %s to %s", name, cmp.Or(was.Partials, "none"), cmp.Or(now.Partials, "none")),
-				"the two programs cannot read each other's records, so the app must be stopped first, with no unread records in the topic")
+				"the two programs cannot read each other's records, so "+mustFinishWaiting)
 			c.found[len(c.found)-1].forgetsWaiting = true
 		}
 	}

@@ -120,7 +120,7 @@ func (p passage) tablesLookedUp() (tables []string) {
 func (c *comparison) needsEmpty(p Place, operator, why, instead string) {
 	c.found = append(c.found, Difference{
 		Class: Safe, Operator: operator, Topics: []string{p.Topic}, forgetsWaiting: true, instead: instead,
-		What: fmt.Sprintf("%v must be empty, because %s", p, why), Do: "the app must be stopped first, with no records waiting there",
+		What: fmt.Sprintf("%v must be empty, because %s", p, why), Do: mustFinishWaiting,
 	})
 }
 

@@ -26,9 +26,9 @@ type Rebuild struct {
 	Inputs []string `json:"inputs"`
 	// LoadFirst lists the compacted inputs whose current rows the rebuild loads before all other input.
 	LoadFirst []string `json:"load_first,omitempty"`
-	// LoadToEnd lists those of them that are loaded even beyond the app's offsets. If the app hasn't read a customer's new
-	// address, compaction may still have removed the old one. Reading further is only safe if the app adopts none of the
-	// topic's tables, because it will process the same updates again.
+	// LoadToEnd is the subset of LoadFirst that is loaded even beyond the app's offsets. If the app hasn't read a customer's
+	// new address, compaction may still have removed the old one. Reading further is only safe if the app adopts none of
+	// the topic's tables, because the app will process the same updates again.
 	LoadToEnd []string `json:"load_to_end,omitempty"`
 	// AllowsHeadStart is set if the rebuild may read beyond the app's offsets, see [HeadStart].
 	AllowsHeadStart bool `json:"-"`

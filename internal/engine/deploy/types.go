@@ -91,7 +91,7 @@ func (c typeComparison) misreads(what, do string) {
 		c.add(Incompatible, c.operator, c.topic, c.prefix+what, do)
 		return
 	}
-	c.add(Safe, c.operator, c.topic, c.prefix+what, "the app must be stopped first, with no unread records in the topic")
+	c.add(Safe, c.operator, c.topic, c.prefix+what, mustFinishWaiting)
 	d := &c.found[len(c.found)-1]
 	d.forgetsWaiting = true
 	d.instead = do

@@ -68,6 +68,9 @@ func (d Difference) Abandons(p Place) bool {
 	return dropsContents && !d.movesWaiting && slices.Contains(d.Topics, p.Topic)
 }
 
+// mustFinishWaiting is the advice for a change that is safe only if no records are waiting in a topic or store.
+const mustFinishWaiting = "the previous program must finish the waiting records before this one takes over"
+
 // CanAwaitDrain reports whether the change becomes safe for p once the previous program has drained on shutdown.
 func (d Difference) CanAwaitDrain(p Place) bool {
 	return p.Drains() && d.Class != Incompatible && !d.needsManualDrain && !d.Dropped
