@@ -326,8 +326,17 @@ func TestFromRetainedJoinsAgainstCurrentRows(t *testing.T) {
 
 // Compaction has removed the customer's first row, and the app hasn't read the second one.
 func TestFromRetainedWithAnUnreadUpdate(t *testing.T) {
-	for name, tableVersion := range map[string]int{"kept table": 1, "rebuilt table": 2} {
-		t.Run(name, func(t *testing.T) {
+	for _, test := range []struct {
+		name         string
+		tableVersion int
+		// If the deploy must be refused, the app first runs with this version of the table and the unchanged aggregation.
+		remedyVersion int
+	}{
+		{name: "kept table", tableVersion: 1},
+		{name: "rebuilt table, after catching up", tableVersion: 2, remedyVersion: 1},
+		{name: "rebuilt table, in two deploys", tableVersion: 2, remedyVersion: 2},
+	} {
+		t.Run(test.name, func(t *testing.T) {
 			r := newRebuilding(t)
 			customers := r.topicWith("customers", 2, map[string]string{"cleanup.policy": "compact,delete", "retention.ms": "-1"})
 			program := func(tableVersion int, version topology.VersionOption) *topology.Plan {
@@ -346,10 +355,10 @@ func TestFromRetainedWithAnUnreadUpdate(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			next := program(tableVersion, topology.Version(2).FromRetained())
-			if tableVersion == 2 {
+			next := program(test.tableVersion, topology.Version(2).FromRetained())
+			if test.remedyVersion > 0 {
 				r.refusal(next, "unread updates")
-				r.run(previous)
+				r.run(program(test.remedyVersion, topology.Version(1)))
 			}
 			r.run(next)
 			r.awaitRows(r.rows, map[string]string{"k": "1Rome"})
