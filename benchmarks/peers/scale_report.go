@@ -11,9 +11,11 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
-// saveScale writes the "scale" command's results as JSON, SVG and Markdown.
+// saveScale writes the "scale" command's results as JSON, SVG and Markdown. The Markdown also lists the requests of each
+// job, which are too detailed for the published page.
 func saveScale(dir string, all results) error {
-	return saveFiles(filepath.Join(dir, "scale"), all, plots(all), scaleSection(all, "scale.svg"))
+	text := scaleSection(all, "scale.svg") + "\nThe load that a Leat app puts on a Leat broker, per second:\n\n" + requestTable(all)
+	return saveFiles(filepath.Join(dir, "scale"), all, plots(all), text)
 }
 
 // updateScale inserts the results from the given files into a document, and writes the plots next to it.
@@ -34,7 +36,6 @@ func scaleSection(all results, image string) string {
 		fmt.Sprintf("![Cost and latency over the number of partitions](%s)\n", image), describeSetups(all),
 		"Each cell shows the result with one process, and then with four. Bold marks a goal that Leat missed.\n", goalTable(all),
 		"Median latency in milliseconds, for a command and for a single produce request that all replicas acknowledge:\n", commandTable(all),
-		"The load that a Leat app puts on a Leat broker, per second:\n", requestTable(all),
 	}, "\n")
 }
 

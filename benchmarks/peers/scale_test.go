@@ -84,10 +84,15 @@ func TestScaleReportMarksMissedGoals(t *testing.T) {
 	must(t, err)
 	missing := slices.DeleteFunc([]string{
 		"prose", "(page-scale.svg)", "to the log | 50 / **70** | 30 / 30 |", "one produce request | 6 / – |  |",
-		"| Leat, 3 brokers | 2 ms | 1 | 60 | failed | 10 |", "| windows | 256 | 4 | 10 | 0 | 70 | Produce 20, Fetch 4 |",
+		"| Leat, 3 brokers | 2 ms | 1 | 60 | failed | 10 |",
 	}, func(part string) bool { return strings.Contains(string(got), part) })
 	if len(missing) > 0 {
 		t.Errorf("%q are missing in\n%s", missing, got)
+	}
+	details, err := os.ReadFile(filepath.Join(dir, "scale.md"))
+	must(t, err)
+	if want := "| windows | 256 | 4 | 10 | 0 | 70 | Produce 20, Fetch 4 |"; !strings.Contains(string(details), want) {
+		t.Errorf("%q is missing in\n%s", want, details)
 	}
 	svg, err := os.ReadFile(filepath.Join(dir, "page-scale.svg"))
 	must(t, err)
