@@ -22,9 +22,9 @@ type VersionOption interface {
 	FromNow() VersionOption
 	// FromRetained rebuilds the stores from whatever input is still retained. An all-time count will then include only
 	// the retained records. If a stream looks up a table from a compacted topic, all of its past records will join against
-	// the table's current rows. That isn't possible if the table is versioned, has a time-to-live or combines several
-	// topics, or if the rebuild also aggregates the topic as a stream. A row then matches only the records that are
-	// newer than it is, and --plan warns about that.
+	// the table's current rows. The deploy is refused if that table is versioned, has a time-to-live or combines several
+	// topics, or if the rebuild also aggregates the topic as a stream. In those cases, the current rows can't stand in
+	// for the past ones.
 	//
 	// FromRetained affects only the deploy that adds the store or raises the version to this number.
 	FromRetained() VersionOption
