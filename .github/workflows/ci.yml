@@ -1,4 +1,4 @@
-# Runs the checks of this repository. They take less than 50 minutes on two cores.
+# Runs the checks of this repository. They take 40 to 70 minutes on two cores.
 # Scripts define the checks, so that they are the same here and on your machine.
 name: ci
 
@@ -18,7 +18,7 @@ permissions:
 jobs:
   check:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
