@@ -122,6 +122,7 @@ type steady struct {
 	dir       string
 	config    stream.Config
 	processes map[string]*procs.Process // by the address of their metrics
+	service   *exec.Cmd
 	receiver  string
 	orders    *stream.Writer[string, Order]
 	payments  *stream.Writer[string, string]
@@ -142,6 +143,7 @@ func startSteady(t *testing.T) *steady {
 			limit := budget
 			if name == "service" {
 				limit = budgetOfService
+				s.service = cmd
 			}
 			cmd.Env = append(os.Environ(), "LEAT_TEST_APP="+name, fmt.Sprintf("GOMEMLIMIT=%dMiB", limit))
 			return cmd
@@ -328,7 +330,28 @@ func (s *steady) measure(t *testing.T) map[string]float64 {
 		}
 		return nil
 	})
+
+	// The service's store keeps all events, and each of its Badger tables is an open file. So the tables may grow in
+	// proportion to the store, while all other open files must level off.
+	tables := float64(countOpenTables(t, s.service.Process.Pid))
+	figures["service process_open_fds"] -= tables
+	figures["service tables per 100 MiB"] = 100 * tables / figures["disk of service"]
 	return figures
+}
+
+// countOpenTables returns the number of Badger tables that a process has open. It doesn't count leaked descriptors,
+// which refer to a deleted table or to a table that is already open.
+func countOpenTables(t *testing.T, pid int) int {
+	descriptors, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
+	must(t, err)
+	tables := map[string]bool{}
+	for _, descriptor := range descriptors {
+		// Readlink fails if the file has just been closed. A deleted file's path ends in " (deleted)".
+		if path, err := os.Readlink(descriptor); err == nil && strings.HasSuffix(path, ".sst") {
+			tables[path] = true
+		}
+	}
+	return len(tables)
 }
 
 func get(address string) (string, error) {
