@@ -209,8 +209,9 @@ type QueryPort struct {
 	// queries for this process's keys fail with [ErrNotOwner].
 	//
 	// If Token or KeyStore is set, the default is a free port on the IP address that the process uses to reach the
-	// brokers. Otherwise it is a free port on 127.0.0.1. That unauthenticated default port doesn't reveal records if
-	// Config.TLS or Config.SASL is set.
+	// brokers. Otherwise it is a free port on 127.0.0.1.
+	//
+	// If Config.TLS or Config.SASL is set, the port serves only statistics until you set Token or KeyStore.
 	Listen string
 	// Advertise is the HOST:PORT that other processes connect to. It is required if Listen binds to all interfaces. Port
 	// 0 is replaced by the actual listening port. Default: the listening address.

@@ -126,14 +126,28 @@ func TestQueryPortChecksHostAndOrigin(t *testing.T) {
 	}
 }
 
-func TestDefaultQueryPortWithholdsRecords(t *testing.T) {
+func TestUnsecuredQueryPortWithholdsRecordsOfSecuredCluster(t *testing.T) {
+	t.Parallel()
+	for name, address := range map[string]string{"default address": "", "chosen address": "127.0.0.1:0"} {
+		t.Run(name, func(t *testing.T) { testQueryPortWithholdsRecords(t, address) })
+	}
+}
+
+func testQueryPortWithholdsRecords(t *testing.T, address string) {
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("lines", 1)
 	top := topology.New()
 	top.From(topology.NewTopic(in, serde.String, serde.String)).
 		PeekRecord(func(r *topology.Record[string, string]) error { return errors.New(r.Value) }).ToTable("table")
-	app := c.start(must(top.Build())(t), c.overTLS)
+	plan := must(top.Build())(t)
+	start := func(token string) *running {
+		return c.start(plan, func(cfg *stream.Config) {
+			c.overTLS(cfg)
+			cfg.Query = stream.QueryPort{Listen: address, Token: token}
+		})
+	}
+	app := start("")
 	p, ports := c.processes(1)[0], portClient(t, status.Credentials{})
 	c.produce(in, lines("secret", 1)...)
 	await.True(t, "the task fails", func() bool {
@@ -151,6 +165,17 @@ func TestDefaultQueryPortWithholdsRecords(t *testing.T) {
 	if e := app.Health().LastError; !strings.Contains(e.Message, "secret") {
 		t.Errorf("the program itself gets %q", e.Message)
 	}
+
+	// Follow the error message's advice.
+	const token = "a-token-that-is-long-enough"
+	app.stopped()
+	start(token)
+	ports = portClient(t, status.Credentials{Token: token})
+	await.True(t, "a caller with the token sees the error", func() bool {
+		var body json.RawMessage
+		err := ports.Get(t.Context(), c.processes(1)[0], "/health", nil, &body)
+		return err == nil && strings.Contains(string(body), "secret")
+	})
 }
 
 // overTLS connects an app through a proxy that ends TLS.

@@ -61,10 +61,10 @@ func (p Port) Published(address string) string {
 	return address
 }
 
-// withholdsRecords reports whether the query port must show only statistics. If the cluster requires credentials, an
-// unsecured port that was opened by default must not expose records to every local user.
+// withholdsRecords reports whether the query port must show only statistics. An unsecured port must not offer a way
+// around the cluster's access control.
 func (q *Service) withholdsRecords() bool {
-	return q.cfg.SecuredCluster && q.cfg.Port.Listen == "" && !q.cfg.Port.secured()
+	return q.cfg.SecuredCluster && !q.cfg.Port.secured()
 }
 
 // openQueryPort returns the listener of the query port, or nil if the process has none.
@@ -93,7 +93,8 @@ func (q *Service) openQueryPort() (net.Listener, error) {
 		return tls.NewListener(listener, store.Server(tls.NoClientCert)), nil
 	case q.cfg.Port.KeyStore != "":
 		return tls.NewListener(listener, store.Server(tls.RequireAndVerifyClientCert)), nil
-	case httpguard.IsLoopback(listener.Addr().String()):
+	case httpguard.IsLoopback(listener.Addr().String()), q.withholdsRecords():
+		// No records reach the network, so there is nothing to warn about.
 	case q.cfg.Port.Token == "":
 		q.cfg.Monitor.Log.Warn().Stringer("address", listener.Addr()).Msg("any client that reaches the query port can read the stores and records of the app: set Config.Query.Token or Query.KeyStore")
 	default:

@@ -175,12 +175,10 @@ func (q *Service) serve(listener net.Listener) {
 // serveReplies lets entity clients receive their replies through the query port. It does nothing if the cluster
 // requires credentials and the port doesn't, because replies would then bypass authentication.
 func (q *Service) serveReplies(mux *http.ServeMux) {
-	secured := q.cfg.Port.secured()
-	bypassesLogin := q.cfg.SecuredCluster && !secured
-	if len(q.cfg.Plan.Entities) == 0 || bypassesLogin {
+	if len(q.cfg.Plan.Entities) == 0 || q.withholdsRecords() {
 		return
 	}
-	server := replies.NewServer(worker.Port{Address: q.cfg.Port.Published(q.address), Secured: secured})
+	server := replies.NewServer(worker.Port{Address: q.cfg.Port.Published(q.address), Secured: q.cfg.Port.secured()})
 	mux.Handle("GET "+replies.Path, server)
 	q.http.RegisterOnShutdown(server.Close)
 	q.listeners = server
