@@ -116,8 +116,8 @@ func (a *App) onState(from, to State) {
 // commit, which may take up to 30 seconds, leaves the consumer group and returns nil. If Run fails, uncommitted
 // records will be reprocessed on the next start. An App can only run once.
 //
-// The app's last process to stop also finishes the records in flight, unless it is paused. It gives up after 3
-// seconds without progress, or 15 seconds in total.
+// If this is the app's last running process, Run also finishes the records in flight before it returns. It gives up on
+// them after 3 seconds without progress, or 15 seconds in total. A paused process skips this step.
 //
 // If one of your functions blocks the shutdown for 40 seconds, Run leaves the group and returns an error that names
 // the operator and the record. You should then exit the process, because the App's stores and ports stay open until

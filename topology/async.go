@@ -38,9 +38,11 @@ func CallTimeout(d time.Duration) AsyncOption {
 // Each record's result is emitted exactly once, but f is called again if the task stops before that result is
 // committed.
 //
-// [Retry] repeats only the failed call, which keeps occupying one of its task's slots during the backoff. Pending
-// records wait in a store with the given name, which is backed by the topic <app>-<name>-changelog. A task pauses its
-// input while it has 16 pending records per slot. See [Concurrency].
+// Each task runs up to 16 calls at once, unless you set another limit with [Concurrency]. [Retry] repeats only the
+// failed call, which still counts toward its task's limit during the backoff.
+//
+// Pending records wait in a store with the given name, which is backed by the topic <app>-<name>-changelog. By default,
+// a task pauses its input while 256 records are pending. With Concurrency(n), it pauses at 16 × n.
 func (s *Stream[K, V]) MapValuesAsync[R any](name string, f func(context.Context, *Record[K, V]) (R, error), opts ...AsyncOption) *Stream[K, R] {
 	t, o := s.out.t, collect(append([]AsyncOption{CallTimeout(30 * time.Second)}, opts...))
 	concurrency := defaultCallsPerTask

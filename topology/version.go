@@ -14,17 +14,19 @@ type VersionOption interface {
 	Option
 	SerdeOption
 
-	// FromNow skips the rebuild. The operator's store starts empty, as do any tables derived from it, and its previous
-	// rows are deleted from table outputs. Windows that have already begun emit no further results. Stores that read the
-	// operator's output as a stream are kept.
+	// FromNow skips the rebuild. The operator's store starts empty, and so do the tables derived from it. Outputs of
+	// these tables receive deletions for the previous rows. Windows that have already begun emit no further results. A
+	// downstream store keeps its contents if it reads the operator's results as a stream.
 	//
 	// FromNow affects only the deploy that adds the store or raises the version to this number.
 	FromNow() VersionOption
 	// FromRetained rebuilds the stores from whatever input is still retained. An all-time count will then include only
-	// the retained records. If a stream looks up a table from a compacted topic, all of its past records will join against
-	// the table's current rows. The deploy is refused if that table is versioned, has a time-to-live or combines several
-	// topics, or if the rebuild also aggregates the topic as a stream. In those cases, the current rows can't stand in
-	// for the past ones.
+	// the retained records.
+	//
+	// A compacted topic retains only its current rows. So if you join orders with a table of prices from such a topic,
+	// the rebuild joins all past orders with today's prices. The deploy is refused where current rows can't stand in
+	// for past ones: if the table is versioned, has a time-to-live or combines several topics, or if the rebuild also
+	// aggregates the compacted topic as a stream.
 	//
 	// FromRetained affects only the deploy that adds the store or raises the version to this number.
 	FromRetained() VersionOption

@@ -32,8 +32,9 @@ type PruneReport struct {
 // Prune deletes the internal topics that earlier versions of an app have left behind. The app may be running. If you
 // later re-add one of the removed stores, it will begin like a new store. cfg needs AppID and the connection settings.
 //
-// Prune never deletes the topics of entities and Permanent stores. It also keeps a removed sink's topic if that has
-// unwritten records, or if the sink wrote a table.
+// Prune never deletes the topics of entities and Permanent stores. It also keeps a removed sink's topic if some of the
+// topic's records haven't reached the target, or if the sink's input was a table. Without the topic, a re-added table
+// sink could leave stale rows in its target unnoticed.
 //
 // Run one Prune at a time, and repeat it if it fails. Until it has finished, a program that needs one of the topics
 // will refuse to start. The error is [stream.ErrNoApp] if the cluster has no such app.

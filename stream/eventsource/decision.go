@@ -130,10 +130,13 @@ func (d *Decision) Send(key string, command any) {
 // The timeout is named after its type, and replaces any pending timeout with that name. To schedule several timeouts
 // of one type, use [Decision.AfterNamed].
 //
-// An outage or a backlog shouldn't make a saga time out before it has started. So if the same decision also takes
-// steps, the timeout fires no earlier than wait/2 after those steps have run. A step is a command, a call, or an
-// event delivered to a saga that can respond. A postponed timeout still sees the original deadline as Decision.Time,
-// unless the key has later events. A timeout that reschedules itself is never postponed.
+// An outage or a backlog can postpone a timeout, so that a saga doesn't time out before it has started. Suppose that a
+// decision dated 12:00 sends a command and sets a ten-minute timeout, but the app is down until 12:30. The command runs
+// at 12:30, and the timeout fires at 12:35. Its Decision.Time is still 12:10, unless the key has later events.
+//
+// In general, a timeout fires no earlier than wait/2 after its decision's steps have run. A step is a command, a call,
+// or an event delivered to a saga that can respond. Only the first 8 steps count. A timeout that reschedules itself is
+// never postponed.
 func (d *Decision) After(wait time.Duration, timeout any) {
 	m, err := d.timeout(timeout)
 	d.add(effect{value: Timer{After: max(0, wait), Timeout: timeout}, message: m}, err)

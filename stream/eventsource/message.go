@@ -201,8 +201,9 @@ type Command struct {
 // a stream or in a test with package streamtest. The cluster overwrites the record timestamps, so old records are
 // fine.
 //
-// If such a command fails, its key is parked. If the command is refused, it appears in [Client.Refused]. When you
-// read the topic, Data is nil for records that aren't commands.
+// No caller sees these commands' errors. If the entity refuses a command, for example because the handler returns an
+// error, the command appears in [Client.Refused]. If the entity can't process it, for example because the handler
+// panics, the key is parked; see [ErrParked]. When you read the topic, Data is nil for records that aren't commands.
 func (e *Entity[S]) Commands() topology.Topic[string, Command] {
 	return topology.NewTopic[string, Command](e.def.name+"-commands", serde.String, commandSerde{e.def}, e.def.commandsOptions()...)
 }

@@ -17,9 +17,10 @@ import (
 // Each key's events are in order. Export is read-only, so the app can keep running. Package program offers the same
 // function as --export-events.
 //
-// After the events, the file lists the stream commands that recorded no event, so that [Entity.Import] can restore
-// their outcomes. Pending timeouts, calls and parked messages are not exported, but are counted in the last line and
-// in a warning. Use a savepoint to preserve them.
+// A command that was written to [Entity.Commands] may have recorded no event, for example because it was rejected. The
+// file lists such commands after the events, so that [Entity.Import] can restore their outcomes. Pending timeouts,
+// calls and parked messages are not exported, but are counted in the last line and in a warning. Use a savepoint to
+// preserve them.
 //
 // Stray records that the entity ignores are logged and omitted. config only needs connection settings.
 func (e *Entity[S]) Export(ctx context.Context, config stream.Config, to io.Writer) (events int64, err error) {

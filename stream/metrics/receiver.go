@@ -252,9 +252,9 @@ func (r *Receiver) noteWriting(change int) {
 	r.requested = r.now()
 }
 
-// ReportIdle runs until ctx is done, and notifies the rollup whenever no requests are arriving. Without it, a lone
-// sender's results are delayed until its next requests. [Receiver.Serve] calls ReportIdle, so you only need it if you
-// run your own HTTP server.
+// ReportIdle runs until ctx is done, and notifies the rollup whenever no requests are arriving. That lets windows close
+// between requests. Otherwise, if the only sender reports once a minute, results would have to wait for its later
+// requests. [Receiver.Serve] calls ReportIdle, so you only need it if you run your own HTTP server.
 func (r *Receiver) ReportIdle(ctx context.Context) {
 	for pause.For(ctx, r.idlePeriod()) {
 		r.reportIdle(ctx)

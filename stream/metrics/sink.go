@@ -90,10 +90,13 @@ func outgoingOf(records []sink.Record[string, rollup.Sample]) []outgoing {
 //
 //	t.From(passed).ToSink("forward", metrics.Forward(url, metrics.AwaitResults(config)), topology.OnError(topology.Skip()))
 //
-// If the server rejects some of a record's samples, the sink isolates them and sends the rest. The error policy then
-// applies to the record, and the error reports how many samples were rejected. The search is limited to about ten
-// requests per second and partition. Beyond that rate, the sink drops a rejected request entirely, as the original
-// sender would. The dropped samples all come from a single incoming request.
+// If the server rejects some of a record's samples, the sink finds them by repeatedly splitting the request in half,
+// and delivers the rest. The error policy then applies to the record, and the error reports how many samples were
+// rejected.
+//
+// This search is limited to about ten requests per second in each partition. Beyond that rate, the sink stops
+// splitting, and drops the good samples in a rejected request along with the bad ones. Those samples all reached the
+// receiver in one request, which their sender would also have dropped if the server had rejected it.
 func Forward(address string, opts ...RemoteWriteOption) sink.Target[string, rollup.Batch] {
 	t := newRemoteTarget(address, opts)
 	t.hasSuspects = true

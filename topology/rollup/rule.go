@@ -96,8 +96,9 @@ type Rule struct {
 	// first event. However, it causes a spike if an existing counter changes its labels, comes from a new sender, or
 	// returns after the rollup has forgotten it.
 	//
-	// By default, the first value counts only if the sender reports the counter's start time, and the rollup would have
-	// seen any earlier sample.
+	// By default, the first value counts only if the sender reports a start time, and the counter looks new. It looks
+	// new if it started so recently that the rollup can't have counted it before, or if an already known process adds
+	// it with a value below 100.
 	//
 	// FromZero has no effect during the topic's first five minutes of data, or the first fifteen if its oldest records
 	// have been deleted.

@@ -70,9 +70,10 @@ type FinalOnly interface {
 
 // Ordered is an optional interface of a [Target] that rejects records which are much older than its newest one, as Prometheus does.
 //
-// The app delivers a backlog to such a target in event-time order, across partitions and processes. Each task's records keep their
-// order, and an old record never delays the records that were ready before it. After a failure, the app repeats exactly the batch
-// that was in flight, and sets Batch.Repeated.
+// The app delivers a backlog to such a target in event-time order, across partitions and processes. It does so by
+// pausing partitions that get too far ahead, and never reorders a task's records. A record that is ready for delivery
+// waits only for the existing backlog, so a producer that keeps sending old records can't stall the sink. After a
+// failure, the app repeats exactly the batch that was in flight, and sets Batch.Repeated.
 type Ordered interface {
 	Order() Order
 }
@@ -82,10 +83,13 @@ type Order struct {
 	// Server identifies the system that stores the records. If several of an app's sinks have the same Server, their
 	// records are ordered relative to each other too.
 	Server string
-	// Lead is how much newer a delivered record may be, in event time, than the records that are still waiting in the app.
+	// Lead is how far delivery may run ahead of the backlog, in event time. If Lead is five minutes and the oldest
+	// waiting record is from 10:00, all partitions may deliver their records up to 10:05.
 	Lead time.Duration
-	// Delay is how long the server's other sinks may need to compute their records from the same input. If this sink's event time
-	// jumps by more than Lead, the sink waits that long for them. Keep Delay well below Lead.
+	// Delay gives slower sinks with the same Server time to produce their records. Suppose that this sink forwards raw
+	// samples, and another writes their aggregates 20 seconds later. Set Delay to at least 20 seconds. If this sink's
+	// event time jumps by more than Lead, it then pauses for Delay, so that the aggregates aren't too old when they
+	// reach the server. Keep Delay well below Lead.
 	Delay time.Duration
 }
 

@@ -54,8 +54,8 @@ type Output[K, V any] interface {
 	// table was truncated, or when a snapshot starts over. For a stream, Clear does nothing.
 	//
 	// The argument is the event time of the deletions. If you don't know when the rows changed, pass the zero time, and
-	// Leat will choose a time as described at [Record.Snapshot]. If the snapshot that followed a previous Clear hasn't
-	// ended yet, that Clear's time is reused.
+	// Leat will choose a time as described at [Record.Snapshot]. If you call Clear, begin a snapshot, and call Clear
+	// again before that snapshot ends, both calls use the first call's time.
 	Clear(at time.Time) error
 	// Checkpoint declares that a Read from this position would resume right after the records emitted so far. It copies
 	// the position, which must not be empty. Leat commits only at checkpoints, though not at every one, so checkpoint
@@ -98,8 +98,11 @@ type Record[K, V any] struct {
 	// first unmarked record, or when the source catches up.
 	//
 	// A table's first snapshot is processed before all other input. In later snapshots, a zero Time means the last time
-	// at which the table was known to be current, so the row precedes any input that has been waiting since then. If a
-	// later snapshot follows a Clear, its rows always take the time of the deletions.
+	// at which the table was known to be current. Suppose that the app stops at 12:00 and reloads its customers at
+	// 13:00. The rows are dated 12:00, so an order from 12:20 finds a customer who signed up at 12:10.
+	//
+	// If a later snapshot follows a call to Output.Clear, Time is ignored, and the rows get the same time as Clear's
+	// deletions.
 	Snapshot bool
 	// Origin is optional, and says where the record comes from, such as "orders.csv:17". Emit uses it if the record can't be
 	// stored, and doesn't keep it.

@@ -2,8 +2,9 @@ package plan
 
 import "github.com/leatlog/leat/topology/serde"
 
-// An Unpacker is a topic's value serde for which one stored record stands for any number of values. For example, an
-// entity's event has no value if the reader hasn't selected its type, and several if an upgrade splits it.
+// An Unpacker is a value serde that can decode one stored record into zero, one or several values. An entity's events
+// topic uses one: an event yields no value if the reader hasn't selected its type, and several values if an upgrade
+// splits the event.
 //
 // Readers pass each value on as a record of its own. The serde's Decode must fail unless there is exactly one value.
 type Unpacker[V any] interface {

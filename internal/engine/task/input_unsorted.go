@@ -14,9 +14,9 @@ func openUnsorted(p *partition, saved *checkpoint.Input) input {
 	if saved.Sorter == nil {
 		return inputWithClock(clock)
 	}
-	// Restore the sorter even if a deploy has removed the need for order, because only the sorter knows which records are
-	// already processed. The input then sorts for the rest of this run, which is harmless because an unordered head never
-	// waits.
+	// The checkpoint has a sorter, and only the sorter knows which records are already processed. So restore it, even
+	// if a deploy has since removed the operators that needed ordered input. The input then keeps sorting for the rest
+	// of this run. That is harmless: the merge only waits for earlier records if the input's spec.Ordered is set.
 	in := &sortingInput{unsortedClock: clock, sortedQueue: openSortedQueue(p, saved.Sorter)}
 	in.lastPromise = saved.Unsorted.LastPromise
 	in.released.Turn.Rank = p.rank // match the reread records, whose rank a deploy may have changed

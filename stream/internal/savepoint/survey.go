@@ -380,7 +380,10 @@ func (s *save) noteRanges(ctx context.Context) error {
 	return nil
 }
 
-// noteUnread lowers part.Unread to the positions of an app. It refuses an app that would not start because it has lost records.
+// noteUnread makes sure that the savepoint includes the records that the app hasn't processed yet. In each partition
+// that the app reads, it moves part.Unread back to the app's position, if that position is earlier.
+//
+// If the cluster has lost records that the app needs, noteUnread returns an error, unless AcceptLostRecords is set.
 func (s *save) noteUnread(ctx context.Context, a *app) error {
 	m := a.plan()
 	positions := map[client.Partition]int64{}

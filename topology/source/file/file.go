@@ -63,7 +63,9 @@ func Separator(c rune) Option { return func(o *options) { o.csv.separator = c } 
 func TimeZone(zone *time.Location) Option { return func(o *options) { o.csv.zone = zone } }
 
 // TimeLayout adds a layout, as in [time.Parse], for the times in a [CSV] file. It is tried before the built-in layouts.
-// The layout "unix" says that a number such as 2026013114 is a Unix time, although it looks like a date and an hour.
+//
+// By default, a number such as 2026013114 is an error, because it could be 14:00 on 2026-01-31 or a Unix time in 2034.
+// Pass the layout "2006010215" for the first meaning, or "unix" for the second.
 func TimeLayout(layout string) Option {
 	return func(o *options) { o.csv.layouts = append(o.csv.layouts, layout) }
 }

@@ -185,8 +185,9 @@ func (c *EventClock) CountMissed(timestamp int64) {
 		"its partition was idle or was added later, so increase the idle time or the grace", plan.TimeText(timestamp)))
 }
 
-// Closing returns the stamp for a result that is emitted when the clock reaches closes. Results with the same closing
-// time are ordered by numbers, and then by key.
+// Closing returns the stamp for a window's final result. The closes argument is the event time at which the window
+// closes. If several windows close at once, their results are sorted first by the optional tie-breakers in numbers,
+// such as a session's start time, and then by key.
 func (c *EventClock) Closing(closes int64, key string, numbers ...int64) plan.Stamp {
 	return c.i.Time.WithKey(c.i.Time.Timer(c.node, c.When(closes)-1, closes), key, numbers...)
 }

@@ -91,7 +91,8 @@ func (w *worker) start() error {
 	return nil
 }
 
-// run runs a job. It returns an error with the output of the process if that dies.
+// run sends a job to the worker's child process and waits for the result. If the process dies, the returned error
+// includes what the process wrote to standard error.
 func (w *worker) run(j Job) (result sim.Result, err error) {
 	if w.process == nil {
 		if err := w.start(); err != nil {
