@@ -23,7 +23,9 @@ func (r *reset) continues(o checkpoint.Commit, t *client.Topic) bool {
 	case o.Checkpoint.IsForOtherTopic(t.ID):
 		return false
 	case r.manifest == nil:
-		return o.Checkpoint.Reset.Continues
+		// The app hasn't run since the last reset, so only the checkpoint says whether the input feeds a Permanent store.
+		// If the checkpoint is unreadable, the offset that the last reset chose is the only safe one.
+		return o.Checkpoint.Reset.Continues || o.Unreadable != nil
 	case o.Unreadable != nil && r.ranWithOtherTopic(t):
 		return false
 	}

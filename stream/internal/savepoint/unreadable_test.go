@@ -81,6 +81,20 @@ func TestResetFeedsPermanentStoreEachRecordOnce(t *testing.T) {
 	}
 }
 
+func TestSecondResetKeepsOffsetsWithUnreadableCheckpoints(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.send("ab")
+	c.run(permanent(false))
+	c.reset()
+
+	c.replaceMetadata(olderCheckpoint) // as if Leat had been upgraded
+	c.reset()
+	c.send("c")
+	c.run(permanent(false))
+	c.expect(c.values(out.Name), "a ab abc")
+}
+
 func TestResetRefusesUnfinishedRecordsForPermanentStore(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
