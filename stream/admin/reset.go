@@ -28,7 +28,7 @@ type ResetOptions struct {
 	// Time starts each partition at the first record with this timestamp or a later one. If there is no such record, the
 	// partition starts at its end.
 	Time time.Time
-	// Offset starts each partition at this offset, or at the nearest offset that exists.
+	// Offset starts each partition at this offset, or at the nearest offset that exists. It is ignored if Time is set.
 	Offset int64
 	// DryRun returns the report without changing anything.
 	DryRun bool
@@ -40,9 +40,11 @@ type ResetOptions struct {
 //
 // Event-sourced entities keep their events and resume with the next command. Only their states are recomputed.
 //
-// Reset refuses to proceed in two cases, unless cfg.AcceptLostRecords is set:
+// Reset refuses to proceed in these cases, unless cfg.AcceptLostRecords is set:
 //
 //   - A store shares an input with a Permanent store. That input keeps its offsets, so the store can't be recomputed.
+//   - A Permanent store could miss or repeat records, because some are still on their way to it, or because another
+//     program has changed its input's offsets.
 //   - Results depend on records that retention or compaction has removed. Windowed operators are an exception: if an
 //     input has lost its oldest records, they skip the windows that may be incomplete.
 //
@@ -143,10 +145,11 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 			r.report.Deleted = append(r.report.Deleted, name)
 			continue
 		}
+		if !inputs[name] {
+			continue
+		}
 		for i := range topics[name].Partitions {
-			if inputs[name] {
-				partitions = append(partitions, client.Partition{Topic: name, Partition: int32(i)})
-			}
+			partitions = append(partitions, client.Partition{Topic: name, Partition: int32(i)})
 		}
 	}
 	if err := r.checkEntitiesFit(topics); err != nil {
@@ -173,44 +176,34 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 	}
 	r.offsets = make(plantopic.Offsets, len(partitions))
 	pastSinks := deploy.PastSinks(r.manifest, committed.ByTopic())
-	var rewound int64
+	var rolledUpUntil int64 // the event time up to which the app's rollups have written results
 	if r.manifest != nil {
-		rewound = r.manifest.Rewound(committed.ByTopic())
-		r.manifest.ResetFrom = rewound
+		rolledUpUntil = r.manifest.Rewound(committed.ByTopic())
+		r.manifest.ResetFrom = rolledUpUntil
 	}
 	for _, p := range partitions {
 		topic := topics[p.Topic]
 		input := ResetInput{Topic: p.Topic, Partition: p.Partition, From: -1}
-		fresh := checkpoint.Initial()
-		fresh.TopicID = topic.ID
-		o, isCommitted := committed[p]
+		previous, isCommitted := committed[p]
 		if isCommitted {
-			input.From = o.Offset
+			input.From = previous.Offset
 		}
-		if isCommitted && r.continues(o, topic) {
-			if o.Unreadable != nil || o.SetByOthers() {
-				o.Checkpoint = fresh
-			}
-			o.Checkpoint.Reset.Continues = true
-			if o.Offset > 0 {
+		var next checkpoint.Commit
+		if isCommitted && r.keepsOffset(previous, topic) {
+			next = keptCommit(previous, topic)
+			if previous.Offset > 0 {
 				input.Emptied = r.emptiedStores(p.Topic)
 			}
 		} else {
-			before := o.Checkpoint
 			input.Feeds = state[p.Topic]
-			input.Resized = before.Input.Split.From > 0
-			input.Cut = before.Provenance.Cut
-			fresh.Task.Rewound = max(rewound, before.Task.Rewound)
-			fresh.Provenance.Cut = input.Cut
-			fresh.Reset.FedState = len(input.Feeds) > 0
-			if fresh.Reset.FedState {
-				fresh.Provenance.LostUntil = lostUntil(o, topic, targets[p])
-			}
-			o = checkpoint.Commit{Offset: targets[p], LeaderEpoch: -1, Checkpoint: fresh}
+			input.Resized = previous.Checkpoint.Input.Split.From > 0
+			input.Cut = previous.Checkpoint.Provenance.Cut
+			next = rewoundCommit(previous, topic, targets[p], len(input.Feeds) > 0)
+			next.Checkpoint.Task.Rewound = max(rolledUpUntil, previous.Checkpoint.Task.Rewound)
 		}
-		o.Checkpoint.Reset.Renewed = pastSinks
-		input.To = o.Offset
-		r.offsets[p] = o
+		next.Checkpoint.Reset.Renewed = pastSinks
+		input.To = next.Offset
+		r.offsets[p] = next
 		r.report.Inputs = append(r.report.Inputs, input)
 	}
 	switch {
@@ -223,11 +216,37 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 	return r.findResized(ctx, topics)
 }
 
-// findState maps each input to the stateful operators that it feeds. It also adds sink topics with unwritten records
-// to the report.
+// keptCommit returns the commit for a partition whose offset stays where it is. The checkpoint stays too, unless it is
+// unreadable or another program has set the offset.
+func keptCommit(previous checkpoint.Commit, topic *client.Topic) checkpoint.Commit {
+	kept := previous
+	if previous.Unreadable != nil || previous.SetByOthers() {
+		kept.Checkpoint = checkpoint.Initial()
+		kept.Checkpoint.TopicID = topic.ID
+	}
+	kept.Checkpoint.Reset.Continues = true
+	return kept
+}
+
+// rewoundCommit returns the commit for a partition that the app will read from offset. Its checkpoint starts over, but
+// remembers whether the partition has lost older records, so that the app can skip incomplete windows.
+func rewoundCommit(previous checkpoint.Commit, topic *client.Topic, offset int64, fedState bool) checkpoint.Commit {
+	fresh := checkpoint.Initial()
+	fresh.TopicID = topic.ID
+	fresh.Provenance.Cut = previous.Checkpoint.Provenance.Cut
+	fresh.Reset.FedState = fedState
+	if fedState {
+		fresh.Provenance.LostUntil = lostUntil(previous, topic, offset)
+	}
+	return checkpoint.Commit{Offset: offset, LeaderEpoch: -1, Checkpoint: fresh}
+}
+
+// findState maps each input to the stateful operators that it feeds. Records that wait in a queue or an internal topic
+// count as state, because the reset deletes them too. findState also adds sink topics with unwritten records to the
+// report.
 //
-// A reset deletes the data from which this mapping is derived. So that an interrupted reset can be retried, the
-// mapping is saved in the manifest, and the new offsets record which inputs fed state.
+// A reset deletes the data from which this mapping is derived. So that an interrupted reset can be retried,
+// setResetting saves the mapping with the manifest, and the new offsets record which inputs fed state.
 func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map[string][]string, error) {
 	if r.manifest == nil {
 		state := map[string][]string{}
@@ -243,21 +262,25 @@ func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map
 	}
 	places := r.manifest.Places()
 	sinks := map[string]bool{}
-	for i, t := range slices.Concat(r.manifest.Repartitions, r.manifest.RetiredRepartitions) {
-		retired := i >= len(r.manifest.Repartitions)
+	for _, t := range slices.Concat(r.manifest.Repartitions, r.manifest.RetiredRepartitions) {
 		sinks[t.Topic] = t.Role == "sink"
-		if sinks[t.Topic] && retired {
+	}
+	for _, t := range r.manifest.RetiredRepartitions {
+		if t.Role == "sink" { // Places omits removed sinks, but their topics may still hold records
 			places = append(places, deploy.Place{Topic: t.Topic})
 		}
 	}
 	waiting, err := r.waiting(ctx, places, committed)
+	if err != nil {
+		return nil, err
+	}
 	for _, p := range waiting {
 		if sinks[p.Topic] {
 			r.report.Unwritten = append(r.report.Unwritten, p.Topic)
 		}
 	}
 	r.manifest.ResetFeeds = r.manifest.StateByInput(waiting)
-	return r.manifest.ResetFeeds, err
+	return r.manifest.ResetFeeds, nil
 }
 
 // waiting returns the topics and stores that may hold unprocessed records. Only the checkpoints show whether a store
@@ -269,7 +292,8 @@ func (r *reset) waiting(ctx context.Context, places []deploy.Place, committed pl
 		return nil, err
 	}
 	waiting := plantopic.InspectPlaces(ctx, r.client, snapshot, places).Waiting(places)
-	if committed.Refusal(r.cfg.AppID) != nil {
+	anyUnreadable := committed.Refusal(r.cfg.AppID) != nil
+	if anyUnreadable {
 		for _, place := range places {
 			if place.Store != nil && !slices.Contains(waiting, place) {
 				waiting = append(waiting, place)
@@ -351,7 +375,9 @@ func (r *reset) run(ctx context.Context) error {
 // the plan that keeps the app from starting, and the last step deletes the plan. Every step is safe to repeat after
 // an interruption.
 func (r *reset) steps() []func(context.Context) error {
-	if r.manifest == nil { // without a plan there is no state to protect, so the flag isn't needed
+	if r.manifest == nil {
+		// The last reset has already deleted the stores, so the flag isn't needed. deleteState only removes leftovers,
+		// such as queued redrives.
 		return []func(context.Context) error{r.commit, r.deleteState, r.deletePlan}
 	}
 	return []func(context.Context) error{
@@ -380,7 +406,7 @@ func (r *reset) deleteState(ctx context.Context) error {
 }
 
 // deletePlan deletes the plan topic. If the app has Permanent stores, a new plan topic keeps their types. If this
-// step is interrupted, the reset is still complete, but the next start can't check those types.
+// step is interrupted after the deletion, the reset is still complete, but the next start can't check those types.
 func (r *reset) deletePlan(ctx context.Context) error {
 	if r.planTopic == nil {
 		return nil
@@ -395,9 +421,9 @@ func (r *reset) deletePlan(ctx context.Context) error {
 	return plantopic.WritePermanentTypes(ctx, r.client, r.permanentTypes, time.Now())
 }
 
-// deleteOffsets deletes the app's consumer group and all its offsets. If an input keeps its position or has lost
-// records, only the obsolete offsets are deleted. Otherwise a retry after an interruption would rewind that input, or
-// forget the loss.
+// deleteOffsets deletes the app's consumer group and all its offsets. But some checkpoints say that an input must keep
+// its position, or that it has lost records. A retry after an interruption would need those checkpoints, so if there
+// are any, deleteOffsets deletes only the offsets of the internal topics.
 func (r *reset) deleteOffsets(ctx context.Context) error {
 	if r.needsCheckpoints() {
 		return r.client.DeleteOffsets(ctx, r.cfg.AppID, r.obsolete)

@@ -17,8 +17,8 @@ import (
 // Entities and Permanent stores survive a reset, so each input record must still reach them exactly once. A reset
 // therefore keeps the offsets of their inputs, even if the checkpoints that go with these offsets are unreadable.
 
-// continues reports whether the reset must leave a committed offset unchanged.
-func (r *reset) continues(o checkpoint.Commit, t *client.Topic) bool {
+// keepsOffset reports whether the reset must leave a committed offset unchanged.
+func (r *reset) keepsOffset(o checkpoint.Commit, t *client.Topic) bool {
 	switch {
 	case o.Checkpoint.IsForOtherTopic(t.ID):
 		return false
@@ -95,7 +95,8 @@ func (r *reset) checkRisks(ctx context.Context, fetched map[client.Partition]cli
 	return fmt.Errorf("%s: %s", strings.Join(risks, "; "), resetRemedy(len(unfinished) > 0, committed))
 }
 
-// resetRemedy returns the advice for a refused reset. It only suggests running the app if the app can start.
+// resetRemedy returns the advice for a refused reset. Running the app would finish its unfinished records, but that
+// takes a version of Leat that can read the checkpoints. If they are damaged, no version can.
 func resetRemedy(unfinished bool, committed plantopic.Offsets) string {
 	const accept = "repeat the reset with --accept-lost-records (Config.AcceptLostRecords)"
 	var damaged, unreadable bool
@@ -112,10 +113,12 @@ func resetRemedy(unfinished bool, committed plantopic.Offsets) string {
 	return "first pause the producers and run the app's last version with --until-end; or, to accept that, " + accept
 }
 
-// unfinished returns the topics and stores for which the committed offsets don't show which records have reached a
-// Permanent store. This happens in two ways. A record before the committed offset may still be in flight, in a topic
-// or store that the reset deletes. And for a sorted input, only the checkpoint shows which records after the offset
-// were already processed.
+// unfinished returns the topics and stores from which a Permanent store could miss or repeat records after a reset:
+//
+//   - An internal topic or a store that still holds records for the Permanent store. The reset would delete those
+//     records, and the input that they came from won't be reread.
+//   - An input that the app sorts by event time, if its checkpoint is unreadable. The app may have processed records
+//     beyond the committed offset, and only the checkpoint says which ones. The Place for an input has no Operator.
 func (r *reset) unfinished(ctx context.Context, fetched map[client.Partition]client.Offset, committed plantopic.Offsets) ([]deploy.Place, error) {
 	places := r.manifest.PlacesBeforePermanent()
 	for p, o := range committed {

@@ -69,14 +69,17 @@ func (q *Service) withholdsRecords() bool {
 
 // openQueryPort returns the listener of the query port, or nil if the process has none.
 func (q *Service) openQueryPort() (net.Listener, error) {
-	address, local := q.cfg.Port.Listen, q.cfg.Client.LocalHost()
+	address := q.cfg.Port.Listen
+	hostFacingBrokers := q.cfg.Client.LocalHost()
 	switch {
 	case q.cfg.Listener != nil:
 		return q.cfg.Listener, nil
-	case address == Off, address == "" && local == "": // an app that reaches its brokers without TCP opens no socket
+	case address == Off:
+		return nil, nil
+	case address == "" && hostFacingBrokers == "": // an app that reaches its brokers without TCP opens no socket
 		return nil, nil
 	case address == "" && q.cfg.Port.secured():
-		address = net.JoinHostPort(local, "0")
+		address = net.JoinHostPort(hostFacingBrokers, "0")
 	case address == "":
 		address = "127.0.0.1:0"
 	}
@@ -88,19 +91,27 @@ func (q *Service) openQueryPort() (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("Config.Query.Listen: %w: use another address or %q", err, Off)
 	}
-	switch {
-	case q.cfg.Port.KeyStore != "" && q.cfg.Port.Token != "":
-		return tls.NewListener(listener, store.Server(tls.NoClientCert)), nil
-	case q.cfg.Port.KeyStore != "":
-		return tls.NewListener(listener, store.Server(tls.RequireAndVerifyClientCert)), nil
-	case httpguard.IsLoopback(listener.Addr().String()), q.withholdsRecords():
-		// No records reach the network, so there is nothing to warn about.
-	case q.cfg.Port.Token == "":
-		q.cfg.Monitor.Log.Warn().Stringer("address", listener.Addr()).Msg("any client that reaches the query port can read the stores and records of the app: set Config.Query.Token or Query.KeyStore")
-	default:
-		q.cfg.Monitor.Log.Warn().Stringer("address", listener.Addr()).Msg("the query port sends stores and records without encryption: set Config.Query.KeyStore")
+	if q.cfg.Port.KeyStore == "" {
+		q.warnOfPlaintext(listener.Addr())
+		return listener, nil
 	}
-	return listener, nil
+	clientAuth := tls.RequireAndVerifyClientCert
+	if q.cfg.Port.Token != "" {
+		clientAuth = tls.NoClientCert // callers authenticate with the token instead
+	}
+	return tls.NewListener(listener, store.Server(clientAuth)), nil
+}
+
+// warnOfPlaintext logs a warning if a query port without TLS serves records to other machines.
+func (q *Service) warnOfPlaintext(address net.Addr) {
+	if httpguard.IsLoopback(address.String()) || q.withholdsRecords() {
+		return
+	}
+	message := "the query port sends stores and records without encryption: set Config.Query.KeyStore"
+	if q.cfg.Port.Token == "" {
+		message = "any client that reaches the query port can read the stores and records of the app: set Config.Query.Token or Query.KeyStore"
+	}
+	q.cfg.Monitor.Log.Warn().Stringer("address", address).Msg(message)
 }
 
 // guard passes on the requests that are allowed and are meant for this process.
