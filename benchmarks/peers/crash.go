@@ -90,8 +90,7 @@ func (c *crashingJob) measure(ctx context.Context) (pause time.Duration, err err
 	if err != nil {
 		return 0, err
 	}
-	// stop cancels only the goroutines that read results. If it interrupted a write, we wouldn't know which output to
-	// expect.
+	// stop must not cancel the producer, because we wouldn't know whether to expect output for an interrupted write.
 	group, failed := errgroup.WithContext(ctx)
 	watching, stop := context.WithCancel(failed)
 	defer stop()

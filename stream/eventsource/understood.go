@@ -213,8 +213,9 @@ func (h *handling) retriedByCaller() bool {
 	return h.message.Kind == kindCommand && h.message.Entity == "" && h.call != nil
 }
 
-// wasRefused returns an error if the record may be one that refuseForNow has answered before. Several attempts can share an
-// append time, so a new attempt from the same millisecond is refused too, and its caller tries again.
+// wasRefused returns an error if refuseForNow may already have refused this attempt at a command. Attempts are
+// identified only by their append time. So a new attempt from the same millisecond is refused too, and its caller tries
+// again.
 func (h *handling) wasRefused() error {
 	row := h.first
 	if row == nil || row.Unclear == nil || h.now.UnixMilli() > row.Unclear.Sent {

@@ -161,8 +161,10 @@ const (
 	// lookback is how long a series' last value stays valid. It matches the Prometheus default.
 	lookback = int64(5 * time.Minute / time.Millisecond)
 	// forgetAfter is the minimum time that a collector remembers a silent series. Receivers send a series' labels only
-	// once per label period, so a collector that forgot sooner could get samples without knowing their labels. The extra
-	// lookback covers labels that came with a dropped sample, which can be that much newer than the last accepted one.
+	// once per label period, so a collector that forgot sooner could get samples without knowing their labels.
+	//
+	// Silence is measured from the last accepted sample. But the labels may have come with a sample that was dropped,
+	// up to one lookback later, so the collector waits one lookback longer.
 	forgetAfter = metric.LabelPeriod + lookback
 	never       = math.MaxInt64
 )

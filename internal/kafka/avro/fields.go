@@ -23,8 +23,8 @@ type Options struct {
 	// Definition is the Go type's own schema, or nil. It supplements the struct tags.
 	Definition *Type
 	// Columns reads field names from the db struct tag instead of the avro tag. Untagged fields are matched ignoring case
-	// and underscores. A nil pointer means only NULL, so even a pointer field needs a default if its column may be
-	// missing.
+	// and underscores. A nil pointer stands for NULL, not for a missing column. So if a column may be missing, its field
+	// needs a default, even if the field is a pointer.
 	Columns bool
 	// Check, if set, is called with the encoded value of each top-level field that the Go type uses. It returns "" to
 	// accept the value, or a reason such as "is not known" to reject it.

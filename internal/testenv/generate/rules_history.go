@@ -64,7 +64,8 @@ func (o *oracle) lacksCurrentRows(added []int) bool {
 }
 
 // lacksWindows reports whether retention has removed records from the windows in a store. Leat has to estimate the
-// times of the lost records, so the answer is certain only if they are very recent or far in the past.
+// times of the lost records, so the oracle can predict Leat's decision only if those times are very recent or far in the
+// past. It exempts the cases in between.
 func (o *oracle) lacksWindows(g graph, id int) bool {
 	if !overlap(g.sources(id), o.Truncated) {
 		return false

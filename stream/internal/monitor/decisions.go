@@ -8,7 +8,7 @@ import (
 )
 
 // maxDecisionLabels limits the number of metric series per entity. Error type names are used as labels. A saga can
-// pass on a rejection that it read from a record, so the program's own types don't bound the set of names.
+// return an error that it received from another program, so there may be more names than this program has types.
 const maxDecisionLabels = 256
 
 // decisionFlow counts the messages of an entity with the same type and result.
