@@ -1,4 +1,4 @@
-// Package terminal detects terminals and asks the user for confirmation.
+// Package terminal detects terminals, asks the user for confirmation, and handles Ctrl-C.
 package terminal
 
 import (

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -33,7 +34,13 @@ func init() {
 		built := *name
 		program.Main("child", t, program.Go(func(ctx context.Context, r *program.Running) error {
 			fmt.Println("built with", built)
-			return syscall.Kill(os.Getpid(), syscall.SIGTERM)
+			go func() { // repeated signals must not cut the shutdown short
+				for range time.Tick(time.Millisecond) {
+					_ = syscall.Kill(os.Getpid(), syscall.SIGTERM)
+				}
+			}()
+			<-ctx.Done()
+			return nil
 		}))
 		fmt.Println("Main has returned")
 	}

@@ -44,10 +44,8 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
-	"os/signal"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -55,6 +53,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/topology"
@@ -159,7 +158,7 @@ func New(name string, t *topology.Topology, parts ...Part) *Program {
 }
 
 // Main runs t as an app with the given name, and then exits the process. It never returns, so deferred calls don't
-// run. Ctrl-C and SIGTERM stop the program after a final commit.
+// run. Ctrl-C and SIGTERM stop the program after a final commit. A second Ctrl-C ends it at once.
 //
 // The exit status is 0 after a clean stop, and 1 after an error. With --plan, it is 2 for [ErrIncompatiblePlan]. With
 // --replay and --diff, it is 2 for [ErrDifferent] and 3 for [ErrInconclusive].
@@ -175,8 +174,7 @@ func Main(name string, t *topology.Topology, parts ...Part) {
 			}
 		})
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second Ctrl-C ends the program at once
+	ctx, _ := terminal.UntilStopped(context.Background()) // keep handling signals until the process exits
 	p := New(name, t, parts...)
 	exit(p.result(ctx, p.run(ctx, commandLine)))
 }
@@ -294,8 +292,8 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 		return err
 	}
 	o.settleSources(plan.Open(built), p.Stdin)
-	terminal := newScreen(p.Stdout)
-	stderr := terminal.above(p.Stderr)
+	display := newScreen(p.Stdout)
+	stderr := display.above(p.Stderr)
 	log, appLog := p.loggers(o, stderr)
 	if t := p.tracer(); t != nil {
 		defer flushSpans(t, log)
@@ -321,8 +319,8 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 	if o.given["replay"] {
 		return o.replay.run(ctx, built, c, p.Stdout, p.Stderr)
 	}
-	stdout := zerolog.SyncWriter(terminal.above(p.Stdout))
-	r := &Running{Config: c.config, DataDir: c.dir, Stdout: stdout, Mux: http.NewServeMux(), stdin: p.Stdin, stderr: stderr, screen: terminal,
+	stdout := zerolog.SyncWriter(display.above(p.Stdout))
+	r := &Running{Config: c.config, DataDir: c.dir, Stdout: stdout, Mux: http.NewServeMux(), stdin: p.Stdin, stderr: stderr, screen: display,
 		batch: o.batch, pipe: o.pipe, plan: plan.Open(built).For(c.config.AppID), client: c.client, log: c.log}
 	if o.isMaintenance() {
 		return o.runMaintenance(ctx, c, r, p.Stdout)

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/internal/tool/rules"
 )
 
@@ -68,9 +68,8 @@ to reload the file.
 			p := file.Reloading(hangups)
 			p.Args = args[1:]
 			p.Stderr = cmd.ErrOrStderr()
-			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
-			defer stop()
-			context.AfterFunc(ctx, stop) // a second Ctrl-C ends the process at once
+			ctx, release := terminal.UntilStopped(cmd.Context())
+			defer release()
 			if os.Getenv("GOGC") == "" {
 				defer debug.SetGCPercent(debug.SetGCPercent(rollupGarbage))
 			}
