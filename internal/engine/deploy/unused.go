@@ -1,6 +1,10 @@
 package deploy
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+)
 
 // UnusedTopics returns the internal topics that earlier programs have left behind, in sorted order. Some may already
 // be deleted. Permanent stores, which include an entity's topics, never count as unused.
@@ -28,6 +32,17 @@ func (m *Manifest) isPermanent(topic string) bool {
 func (m *Manifest) Uses(topic string) bool {
 	isChangelog := slices.ContainsFunc(m.Stores, func(s ManifestStore) bool { return s.Changelog == topic })
 	return isChangelog || find(m.Repartitions, topic) != nil || find(m.Topics, topic) != nil || slices.Contains(m.Globals, topic)
+}
+
+// CountsAsLag reports whether unread records in a topic are work that the app still has to do. An app keeps its
+// offsets for a removed input so that a rollback can resume there, but isn't behind on that input. If m is nil, every
+// topic counts.
+func (m *Manifest) CountsAsLag(topic string) bool {
+	if m == nil || m.Uses(topic) {
+		return true
+	}
+	isRedriveTopic := func(t ManifestTopic) bool { return plan.RedriveTopic(m.App, t.Topic) == topic }
+	return slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), isRedriveTopic)
 }
 
 // LeftRowsInTarget reports whether a topic belongs to a removed sink that wrote a table. Deleting such a topic tells

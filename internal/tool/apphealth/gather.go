@@ -57,6 +57,9 @@ func (g *Gatherer) Gather(ctx context.Context, app string) *Facts {
 	if hasAnswers && errors.Is(f.PlanErr, client.ErrNotAuthorized) {
 		f.PlanErr = nil // the processes answered, so we can do without the plan topic
 	}
+	if f.GroupErr == nil && len(f.Processes) == 0 {
+		f.Backlog, f.GroupErr = g.backlog(ctx, app, f.Manifest)
+	}
 	isAdopted := map[string]bool{}
 	for _, id := range f.Manifest.Rebuilds() {
 		isAdopted[plan.RebuildApp(app, id)] = true
@@ -73,9 +76,6 @@ func (g *Gatherer) excludes(topic string) bool { return g.Excludes != nil && g.E
 
 func (g *Gatherer) readGroup(ctx context.Context, f *Facts) error {
 	group, err := g.Client.DescribeGroup(ctx, f.App)
-	if err == nil && len(group.Members) == 0 {
-		f.Backlog, err = g.backlog(ctx, f.App)
-	}
 	if errors.Is(err, client.ErrUnknownGroup) {
 		return nil
 	}
@@ -89,13 +89,16 @@ func (g *Gatherer) readGroup(ctx context.Context, f *Facts) error {
 	return nil
 }
 
-func (g *Gatherer) backlog(ctx context.Context, app string) (sum int64, err error) {
+func (g *Gatherer) backlog(ctx context.Context, app string, manifest *deploy.Manifest) (sum int64, err error) {
 	group, err := inspect.DescribeGroup(ctx, g.Client, app)
+	if errors.Is(err, client.ErrUnknownGroup) {
+		return 0, nil
+	}
 	if err != nil {
 		return 0, err
 	}
 	for _, o := range group.Offsets {
-		if o.Lag != nil && !g.excludes(o.Topic) {
+		if o.Lag != nil && !g.excludes(o.Topic) && manifest.CountsAsLag(o.Topic) {
 			sum += *o.Lag
 		}
 	}

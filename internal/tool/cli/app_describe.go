@@ -253,12 +253,16 @@ func (s *session) describeApp(ctx context.Context, name string, apps []string) (
 	for _, rebuild := range facts.Rebuilds {
 		app.addRebuild(rebuild)
 	}
+	var manifest *deploy.Manifest
+	if facts.PlanErr == nil {
+		manifest, err = s.visibleManifest(ctx, name)
+	}
 	app.lagErr = app.groupErr
 	if app.groupErr == nil {
-		app.lagErr = app.addSources(ctx, s)
+		app.lagErr = app.addSources(ctx, s, manifest)
 	}
-	if facts.PlanErr == nil {
-		app.UnusedTopics, err = s.unusedTopics(ctx, name)
+	if manifest != nil {
+		app.UnusedTopics, err = s.unusedTopics(ctx, manifest)
 	}
 	return app, s.tolerateOutage(err, "it is unknown whether app "+name+" has unused topics")
 }
@@ -287,14 +291,16 @@ func (s *session) gatherFacts(ctx context.Context, name string, apps []string) (
 	return g.Gather(ctx, name), healths, ctx.Err()
 }
 
-func (s *session) unusedTopics(ctx context.Context, app string) ([]string, error) {
+// visibleManifest returns an app's manifest. It returns nil if there is none that this user and version can read.
+func (s *session) visibleManifest(ctx context.Context, app string) (*deploy.Manifest, error) {
 	manifest, err := plantopic.ReadManifest(ctx, s.Client, app)
 	if errors.Is(err, deploy.ErrManifest) || errors.Is(err, client.ErrNotAuthorized) {
 		return nil, nil
 	}
-	if err != nil {
-		return nil, err
-	}
+	return manifest, err
+}
+
+func (s *session) unusedTopics(ctx context.Context, manifest *deploy.Manifest) ([]string, error) {
 	unused, err := plantopic.UnusedTopics(ctx, s.Client, manifest)
 	if errors.Is(err, client.ErrNotAuthorized) { // the user isn't allowed to check which topics still exist
 		return manifest.UnusedTopics(), nil
@@ -302,8 +308,8 @@ func (s *session) unusedTopics(ctx context.Context, app string) ([]string, error
 	return unused, err
 }
 
-// addSources adds the topics that the app reads, with their lag.
-func (a *appJSON) addSources(ctx context.Context, s *session) error {
+// addSources adds the topics that the app reads, with their lag. manifest may be nil.
+func (a *appJSON) addSources(ctx context.Context, s *session, manifest *deploy.Manifest) error {
 	group, err := inspect.DescribeGroup(ctx, s.Client, a.App)
 	if errors.Is(err, client.ErrUnknownGroup) {
 		return nil
@@ -314,6 +320,9 @@ func (a *appJSON) addSources(ctx context.Context, s *session) error {
 	s.warnOfUnknownLag(group)
 	var furthest int64
 	for _, o := range group.Offsets { // sorted by topic
+		if !manifest.CountsAsLag(o.Topic) {
+			continue
+		}
 		if n := len(a.Sources); n == 0 || a.Sources[n-1].Topic != o.Topic {
 			a.Sources = append(a.Sources, sourceJSON{Topic: o.Topic})
 			furthest = -1

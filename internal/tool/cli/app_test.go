@@ -89,6 +89,25 @@ func (l *leat) deleteOneRecord(topic string) {
 	}
 }
 
+func TestRemovedInputIsNotLag(t *testing.T) {
+	t.Parallel()
+	l := newLeat(t)
+	id := name("shop")
+	removed, current := name("removed"), name("current")
+	for _, topic := range []string{removed, current} {
+		l.run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
+	}
+	l.runApp(id, removed)()
+	l.run("", "app", "reset", id, "--yes")
+	l.runApp(id, current)()
+
+	l.run("a\nb\nc\n", "produce", removed)
+	l.run("a\n", "produce", current)
+	if app := l.describeApp(id); app.Lag != 1 {
+		t.Errorf("the lag is %d, want 1: %+v", app.Lag, app.Sources)
+	}
+}
+
 func TestApp(t *testing.T) {
 	t.Parallel()
 	l := newLeat(t)
