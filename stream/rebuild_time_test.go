@@ -177,6 +177,35 @@ func TestWindowedTableKeepsTheWindowsThatItsStoreHasExpired(t *testing.T) {
 	r.refusal(program(time.Minute, 2, "x"), "write the table to a new topic")
 }
 
+func TestResizedFinalWindowsNeedKeysWithAnEnd(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(size time.Duration, topic string, keys topology.Serde[topology.WindowedKey[string]]) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			from(r.in).GroupByKey().Window(topology.Tumbling(size)).Reduce("all", concatenate, topology.OnWindowClose()).
+				To(topology.NewTopic(topic, keys, serde.String))
+		})
+	}
+	r.produce(r.in, row("k", "a", minute(1)), row("k", "b", minute(61)))
+	r.run(program(time.Hour, r.rows, serde.Windowed(serde.String, time.Hour)))
+	r.refusal(program(30*time.Minute, r.rows, serde.Windowed(serde.String, 30*time.Minute)), "write to a new topic")
+
+	// Follow the advice. The new topic then accepts another size too.
+	bounds := serde.Calendar(serde.String)
+	expectWindow := func(start, end time.Duration, value string) {
+		t.Helper()
+		zero := minute(0) * 1000
+		window := topology.Window{Start: zero + start.Milliseconds(), End: zero + end.Milliseconds()}
+		key := must(bounds.Append(nil, topology.WindowedKey[string]{Key: "k", Window: window}))(t)
+		r.expect(r.events, string(key)+"="+value)
+	}
+	r.produce(r.in, row("k", "c", minute(91)))
+	r.run(program(30*time.Minute, r.events, bounds))
+	expectWindow(60*time.Minute, 90*time.Minute, "b")
+	r.produce(r.in, row("k", "d", minute(101)))
+	r.run(program(10*time.Minute, r.events, bounds))
+	expectWindow(90*time.Minute, 100*time.Minute, "c")
+}
+
 // Windows close all the time, and a second aggregate needs each of them exactly once and in order.
 func TestRollingRebuildOfFinalWindows(t *testing.T) {
 	r := newRebuilding(t)

@@ -36,6 +36,9 @@ func (k WindowedKey[K]) String() string { return fmt.Sprintf("%v@%v", k.Key, k.W
 // Windowed returns a serde for the keys of tumbling, hopping or sliding windows. As in Kafka Streams, the encoding is
 // the key followed by the window's start. The end isn't encoded, so size must equal the window size. Windows must not
 // start before 1970.
+//
+// All keys in a topic must have the same window size, so a deploy that changes size needs a new topic. To allow several
+// sizes in one topic, use [Calendar].
 func Windowed[K any](inner Serde[K], size time.Duration) Serde[WindowedKey[K]] {
 	return windowedSerde[K]{inner: inner, size: size.Milliseconds()}
 }
@@ -102,7 +105,7 @@ func splitBounds(name string, src []byte, size int) (key, bounds []byte, err err
 func Session[K any](inner Serde[K]) Serde[WindowedKey[K]] { return sessionSerde[K]{inner} }
 
 // Calendar returns a serde for the keys of calendar windows: days, weeks or months. These vary in length, so it
-// encodes both bounds, like [Session].
+// encodes both bounds, like [Session]. It also suits other windows whose size you may change later.
 func Calendar[K any](inner Serde[K]) Serde[WindowedKey[K]] { return Session(inner) }
 
 type sessionSerde[K any] struct{ inner Serde[K] }

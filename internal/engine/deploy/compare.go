@@ -3,6 +3,7 @@ package deploy
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -194,15 +195,14 @@ func (c *comparison) partitions(class Class, name, internal string, was, now *Ma
 	}
 }
 
-// topics compares the input and output topics. They aren't part of the app's state, so no difference is more severe
-// than New.
+// topics compares the input and output topics. They aren't part of the app's state, so almost any change is allowed.
 func (c *comparison) topics() {
 	verb := map[string]string{"source": "read", "sink": "written"}
 	for _, now := range c.new.Topics {
 		c.told = append(c.told, now.Operator)
 		if was := c.old.topic(now); was != nil {
 			c.told = append(c.told, was.Operator)
-			c.changed(Safe, now.Operator, "", "topic "+now.Topic+": the serde of its keys", was.Key, now.Key, "")
+			c.topicKeys(*was, now)
 			c.changed(Safe, now.Operator, "", "topic "+now.Topic+": the serde of its values", was.Value, now.Value, "")
 			c.partitions(Safe, "topic "+now.Topic, "", was, &now, "")
 		} else {
@@ -222,6 +222,33 @@ func (c *comparison) topics() {
 			c.add(Safe, was.Operator, "", fmt.Sprintf("topic %s is no longer %s", was.Topic, verb[was.Role]), "")
 		}
 	}
+}
+
+// topicKeys compares a topic's key serdes. It refuses to change the window size in an output's keys, because
+// serde.Windowed encodes only a window's start. A reader would mistake an old result for 14:00 to 15:00 for a new one that
+// covers 14:00 to 14:01, and would get no decoding error.
+func (c *comparison) topicKeys(was, now ManifestTopic) {
+	oldSize, wasWindowed := windowSizeOf(was.Key)
+	newSize, isWindowed := windowSizeOf(now.Key)
+	if now.Role == "sink" && wasWindowed && isWindowed && oldSize != newSize {
+		c.add(Incompatible, now.Operator, "",
+			fmt.Sprintf("topic %s has keys without a window end, so its readers couldn't tell windows of %s from windows of %s", now.Topic, oldSize, newSize),
+			"write to a new topic; if you give it the key serde serde.Calendar, it can hold windows of any size")
+		return
+	}
+	c.changed(Safe, now.Operator, "", "topic "+now.Topic+": the serde of its keys", was.Key, now.Key, "")
+}
+
+// windowedSerdeName matches the name of a serde.Windowed, such as "windowed(string,1h0m0s)".
+var windowedSerdeName = regexp.MustCompile(`^windowed\(.*,([^,]+)\)$`)
+
+// windowSizeOf returns the window size in a serde's name. ok is true only for serde.Windowed.
+func windowSizeOf(serde string) (size string, ok bool) {
+	match := windowedSerdeName.FindStringSubmatch(serde)
+	if match == nil {
+		return "", false
+	}
+	return match[1], true
 }
 
 // operators compares the remaining operators, which have no durable state.

@@ -78,10 +78,12 @@ func (decimal[N]) Decode(src []byte) (N, error) {
 	return N(f), err
 }
 
-// keysOf returns the key serde for a windowed table. ofSink selects the serde used by a sink's topic.
+// keysOf returns the key serde for a windowed table. ofSink selects the serde used by a sink's topic. Other
+// topics encode both of a window's bounds, because Leat would otherwise refuse every deploy that resizes their windows.
 func keysOf(w model.Windows, ofSink bool) topology.Serde[windowedKey] {
+	hasFixedSize := w.Kind == model.Hopping || w.Kind == model.Sliding
 	switch {
-	case w.Kind == model.Hopping, w.Kind == model.Sliding:
+	case ofSink && hasFixedSize:
 		return serde.Windowed(serde.String, ms(w.Size))
 	case w.Kind == model.Session:
 		return serde.Session(serde.String)

@@ -134,8 +134,8 @@ func decodeOutput(stored []plan.Record, from shape, isSink bool) (records []mode
 	return records, nil
 }
 
-// asEvents prepares window results for comparison by clearing each window's end, except for sessions. A key stores
-// only the start, and the end can't be derived from it if a deploy has changed the window size.
+// asEvents prepares window results for comparison by clearing each window's end, except for sessions. A sink's key
+// stores only the start, and the end can't be derived from it if a deploy has changed the window size.
 func asEvents(results []model.Record, w model.Windows) (events []model.Record) {
 	for _, r := range results {
 		if w.Kind != model.Session {
