@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/rebuild"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -133,7 +134,8 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	a.writers.close()
 	a.monitor.Close()
-	end(err != nil)
+	_, wasRefused := errors.AsType[*report.PlanError](err)
+	end(err != nil && !wasRefused) // a refused deploy is not a crash
 	if err != nil {
 		err = fmt.Errorf("stream: app %q: %w", a.cfg.AppID, err)
 		if errors.Is(err, client.ErrNotAuthorized) {
