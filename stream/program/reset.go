@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -27,7 +28,8 @@ func (r *Running) prepareReset(ctx context.Context, yes bool) error {
 	if report.ReadsAgain() {
 		report.Outputs = deploy.NewManifest(r.plan, r.Config.AppID, nil).Outputs() // this version's outputs, not the deployed version's
 	}
-	removed := r.takeRemovedSources(report)
+	removed := r.removedSourceWarnings(report)
+	report.Sources = r.resumedSources(report)
 	warnings := append(report.Warnings(), removed...)
 	r.warn(warnings)
 	if len(warnings) > 0 && !yes && terminal.Is(r.stdin) && !terminal.Confirm(ctx, r.stdin, r.stderr, "Reset the app?") {
@@ -36,19 +38,27 @@ func (r *Running) prepareReset(ctx context.Context, yes bool) error {
 	return nil
 }
 
-// takeRemovedSources drops from report the sources that are no longer in the topology, and returns a warning for each.
-func (r *Running) takeRemovedSources(report *admin.ResetReport) (warnings []string) {
-	var kept []string
+// resumedSources returns the topology's sources that already have a topic, and so won't read their input again. That
+// includes a source whose name an older version of the app has used.
+func (r *Running) resumedSources(report *admin.ResetReport) (names []string) {
+	for _, input := range report.Inputs {
+		if feed := r.plan.FeedOf(input.Topic); feed != nil {
+			names = append(names, feed.Name)
+		}
+	}
+	return slices.Compact(names)
+}
+
+// removedSourceWarnings returns a warning for each of the deployed sources that is no longer in the topology.
+func (r *Running) removedSourceWarnings(report *admin.ResetReport) (warnings []string) {
 	for _, name := range report.Sources {
 		topic := plan.FeedTopic(report.App, name)
 		if r.plan.FeedOf(topic) != nil {
-			kept = append(kept, name)
 			continue
 		}
 		warnings = append(warnings, fmt.Sprintf("the records of the removed source %q will no longer count; once you don't want to roll back, "+
 			"delete topics %s and %s, and the source's replication slot if it has one", name, topic, plan.PositionTopic(report.App, name)))
 	}
-	report.Sources = kept
 	return warnings
 }
 

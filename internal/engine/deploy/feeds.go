@@ -108,7 +108,7 @@ func (c *comparison) feeds() {
 			}
 		} else if former := c.formerFeed(now); former != "" {
 			c.add(Incompatible, now.Operator, "", fmt.Sprintf("source %q replaces source %q, and would repeat any input that both of them read", now.Feed, former),
-				fmt.Sprintf("to continue where the source was, keep the name %q; to delete the state and read the input again, start once with --reset; "+
+				fmt.Sprintf("to continue where the source was, keep the name %q; to delete the state and read the input again, use a name that the app has never used and start once with --reset; "+
 					"to declare that the new source has none of the old one's input, add t.Dropped(%[1]q) to the topology", former))
 		}
 	}
