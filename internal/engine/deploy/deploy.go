@@ -284,6 +284,7 @@ func (m *Manifest) startOf(o *ManifestOperator, old *Manifest, commits Commits) 
 	if !slices.ContainsFunc(m.inputsFeeding(o), commits.HasRead) {
 		s.Time = plan.NoTime // its inputs are unread, even if other inputs have advanced a shared repartition topic
 	}
+	s.Time = max(s.Time, commits.reached(m.droppedInputs(o, old)))
 	s.Time = m.missedUntil(o, old, s.Time)
 	for _, topic := range before {
 		for i := 0; i < len(commits[topic]) && find(m.Repartitions, topic) == nil; i++ {
@@ -291,6 +292,21 @@ func (m *Manifest) startOf(o *ManifestOperator, old *Manifest, commits Commits) 
 		}
 	}
 	return s
+}
+
+// droppedInputs returns the topics of the sources that fed an operator in old, and that m declares as dropped. Their
+// replacements don't repeat their records, so a store that starts empty has missed those records.
+func (m *Manifest) droppedInputs(o *ManifestOperator, old *Manifest) (topics []string) {
+	was := find(old.Operators, o.Name)
+	if was == nil {
+		return nil
+	}
+	for _, input := range old.feedsBefore(was) {
+		if slices.Contains(m.Dropped, input.Feed) && slices.Contains(old.inputsFeeding(was), input.Topic) {
+			topics = append(topics, input.Topic)
+		}
+	}
+	return topics
 }
 
 // missedUntil returns the latest event time at which an added operator may miss a record, given that its inputs were

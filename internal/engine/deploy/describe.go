@@ -128,7 +128,7 @@ func (c *comparison) started(d *Decision, o *ManifestOperator) {
 		contents = "begins with the contents of topic " + now.Changelog
 	case tables != nil:
 		contents = "begins with the rows of " + listOf("store", tables)
-	case !c.hasMissedInput(o):
+	case !c.hasMissedInput(o) && len(c.new.droppedInputs(o, c.old)) == 0:
 		contents = "begins with its input"
 	case c.new.hasWindows(now):
 		contents = "starts from now, so the windows that have already begun get no further result"

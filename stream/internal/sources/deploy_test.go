@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/offline"
@@ -101,6 +103,59 @@ func TestRenamingASourceToReadACorrectedFile(t *testing.T) {
 	replaced.Dropped("sales-2")
 	c.must(c.runToEnd(replaced))
 	c.want(c.rows(), "{1}{2}{3}")
+}
+
+func TestReplacedSourceSkipsTheWindowThatBothSourcesShare(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	hourly := func(name string, f salesFile, version topology.WindowOption) *topology.Topology {
+		cupsAsMinutes := func(s sale) time.Time { return time.Date(2026, 1, 1, 0, s.Cups, 0, 0, time.UTC) }
+		top := topology.New()
+		top.FromSource(name, salesIn[sale](f), topology.EventTime(cupsAsMinutes)).MapValues(show[sale]).
+			GroupByKey().Window(topology.Tumbling(time.Hour)).Reduce("hourly", concat, topology.OnWindowClose(), version).
+			Stream().Map(func(k topology.WindowedKey[string], all string) (string, string) { return k.String(), all }).To(out)
+		return top
+	}
+	c.must(c.runToEnd(hourly("first", newSalesFile(t, "1,S", "61,S"), topology.Version(1))))
+
+	replaced := hourly("second", newSalesFile(t, "62,S", "121,S", "181,S"), topology.Version(2).FromNow())
+	replaced.Dropped("first")
+	c.must(c.runToEnd(replaced))
+	c.want(c.rows(), "{121} {181} {1} {61}") // {61} and {181} are provisional, and {62} must not replace {61}
+}
+
+func TestRefusedDeploysAreNotCrashes(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	c.config.StateDir = t.TempDir()
+	f := newSalesFile(t, "1,S")
+	c.must(c.runToEnd(allSales[sale]("sales", f)))
+	for range 2 {
+		c.wantRefusal(allSales[sale]("renamed", f), "--reset")
+	}
+	p := c.start(allSales[sale]("sales", f))
+	c.must(p.EndInput(t.Context()))
+	if p.hasProblem("app-restarts") {
+		t.Errorf("the app reports %+v", p.Health().Problems)
+	}
+	c.must(p.stop())
+}
+
+func TestResetWarnsOfAReusedSourceName(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	f := newSalesFile(t, "1,S")
+	c.must(c.runToEnd(allSales[sale]("sales", f)))
+	c.command(allSales[sale]("sales-2", f), "--reset")
+
+	var log strings.Builder
+	p := program.New("shop", allSales[sale]("sales", f))
+	p.Args = []string{"--reset", "--bootstrap", c.config.Bootstrap[0], "--data-dir", t.TempDir()}
+	p.Stderr = zerolog.SyncWriter(&log)
+	c.must(p.Run(t.Context()))
+	if !strings.Contains(log.String(), "shop-sales-source-position will stay") {
+		t.Errorf("the reset logs:\n%s", &log)
+	}
 }
 
 func TestAddingAFieldToAStream(t *testing.T) {
