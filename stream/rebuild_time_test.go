@@ -177,6 +177,27 @@ func TestWindowedTableKeepsTheWindowsThatItsStoreHasExpired(t *testing.T) {
 	r.refusal(program(time.Minute, 2, "x"), "write the table to a new topic")
 }
 
+func TestRollbackOfLongerWindowsRepeatsNoResult(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(size time.Duration) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			from(r.in).GroupBy("all", everything).Window(topology.Tumbling(size)).Reduce("letters", concatenate, topology.OnWindowClose()).
+				Stream().Map(func(_ topology.WindowedKey[string], letters string) (string, string) { return "k", letters }).
+				To(textTopic(r.events))
+		})
+	}
+	r.produce(r.in, row("k", "a", minute(61)), row("k", "b", minute(71)), row("k", "c", minute(81)))
+	r.run(program(10 * time.Minute))
+	r.expect(r.events, "k=a k=b")
+
+	r.produce(r.in, row("k", "d", minute(91)))
+	r.run(program(time.Hour))
+	r.expect(r.events, "")
+
+	r.run(program(10 * time.Minute))
+	r.expect(r.events, "k=c")
+}
+
 func TestResizedFinalWindowsNeedKeysWithAnEnd(t *testing.T) {
 	r := newRebuilding(t)
 	program := func(size time.Duration, topic string, keys topology.Serde[topology.WindowedKey[string]]) *topology.Plan {
@@ -204,6 +225,8 @@ func TestResizedFinalWindowsNeedKeysWithAnEnd(t *testing.T) {
 	r.produce(r.in, row("k", "d", minute(101)))
 	r.run(program(10*time.Minute, r.events, bounds))
 	expectWindow(90*time.Minute, 100*time.Minute, "c")
+
+	r.expectPlan(program(time.Hour, r.rows, serde.Windowed(serde.String, time.Hour)), "will lack the results")
 }
 
 // Windows close all the time, and a second aggregate needs each of them exactly once and in order.

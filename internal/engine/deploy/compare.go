@@ -209,6 +209,8 @@ func (c *comparison) topics() {
 			what := fmt.Sprintf("topic %s is now %s", now.Topic, verb[now.Role])
 			if tables := c.backfilledFrom(now.Operator); tables != nil && find(c.new.Operators, now.Operator).Role == prop.Sink {
 				what += ", beginning with the rows of " + listOf("store", tables)
+			} else if c.resumesStream(now) {
+				what += ", but will lack the results that the app has computed since it last wrote there"
 			}
 			if now.Role == "source" && c.hasRead(now.Topic) {
 				what += ", resuming where an earlier program stopped"
@@ -222,6 +224,15 @@ func (c *comparison) topics() {
 			c.add(Safe, was.Operator, "", fmt.Sprintf("topic %s is no longer %s", was.Topic, verb[was.Role]), "")
 		}
 	}
+}
+
+// resumesStream reports whether t is a stream output that an earlier deploy removed, and that won't be backfilled.
+func (c *comparison) resumesStream(t ManifestTopic) bool {
+	if t.Role != "sink" || find(c.old.RetiredOutputs, "topic "+t.Topic) == nil {
+		return false
+	}
+	writer := find(c.new.Operators, t.Operator)
+	return writer != nil && !writer.WithHistory && len(c.new.tablesWrittenTo(writer)) == 0
 }
 
 // topicKeys compares a topic's key serdes. It refuses to change the window size in an output's keys, because

@@ -67,8 +67,9 @@ type Bounds struct {
 
 // Clocked is a [Processor] whose stores can depend on event time.
 type Clocked interface {
-	// Closed calls tell with the end of the last closed window, for each store that has closed one.
-	Closed(tell func(store string, end int64))
+	// Closed calls tell with the end of the last closed window, for each store that has closed one. committed
+	// returns the end that the task last committed for a store, perhaps with other windows, or NoTime.
+	Closed(committed func(store string) int64, tell func(store string, end int64))
 	// Bound sets a store's bounds. They apply from the next punctuation on.
 	Bound(store string, b Bounds)
 }

@@ -92,7 +92,7 @@ func (t *Task) closedWindows() (closed checkpoint.ClosedWindows) {
 	if !ok {
 		return t.committed.Closed
 	}
-	clocked.Closed(func(store string, end int64) {
+	clocked.Closed(t.committed.Closed.Of, func(store string, end int64) {
 		closed = append(closed, checkpoint.ClosedWindow{Store: checkpoint.SumOf(store), End: end})
 	})
 	return closed

@@ -93,6 +93,7 @@ func (m *machine) deploy(d Deploy, next Program) {
 	for id, was := range m.nodes {
 		if d.Actions[id] == Rebuild && was.Op != Absent {
 			owed[id] = was.owedBy(scratch.nodes[id])
+			scratch.nodes[id].closedEarlier = was.lastClosed()
 			if d.Lagging {
 				owed[id] = append(owed[id], was.afterLastResults(scratch.nodes[id], owed[id])...)
 			}
@@ -142,13 +143,22 @@ func (n *node) owedBy(rebuilt *node) (owed []Record) {
 		}
 	}
 	if w := n.Windows; w.OnClose && w.Kind == Hopping && w != rebuilt.Windows {
-		lastClosed := int64(noTime)
-		if time := n.eventTime(n.now) - n.Grace; time >= w.Size {
-			lastClosed = time - (time-w.Size)%w.Advance
-		}
-		owed = slices.DeleteFunc(slices.Clone(rebuilt.emitted), func(r Record) bool { return r.Window.End <= lastClosed })
+		owed = slices.DeleteFunc(slices.Clone(rebuilt.emitted), func(r Record) bool { return r.Window.End <= n.lastClosed() })
 	}
 	return owed
+}
+
+// lastClosed returns the end of the last hopping window that the step has closed in any program, or 0.
+func (n *node) lastClosed() int64 {
+	w := n.Windows
+	if w.Kind != Hopping {
+		return 0
+	}
+	time := n.eventTime(n.now) - n.Grace
+	if time < w.Size {
+		return n.closedEarlier
+	}
+	return max(n.closedEarlier, time-(time-w.Size)%w.Advance)
 }
 
 // afterLastResults returns a rebuilt node's final results that are later than all that n has emitted for their keys.

@@ -212,6 +212,8 @@ type node struct {
 	// pairs holds a stream join's matches. stale holds a To step's entry in [Outcome.Stale].
 	pairs []pair
 	stale map[string][]string
+	// closedEarlier is the end of the last window that this step had closed before it was rebuilt, or 0.
+	closedEarlier int64
 }
 
 // pair is a stream join's result, with the event times of its two records by port.

@@ -74,12 +74,20 @@ func (i *Instance) AddClock(n *graph.Node, time *int64) {
 }
 
 // Closed implements plan.Clocked.
-func (i *Instance) Closed(tell func(store string, end int64)) {
+//
+// Suppose that an operator has emitted ten-minute windows until 12:40, and a deploy switches it to hours. The last
+// closed hour ends at 12:00, but a rollback that resumed there would repeat four results. So Closed keeps reporting
+// 12:40 until the next hour closes.
+func (i *Instance) Closed(committed func(store string) int64, tell func(store string, end int64)) {
 	for _, n := range i.nodes.ordered {
 		if n.clock == nil {
 			continue
 		}
-		if end := n.Windows.LastEnd(*n.clock - n.Windows.GraceMS); end != plan.NoTime {
+		end := n.Windows.LastEnd(*n.clock - n.Windows.GraceMS)
+		if emitted := committed(n.Store.Name); n.Final() && n.Windows.LastEnd(emitted) == end {
+			end = emitted
+		}
+		if end != plan.NoTime {
 			tell(n.Store.Name, end)
 		}
 	}
