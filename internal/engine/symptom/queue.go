@@ -29,7 +29,7 @@ type history struct {
 	still         time.Duration // time since the last progress
 	trend         trend
 	behind        [len(scales)]bool
-	// hang is nil until a worker has been stuck in the task.
+	// hang is set when a worker gets stuck in the task, and cleared when the worker leaves the task.
 	hang *hang
 }
 
@@ -42,6 +42,10 @@ func (h *history) observe(q *queue, elapsed time.Duration) bool {
 	}
 	if q.others != 0 && q.others != h.others {
 		h.others = q.others
+		h.still = 0
+	}
+	if h.hang != nil && q.task.Trace == nil { // the call that hung has returned, although the task may not have reported yet
+		h.hang = nil
 		h.still = 0
 	}
 	return h.still >= q.patience

@@ -118,3 +118,19 @@ func TestHangIsTracedAgain(t *testing.T) {
 		}
 	}
 }
+
+func TestCommitAfterAHangIsNoNewStall(t *testing.T) {
+	hung := func() Trace { return Trace{plan.Location{Operator: "enrich"}, "stack"} }
+	p := &Process{Tasks: []Task{{Standing: &Standing{}, Trace: hung}}}
+	after := observer(p)
+	if got := after(DefaultPatience + time.Second); len(got) != 1 || got[0].Subject != "enrich" {
+		t.Fatalf("got %+v, want the hung operator", got)
+	}
+	p.Tasks[0].Trace = nil
+	if got := after(time.Second); len(got) != 0 {
+		t.Errorf("got %+v right after the call returned, want no stall", got)
+	}
+	if got := after(DefaultPatience); len(got) != 1 {
+		t.Errorf("got %+v, want a stall for a commit that never ends", got)
+	}
+}
