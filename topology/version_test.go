@@ -229,6 +229,13 @@ var obstacles = map[string]decisionCase{
 	}},
 	"a removed topic": {want: "refuse n", why: "removed or recreated topic gone", program: func(r release) { r.count(r.read("in")) },
 		past: func(m *deploy.Manifest) { m.Stores[0].FormerInputs = []string{"gone"} }},
+	"a foreign-key join's sides are swapped": {
+		want: "keep a, keep b, rebuild n, rebuild n-foreign-keys, rebuild n-origins, rebuild n-subscriptions",
+		program: func(r release) {
+			a := r.read("in").ToTable("a")
+			b := r.read("other").ToTable("b")
+			changed(r, a, b).JoinForeign("n", changed(r, b, a), func(v string) string { return v }, func(x, y string) string { return x + y })
+		}},
 	"another Disorder": {want: "refuse n", why: "Disorder", advice: "in a separate deploy", program: func(r release) {
 		hoursOf(r.read("unsorted", topology.Disorder(changed(r, time.Minute, advised(r, time.Hour, time.Minute)))), r.version)
 	}},

@@ -193,6 +193,11 @@ func (m *Manifest) formerInputs(o *ManifestOperator, old *Manifest) []string {
 	if was == nil || m.isReplaced(o.Store) {
 		return nil
 	}
+	// Swapping a foreign-key join's sides gives its helper stores other topics, but the join loses nothing. So only the store
+	// that holds the results counts, and it is always rebuilt together with its helpers.
+	if isHelper := o.Emits == prop.Changes; isHelper {
+		return nil
+	}
 	former := slices.Clone(was.FormerInputs)
 	before := find(old.Operators, was.Operator)
 	if before == nil || before.Store != was.Name { // the store was retired
