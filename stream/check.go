@@ -17,6 +17,7 @@ import (
 //   - topics that are missing or don't match the topology
 //   - incompatible output schemas
 //   - Permanent stores whose rows don't match the program's types
+//   - output topics that hold windows of another size
 //   - ports that are in use
 //   - a state directory or certificates that can't be opened
 //

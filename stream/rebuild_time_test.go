@@ -227,6 +227,18 @@ func TestResizedFinalWindowsNeedKeysWithAnEnd(t *testing.T) {
 	expectWindow(90*time.Minute, 100*time.Minute, "c")
 
 	r.expectPlan(program(time.Hour, r.rows, serde.Windowed(serde.String, time.Hour)), "will lack the results")
+
+	// The first topic keeps its size through deploys and resets, until it is emptied.
+	resized := program(30*time.Minute, r.rows, serde.Windowed(serde.String, 30*time.Minute))
+	r.refusal(resized, "delete and recreate")
+	must(admin.Reset(t.Context(), r.appConfig(), admin.ResetOptions{}))(t)
+	r.refusal(resized, "delete and recreate")
+	r.run(program(10*time.Minute, r.events, bounds))
+	if err := must(stream.New(resized, r.appConfig()))(t).Check(t.Context()); err == nil || !strings.Contains(err.Error(), "recreate") {
+		t.Errorf("the check before a reset returned %v, want a refusal", err)
+	}
+	r.recreate(r.rows)
+	r.run(resized)
 }
 
 // Windows close all the time, and a second aggregate needs each of them exactly once and in order.

@@ -81,9 +81,9 @@ type reset struct {
 	offsets  plantopic.Offsets
 	obsolete []client.Partition // partitions that have committed offsets and are about to be deleted
 	report   ResetReport
-	// planTopic is nil if the app has none. permanentTypes is the part of its contents that survives the reset, or nil.
+	// planTopic is nil if the app has none. lastingFormats is the part of its contents that survives the reset, or nil.
 	planTopic      *client.Topic
-	permanentTypes *deploy.Manifest
+	lastingFormats *deploy.Manifest
 }
 
 // prepare plans the reset and fills in the report, without changing anything.
@@ -95,7 +95,7 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	r.permanentTypes, err = plantopic.ReadPermanentTypes(ctx, r.client, r.cfg.AppID)
+	r.lastingFormats, err = plantopic.ReadLastingFormats(ctx, r.client, r.cfg.AppID)
 	if err != nil {
 		return err
 	}
@@ -405,20 +405,20 @@ func (r *reset) deleteState(ctx context.Context) error {
 	return offline.DeleteTopics(ctx, r.client, slices.DeleteFunc(slices.Clone(r.report.Deleted), isPlan)...)
 }
 
-// deletePlan deletes the plan topic. If the app has Permanent stores, a new plan topic keeps their types. If this
-// step is interrupted after the deletion, the reset is still complete, but the next start can't check those types.
+// deletePlan deletes the plan topic, and saves r.lastingFormats in a new one. If this step is interrupted after the
+// deletion, the reset is still complete, but the next start can't check those formats.
 func (r *reset) deletePlan(ctx context.Context) error {
 	if r.planTopic == nil {
 		return nil
 	}
-	if err := offline.DeleteTopics(ctx, r.client, r.planTopic.Name); err != nil || r.permanentTypes == nil {
+	if err := offline.DeleteTopics(ctx, r.client, r.planTopic.Name); err != nil || r.lastingFormats == nil {
 		return err
 	}
 	replicas := int16(len(r.planTopic.Partitions[0].Replicas))
 	if _, err := offline.CreateTopic(ctx, r.client, plantopic.Describe(r.cfg.AppID, replicas)); err != nil {
 		return err
 	}
-	return plantopic.WritePermanentTypes(ctx, r.client, r.permanentTypes, time.Now())
+	return plantopic.WriteLastingFormats(ctx, r.client, r.lastingFormats, time.Now())
 }
 
 // deleteOffsets deletes the app's consumer group and all its offsets. But some checkpoints say that an input must keep

@@ -3,7 +3,6 @@ package deploy
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -86,6 +85,7 @@ func (c *comparison) differences() []Difference {
 	c.entities()
 	c.staleOutputs()
 	c.correctedOutputs()
+	c.resizedOutputs()
 	c.redirectedSinks()
 	c.ignoredLoadFirst()
 	c.repartitions()
@@ -202,7 +202,7 @@ func (c *comparison) topics() {
 		c.told = append(c.told, now.Operator)
 		if was := c.old.topic(now); was != nil {
 			c.told = append(c.told, was.Operator)
-			c.topicKeys(*was, now)
+			c.changed(Safe, now.Operator, "", "topic "+now.Topic+": the serde of its keys", was.Key, now.Key, "")
 			c.changed(Safe, now.Operator, "", "topic "+now.Topic+": the serde of its values", was.Value, now.Value, "")
 			c.partitions(Safe, "topic "+now.Topic, "", was, &now, "")
 		} else {
@@ -233,33 +233,6 @@ func (c *comparison) resumesStream(t ManifestTopic) bool {
 	}
 	writer := find(c.new.Operators, t.Operator)
 	return writer != nil && !writer.WithHistory && len(c.new.tablesWrittenTo(writer)) == 0
-}
-
-// topicKeys compares a topic's key serdes. It refuses to change the window size in an output's keys, because
-// serde.Windowed encodes only a window's start. A reader would mistake an old result for 14:00 to 15:00 for a new one that
-// covers 14:00 to 14:01, and would get no decoding error.
-func (c *comparison) topicKeys(was, now ManifestTopic) {
-	oldSize, wasWindowed := windowSizeOf(was.Key)
-	newSize, isWindowed := windowSizeOf(now.Key)
-	if now.Role == "sink" && wasWindowed && isWindowed && oldSize != newSize {
-		c.add(Incompatible, now.Operator, "",
-			fmt.Sprintf("topic %s has keys without a window end, so its readers couldn't tell windows of %s from windows of %s", now.Topic, oldSize, newSize),
-			"write to a new topic; if you give it the key serde serde.Calendar, it can hold windows of any size")
-		return
-	}
-	c.changed(Safe, now.Operator, "", "topic "+now.Topic+": the serde of its keys", was.Key, now.Key, "")
-}
-
-// windowedSerdeName matches the name of a serde.Windowed, such as "windowed(string,1h0m0s)".
-var windowedSerdeName = regexp.MustCompile(`^windowed\(.*,([^,]+)\)$`)
-
-// windowSizeOf returns the window size in a serde's name. ok is true only for serde.Windowed.
-func windowSizeOf(serde string) (size string, ok bool) {
-	match := windowedSerdeName.FindStringSubmatch(serde)
-	if match == nil {
-		return "", false
-	}
-	return match[1], true
 }
 
 // operators compares the remaining operators, which have no durable state.

@@ -223,6 +223,7 @@ func (m *Manifest) addedBefore(o *ManifestOperator, old *Manifest) []*ManifestOp
 func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	m.retire(old, commits)
 	m.retireOutputs(old, commits)
+	m.WindowSizes = old.WindowSizes.with(m.WindowSizes)
 	for i := range m.Operators {
 		if s := find(m.Stores, m.Operators[i].Store); s != nil {
 			s.FormerInputs = m.formerInputs(&m.Operators[i], old)

@@ -60,6 +60,11 @@ func (m *Manifest) beginTogether(first *ManifestOperator) []*ManifestOperator {
 // doesn't depend on any records.
 func (d *Difference) Leftovers() []Place { return d.leftovers }
 
+// allRecordsOf returns leftovers that consist of every record in an operator's topic.
+func allRecordsOf(operator, topic string) []Place {
+	return []Place{{operator, topic, &ManifestStore{}}} // a non-nil store makes all records count, not just unread ones
+}
+
 // RetiredOutput is a topic or sink that an earlier plan wrote to.
 type RetiredOutput struct {
 	// Place identifies the output, in the form "topic NAME".
@@ -93,6 +98,7 @@ func (m *Manifest) retireOutputs(old *Manifest, commits Commits) {
 // hold their records, so it records them as retired.
 func (m *Manifest) Replace(later *Manifest) {
 	m.Renewed = PastSinks(m, nil).Union(PastSinks(later, nil))
+	m.WindowSizes = m.WindowSizes.with(later.WindowSizes)
 	saved := m.RetiredOutputs
 	m.retireOutputs(later, nil)
 	for i := range m.RetiredOutputs {
@@ -155,7 +161,7 @@ func (c *comparison) staleOutputs() {
 		}
 		d.Do = "stale rows could remain in the output: " + newOutputAdvice
 		if !isSink {
-			d.leftovers = []Place{{o.Name, topic, &ManifestStore{}}} // a non-nil store makes all records count, not just unread ones
+			d.leftovers = allRecordsOf(o.Name, topic)
 		}
 		c.found = append(c.found, d)
 	}

@@ -62,6 +62,8 @@ type Manifest struct {
 	RetiredRepartitions []ManifestTopic `json:"retired_repartitions,omitempty"`
 	// RetiredOutputs are the outputs of earlier plans that this plan lacks.
 	RetiredOutputs []RetiredOutput `json:"retired_outputs,omitempty"`
+	// WindowSizes covers the outputs of this plan and of all earlier ones, even from before a reset.
+	WindowSizes WindowSizes `json:"window_sizes,omitempty"`
 	// Renewed lists the sink topics that were deleted on purpose, as in a reset. Their targets are expected to hold
 	// records that are no longer in the cluster.
 	Renewed checkpoint.NameSet `json:"renewed,omitempty"`
@@ -248,6 +250,7 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 		s := &m.Stores[i]
 		s.Versions = versionsOf(m.walk([]string{s.Operator}, m.feeders))
 	}
+	m.WindowSizes = windowSizesOf(m.Topics)
 	m.sortOwn()
 	return m
 }

@@ -157,19 +157,19 @@ func (c typeComparison) version(role string, was, now plan.TypeVersion, current 
 	}
 }
 
-// PermanentTypes returns a manifest with only the Permanent stores that hold the user's types, including retired ones.
-// It returns nil if there are no such stores.
-func (m *Manifest) PermanentTypes() *Manifest {
+// LastingFormats returns the part of a manifest that describes data which survives a reset: the Permanent stores that
+// hold the user's types, including retired ones, and the outputs' window sizes. It returns nil if there are none.
+func (m *Manifest) LastingFormats() *Manifest {
 	stores := slices.DeleteFunc(slices.Concat(m.Stores, m.RetiredStores), func(s ManifestStore) bool { return !s.Permanent || len(s.Types) == 0 })
-	if len(stores) == 0 {
+	if len(stores) == 0 && len(m.WindowSizes) == 0 {
 		return nil
 	}
-	return &Manifest{Format: ManifestFormat, App: m.App, Stores: stores}
+	return &Manifest{Format: ManifestFormat, App: m.App, Stores: stores, WindowSizes: m.WindowSizes}
 }
 
-// UnreadablePermanentStores returns a refusal for each Permanent store whose rows the program would misread. stored is
-// from [Manifest.PermanentTypes], and may be nil.
-func (m *Manifest) UnreadablePermanentStores(stored *Manifest) []Difference {
+// FormatConflicts returns a refusal for each Permanent store whose rows the program would misread, and for each output
+// that holds windows of another size. stored is from [Manifest.LastingFormats], and may be nil.
+func (m *Manifest) FormatConflicts(stored *Manifest) []Difference {
 	if stored == nil {
 		return nil
 	}
@@ -184,5 +184,11 @@ func (m *Manifest) UnreadablePermanentStores(stored *Manifest) []Difference {
 		typeComparison{comparison: c, operator: now.Operator, topic: now.Changelog, prefix: prefix, takesNewFields: true}.
 			compare(previous[i].contents(), now.contents())
 	}
+	for i := range c.found {
+		if d := &c.found[i]; d.Class == Incompatible {
+			d.leftovers = allRecordsOf(d.Operator, d.Topics[0])
+		}
+	}
+	c.resizedOutputs()
 	return slices.DeleteFunc(c.found, func(d Difference) bool { return d.Class != Incompatible })
 }

@@ -81,12 +81,7 @@ func settleDifferences(ctx context.Context, c *client.Client, compared *deploy.C
 			return err
 		}
 	}
-	compared.Differences = slices.DeleteFunc(compared.Differences, func(d deploy.Difference) (harmless bool) {
-		if left := d.Leftovers(); left != nil && err == nil {
-			harmless, err = areEmpty(ctx, c, running.App, left)
-		}
-		return harmless
-	})
+	compared.Differences, err = withoutHarmless(ctx, c, running.App, compared.Differences)
 	if err != nil {
 		return err
 	}
@@ -96,6 +91,17 @@ func settleDifferences(ctx context.Context, c *client.Client, compared *deploy.C
 		}
 	}
 	return findLosses(ctx, c, running, compared.Differences, former)
+}
+
+// withoutHarmless removes the differences whose [deploy.Difference.Leftovers] are all empty.
+func withoutHarmless(ctx context.Context, c *client.Client, app string, all []deploy.Difference) (kept []deploy.Difference, err error) {
+	kept = slices.DeleteFunc(all, func(d deploy.Difference) (harmless bool) {
+		if left := d.Leftovers(); left != nil && err == nil {
+			harmless, err = areEmpty(ctx, c, app, left)
+		}
+		return harmless
+	})
+	return kept, err
 }
 
 // formerProgram says what a new program can expect from the processes of the old one.

@@ -99,32 +99,11 @@ func (m *Manager) Check(ctx context.Context) error {
 	if unreadable := program.UnreadableFeeds(); len(unreadable) > 0 {
 		return refusal(unreadable)
 	}
-	unreadable, err := m.unreadablePermanentStores(ctx, program)
-	if len(unreadable) > 0 {
-		return refusal(unreadable)
+	conflicts, err := plantopic.FormatConflicts(ctx, m.client, program)
+	if len(conflicts) > 0 {
+		return refusal(conflicts)
 	}
 	return err
-}
-
-// unreadablePermanentStores returns a refusal for each Permanent store whose rows the program would misread.
-func (m *Manager) unreadablePermanentStores(ctx context.Context, program *deploy.Manifest) (unreadable []deploy.Difference, err error) {
-	if program.PermanentTypes() == nil {
-		return nil, nil
-	}
-	stored, err := plantopic.ReadPermanentTypes(ctx, m.client, m.app)
-	if err != nil {
-		return nil, err
-	}
-	for _, d := range program.UnreadablePermanentStores(stored) {
-		found, err := m.client.Topics(ctx, d.Topics...)
-		if err != nil {
-			return nil, err
-		}
-		if len(found) > 0 { // if the topic was deleted, there are no rows to misread
-			unreadable = append(unreadable, d)
-		}
-	}
-	return unreadable, nil
 }
 
 // Manifest describes the durable state of the app.
@@ -321,11 +300,11 @@ func (m *Manager) comparePlans(ctx context.Context, old, program *deploy.Manifes
 		return nil, err
 	}
 	if !old.IsRecorded() { // the app may have been reset
-		unreadable, err := m.unreadablePermanentStores(ctx, program)
+		conflicts, err := plantopic.FormatConflicts(ctx, m.client, program)
 		if err != nil {
 			return nil, err
 		}
-		compared.Amend(unreadable)
+		compared.Amend(conflicts)
 	}
 	if compared.Rebuild == nil {
 		return compared, nil
@@ -365,10 +344,18 @@ func (m *Manager) withoutPlan(ctx context.Context, commits deploy.Commits, admit
 		return nil, err
 	}
 	isLost, err := m.hasOwnTopics(ctx)
-	if err != nil || !isLost {
-		return &deploy.Manifest{App: m.app}, err
+	if err != nil {
+		return nil, err
 	}
-	return m.Manifest(), m.checkNeverRebuilt(ctx, commits)
+	if isLost {
+		return m.Manifest(), m.checkNeverRebuilt(ctx, commits)
+	}
+	standIn := &deploy.Manifest{App: m.app}
+	beforeReset, err := plantopic.ReadLastingFormats(ctx, m.client, m.app)
+	if beforeReset != nil {
+		standIn.WindowSizes = beforeReset.WindowSizes
+	}
+	return standIn, err
 }
 
 // checkNeverRebuilt returns an error if the plan topic was lost after a rebuild. A rebuild replaces changelogs, and

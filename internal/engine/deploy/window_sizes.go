@@ -1,0 +1,56 @@
+package deploy
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+)
+
+// A serde.Windowed key encodes only the window's start. If one topic held windows of two sizes, a reader would mistake an old
+// result for 14:00 to 15:00 for a new one that covers 14:00 to 14:01, and would get no decoding error. So an app remembers
+// the size for every topic that it has ever written, and only an empty topic can change its size.
+
+// WindowSizes maps each output topic with serde.Windowed keys to its window size, such as "1h0m0s".
+type WindowSizes map[string]string
+
+// windowedSerdeName matches the name of a serde.Windowed, such as "windowed(string,1h0m0s)".
+var windowedSerdeName = regexp.MustCompile(`^windowed\(.*,([^,]+)\)$`)
+
+// windowSizesOf returns the window sizes of the outputs among some topics, or nil if there are none.
+func windowSizesOf(topics []ManifestTopic) (sizes WindowSizes) {
+	for _, t := range topics {
+		if match := windowedSerdeName.FindStringSubmatch(t.Key); match != nil && t.Role == "sink" {
+			sizes = sizes.with(WindowSizes{t.Topic: match[1]})
+		}
+	}
+	return sizes
+}
+
+// with merges two maps without modifying them. If a topic is in both, the newer size wins.
+func (s WindowSizes) with(newer WindowSizes) WindowSizes {
+	if len(s) == 0 {
+		return newer
+	}
+	merged := maps.Clone(s)
+	maps.Copy(merged, newer)
+	return merged
+}
+
+// resizedOutputs refuses to write windows to a topic that holds windows of another size.
+func (c *comparison) resizedOutputs() {
+	for _, t := range c.new.Topics {
+		oldSize, wasWindowed := c.old.WindowSizes[t.Topic]
+		newSize, isWindowed := c.new.WindowSizes[t.Topic]
+		if t.Role != "sink" || !wasWindowed || !isWindowed || oldSize == newSize {
+			continue
+		}
+		c.found = append(c.found, Difference{
+			Class:    Incompatible,
+			Operator: t.Operator,
+			What: fmt.Sprintf("topic %s has keys without a window end, so its readers couldn't tell windows of %s from windows of %s",
+				t.Topic, oldSize, newSize),
+			Do:        "write to a new topic, or delete and recreate this one; with serde.Calendar keys, it will accept any window size",
+			leftovers: allRecordsOf(t.Operator, t.Topic),
+		})
+	}
+}
