@@ -133,7 +133,12 @@ func (s *session) loadApp(ctx context.Context, ports *status.Lease, now *snapsho
 	if errors.Is(facts.GroupErr, client.ErrNotAuthorized) {
 		return nil, facts.GroupErr
 	}
-	return s.newApp(ctx, facts, g.Lag)
+	lag := g.Lag
+	isStopped := facts.GroupErr == nil && len(facts.Processes) == 0
+	if isStopped && lag != nil {
+		lag = &facts.Backlog // the group's lag would include inputs that the app no longer reads
+	}
+	return s.newApp(ctx, facts, lag)
 }
 
 // newApp builds an app from facts, leaving out anything that the visitor may not see. lag is the group's lag, or nil
