@@ -362,4 +362,13 @@ func TestPermanentTypesSurviveResets(t *testing.T) {
 		r.refusal(renamed(permanent), "topology.Migrate(2")
 	}
 	r.run(renamed(permanent, topology.Migrate(2, func(old before) after { return after{old.Item} })))
+
+	// The type is still known after a version that lacks the store.
+	must(admin.Reset(t.Context(), cfg, admin.ResetOptions{}))(t)
+	r.run(planOf(t, func(from func(string) texts) { from(r.in).ToTable("other") }))
+	r.refusal(planOf(t, func(from func(string) texts) {
+		in := from(r.in)
+		in.ToTable("other")
+		in.MapValues(func(v string) before { return before{v} }).ToTable("latest", permanent)
+	}), `store "latest"`)
 }

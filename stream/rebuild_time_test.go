@@ -209,6 +209,7 @@ func TestResizedFinalWindowsNeedKeysWithAnEnd(t *testing.T) {
 	r.produce(r.in, row("k", "a", minute(1)), row("k", "b", minute(61)))
 	r.run(program(time.Hour, r.rows, serde.Windowed(serde.String, time.Hour)))
 	r.refusal(program(30*time.Minute, r.rows, serde.Windowed(serde.String, 30*time.Minute)), "write to a new topic")
+	r.refusal(program(30*time.Minute, r.rows, serde.Calendar(serde.String)), "write to a new topic")
 
 	// Follow the advice. The new topic then accepts another size too.
 	bounds := serde.Calendar(serde.String)

@@ -193,8 +193,8 @@ func (m *Manifest) formerInputs(o *ManifestOperator, old *Manifest) []string {
 	if was == nil || m.isReplaced(o.Store) {
 		return nil
 	}
-	// Swapping a foreign-key join's sides gives its helper stores other topics, but the join loses nothing. So only the store
-	// that holds the results counts, and it is always rebuilt together with its helpers.
+	// Foreign-key joins and regrouped tables have helper stores, which are always rebuilt together with the result store. Only
+	// the result store's topics count: swapping a join's sides gives a helper another topic, but the join loses nothing.
 	if isHelper := o.Emits == prop.Changes; isHelper {
 		return nil
 	}

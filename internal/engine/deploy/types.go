@@ -173,6 +173,12 @@ func (m *Manifest) FormatConflicts(stored *Manifest) []Difference {
 	if stored == nil {
 		return nil
 	}
+	outputs := &comparison{old: stored, new: m}
+	outputs.resizedOutputs()
+	return append(m.unreadablePermanentStores(stored), outputs.found...)
+}
+
+func (m *Manifest) unreadablePermanentStores(stored *Manifest) (unreadable []Difference) {
 	c := &comparison{old: stored, new: m}
 	previous := stored.Stores
 	for _, now := range m.Stores {
@@ -184,11 +190,27 @@ func (m *Manifest) FormatConflicts(stored *Manifest) []Difference {
 		typeComparison{comparison: c, operator: now.Operator, topic: now.Changelog, prefix: prefix, takesNewFields: true}.
 			compare(previous[i].contents(), now.contents())
 	}
-	for i := range c.found {
-		if d := &c.found[i]; d.Class == Incompatible {
+	for _, d := range c.found {
+		if d.Class == Incompatible {
 			d.leftovers = allRecordsOf(d.Operator, d.Topics[0])
+			unreadable = append(unreadable, d)
 		}
 	}
-	c.resizedOutputs()
-	return slices.DeleteFunc(c.found, func(d Difference) bool { return d.Class != Incompatible })
+	return unreadable
+}
+
+// FirstPredecessor returns the argument for [Manifest.Succeed] if an app has no plan yet. It passes on the formats that a
+// reset has saved, so that a later deploy can check the stores and outputs that m doesn't use. saved may be nil.
+func (m *Manifest) FirstPredecessor(saved *Manifest) *Manifest {
+	predecessor := &Manifest{App: m.App}
+	if saved == nil {
+		return predecessor
+	}
+	predecessor.WindowSizes = saved.WindowSizes
+	for _, s := range saved.Stores {
+		if find(m.Stores, s.Name) == nil && !m.Uses(s.Changelog) {
+			predecessor.RetiredStores = append(predecessor.RetiredStores, s)
+		}
+	}
+	return predecessor
 }

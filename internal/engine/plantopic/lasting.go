@@ -9,7 +9,7 @@ import (
 )
 
 // A reset deletes an app's manifest, but keeps the records in its Permanent stores and outputs. The next program must
-// match those records, so the reset saves their formats in the new plan topic.
+// match those records, so the reset recreates the plan topic and saves their formats there.
 
 func lastingKey(app string) string { return app + "/formats" }
 
@@ -38,7 +38,7 @@ func ReadLastingFormats(ctx context.Context, c *client.Client, app string) (*dep
 // FormatConflicts returns the refusals that even a reset wouldn't resolve, see [deploy.Manifest.FormatConflicts]. A topic
 // that is empty or deleted causes no conflict.
 func FormatConflicts(ctx context.Context, c *client.Client, program *deploy.Manifest) ([]deploy.Difference, error) {
-	if program.LastingFormats() == nil {
+	if program.LastingFormats() == nil { // nothing can conflict, so skip the requests
 		return nil, nil
 	}
 	stored, err := ReadLastingFormats(ctx, c, program.App)

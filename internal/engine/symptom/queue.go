@@ -44,7 +44,8 @@ func (h *history) observe(q *queue, elapsed time.Duration) bool {
 		h.others = q.others
 		h.still = 0
 	}
-	if h.hang != nil && q.task.Trace == nil { // the call that hung has returned, although the task may not have reported yet
+	hungCallReturned := h.hang != nil && q.task.Trace == nil // a task has a Trace function only while it runs
+	if hungCallReturned {
 		h.hang = nil
 		h.still = 0
 	}

@@ -343,19 +343,15 @@ func (m *Manager) withoutPlan(ctx context.Context, commits deploy.Commits, admit
 	if err := v.take(compared); err != nil {
 		return nil, err
 	}
-	isLost, err := m.hasOwnTopics(ctx)
+	planIsLost, err := m.hasOwnTopics(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if isLost {
+	if planIsLost {
 		return m.Manifest(), m.checkNeverRebuilt(ctx, commits)
 	}
-	standIn := &deploy.Manifest{App: m.app}
-	beforeReset, err := plantopic.ReadLastingFormats(ctx, m.client, m.app)
-	if beforeReset != nil {
-		standIn.WindowSizes = beforeReset.WindowSizes
-	}
-	return standIn, err
+	saved, err := plantopic.ReadLastingFormats(ctx, m.client, m.app)
+	return v.manifest.FirstPredecessor(saved), err
 }
 
 // checkNeverRebuilt returns an error if the plan topic was lost after a rebuild. A rebuild replaces changelogs, and
@@ -382,7 +378,7 @@ func (m *Manager) statelessPredecessor(ctx context.Context, commits deploy.Commi
 	if !m.Manifest().Durable() || !slices.ContainsFunc(read, commits.HasRead) {
 		return nil, nil
 	}
-	if isLost, err := m.hasOwnTopics(ctx); err != nil || isLost {
+	if planIsLost, err := m.hasOwnTopics(ctx); err != nil || planIsLost {
 		return nil, err
 	}
 	return &deploy.Manifest{App: m.app}, nil
