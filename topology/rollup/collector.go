@@ -112,8 +112,8 @@ type group struct {
 	cells cells
 	// hold is nil unless the group waits for one of its series.
 	hold *hold
-	// roundEndClock is the Clock at which one of the group's series first delivered a second sample after the rollup
-	// started, or 0. See first_window.go.
+	// roundEndClock is the Clock at which the group's first round of scrapes ended, or 0 until then. The round ends as
+	// soon as any series delivers its second sample. See first_window.go.
 	roundEndClock int64
 	labels        metric.Labels
 	members       int

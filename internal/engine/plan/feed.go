@@ -18,7 +18,7 @@ type Feed struct {
 	Table bool
 	// Retention is how long a stream's topic keeps processed records, counted from their arrival.
 	Retention time.Duration
-	// Source is the user's source, for its optional interfaces.
+	// Source is the user's original value. It is kept so that callers can check which optional interfaces it implements.
 	Source any
 	// Read calls the source's Read method, and encodes the records.
 	Read func(ctx context.Context, from []byte, out source.Output[[]byte, []byte]) error

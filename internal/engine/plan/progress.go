@@ -35,9 +35,10 @@ type Progress struct {
 
 // InputProgress is the [Progress] of one source. Due, Needed, Ends and Idle are indexed by partition.
 type InputProgress struct {
-	// Due and Needed let a task process records in order without waiting for a watermark. Once the task has read all of
-	// its ordered sources up to the offsets in Needed, it has every record that could precede those below the offsets in
-	// Due. This guarantee is called a proof of order. Both are nil until the first proof is complete.
+	// Due and Needed are offsets that let a task process records in order without waiting for a watermark. Suppose that
+	// Due is 100 and Needed is 130. Then no record from offset 130 on has to be processed before one of the first 100. So
+	// once the task has read each of its ordered sources up to Needed, it can sort and process the records below Due.
+	// This guarantee is called a proof of order. Both are nil until the first proof is complete.
 	Due, Needed []int64
 	// ValidBefore restricts the guarantee of Due and Needed to records before this event time, because a rebuild has
 	// postponed later records upstream. It is 0 if there is no such limit.

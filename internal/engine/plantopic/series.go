@@ -46,8 +46,8 @@ type seriesBase struct {
 type Commits struct {
 	// Tasks has each task's partitions. They are reread together, because their checkpoints describe one state.
 	Tasks [][]client.Partition
-	// Announced has the latest announced checkpoint.Task.Commits for some partitions. Kafka confirms a transaction before its
-	// offsets are visible, so the series rereads a partition until it has seen that commit.
+	// Announced holds the commit count that each partition's task has last reported, if it has reported any. Kafka confirms
+	// a transaction before its offsets are visible, so the series rereads a partition until its checkpoint has that count.
 	Announced map[client.Partition]int64
 }
 

@@ -118,9 +118,11 @@ func (d idleness) revoke(promised []plan.Watermark, sub writingSub) {
 	}
 }
 
-// idleWriters reports which of a topic's writers are idle. A writer is idle if its partition of every upstream source is idle.
-// It must also have committed the time that other partitions have reached, and its upstream watermark, because either one
-// can still close its windows and fire its timers.
+// idleWriters reports which of the tasks that write a topic are idle. A task is idle if, for every upstream source:
+//
+//   - its partition is idle, and
+//   - its checkpoint has caught up with the other partitions' event time and with the upstream watermark. Until then, the
+//     task may still close windows and fire timers, even without new records.
 func (d idleness) idleWriters(w *written, writers int) []bool {
 	idle := slices.Repeat([]bool{true}, writers)
 	for _, source := range w.feeds {

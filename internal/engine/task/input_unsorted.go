@@ -165,12 +165,14 @@ func (in *sortingInput) readAhead() (input, error) {
 	return in, nil
 }
 
-// keepPromise is called before a record is read. It tracks lastPromise, or applies it if the record is read again.
+// keepPromise makes a record get the same turn after a crash as before. It is called before each record is read.
 //
-// With a bound of 3, a record at time 20 raises the promise to 17, and a following record at time 15 gets turn 17. If
-// compaction then removes the first record, a recovery would give the second one turn 15, and could mistake it for
-// processed. The last promise is enough to prevent that, because the input reads on only after it has released all
-// records with earlier turns.
+// A promise is the lowest turn that later records can get. With a Disorder of 3, a record at time 20 raises the promise
+// to 17, so a following record at time 15 gets turn 17. If compaction then removes the first record, a recovery would
+// give the second one turn 15, and could mistake it for processed. So keepPromise notes the offset at which the promise
+// last rose, and restores the promise when a recovery reaches that offset.
+//
+// Earlier promises don't need to be noted. The input releases all records below a promise before it reads any further.
 func (in *sortingInput) keepPromise(offset int64) {
 	if in.time.Promise > in.lastPromise.Time {
 		in.lastPromise = checkpoint.PromiseFrom{Offset: offset, Time: in.time.Promise}

@@ -114,7 +114,7 @@ func (r *rescale) deleteCopies(ctx context.Context, s *store) error {
 	return nil
 }
 
-// deleteMoved writes a tombstone to the parents for each row that another task has taken over.
+// deleteMoved writes a tombstone for each row that another task has taken over, in the row's old changelog partition.
 func (r *rescale) deleteMoved(ctx context.Context, s *store) error {
 	return r.eachRow(ctx, s, func(parent int32, record *plan.Record, owner plan.Owner) error {
 		if record.Value == nil || r.heir(s.From, parent, owner.Key) == parent {

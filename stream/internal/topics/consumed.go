@@ -13,7 +13,7 @@ import (
 // consumedTimeout limits one attempt to mark inputs as consumed, so that an unreachable cluster doesn't delay a stop for long.
 const consumedTimeout = 5 * time.Second
 
-// consumed collects the inputs in which this process has committed offsets. It is safe for concurrent use.
+// consumed collects the inputs for which this process has committed offsets. It is safe for concurrent use.
 type consumed struct {
 	changed chan struct{}
 

@@ -131,7 +131,8 @@ type Node struct {
 	Punctuates bool
 	// Sorts is set if the program asked for record order to be preserved, even across downstream repartitions.
 	Sorts bool
-	// SkipsUpdates is set if a table's updates go only to a topic or sink that needs just the latest update for each key.
+	// SkipsUpdates is set if a table may leave out a key's intermediate updates, because they would only go to a topic or
+	// sink that needs just the latest one.
 	SkipsUpdates bool
 	// Encodes is set if the node has serdes for its results, so that a pass can insert a topic after it. TopicDeadLetter
 	// is the dead-letter topic for the inserted node.

@@ -49,8 +49,8 @@ type Instance struct {
 	topics []string
 	// entries indexes all inlets by name, including timer inlets. Typical names are "join", "join/1" and "expire/due".
 	entries map[string]entry
-	// standIns maps a *Record[K, V] that can't be encoded to a function that encodes a substitute for its dead letter.
-	// See [StandIn].
+	// standIns has an entry for each *Record[K, V] that can't be encoded. If the record fails, the function provides
+	// the contents of its dead letter. See [StandIn].
 	standIns   map[any]func() encodedInput
 	afterFlush []func() error
 	// earlyLookups tracks the lookups that found a table still empty, by the table's node ID.
