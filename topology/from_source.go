@@ -35,12 +35,15 @@ func (t *Topology) FromSource[K, V any](name string, src source.Source[K, V], op
 }
 
 // TableFromSource reads a table from another system, and keeps it in a store with the given name. It works like
-// [Topology.FromSource] followed by [Stream.ToTable], except that the source's topic is compacted.
+// [Topology.FromSource] followed by [Stream.ToTable], except that the source's topic is compacted. [Version] applies to
+// the table's store, and all other options apply to the source.
 //
 // The source's initial snapshot is processed before all other input. For example, last year's orders will be joined
 // with the customers that you import today.
 func (t *Topology) TableFromSource[K, V any](name string, src source.Source[K, V], opts ...FromSourceOption) *Table[K, V] {
-	return fromSource(t, plan.Feed{Name: name, Table: true}, src, collect(opts)).ToTable(name)
+	o := collect(opts)
+	version := o.takeVersion()
+	return fromSource(t, plan.Feed{Name: name, Table: true}, src, o).ToTable(name, version)
 }
 
 //go:noinline

@@ -68,6 +68,13 @@ func Version(number int) VersionOption { return option(func(o *options) { o.vers
 // The backfill happens while the previous program is still running. If you abandon the deploy, delete the topic.
 func WithHistory() Option { return option(func(o *options) { o.withHistory = true }) }
 
+// takeVersion removes [Version] from the options, and returns it for use on another operator.
+func (o *options) takeVersion() option {
+	version, past := o.version, o.versionPast
+	o.version, o.versionPast = nil, plan.Exactly
+	return func(other *options) { other.version, other.versionPast = version, past }
+}
+
 // setVersion applies [Version] and [WithHistory] to a node.
 func (t *Topology) setVersion(n *graph.Node, o *options) {
 	n.WithHistory = o.withHistory

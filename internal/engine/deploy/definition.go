@@ -79,6 +79,9 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 
 // migrateAdvice shows the line of code that keeps a store's state, or is "" if the store's values can't be migrated.
 func (s *ManifestStore) migrateAdvice() string {
+	if isHelper := s.Suffix != ""; isHelper {
+		return ""
+	}
 	for _, t := range s.Types {
 		if !t.Key {
 			return fmt.Sprintf("to keep the state, add topology.Migrate(%d, func(old Previous) Current {...})", t.Current().Number+1)
@@ -113,14 +116,15 @@ func (c *comparison) inputs(was, now *ManifestStore) {
 		switch {
 		case areTables && !slices.Equal(a.tables, b.tables):
 			redefined(fmt.Sprintf("%s used to be the rows of %s, but is now %s", part, listOf("store", a.tables), listOf("store", b.tables)),
-				"if a table was renamed, give it Formerly")
+				"if a table was renamed, undo that or give it Formerly")
 		case areTables && a.rows != b.rows && len(c.new.derivedFrom(o)) > 0:
 			redefined(fmt.Sprintf("%s used to be the rows of %s, but is now %s", part, a.rows, b.rows), "")
 		case areTables: // changes are reported for the upstream tables themselves
 		case topicsDiffer && !isVouchedFor:
 			redefined(from, was.migrateAdvice())
 		case keysDiffer && !isVouchedFor:
-			redefined(fmt.Sprintf("it holds %s, but would now receive %s", a.keys, b.keys), "if a GroupBy was renamed, give it Formerly; "+was.migrateAdvice())
+			redefined(fmt.Sprintf("it holds %s, but would now receive %s", a.keys, b.keys),
+				clauses("if a GroupBy was renamed, give it Formerly", was.migrateAdvice()))
 		case !slices.Equal(a.topics, b.topics):
 			c.add(Safe, now.Operator, "", from, "")
 		}

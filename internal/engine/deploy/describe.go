@@ -194,18 +194,36 @@ func (c *comparison) waysOut(d *Decision, o *ManifestOperator) string {
 			keep = clauses("to apply the change only to new records, keep the deployed versions", c.upstreamAdvice(was, now))
 		}
 	}
+	version, operator := c.versionToAdd(o)
 	if d.obstacle.isLoss {
-		retained = fmt.Sprintf("to rebuild it from the retained records and the current table rows, add topology.Version(%d).FromRetained() to %q", c.nextVersion(o), o.Name)
+		retained = fmt.Sprintf("to rebuild it from the retained records and the current table rows, add topology.Version(%d).FromRetained() to %q", version, operator)
 	}
 	switch {
 	case !c.areReplaceable(c.new.beginTogether(o)), o.Holds == prop.HoldsSamples:
 		fromNow = "undo the change, or add the new operator under another name"
 	case c.new.canBeFilled(o):
-		fromNow = fmt.Sprintf("to empty it and its outputs, and refill them from the current rows, add topology.Version(%d).FromNow() to %q", c.nextVersion(o), o.Name)
+		fromNow = fmt.Sprintf("to empty it and its outputs, and refill them from the current rows, add topology.Version(%d).FromNow() to %q", version, operator)
 	default:
-		fromNow = fmt.Sprintf("to start from now with an empty store, add topology.Version(%d).FromNow() to %q", c.nextVersion(o), o.Name)
+		fromNow = fmt.Sprintf("to start from now with an empty store, add topology.Version(%d).FromNow() to %q", version, operator)
 	}
 	return clauses(d.obstacle.remedy, keep, retained, fromNow)
+}
+
+// versionToAdd returns the version that makes FromNow or FromRetained apply to o's store, and the operator that needs it.
+// A foreign-key join compiles to several operators, but the user knows only one name and declares only one version.
+func (c *comparison) versionToAdd(o *ManifestOperator) (version int, operator string) {
+	declared := find(c.new.Stores, o.Store).durableName()
+	for _, part := range c.new.storeOperators() {
+		store := find(c.new.Stores, part.Store)
+		if store.durableName() != declared {
+			continue
+		}
+		version = max(version, c.nextVersion(part))
+		if store.Suffix == "" {
+			operator = part.Name
+		}
+	}
+	return version, operator
 }
 
 // upstreamAdvice says how to keep a store although a version upstream has changed, or is "" if that isn't the case.
