@@ -45,6 +45,7 @@ type ResetOptions struct {
 //   - A store shares an input with a Permanent store. That input keeps its offsets, so the store can't be recomputed.
 //   - A Permanent store could miss or repeat records, because some are still on their way to it, or because another
 //     program has changed its input's offsets.
+//   - A store includes records from an input that an earlier deploy has removed.
 //   - Results depend on records that retention or compaction has removed. Windowed operators are an exception: if an
 //     input has lost its oldest records, they skip the windows that may be incomplete.
 //

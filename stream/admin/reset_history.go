@@ -41,6 +41,9 @@ func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic
 			r.report.Inexact = append(r.report.Inexact, describeGaps(gaps))
 		}
 	}
+	if gaps := r.manifest.GapsFromRemovedInputs(); len(gaps) > 0 {
+		r.report.Inexact = append(r.report.Inexact, describeGaps(gaps))
+	}
 	return ctx.Err()
 }
 
@@ -65,7 +68,7 @@ func (r *reset) isIntact(ctx context.Context, topic *client.Topic, committed pla
 	return true
 }
 
-// describeGaps explains which stores and outputs are affected by one topic's missing records.
+// describeGaps explains which stores and outputs are affected by missing records.
 func describeGaps(gaps []deploy.Gap) string {
 	var reasons, places []string
 	for _, gap := range gaps {
@@ -79,7 +82,7 @@ func describeGaps(gaps []deploy.Gap) string {
 		}
 	}
 	return fmt.Sprintf("%s, so %s can't be recomputed exactly, and wrong results may replace correct ones",
-		strings.Join(reasons, " and "), strings.Join(places, ", "))
+		strings.Join(reasons, " and "), strings.Join(slices.Compact(places), ", "))
 }
 
 // lostUntil returns the time, in Unix milliseconds, up to which records may be missing when a partition is reread

@@ -21,8 +21,8 @@ type ResetReport struct {
 	// Outputs lists the destinations that will receive duplicate results, such as "topic totals" and "sink orders". If
 	// the app hasn't run since its last reset, its outputs are unknown, and the only entry is "all of its outputs".
 	Outputs []string `json:"outputs,omitempty"`
-	// Inexact explains which stores and outputs can't be recomputed exactly, with one sentence per input that has lost
-	// records.
+	// Inexact explains which stores and outputs can't be recomputed exactly, because an input has lost records or
+	// was removed.
 	Inexact []string `json:"inexact,omitempty"`
 	// Sources names the app's sources. They keep their records and positions.
 	Sources []string `json:"sources,omitempty"`

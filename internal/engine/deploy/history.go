@@ -59,6 +59,20 @@ func (m *Manifest) Gaps(losses map[string]Loss) (gaps []Gap) {
 	return gaps
 }
 
+// GapsFromRemovedInputs returns the stores that still include records from a topic that no longer feeds them.
+// Recomputing such a store would lose those records.
+func (m *Manifest) GapsFromRemovedInputs() (gaps []Gap) {
+	for _, o := range m.storeOperators() {
+		store := find(m.Stores, o.Store)
+		for _, topic := range store.FormerInputs {
+			if !store.Permanent && !slices.Contains(m.inputsFeeding(o), topic) {
+				gaps = append(gaps, Gap{o.Name, o.Store, topic, "the state includes records from the removed input " + topic})
+			}
+		}
+	}
+	return gaps
+}
+
 // GetsRecordsOf reports whether the records of one of the topics reach an operator. Looking up a table doesn't count.
 func (m *Manifest) GetsRecordsOf(operator string, topics []string) bool {
 	o := find(m.Operators, operator)

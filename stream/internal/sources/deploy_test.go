@@ -103,6 +103,38 @@ func TestRenamingASourceToReadACorrectedFile(t *testing.T) {
 	replaced.Dropped("sales-2")
 	c.must(c.runToEnd(replaced))
 	c.want(c.rows(), "{1}{2}{3}")
+
+	// A reset would lose the dropped source's share of the state.
+	_, err := admin.Reset(t.Context(), c.config, admin.ResetOptions{})
+	c.wantError(err, "the removed input shop-sales-2-source")
+	c.command(replaced, "--reset", "--accept-lost-records")
+	c.want(c.rows(), "{3}")
+}
+
+func TestReplacingATableSourceInAJoin(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	sales := newSalesFile(t, "1,S")
+	joined := func(name string, sizes salesFile, opts ...topology.FromSourceOption) *topology.Topology {
+		top := topology.New()
+		if name != "sizes" {
+			top.Dropped("sizes")
+		}
+		right := top.TableFromSource(name, salesIn[sale](sizes), opts...)
+		top.TableFromSource("sales", salesIn[sale](sales)).
+			JoinForeign("joined", right, func(sale) string { return "shop" }, func(a, b sale) string { return show(a) + show(b) }).To(out)
+		return top
+	}
+	c.must(c.runToEnd(joined("sizes", newSalesFile(t, "2,S"))))
+	c.want(c.rows(), "{1}{2}")
+
+	replacement := newSalesFile(t, "3,S")
+	advice := c.wantRefusal(joined("new-sizes", replacement), `add topology.Version(1).FromNow() to "new-sizes"`)
+	if strings.Contains(advice, `to "joined.subscribers"`) {
+		t.Errorf("the advice names an internal operator:\n%s", advice)
+	}
+	c.must(c.runToEnd(joined("new-sizes", replacement, topology.Version(1).FromNow())))
+	c.want(c.rows(), "{1}{3}")
 }
 
 func TestReplacedSourceSkipsTheWindowThatBothSourcesShare(t *testing.T) {
