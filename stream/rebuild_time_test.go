@@ -231,11 +231,11 @@ func TestResizedFinalWindowsNeedKeysWithAnEnd(t *testing.T) {
 
 	// The first topic keeps its size through deploys and resets, until it is emptied.
 	resized := program(30*time.Minute, r.rows, serde.Windowed(serde.String, 30*time.Minute))
-	r.refusal(resized, "delete and recreate")
+	r.refusal(resized, "holds keys")
 	must(admin.Reset(t.Context(), r.appConfig(), admin.ResetOptions{}))(t)
-	r.refusal(resized, "delete and recreate")
+	r.refusal(resized, "holds keys")
 	r.run(program(10*time.Minute, r.events, bounds))
-	if err := must(stream.New(resized, r.appConfig()))(t).Check(t.Context()); err == nil || !strings.Contains(err.Error(), "recreate") {
+	if err := must(stream.New(resized, r.appConfig()))(t).Check(t.Context()); err == nil || !strings.Contains(err.Error(), "holds keys") {
 		t.Errorf("the check before a reset returned %v, want a refusal", err)
 	}
 	r.recreate(r.rows)

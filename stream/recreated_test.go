@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -391,4 +393,28 @@ func TestStateDirectoryOfAnother(t *testing.T) {
 		}
 		app.stopped()
 	}
+}
+
+func TestRecreatedTableOutputIsReported(t *testing.T) {
+	r := newRebuilding(t)
+	isReported := func(version int) bool {
+		var log strings.Builder
+		program := planOf(t, func(from func(string) texts) {
+			from(r.in).ToTable("latest").To(textTopic(r.rows), topology.Version(version))
+		})
+		r.finish(r.start(program, func(cfg *stream.Config) { cfg.Logger = zerolog.New(zerolog.SyncWriter(&log)) }))
+		return strings.Contains(log.String(), "pass a higher topology.Version")
+	}
+	r.produce(r.in, row("k", "a", 1))
+	if isReported(1) {
+		t.Error("the first start warns")
+	}
+	r.recreate(r.rows)
+	if !isReported(1) {
+		t.Error("the start after the recreation doesn't warn")
+	}
+	if isReported(2) {
+		t.Error("the start that follows the advice warns")
+	}
+	r.expect(r.rows, "k=a")
 }

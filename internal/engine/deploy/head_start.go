@@ -75,7 +75,7 @@ func (h HeadStart) aheadOf(commits Commits) map[string][]int64 {
 func (m *Manifest) remainingHeadStart(old *Manifest, commits Commits) map[string][]int64 {
 	ahead := old.HeadStart.aheadOf(commits)
 	for topic := range ahead {
-		if m.isRecreated(topic, old) {
+		if m.isRecreated(topic, "source", old) {
 			delete(ahead, topic)
 		}
 	}

@@ -111,7 +111,7 @@ type ManifestTopic struct {
 	Combined bool   `json:"combined,omitempty"`
 	// Types are the user's types in the records of an internal topic or a feed's topic.
 	Types []plan.StoredType `json:"types,omitempty"`
-	// ID is an input topic's ID, or "" if unknown. It changes when the topic is recreated. Compare ignores it.
+	// ID is an input's or output's ID, or "" if unknown. It changes when the topic is recreated. Compare ignores it.
 	ID string `json:"id,omitempty"`
 	// EverCompacted is set if an input topic was compacted at any of the app's starts. Turning compaction off doesn't bring
 	// the removed records back.

@@ -205,7 +205,7 @@ func (m *Manifest) formerInputs(o *ManifestOperator, old *Manifest) []string {
 	}
 	present := m.inputsFeeding(o)
 	for _, topic := range old.inputsFeeding(before) {
-		if !slices.Contains(present, topic) || m.isRecreated(topic, old) {
+		if !slices.Contains(present, topic) || m.isRecreated(topic, "source", old) {
 			former = append(former, topic)
 		}
 	}
@@ -213,11 +213,11 @@ func (m *Manifest) formerInputs(o *ManifestOperator, old *Manifest) []string {
 	return slices.Compact(former)
 }
 
-// isRecreated reports whether an input is known to have a different ID than in an earlier manifest.
-func (m *Manifest) isRecreated(topic string, old *Manifest) bool {
-	input := ManifestTopic{Topic: topic, Role: "source"}
-	was := cmp.Or(old.topic(input), &input).ID
-	now := cmp.Or(m.topic(input), &input).ID
+// isRecreated reports whether a topic is known to have a different ID than in an earlier manifest.
+func (m *Manifest) isRecreated(topic, role string, old *Manifest) bool {
+	t := ManifestTopic{Topic: topic, Role: role}
+	was := cmp.Or(old.topic(t), &t).ID
+	now := cmp.Or(m.topic(t), &t).ID
 	return was != "" && now != "" && was != now
 }
 

@@ -188,8 +188,11 @@ func (c *comparison) correctedOutputs() {
 			output := c.new.describeOutputs([]*ManifestOperator{sink})
 			switch why := c.whyNotCorrectable(table, sink, previous); {
 			case why != "":
-				c.add(Incompatible, sink.Name, "", fmt.Sprintf("%s has results of store %q that can't be corrected, because %s", output, table.Store, why),
-					newOutputAdvice)
+				do := newOutputAdvice
+				if table.Past == prop.InWindows && sink.Calls == prop.NoCalls {
+					do += "; to fill the new topic with past windows too, add topology.WithHistory()"
+				}
+				c.add(Incompatible, sink.Name, "", fmt.Sprintf("%s has results of store %q that can't be corrected, because %s", output, table.Store, why), do)
 			case needsAllRows:
 				c.add(Rebuilt, sink.Name, "", fmt.Sprintf("all rows of store %q will be written to %s again", table.Store, output), "")
 			case find(c.old.Stores, table.Store) == nil:
@@ -331,4 +334,15 @@ func (c *comparison) receivesAllRows(sink *ManifestOperator) bool {
 		_, needsAllRows := c.new.outdatedRows(table, sink, c.old)
 		return needsAllRows
 	})
+}
+
+// RecreatedTableOutputs returns the topics that receive a table's rows, and that have been deleted and recreated since the
+// app ran with old. Such a topic lacks every row that hasn't changed since.
+func (m *Manifest) RecreatedTableOutputs(old *Manifest) (topics []string) {
+	for _, t := range m.Topics {
+		if t.Role == "sink" && m.isRecreated(t.Topic, t.Role, old) && m.tablesIn("topic "+t.Topic) != nil {
+			topics = append(topics, t.Topic)
+		}
+	}
+	return topics
 }

@@ -61,7 +61,7 @@ func (c *comparison) resizedOutputs() {
 			Operator: t.Operator,
 			What: fmt.Sprintf("topic %s holds keys for windows of %s, which its readers couldn't tell from keys for windows of %s",
 				t.Topic, oldSize, newSize),
-			Do:        "write to a new topic, or delete and recreate this one; to allow later resizes, use serde.Calendar for the empty topic's keys",
+			Do:        "write to a new topic; to allow later resizes, use serde.Calendar for the new topic's keys",
 			leftovers: allRecordsOf(t.Operator, t.Topic),
 		})
 	}

@@ -73,13 +73,11 @@ func (t *topicIDs) note(topics map[string]*client.Topic) {
 	}
 }
 
-// noteSources adds the input topics' IDs to the app's manifest, and marks the compacted ones.
-func (m *Manager) noteSources(ctx context.Context, manifest *deploy.Manifest) error {
+// noteTopics adds the IDs of the inputs and outputs to the app's manifest, and marks the compacted inputs.
+func (m *Manager) noteTopics(ctx context.Context, manifest *deploy.Manifest) error {
 	var names []string
 	for _, t := range manifest.Topics {
-		if t.Role == "source" {
-			names = append(names, t.Topic)
-		}
+		names = append(names, t.Topic)
 	}
 	ids, err := m.lookUp(ctx, names...)
 	if err != nil {
@@ -88,10 +86,13 @@ func (m *Manager) noteSources(ctx context.Context, manifest *deploy.Manifest) er
 	for i := range manifest.Topics {
 		t := &manifest.Topics[i]
 		id, exists := ids[t.Topic]
-		if t.Role != "source" || !exists {
+		if !exists {
 			continue
 		}
 		t.ID = plantopic.ManifestID(id.Topic)
+		if t.Role != "source" {
+			continue
+		}
 		configs, err := m.client.TopicConfigs(ctx, t.Topic)
 		if err != nil && !errors.Is(err, client.ErrNotAuthorized) { // only a rebuild or a reset requires this permission
 			return err
@@ -101,12 +102,15 @@ func (m *Manager) noteSources(ctx context.Context, manifest *deploy.Manifest) er
 	return nil
 }
 
-// ranWith loads the topic IDs from the previous run's manifest. They reveal which topics have been recreated since,
+// ranWith loads the inputs' IDs from the previous run's manifest. They reveal which topics have been recreated since,
 // even if the committed offsets were deleted along with the topic.
 func (t *topicIDs) ranWith(old *deploy.Manifest) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, topic := range old.Topics {
+		if topic.Role != "source" {
+			continue
+		}
 		id, err := base64.RawURLEncoding.DecodeString(topic.ID)
 		if _, known := t.first[topic.Topic]; known && err == nil && len(id) == 16 {
 			t.first[topic.Topic] = state.LogID{Topic: [16]byte(id)}

@@ -35,7 +35,7 @@ func (m *Manager) Compare(ctx context.Context) (*deploy.Comparison, error) {
 		return nil, err
 	}
 	program := m.Manifest()
-	if err := m.noteSources(ctx, program); err != nil {
+	if err := m.noteTopics(ctx, program); err != nil {
 		return nil, err
 	}
 	commits, err := plantopic.ReadCommits(ctx, m.client, m.app, false)
@@ -206,6 +206,7 @@ func (m *Manager) settlePlan(ctx context.Context, topicExists, hasTasks bool) (v
 				err = errors.Join(err, write(v.recorded))
 			} else if err == nil {
 				m.logStarts(v.manifest)
+				m.warnOfRecreatedOutputs(&v)
 			}
 			return v, err
 		}
@@ -228,11 +229,18 @@ func (m *Manager) logStarts(recorded *deploy.Manifest) {
 	}
 }
 
+func (m *Manager) warnOfRecreatedOutputs(v *verdict) {
+	for _, topic := range v.manifest.RecreatedTableOutputs(v.previous) {
+		m.log.Warn().Str("topic", topic).Msg("a table's output topic was deleted and recreated, so it may lack the rows that haven't " +
+			"changed since; to write all rows again, pass a higher topology.Version to the table's To")
+	}
+}
+
 // judge compares the plan with the latest manifest found, and returns an error if the program must not run. It changes nothing.
 // admitted is set if the process is a member of the group.
 func (m *Manager) judge(ctx context.Context, found [][]byte, commits deploy.Commits, admitted bool) (v verdict, err error) {
 	mine := m.Manifest()
-	if err := m.noteSources(ctx, mine); err != nil {
+	if err := m.noteTopics(ctx, mine); err != nil {
 		return v, err
 	}
 	v.manifest = mine
