@@ -70,9 +70,14 @@ func WithHistory() Option { return option(func(o *options) { o.withHistory = tru
 
 // takeVersion removes [Version] from the options, and returns it for use on another operator.
 func (o *options) takeVersion() option {
-	version, past := o.version, o.versionPast
-	o.version, o.versionPast = nil, plan.Exactly
-	return func(other *options) { other.version, other.versionPast = version, past }
+	version := o.version
+	past := o.versionPast
+	o.version = nil
+	o.versionPast = plan.Exactly
+	return func(other *options) {
+		other.version = version
+		other.versionPast = past
+	}
 }
 
 // setVersion applies [Version] and [WithHistory] to a node.

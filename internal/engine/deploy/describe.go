@@ -62,6 +62,29 @@ func (c *comparison) kept(d *Decision, was, now *ManifestStore) {
 		d.Why = clauses(d.Why, change.What)
 	}
 	d.Why = cmp.Or(d.Why, "unchanged")
+	for _, topic := range c.returningInputs(*was) {
+		if c.history != nil && !c.hasRead(topic) {
+			c.addForStore(Incompatible, now,
+				fmt.Sprintf("it already includes records from topic %s, and would count them twice because the app's offsets there are gone", topic),
+				"read only the new input, from a topic or source that the app has never used; or start once with --reset")
+		}
+	}
+}
+
+// returningInputs returns the topics that once fed a store, that the app has since stopped reading, and that will feed the
+// store again. The app can resume there only if it still has its offsets, which can expire and which a restore deletes.
+func (c *comparison) returningInputs(was ManifestStore) (topics []string) {
+	now := find(c.new.Stores, was.Name)
+	if now == nil {
+		return nil
+	}
+	for _, topic := range was.FormerInputs {
+		isRemoved := c.old.topic(ManifestTopic{Topic: topic, Role: "source"}) == nil
+		if o := find(c.new.Operators, now.Operator); o != nil && isRemoved && slices.Contains(c.new.inputsFeeding(o), topic) {
+			topics = append(topics, topic)
+		}
+	}
+	return topics
 }
 
 func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
@@ -152,6 +175,9 @@ func (c *comparison) started(d *Decision, o *ManifestOperator) {
 		difference.Dropped = c.startsFromNow(o)
 		difference.instead = c.waysOut(d, o)
 	}
+	if c.isLoadedTable(o) {
+		c.addForStore(Incompatible, now, "it would start empty, and its source won't send the existing rows again", reloadTableAdvice)
+	}
 	if first := c.newDelay(o); first != nil && c.new.hasWindows(now) {
 		c.addForStore(Incompatible, now, fmt.Sprintf("it is new, and so is %q, which would have delayed earlier records into its first windows", first.Name),
 			fmt.Sprintf("add the windows in a later deploy, when %q has run for longer than its delays", first.Name))
@@ -201,6 +227,8 @@ func (c *comparison) waysOut(d *Decision, o *ManifestOperator) string {
 	switch {
 	case !c.areReplaceable(c.new.beginTogether(o)), o.Holds == prop.HoldsSamples:
 		fromNow = "undo the change, or add the new operator under another name"
+	case c.isLoadedTable(o):
+		fromNow = reloadTableAdvice
 	case c.new.canBeFilled(o):
 		fromNow = fmt.Sprintf("to empty it and its outputs, and refill them from the current rows, add topology.Version(%d).FromNow() to %q", version, operator)
 	default:

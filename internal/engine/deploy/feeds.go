@@ -146,6 +146,14 @@ func (c *comparison) followsRenamedFeed(o *ManifestOperator) bool {
 	return slices.ContainsFunc(c.new.feedsBefore(o), func(input *ManifestTopic) bool { return c.formerFeed(input) != "" })
 }
 
+// isLoadedTable reports whether an operator holds a table whose rows its feed has already delivered. The feed won't send
+// them again, so if the store started empty, it would stay empty.
+func (c *comparison) isLoadedTable(o *ManifestOperator) bool {
+	return slices.ContainsFunc(c.new.Topics, func(t ManifestTopic) bool { return t.FillsTable && t.Feed == o.Store && c.hasRead(t.Topic) })
+}
+
+const reloadTableAdvice = "to load the table again, give its source a name that the app has never used"
+
 // checkFeedFields checks that the feeds' records have all fields that a changed operator might use.
 func (c *comparison) checkFeedFields(o *ManifestOperator) obstacle {
 	for _, input := range c.new.feedsBefore(o) {

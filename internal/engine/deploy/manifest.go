@@ -129,6 +129,8 @@ type ManifestTopic struct {
 	Destination string `json:"destination,omitempty"`
 	// Feed is the name of the [plan.Feed] that writes an input, or "".
 	Feed string `json:"feed,omitempty"`
+	// FillsTable is set if the feed comes from TableFromSource. The table's store then has the same name as the feed.
+	FillsTable bool `json:"fills_table,omitempty"`
 	// Reloads is set if the feed loads its table again when the rows get a new field.
 	Reloads bool `json:"reloads,omitempty"`
 	// Formats describes the records that the feed has already written. It is read from the cluster before a comparison.
@@ -231,6 +233,7 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 				input.SkipsByClock = source.Start == plan.Latest || source.LimitsAhead
 				if feed := p.FeedOf(source.Name); feed != nil {
 					input.Feed = feed.Name
+					input.FillsTable = feed.Table
 					input.Types = feed.Types
 					input.Reloads = feed.Reloads()
 				}

@@ -52,9 +52,11 @@ func NeedsHistory(running, program *Manifest) bool {
 	c := &comparison{old: running, new: program.withChangelogsOf(running)}
 	isOutdated := func(o *ManifestOperator) bool { return c.whyOutdated(o) != "" }
 	isRemoved := func(s ManifestStore) bool { return find(program.Stores, s.Name) == nil }
+	regainsInput := func(s ManifestStore) bool { return len(c.returningInputs(s)) > 0 }
 	isCuttingOver := running.Cutover != nil || len(running.HeadStart.Offsets) > 0
 	return isCuttingOver || len(program.addedHistoryOutputs(running)) > 0 || slices.ContainsFunc(program.Topics, c.addsLoadFirst) ||
-		slices.ContainsFunc(c.new.storeOperators(), isOutdated) || slices.ContainsFunc(running.Stores, isRemoved)
+		slices.ContainsFunc(c.new.storeOperators(), isOutdated) || slices.ContainsFunc(running.Stores, isRemoved) ||
+		slices.ContainsFunc(running.Stores, regainsInput)
 }
 
 // replacement describes a store's new changelog.

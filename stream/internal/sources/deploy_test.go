@@ -117,15 +117,18 @@ func TestReplacingATableSourceInAJoin(t *testing.T) {
 	sales := newSalesFile(t, "1,S")
 	joined := func(name string, sizes salesFile, opts ...topology.FromSourceOption) *topology.Topology {
 		top := topology.New()
-		if name != "sizes" {
-			top.Dropped("sizes")
+		for _, other := range []string{"sizes", "new-sizes"} {
+			if other != name {
+				top.Dropped(other)
+			}
 		}
 		right := top.TableFromSource(name, salesIn[sale](sizes), opts...)
 		top.TableFromSource("sales", salesIn[sale](sales)).
 			JoinForeign("joined", right, func(sale) string { return "shop" }, func(a, b sale) string { return show(a) + show(b) }).To(out)
 		return top
 	}
-	c.must(c.runToEnd(joined("sizes", newSalesFile(t, "2,S"))))
+	original := newSalesFile(t, "2,S")
+	c.must(c.runToEnd(joined("sizes", original)))
 	c.want(c.rows(), "{1}{2}")
 
 	replacement := newSalesFile(t, "3,S")
@@ -135,6 +138,40 @@ func TestReplacingATableSourceInAJoin(t *testing.T) {
 	}
 	c.must(c.runToEnd(joined("new-sizes", replacement, topology.Version(1).FromNow())))
 	c.want(c.rows(), "{1}{3}")
+
+	// Neither source would send its rows a second time.
+	fromNow := topology.Version(2).FromNow()
+	c.wantRefusal(joined("new-sizes", replacement, fromNow), "a name that the app has never used")
+	c.wantRefusal(joined("sizes", original, fromNow), "a name that the app has never used")
+	c.must(c.runToEnd(joined("sizes-again", original, fromNow)))
+	c.want(c.rows(), "{1}{2}")
+}
+
+func TestRemovedSourceReturnsOnlyWithItsOffsets(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	replacing := func(old, name string, f salesFile, version int) *topology.Topology {
+		var keep []topology.AggregateOption
+		for v := 2; v <= version; v++ {
+			keep = append(keep, topology.Migrate(v, func(s string) string { return s }))
+		}
+		top := allSales[sale](name, f, keep...)
+		top.Dropped(old)
+		return top
+	}
+	first := newSalesFile(t, "1,S")
+	c.must(c.runToEnd(allSales[sale]("first", first)))
+	c.must(c.runToEnd(replacing("first", "second", newSalesFile(t, "2,S"), 2)))
+	if compared := c.plan(replacing("second", "first", first, 3)); !compared.Compatible() {
+		t.Errorf("the first source can't resume:\n%s", compared)
+	}
+
+	dir := t.TempDir()
+	get(admin.Save(t.Context(), c.config, dir, admin.SaveOptions{}))(t)
+	get(admin.Restore(t.Context(), c.config, dir, admin.RestoreOptions{}))(t)
+	c.wantRefusal(replacing("second", "first", first, 3), "would count them twice")
+	c.must(c.runToEnd(replacing("second", "third", newSalesFile(t, "3,S"), 3)))
+	c.want(c.rows(), "{1}{2}{3}")
 }
 
 func TestReplacedSourceSkipsTheWindowThatBothSourcesShare(t *testing.T) {
