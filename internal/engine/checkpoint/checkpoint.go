@@ -51,7 +51,7 @@ type Task struct {
 	// Marks holds one time for each operator that punctuates by event time. See [plan.Context.Marks].
 	Marks []int64 `cbor:"4,keyasint,omitzero" unit:"time"`
 	// Rewound is set when a reset or a restore takes a rollup back in time. It is the greatest event time for which
-	// the app had already written results, or 1 if that is unknown. The task clears it when it reaches that time.
+	// the app had already written results, or [RewoundUnknown]. The task clears it when it reaches that time.
 	Rewound int64 `cbor:"5,keyasint,omitzero" unit:"time"`
 	// Promises holds the watermarks of the topics that the task writes.
 	Promises Promises `cbor:"6,keyasint,omitzero"`
@@ -63,7 +63,13 @@ type Task struct {
 	Closed ClosedWindows `cbor:"8,keyasint,omitzero"`
 	// Tallies holds the measurements for the declared expectations. No result depends on them.
 	Tallies Tallies `cbor:"9,keyasint,omitzero"`
+	// SavedAt is the time of the savepoint if a restore has set Rewound to RewoundUnknown, and otherwise 0. The rollup
+	// must look for lost samples after the records that came with the savepoint, so Rewound applies only to later records.
+	SavedAt int64 `cbor:"10,keyasint,omitzero" unit:"time"`
 }
+
+// RewoundUnknown is the value of [Task.Rewound] if nobody knows how far the results had come, as when the cluster was lost.
+const RewoundUnknown = 1
 
 // Work describes the task's unfinished work that its offsets don't show. When it changes, the commit rewrites all of
 // the task's checkpoints, so you can read it from any of them.

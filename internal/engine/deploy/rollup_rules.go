@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/rollupinfo"
 )
 
@@ -81,7 +82,7 @@ func (m *Manifest) Rewound(from Commits) (time int64) {
 			}
 		}
 	}
-	return max(time, m.ResetFrom, 1)
+	return max(time, m.ResetFrom, checkpoint.RewoundUnknown)
 }
 
 // findRule returns the named rule, or nil.

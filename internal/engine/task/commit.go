@@ -78,6 +78,7 @@ func (t *Task) mergeCommitted(saved *checkpoint.Task) {
 	}
 	c.StreamTime = max(c.StreamTime, saved.StreamTime)
 	c.Rewound = max(c.Rewound, saved.Rewound)
+	c.SavedAt = max(c.SavedAt, saved.SavedAt)
 	if saved.LatestTurn.Compare(&c.LatestTurn) > 0 {
 		c.LatestTurn = saved.LatestTurn
 	}
@@ -154,9 +155,10 @@ func (t *Task) saveTask() checkpoint.Task {
 		Closed:     t.closedWindows(),
 		Tallies:    t.saveTallies(),
 	}
-	hasCaughtUp := t.records > 0 && t.time.streamTime >= t.committed.Rewound
+	hasCaughtUp := t.records > 0 && t.time.streamTime >= max(t.committed.Rewound, t.committed.SavedAt)
 	if !hasCaughtUp {
 		saved.Rewound = t.committed.Rewound
+		saved.SavedAt = t.committed.SavedAt
 	}
 	return saved
 }

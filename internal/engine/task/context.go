@@ -174,4 +174,9 @@ func (c taskContext) TaskOf(key []byte) int32 { return c.t.cfg.PartitionOf(key, 
 func (c taskContext) IsShared(offset int64) bool { return c.t.sources[0].isShared(offset) }
 
 // Rewound implements plan.PartitionContext.
-func (c taskContext) Rewound() int64 { return c.t.committed.Rewound }
+func (c taskContext) Rewound() int64 {
+	if isReadingSavepoint := c.t.time.streamTime < c.t.committed.SavedAt; isReadingSavepoint {
+		return 0
+	}
+	return c.t.committed.Rewound
+}

@@ -57,6 +57,17 @@ func resultsOf(t *testing.T, bootstrap string) map[string][]rollup.Sample {
 	return results
 }
 
+// writeSamples appends samples to a stopped rollup's topic.
+func writeSamples(t *testing.T, bootstrap string, f *File, samples ...rollup.Sample) {
+	t.Helper()
+	writer, err := stream.NewWriter(stream.Config{Bootstrap: []string{bootstrap}}, f.samples())
+	must(t, err)
+	defer writer.Close()
+	receiver, err := metrics.NewReceiver(writer, metrics.Config{})
+	must(t, err)
+	must(t, receiver.Write(t.Context(), samples...))
+}
+
 // awaitConsole waits until the console shows that the rule "kept" turns ten series into one.
 func awaitConsole(t *testing.T, address string) {
 	await.True(t, "the console shows the rule", func() bool {
@@ -244,14 +255,8 @@ rules: {name: r, match: x, by: [group], every: [1m, 2m], outputs: [total, count,
 	}
 	run(0, 90)
 
-	config := stream.Config{Bootstrap: []string{cluster}}
-	writer, err := stream.NewWriter(config, f.samples())
-	must(t, err)
-	receiver, err := metrics.NewReceiver(writer, metrics.Config{})
-	must(t, err)
-	must(t, receiver.Write(t.Context(), samples(100, 150)...))
-	writer.Close()
-	c, err := client.New(client.Config{Bootstrap: config.Bootstrap})
+	writeSamples(t, cluster, f, samples(100, 150)...)
+	c, err := client.New(client.Config{Bootstrap: []string{cluster}})
 	must(t, err)
 	defer c.Close()
 	_, err = c.Admin().UpdatePartitions(t.Context(), 6, "rollup-samples")
@@ -315,6 +320,7 @@ func TestRewoundTotalsInventNoGrowth(t *testing.T) {
 		{"reset", 400, "360:0 420:60 480:120 540:180 600:240 660:300 "},
 		{"restore", 400, "360:0 420:60 480:120 540:180 600:240 660:300 "},
 		{"restore without the cluster", 400, "540:0 600:60 660:120 "},
+		{"restore unread samples without the cluster", 400, "540:0 600:60 660:120 "},
 		{"move", 160, "180:170 240:230 300:290 360:350 420:410 480:470 540:530 600:590 660:650 "},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -356,6 +362,9 @@ rules: {name: r, match: x, by: [], every: 1m, outputs: total}
 				})
 			}
 			run(10, 150)
+			if strings.Contains(c.name, "unread samples") {
+				writeSamples(t, cluster, f, rollup.Sample{Labels: rollup.NewLabels("x", nil), Time: start.Add(155 * time.Second), Value: 155})
+			}
 			must(t, command(t.Context(), "--save", savepoint))
 			if c.resumes > 160 {
 				run(160, c.resumes-10)

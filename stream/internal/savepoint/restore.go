@@ -279,6 +279,10 @@ func (r *restore) commitOffsets(ctx context.Context, a *app) error {
 			saved := o.saved
 			saved.Reset.Renewed = saved.Reset.Renewed.Union(pastSinks)
 			saved.Task.Rewound = max(saved.Task.Rewound, rewound)
+			saved.Task.SavedAt = 0
+			if saved.Task.Rewound == checkpoint.RewoundUnknown {
+				saved.Task.SavedAt = r.Time.UnixMilli()
+			}
 			if err := o.setCheckpoint(saved); err != nil {
 				return err
 			}
