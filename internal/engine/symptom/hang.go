@@ -2,7 +2,10 @@ package symptom
 
 import (
 	"fmt"
+	"slices"
 	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // hang is the latest trace of a stuck worker.
@@ -51,6 +54,38 @@ func (h *history) explainHang(q *queue, interval time.Duration) {
 	}
 	q.Subject = at.Operator
 	q.Why = fmt.Sprintf("%s has been stuck on %s for %v in task %s", operator, work, duration, q.Task)
+}
+
+// noteEndedHangs gives stuck tasks time to recover once a hung call has returned. The worker's other tasks and all their
+// inputs have waited as long as that call, and will show progress only after the next commit. Until then, each of them would
+// look like a new stall.
+func (s *Stalls) noteEndedHangs(p *Process) {
+	var anyEnded bool
+	recovering := map[plan.TaskID]bool{}
+	for id, h := range s.queues {
+		if id.Place != InTask || h.still < s.limits.Patience {
+			continue
+		}
+		if h.hang != nil && s.stillHangs(p, id.Task, h.hang) {
+			continue
+		}
+		anyEnded = anyEnded || h.hang != nil
+		recovering[id.Task] = true
+	}
+	if !anyEnded {
+		return
+	}
+	for id, h := range s.queues {
+		if recovering[id.Task] {
+			h.hang = nil
+			h.still = 0
+		}
+	}
+}
+
+// stillHangs reports whether a worker is still running the task, and has made no progress since the trace.
+func (s *Stalls) stillHangs(p *Process, id plan.TaskID, h *hang) bool {
+	return slices.ContainsFunc(p.Tasks, func(t Task) bool { return t.ID == id && t.Trace != nil && s.ofWorker(&t).moves == h.moves })
 }
 
 // partitionRead returns the partition from which the task is reading a topic.

@@ -29,7 +29,7 @@ type history struct {
 	still         time.Duration // time since the last progress
 	trend         trend
 	behind        [len(scales)]bool
-	// hang is set when a worker gets stuck in the task, and cleared when the worker leaves the task.
+	// hang is set when a worker gets stuck in the task, and cleared by [Stalls.noteEndedHangs].
 	hang *hang
 }
 
@@ -42,11 +42,6 @@ func (h *history) observe(q *queue, elapsed time.Duration) bool {
 	}
 	if q.others != 0 && q.others != h.others {
 		h.others = q.others
-		h.still = 0
-	}
-	hungCallReturned := h.hang != nil && q.task.Trace == nil // a task has a Trace function only while it runs
-	if hungCallReturned {
-		h.hang = nil
 		h.still = 0
 	}
 	return h.still >= q.patience

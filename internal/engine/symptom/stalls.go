@@ -117,6 +117,7 @@ func (s *Stalls) Observe(now time.Time, p *Process) (stalls []Stall) {
 		s.sampleTopics(p.Offsets.Topics)
 	}
 	s.forTransactions = s.transactions.observe(now, elapsed, s.openTransactions(now, p))
+	s.noteEndedHangs(p)
 	queues := map[Stall]*history{}
 	explained := map[plan.TaskID]bool{}
 	for _, q := range s.queuesOf(now, p) {

@@ -121,16 +121,17 @@ func TestHangIsTracedAgain(t *testing.T) {
 
 func TestCommitAfterAHangIsNoNewStall(t *testing.T) {
 	hung := func() Trace { return Trace{plan.Location{Operator: "enrich"}, "stack"} }
-	p := &Process{Tasks: []Task{{Standing: &Standing{}, Trace: hung}}}
+	neighbor := Task{ID: plan.TaskID{Partition: 1}, Standing: &Standing{}}
+	p := &Process{Tasks: []Task{{Standing: &Standing{}, Trace: hung}, neighbor}}
 	after := observer(p)
-	if got := after(DefaultPatience + time.Second); len(got) != 1 || got[0].Subject != "enrich" {
-		t.Fatalf("got %+v, want the hung operator", got)
+	if got := after(DefaultPatience + time.Second); len(got) != 2 || got[0].Subject != "enrich" {
+		t.Fatalf("got %+v, want the hung operator and the task that shares its worker", got)
 	}
 	p.Tasks[0].Trace = nil
 	if got := after(time.Second); len(got) != 0 {
 		t.Errorf("got %+v right after the call returned, want no stall", got)
 	}
-	if got := after(DefaultPatience); len(got) != 1 {
-		t.Errorf("got %+v, want a stall for a commit that never ends", got)
+	if got := after(DefaultPatience); len(got) != 2 {
+		t.Errorf("got %+v, want both tasks to stall on a commit that never ends", got)
 	}
 }
