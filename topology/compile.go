@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/pass"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -78,7 +79,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 			leaders = append(leaders, g.Nodes[leader].Topic)
 		}
 		s.Sources = append(s.Sources, plan.Source{Topic: t.topicOf(g, n), Operator: n.Name, Start: start, IdleTimeout: n.IdleTimeout,
-			Partitioner: plan.Partitioner(n.Partitioner), Keyed: n.Keyed, Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed || (n.ReadsTurns && n.Role == prop.Source), Ordered: n.Merged,
+			Partitioner: record.Partitioner(n.Partitioner), Keyed: n.Keyed, Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed || (n.ReadsTurns && n.Role == prop.Source), Ordered: n.Merged,
 			Held: n.Held, Follows: n.Role == prop.Source && (n.Awaited || len(leaders) > 0), Leaders: leaders, Leads: n.Leads, Rank: n.Rank,
 			DisorderMS: n.Disorder.Milliseconds(), TakesOver: n.Handover, HasSnapshot: n.HasSnapshot, Written: pass.IsWritten(g, n), Meets: pass.Meets(g, n)})
 		if topic := t.code[n.Origin].Topic; n.Role == prop.Source && topic != nil {

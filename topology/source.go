@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -75,8 +76,8 @@ func from[K, V any](t *Topology, topic Topic[K, V], o *options) *Stream[K, V] {
 }
 
 func (t *Topology) source(name, topic string, o *options) *operator {
-	switch plan.Partitioner(o.partitioner) {
-	case plan.KafkaHash, plan.SaramaHash, plan.LibrdkafkaHash, plan.OtherHash:
+	switch record.Partitioner(o.partitioner) {
+	case record.KafkaHash, record.SaramaHash, record.LibrdkafkaHash, record.OtherHash:
 	default:
 		t.mistake(name, "PartitionedBy was given %q: use SaramaHash, LibrdkafkaHash or OtherHash", o.partitioner)
 	}

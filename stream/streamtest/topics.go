@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -96,7 +97,7 @@ func (in *Input[K, V]) send(r plan.Record) error {
 }
 
 // partitionerOf returns the partitioner that the topology declares for a topic's producers.
-func (d *Driver) partitionerOf(topic string) plan.Partitioner {
+func (d *Driver) partitionerOf(topic string) record.Partitioner {
 	for i := range d.plan.SubTopologies {
 		for _, s := range d.plan.SubTopologies[i].Sources {
 			if s.Name == topic && !s.Internal {
@@ -104,7 +105,7 @@ func (d *Driver) partitionerOf(topic string) plan.Partitioner {
 			}
 		}
 	}
-	return plan.KafkaHash
+	return record.KafkaHash
 }
 
 // Record is a decoded record read from an [Output].

@@ -311,7 +311,7 @@ func (o appOutput) Append(partition int32, timestamp int64, key, value []byte, h
 
 func (o appOutput) AppendAlone(ctx context.Context, partition int32, timestamp int64, key, value []byte, headers []plan.Header) error {
 	if o.refuses(value) {
-		return cmp.Or(o.Flush(ctx), fmt.Errorf("%w: topic %q: %w", plan.ErrRejected, o.topic, kerr.PolicyViolation))
+		return cmp.Or(o.Flush(ctx), fmt.Errorf("%w: topic %q: %w", record.ErrRejected, o.topic, kerr.PolicyViolation))
 	}
 	return cmp.Or(o.Append(partition, timestamp, key, value, headers), o.Flush(ctx))
 }

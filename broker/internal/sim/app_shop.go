@@ -150,7 +150,7 @@ func (a *shop) start() {
 }
 
 func (a *shop) mayDrop(operator string, reason plan.DropReason, err error) bool {
-	return operator == "validate" || (operator == "pay" && reason == plan.DropUnmatched) || errors.Is(err, plan.ErrRejected)
+	return operator == "validate" || (operator == "pay" && reason == plan.DropUnmatched) || errors.Is(err, record.ErrRejected)
 }
 
 // The results of the shop do not depend on order, and its customer writes partitions independently.

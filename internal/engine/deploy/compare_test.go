@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // running is a manifest that has something of everything.
@@ -195,11 +196,11 @@ func TestCompare(t *testing.T) {
 			[]string{`safe: operator "orders": topic orders: the serde of its values`, `safe: operator "orders": topic orders: its partition count changed from 4 to 8`}},
 		{"another partitioner", func(old, new *deploy.Manifest) {
 			old.Operators[6].Inputs = []string{"big"}
-			new.Topics[0].Partitioner = plan.SaramaHash
+			new.Topics[0].Partitioner = record.SaramaHash
 		}, []string{`incompatible: operator "totals": store "totals": PartitionedBy moves the keys`}},
 		{"another partitioner before a repartition", func(old, new *deploy.Manifest) {
 			old.Operators[6].Inputs = []string{"by-user.repartition"}
-			new.Topics[0].Partitioner = plan.SaramaHash
+			new.Topics[0].Partitioner = record.SaramaHash
 		}, nil},
 		{"a filter more", func(old, _ *deploy.Manifest) { old.Operators = slices.Delete(old.Operators, 2, 3) }, []string{`new: operator "big": this filter is new and has no durable state`}},
 		{"a filter less", func(_, new *deploy.Manifest) { new.Operators = slices.Delete(new.Operators, 2, 3) }, []string{`safe: operator "big": this filter was removed`}},

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/entityinfo"
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // This file compares two definitions of a store. Here, Incompatible only means that the store can't be kept as it is,
@@ -169,7 +169,7 @@ func (m *Manifest) functionsAround(table *ManifestOperator) (upstream, downstrea
 func (c *comparison) repartitionedInput(store *ManifestStore) string {
 	for _, input := range c.new.Topics {
 		was := c.old.topic(input)
-		gainsPartitioner := was != nil && was.Partitioner == plan.KafkaHash && input.Partitioner != plan.KafkaHash
+		gainsPartitioner := was != nil && was.Partitioner == record.KafkaHash && input.Partitioner != record.KafkaHash
 		if gainsPartitioner && c.old.readsDirectly(store.Operator, input.Topic) {
 			return input.Topic
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/engine/rollupinfo"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // ManifestFormat is the version of the manifest format. It changes only if older programs would misread a manifest,
@@ -117,7 +118,7 @@ type ManifestTopic struct {
 	// the removed records back.
 	EverCompacted bool `json:"ever_compacted,omitempty"`
 	// Partitioner is the partitioner that an input topic's producers use.
-	Partitioner plan.Partitioner `json:"partitioner,omitempty"`
+	Partitioner record.Partitioner `json:"partitioner,omitempty"`
 	// SkipsByClock is set if the source uses StartLatest or MaxAhead, so that the records it accepts depend on when it
 	// runs.
 	SkipsByClock bool `json:"skips_by_clock,omitempty"`

@@ -37,7 +37,7 @@ type Context interface {
 	// runs. Global panics if there is no such table.
 	Global(topic string) state.Reader
 	// Emit copies a record to a sink. It partitions by key like Kafka's Java client, and spreads records without a key
-	// round-robin, in batches. [ErrRejected] concerns only this record. Any other error fails the task.
+	// round-robin, in batches. [record.ErrRejected] concerns only this record. Any other error fails the task.
 	Emit(sink int, r *Record) error
 	// Reads reports whether the task reads a source. It doesn't if the topic has too few partitions to include the
 	// task's.

@@ -33,10 +33,6 @@ func (outdatedError) Unwrap() error { return ErrTemporary }
 // records. The task finds the record by reprocessing everything since the last commit. See Context.Isolating.
 var ErrUnattributed = errors.New("the cause is one of the records since the last commit")
 
-// ErrRejected is the error for a record that is too large for its topic or has a timestamp that the topic does not
-// accept.
-var ErrRejected = errors.New("the cluster rejects the record")
-
 // ErrStray is returned by a serde for a record that is known not to belong in its topic. The source drops the record,
 // whatever the error policy is.
 var ErrStray = errors.New("the record does not belong in this topic")

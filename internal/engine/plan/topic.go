@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink"
 )
@@ -91,7 +92,7 @@ type Source struct {
 	// repartition topic, it is the lowest number that its records can have.
 	Rank int32
 	// Partitioner is the partitioner that the topic's producers use.
-	Partitioner Partitioner
+	Partitioner record.Partitioner
 	// Keyed is set if a keyed operator reads the topic without a repartition, and so relies on the producers'
 	// partitioning.
 	Keyed bool
@@ -118,21 +119,6 @@ type Guards struct {
 	// JumpMS is how far an event time may be ahead of partition time, unless the next record confirms the jump.
 	JumpMS int64
 }
-
-// Partitioner is a method to choose the partition of a key.
-type Partitioner string
-
-// The known partitioners.
-const (
-	// KafkaHash is murmur2, as in Kafka's Java client, franz-go and Leat.
-	KafkaHash Partitioner = ""
-	// SaramaHash is 32-bit FNV-1a, as in sarama, goka and kafka-go.
-	SaramaHash Partitioner = "sarama"
-	// LibrdkafkaHash is CRC-32, as in librdkafka and the clients that use it.
-	LibrdkafkaHash Partitioner = "librdkafka"
-	// OtherHash is any other partitioner.
-	OtherHash Partitioner = "other"
-)
 
 // Sink is a topic that a sub-topology writes.
 type Sink struct {

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
@@ -31,7 +32,7 @@ var faults = map[string]error{
 	"failed":   client.ErrProducerFailed,
 	"timeout":  fmt.Errorf("%w: %w", client.ErrProducerFailed, client.ErrTimedOut),
 	"refused":  &client.RefusedError{Topic: "out", Err: errors.New("invalid record")},
-	"rejected": plan.ErrRejected,
+	"rejected": record.ErrRejected,
 	"unknown":  errors.New("unknown error"),
 	"none":     nil,
 }

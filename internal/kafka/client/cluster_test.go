@@ -21,7 +21,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -391,7 +390,7 @@ func TestProducerErrors(t *testing.T) {
 	if err := to.Append(1, 0, nil, nil, nil); !errors.Is(err, client.ErrUnknownTopic) {
 		t.Errorf("unknown partition: %v", err)
 	}
-	if err := to.Append(0, 0, nil, make([]byte, 2000), nil); !errors.Is(err, plan.ErrRejected) {
+	if err := to.Append(0, 0, nil, make([]byte, 2000), nil); !errors.Is(err, record.ErrRejected) {
 		t.Errorf("too large: %v", err)
 	}
 	if err := to.Append(0, 0, nil, []byte("small"), nil); err != nil {

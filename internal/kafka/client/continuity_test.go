@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
@@ -54,7 +54,7 @@ func TestClientNoticesARestoredBroker(t *testing.T) {
 	early, _ := watchful(t, b.Addr())
 	p := client.Partition{Topic: newTopic(t, writer, 1, nil)}
 	readAll := func(c *client.Client) error {
-		_, err := c.ReadToEnd(t.Context(), p, 0, func(*plan.Record) error { return nil })
+		_, err := c.ReadToEnd(t.Context(), p, 0, func(*record.Record) error { return nil })
 		return err
 	}
 	must(t, writeOne(t, writer, p))

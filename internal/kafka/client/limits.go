@@ -11,7 +11,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
@@ -73,7 +72,7 @@ func (l *limits) checkTime(topic string, timestamp int64) error {
 
 func refusedTime(topic string, timestamp int64, where string, limit int64, setting string) error {
 	return fmt.Errorf("%w: its timestamp %s is more than %v %s the clock: correct the timestamp or increase %s of topic %q",
-		plan.ErrRejected, time.UnixMilli(timestamp).UTC().Format(time.RFC3339), time.Duration(limit)*time.Millisecond, where, setting, topic)
+		record.ErrRejected, time.UnixMilli(timestamp).UTC().Format(time.RFC3339), time.Duration(limit)*time.Millisecond, where, setting, topic)
 }
 
 // hasExpired reports whether a record with this timestamp is already older than the retention time.
@@ -173,7 +172,7 @@ func (t *ProducerTopic) appendLarge(pp *producerPartition, timestamp int64, key,
 	if built := pp.builder.Build(nil); len(built) > t.limits.batchBytes {
 		pp.builder.Reset()
 		return fmt.Errorf("%w: it has %d bytes, %d compressed, but topic %q accepts only %d: make it smaller or increase max.message.bytes of the topic",
-			plan.ErrRejected, len(key)+len(value), len(built), t.name, t.limits.batchBytes)
+			record.ErrRejected, len(key)+len(value), len(built), t.name, t.limits.batchBytes)
 	}
 	return p.seal(pp)
 }
@@ -217,7 +216,7 @@ func refuses(err error) bool {
 }
 
 // AppendAlone sends a record in its own batch and waits for the acknowledgement. If the cluster rejects the record,
-// the error wraps [plan.ErrRejected] and the producer remains usable. Use it to find the invalid record after a
+// the error wraps [record.ErrRejected] and the producer remains usable. Use it to find the invalid record after a
 // [RefusedError], at the cost of one round trip per record.
 func (t *ProducerTopic) AppendAlone(ctx context.Context, partition int32, timestamp int64, key, value []byte, headers []record.Header) error {
 	p := t.producer
@@ -240,7 +239,7 @@ func (t *ProducerTopic) AppendAlone(ctx context.Context, partition int32, timest
 		return err
 	}
 	if pp.refused != nil {
-		return fmt.Errorf("%w: topic %q: %w", plan.ErrRejected, t.name, pp.refused)
+		return fmt.Errorf("%w: topic %q: %w", record.ErrRejected, t.name, pp.refused)
 	}
 	return nil
 }

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // PartitionOf returns which of n partitions Kafka's Java client chooses for a key: the murmur2 hash without its sign
@@ -16,13 +16,13 @@ func PartitionOf(key []byte, n int32) int32 {
 // KeyHash returns the murmur2 hash by which Kafka's clients choose the partition of a key.
 func KeyHash(key []byte) uint32 { return murmur2(key) }
 
-// PartitionBy returns which of n partitions the given partitioner chooses for a key. [plan.OtherHash] represents an
+// PartitionBy returns which of n partitions the given partitioner chooses for a key. [record.OtherHash] represents an
 // unknown partitioner, so it is simulated with a hash unrelated to Kafka's.
-func PartitionBy(by plan.Partitioner, key []byte, n int32) int32 {
+func PartitionBy(by record.Partitioner, key []byte, n int32) int32 {
 	switch by {
-	case plan.KafkaHash:
+	case record.KafkaHash:
 		return PartitionOf(key, n)
-	case plan.LibrdkafkaHash:
+	case record.LibrdkafkaHash:
 		return int32(crc32.ChecksumIEEE(key) % uint32(n))
 	}
 	// sarama uses the absolute value of the remainder of the signed hash.
@@ -31,7 +31,7 @@ func PartitionBy(by plan.Partitioner, key []byte, n int32) int32 {
 }
 
 // ReferencePartitionOf returns which of n partitions sarama.NewReferenceHashPartitioner and kafka-go's ReferenceHash
-// choose for a key. Unlike [plan.SaramaHash], they drop the hash's sign bit.
+// choose for a key. Unlike [record.SaramaHash], they drop the hash's sign bit.
 func ReferencePartitionOf(key []byte, n int32) int32 { return int32(fnv1a(key)&0x7fffffff) % n }
 
 // fnv1a is the 32-bit FNV-1a hash. Unlike hash/fnv, it does not allocate.

@@ -267,7 +267,7 @@ func (t *ProducerTopic) NextOffset(partition int32) int64 {
 }
 
 // Append copies a record into a partition's open batch. The timestamp is in milliseconds. Append sends full batches,
-// and blocks while too many bytes are unacknowledged. It returns [plan.ErrRejected] if the topic won't accept the
+// and blocks while too many bytes are unacknowledged. It returns [record.ErrRejected] if the topic won't accept the
 // record's size or timestamp. Any other error means that the producer has failed.
 func (t *ProducerTopic) Append(partition int32, timestamp int64, key, value []byte, headers []record.Header) error {
 	if partition < 0 || int(partition) >= len(t.partitions) {

@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
@@ -72,18 +71,18 @@ func (w *Writer) Close() { w.kgo.Close() }
 // they have no key.
 //
 // Any error other than [ErrUnacknowledged] means that none of the records were written. The error wraps
-// [plan.ErrRejected] if the topic won't accept a record's size or timestamp.
-func (w *Writer) Write(ctx context.Context, records ...plan.Record) error {
+// [record.ErrRejected] if the topic won't accept a record's size or timestamp.
+func (w *Writer) Write(ctx context.Context, records ...record.Record) error {
 	return w.write(ctx, records, func(int) int32 { return -1 })
 }
 
 // WriteToAll writes a copy of the record to every partition. See [Writer.Write].
-func (w *Writer) WriteToAll(ctx context.Context, r plan.Record) error {
+func (w *Writer) WriteToAll(ctx context.Context, r record.Record) error {
 	count, err := w.Partitions(ctx)
 	if err != nil {
 		return err
 	}
-	return w.write(ctx, slices.Repeat([]plan.Record{r}, count), func(i int) int32 { return int32(i) })
+	return w.write(ctx, slices.Repeat([]record.Record{r}, count), func(i int) int32 { return int32(i) })
 }
 
 // Partitions returns the number of partitions that the topic has now. Later writes use all of them.
@@ -119,7 +118,7 @@ func (w *Writer) awaitPartitions(ctx context.Context, count int32) error {
 }
 
 // write writes records[i] to partition(i). A negative partition means that the record is partitioned by key.
-func (w *Writer) write(ctx context.Context, records []plan.Record, partition func(i int) int32) error {
+func (w *Writer) write(ctx context.Context, records []record.Record, partition func(i int) int32) error {
 	limits, err := w.find(ctx)
 	if err != nil {
 		return err
@@ -172,13 +171,13 @@ func (w *Writer) write(ctx context.Context, records []plan.Record, partition fun
 		}
 		return w.write(ctx, records, partition) // the topic was re-created, so try again
 	case refuses(failed):
-		return fmt.Errorf("%w: %w", plan.ErrRejected, failed)
+		return fmt.Errorf("%w: %w", record.ErrRejected, failed)
 	}
 	return failed
 }
 
 // record converts r for kgo. It copies the headers, because kgo may hold the record after Write returns.
-func (w *Writer) record(r *plan.Record, partition int32) *kgo.Record {
+func (w *Writer) record(r *record.Record, partition int32) *kgo.Record {
 	out := &kgo.Record{Topic: w.topic, Partition: partition, Key: r.Key, Value: r.Value, Timestamp: time.UnixMilli(r.Timestamp)}
 	for _, h := range r.Headers {
 		out.Headers = append(out.Headers, kgo.RecordHeader{Key: h.Key, Value: slices.Clone(h.Value)})
@@ -216,14 +215,14 @@ func (w *Writer) find(ctx context.Context) (*limits, error) {
 
 // check returns the records' sizes, or an error if the cluster would reject any of them. Sending such a record would
 // fail the whole batch, including other callers' records.
-func (l limits) check(topic string, batchBytes int, records []plan.Record) ([]int64, error) {
+func (l limits) check(topic string, batchBytes int, records []record.Record) ([]int64, error) {
 	sizes := make([]int64, len(records))
 	for i := range records {
 		r := &records[i]
 		size := recordBound(r.Key, r.Value, r.Headers)
 		if limit := batchBytes - record.HeaderSize; size > limit {
 			return nil, fmt.Errorf("%w: it has %d bytes, but topic %q accepts only %d: make it smaller or increase max.message.bytes of the topic",
-				plan.ErrRejected, len(r.Key)+len(r.Value), topic, limit)
+				record.ErrRejected, len(r.Key)+len(r.Value), topic, limit)
 		}
 		if err := l.checkTime(topic, r.Timestamp); err != nil {
 			return nil, err

@@ -176,7 +176,7 @@ func (l *lineWriter) writeAll(ctx context.Context, in io.Reader) (wrong, err err
 				return fmt.Errorf("line %d: %w: %.60q", l.count+1, wrong, line), nil
 			}
 			err := l.to.Append(partition, r.Timestamp, r.Key, r.Value, r.Headers)
-			if errors.Is(err, plan.ErrRejected) {
+			if errors.Is(err, record.ErrRejected) {
 				return fmt.Errorf("line %d: %w", l.count+1, err), nil
 			}
 			if err != nil {

@@ -18,8 +18,8 @@ import (
 	"hash/crc32"
 	"math"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 const (
@@ -41,12 +41,12 @@ const (
 
 // others contains the partitioners that the package recognizes.
 var others = [...]struct {
-	name        plan.Partitioner
+	name        record.Partitioner
 	partitionOf func(key []byte, n int32) int32
 }{
-	{plan.SaramaHash, func(key []byte, n int32) int32 { return client.PartitionBy(plan.SaramaHash, key, n) }},
-	{plan.SaramaHash, client.ReferencePartitionOf},
-	{plan.LibrdkafkaHash, func(key []byte, n int32) int32 { return client.PartitionBy(plan.LibrdkafkaHash, key, n) }},
+	{record.SaramaHash, func(key []byte, n int32) int32 { return client.PartitionBy(record.SaramaHash, key, n) }},
+	{record.SaramaHash, client.ReferencePartitionOf},
+	{record.LibrdkafkaHash, func(key []byte, n int32) int32 { return client.PartitionBy(record.LibrdkafkaHash, key, n) }},
 }
 
 // Sample is a sample of the keys of a topic. The zero value is an empty sample. It is not safe for concurrent use.
@@ -96,11 +96,11 @@ func (s *Sample) misplaced(key []byte, hash, partition int32) {
 }
 
 func (s *Sample) complete() bool {
-	return s.named() != plan.KafkaHash || len(s.seen) >= maxKeys || s.records >= maxRecords
+	return s.named() != record.KafkaHash || len(s.seen) >= maxKeys || s.records >= maxRecords
 }
 
-// named returns the recognized partitioner, or plan.KafkaHash if there is none.
-func (s *Sample) named() plan.Partitioner {
+// named returns the recognized partitioner, or record.KafkaHash if there is none.
+func (s *Sample) named() record.Partitioner {
 	if s.strays >= fewStrays {
 		for i, weight := range s.weights {
 			if weight >= -math.Log(falseName) {
@@ -108,15 +108,15 @@ func (s *Sample) named() plan.Partitioner {
 			}
 		}
 	}
-	return plan.KafkaHash
+	return record.KafkaHash
 }
 
-// Partitioner returns the producers' partitioner, or plan.OtherHash if it is unrecognized. If the sample is too small
-// to tell, it returns plan.KafkaHash.
-func (s *Sample) Partitioner() plan.Partitioner {
+// Partitioner returns the producers' partitioner, or record.OtherHash if it is unrecognized. If the sample is too small
+// to tell, it returns record.KafkaHash.
+func (s *Sample) Partitioner() record.Partitioner {
 	name := s.named()
-	if name == plan.KafkaHash && s.strays >= manyStrays && s.strays*strayShare >= len(s.seen) {
-		return plan.OtherHash
+	if name == record.KafkaHash && s.strays >= manyStrays && s.strays*strayShare >= len(s.seen) {
+		return record.OtherHash
 	}
 	return name
 }

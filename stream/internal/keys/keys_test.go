@@ -10,8 +10,8 @@ import (
 
 	"github.com/IBM/sarama"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
@@ -55,7 +55,7 @@ func barcode(r *rand.Rand) []byte {
 }
 
 // sampleOf looks at keys of some of a topic's partitions, those of one process.
-func sampleOf(keys [][]byte, place partitioner, n int32, reads func(partition int32) bool) plan.Partitioner {
+func sampleOf(keys [][]byte, place partitioner, n int32, reads func(partition int32) bool) record.Partitioner {
 	var s Sample
 	for _, key := range keys {
 		if p := place(key, n); reads(p) && s.Add(key, p, n) {
@@ -80,14 +80,14 @@ func TestPartitionersAreRecognized(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		place partitioner
-		want  plan.Partitioner
+		want  record.Partitioner
 	}{
-		{"sarama", ofSarama(t, sarama.NewHashPartitioner), plan.SaramaHash},
-		{"sarama's reference", ofSarama(t, sarama.NewReferenceHashPartitioner), plan.SaramaHash},
-		{"goka", ofSarama(t, sarama.NewCustomHashPartitioner(fnv.New32a)), plan.SaramaHash},
-		{"librdkafka", ofSarama(t, sarama.NewConsistentCRCHashPartitioner), plan.LibrdkafkaHash},
-		{"kafka", ofSarama(t, sarama.NewMurmur2Partitioner), plan.KafkaHash},
-		{"ours", client.PartitionOf, plan.KafkaHash},
+		{"sarama", ofSarama(t, sarama.NewHashPartitioner), record.SaramaHash},
+		{"sarama's reference", ofSarama(t, sarama.NewReferenceHashPartitioner), record.SaramaHash},
+		{"goka", ofSarama(t, sarama.NewCustomHashPartitioner(fnv.New32a)), record.SaramaHash},
+		{"librdkafka", ofSarama(t, sarama.NewConsistentCRCHashPartitioner), record.LibrdkafkaHash},
+		{"kafka", ofSarama(t, sarama.NewMurmur2Partitioner), record.KafkaHash},
+		{"ours", client.PartitionOf, record.KafkaHash},
 	} {
 		for _, n := range []int32{2, 3, 4, 5, 8, 12, 64, 1000} {
 			for range 20 {
@@ -108,9 +108,9 @@ func TestMixedProducersAreRecognized(t *testing.T) {
 			if key[0]%2 == 0 {
 				return client.PartitionOf(key, n)
 			}
-			return client.PartitionBy(plan.SaramaHash, key, n)
+			return client.PartitionBy(record.SaramaHash, key, n)
 		}
-		if got := sampleOf(keys, mixed, n, all); got != plan.SaramaHash {
+		if got := sampleOf(keys, mixed, n, all); got != record.SaramaHash {
 			t.Errorf("%d partitions: got %q", n, got)
 		}
 	}
@@ -129,7 +129,7 @@ func TestNoFalseAlarmAfterMorePartitions(t *testing.T) {
 		reads := func(p int32) bool { return p == only || only%2 == 0 }
 		for kind := range keyKinds {
 			era = 0
-			if got := sampleOf(population(r, kind, 1990), grown, n, reads); got != plan.KafkaHash {
+			if got := sampleOf(population(r, kind, 1990), grown, n, reads); got != record.KafkaHash {
 				t.Fatalf("%s in %d partitions, before in %v: got %q", kind, n, counts[1:], got)
 			}
 		}
@@ -165,10 +165,10 @@ func TestOwnPartitionersGetNoName(t *testing.T) {
 		for range topics {
 			n := 3 + r.Int32N(30)
 			got := sampleOf(population(r, "addresses", 2000), place, n, all)
-			if got != plan.KafkaHash && got != plan.OtherHash {
+			if got != record.KafkaHash && got != record.OtherHash {
 				t.Errorf("%s, %d partitions: got %q", name, n, got)
 			}
-			if got == plan.OtherHash {
+			if got == record.OtherHash {
 				found++
 			}
 		}
@@ -185,12 +185,12 @@ func TestFewKeysProveNothing(t *testing.T) {
 	for range 1000 {
 		for i := range 12 {
 			k := append(key, byte('a'+i))
-			s.Add(k, client.PartitionBy(plan.SaramaHash, k, 2), 2)
+			s.Add(k, client.PartitionBy(record.SaramaHash, k, 2), 2)
 			s.Add(nil, int32(i%2), 2)
 			s.Add([]byte{}, int32(i%2), 2)
 		}
 	}
-	if got := s.Partitioner(); got != plan.KafkaHash {
+	if got := s.Partitioner(); got != record.KafkaHash {
 		t.Errorf("got %q", got)
 	}
 	if !s.Add(key, 0, 2) {

@@ -4,8 +4,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 const (
@@ -49,14 +49,14 @@ func (o *Oldest) Add(key []byte, partition int32) (complete bool) {
 	return len(o.hashes[partition]) >= oldestKeys || o.records[partition] >= oldestRecords
 }
 
-// Partitioner returns the partitioner of the producers, or plan.OtherHash for an unknown one. known is false if the keys are too few to
+// Partitioner returns the partitioner of the producers, or record.OtherHash for an unknown one. known is false if the keys are too few to
 // tell, or if added partitions could explain them.
-func (o *Oldest) Partitioner() (by plan.Partitioner, known bool) {
-	if by := o.all.Partitioner(); by != plan.KafkaHash {
+func (o *Oldest) Partitioner() (by record.Partitioner, known bool) {
+	if by := o.all.Partitioner(); by != record.KafkaHash {
 		return by, true
 	}
 	moved, strays := o.misplaced()
-	return plan.KafkaHash, moved+strays == 0 && float64(len(o.all.seen))*math.Log(float64(o.partitions)) >= -math.Log(falseName)
+	return record.KafkaHash, moved+strays == 0 && float64(len(o.all.seen))*math.Log(float64(o.partitions)) >= -math.Log(falseName)
 }
 
 // MayBeResized reports whether some keys are misplaced, and added partitions would explain all of them.

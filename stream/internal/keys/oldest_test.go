@@ -4,8 +4,8 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
@@ -42,8 +42,8 @@ func TestOtherPartitionersAreNoAddedPartitions(t *testing.T) {
 	r := rand.New(rand.NewPCG(9, 10))
 	for name, place := range map[string]func(i int, key []byte, n int32) int32{
 		"kafka":           func(_ int, key []byte, n int32) int32 { return client.PartitionOf(key, n) },
-		"sarama and goka": func(_ int, key []byte, n int32) int32 { return client.PartitionBy(plan.SaramaHash, key, n) },
-		"librdkafka":      func(_ int, key []byte, n int32) int32 { return client.PartitionBy(plan.LibrdkafkaHash, key, n) },
+		"sarama and goka": func(_ int, key []byte, n int32) int32 { return client.PartitionBy(record.SaramaHash, key, n) },
+		"librdkafka":      func(_ int, key []byte, n int32) int32 { return client.PartitionBy(record.LibrdkafkaHash, key, n) },
 		"round robin":     func(i int, _ []byte, n int32) int32 { return int32(i) % n },
 		"first partition": func(int, []byte, int32) int32 { return 0 },
 		"first two":       func(i int, _ []byte, _ int32) int32 { return int32(i % 2) },

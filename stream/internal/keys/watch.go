@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // sampleInterval is how often a topic's keys are sampled. Sampling repeats because a producer with a different
@@ -21,8 +22,8 @@ const confirmAfter = 30 * time.Second
 // sample covers all partitions that this process reads. Watch is safe for concurrent use.
 type Watch struct {
 	topic string
-	// found is called once. by is plan.OtherHash if the partitioner is not known.
-	found func(topic string, by plan.Partitioner)
+	// found is called once. by is record.OtherHash if the partitioner is not known.
+	found func(topic string, by record.Partitioner)
 	// split is called once if the same keys appear in several partitions.
 	split  func(topic string)
 	splits splits
@@ -31,7 +32,7 @@ type Watch struct {
 
 	mu     sync.Mutex
 	sample Sample
-	others int // consecutive samples with plan.OtherHash
+	others int // consecutive samples with record.OtherHash
 }
 
 // Sample adds records of a partition to the current sample, if there is one.
@@ -60,7 +61,7 @@ func (w *Watch) conclude(now time.Time) {
 	by := w.sample.Partitioner()
 	w.sample = Sample{}
 	w.next.Store(now.Add(sampleInterval).UnixNano())
-	if by == plan.OtherHash {
+	if by == record.OtherHash {
 		w.others++
 		w.next.Store(now.Add(confirmAfter).UnixNano())
 	} else {
@@ -68,7 +69,7 @@ func (w *Watch) conclude(now time.Time) {
 	}
 	// Report an unknown partitioner only after two samples in a row. A single sample can be wrong if producers start
 	// using added partitions before the app learns of them.
-	if by == plan.KafkaHash || (by == plan.OtherHash && w.others < 2) {
+	if by == record.KafkaHash || (by == record.OtherHash && w.others < 2) {
 		return
 	}
 	w.next.Store(math.MaxInt64)
@@ -77,9 +78,9 @@ func (w *Watch) conclude(now time.Time) {
 
 // Watches returns a [Watch] for each source topic that must be partitioned by Kafka's default partitioner.
 //
-// found reports a different partitioner, or plan.OtherHash for an unrecognized one. split reports keys that appear in
+// found reports a different partitioner, or record.OtherHash for an unrecognized one. split reports keys that appear in
 // several partitions. Each is called at most once per topic.
-func Watches(p *plan.Physical, found func(topic string, by plan.Partitioner), split func(topic string)) map[string]*Watch {
+func Watches(p *plan.Physical, found func(topic string, by record.Partitioner), split func(topic string)) map[string]*Watch {
 	watches := make(map[string]*Watch)
 	for _, sub := range p.SubTopologies {
 		for _, s := range sub.Sources {

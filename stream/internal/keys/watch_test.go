@@ -7,14 +7,15 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // TestKeyWatch follows topics over hours: one sample at a time, and one report.
 func TestKeyWatch(t *testing.T) {
-	var found []plan.Partitioner
+	var found []record.Partitioner
 	watch := func() *Watch {
 		found = nil
-		return &Watch{topic: "orders", split: func(string) {}, found: func(_ string, by plan.Partitioner) { found = append(found, by) }}
+		return &Watch{topic: "orders", split: func(string) {}, found: func(_ string, by record.Partitioner) { found = append(found, by) }}
 	}
 	now := time.Unix(1e9, 0)
 	key := 0
@@ -29,7 +30,7 @@ func TestKeyWatch(t *testing.T) {
 		return out
 	}
 	kafka := func(key []byte) int32 { return client.PartitionOf(key, 4) }
-	sarama := func(key []byte) int32 { return client.PartitionBy(plan.SaramaHash, key, 4) }
+	sarama := func(key []byte) int32 { return client.PartitionBy(record.SaramaHash, key, 4) }
 	own := func(key []byte) int32 { return int32(key[len(key)-1]) % 4 }
 
 	w := watch()
@@ -41,7 +42,7 @@ func TestKeyWatch(t *testing.T) {
 	for i := range 3 { // a program with sarama has begun to write
 		w.Sample(now.Add(sampleInterval*time.Duration(i+1)), 3, 4, records(sarama, 3))
 	}
-	if len(found) != 1 || found[0] != plan.SaramaHash {
+	if len(found) != 1 || found[0] != record.SaramaHash {
 		t.Errorf("found %q", found)
 	}
 
@@ -53,7 +54,7 @@ func TestKeyWatch(t *testing.T) {
 	for i := range 3 {
 		w.Sample(now.Add(sampleInterval*time.Duration(i+1)), 3, 4, records(own, 3))
 	}
-	if len(found) != 1 || found[0] != plan.OtherHash {
+	if len(found) != 1 || found[0] != record.OtherHash {
 		t.Errorf("found %q", found)
 	}
 }

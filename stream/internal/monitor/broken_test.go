@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology"
 )
@@ -152,7 +153,7 @@ var brokenApps = []struct {
 		r.join()
 		r.write("rows", 100, plain)
 		write := r.writer("in", func(i int) plan.Record {
-			return inPartition(client.PartitionBy(plan.SaramaHash, plain(i).Key, 2), plain(i))
+			return inPartition(client.PartitionBy(record.SaramaHash, plain(i).Key, 2), plain(i))
 		})
 		r.background.Go(func() {
 			for r.sleep(30 * second) { // the app would refuse to start if the first ones were there already
@@ -163,7 +164,7 @@ var brokenApps = []struct {
 	{"the producer for a count of 20 keys changes its partitioner", "misplaced-keys in", "in several partitions", 40 * second, func(r *rig) {
 		r.From(in).GroupByKey().Count("counts")
 		r.feed("in", 10, 2*second, r.changed(func(i int) plan.Record { return plain(i % 20) }, func(i int) plan.Record {
-			return inPartition(client.PartitionBy(plan.LibrdkafkaHash, plain(i%20).Key, 2), plain(i%20))
+			return inPartition(client.PartitionBy(record.LibrdkafkaHash, plain(i%20).Key, 2), plain(i%20))
 		}))
 	}},
 	{"a producer chooses partitions itself", "misplaced-keys in", "OtherHash", 70 * second, func(r *rig) {

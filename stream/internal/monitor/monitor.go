@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/engine/symptom"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -76,7 +77,7 @@ type Monitor struct {
 	crashes    crashes
 	offsets    offsets
 	globals    map[string][]symptom.Partition
-	misplaced  map[string]plan.Partitioner // each topic's unexpected partitioner
+	misplaced  map[string]record.Partitioner // each topic's unexpected partitioner
 	split      []status.Problem
 	findings   []status.Problem // see SetFindings
 	// symptoms and stalls hold the latest results of [Monitor.Watch]. Both slices are copy-on-write.
@@ -91,7 +92,7 @@ func New(cfg Config) (*Monitor, error) {
 		running: make(map[plan.TaskID]*RunningTask), restores: make(map[plan.TaskID]map[string]report.RestoreProgress),
 		failures: make(map[plan.TaskID]*report.FailureHealth), incidents: incidents{of: make(map[incidentKey]*incident), drops: make(map[dropKey]uint64)},
 		workerOf: map[plan.TaskID]int{},
-		reported: make(map[string][]status.Problem), globals: make(map[string][]symptom.Partition), misplaced: make(map[string]plan.Partitioner),
+		reported: make(map[string][]status.Problem), globals: make(map[string][]symptom.Partition), misplaced: make(map[string]record.Partitioner),
 		steady: steady{lasts: lasts(symptom.DefaultPatience), last: make(map[incidentKey]lastSeen)},
 		flow:   flow{operators: make(map[operatorID]*operatorFlow), sampled: make(map[string]*sampling)},
 	}
@@ -251,11 +252,11 @@ func (m *Monitor) FoundSplitKeys(topic string) {
 }
 
 // FoundPartitioner reports that a topic's producers don't use Kafka's default partitioner.
-func (m *Monitor) FoundPartitioner(topic string, by plan.Partitioner) {
+func (m *Monitor) FoundPartitioner(topic string, by record.Partitioner) {
 	m.mu.Lock()
 	m.misplaced[topic] = by
 	m.mu.Unlock()
-	if by == plan.OtherHash {
+	if by == record.OtherHash {
 		m.Log.Info().Str("topic", topic).Msg("this topic's producers don't use Kafka's default partitioner; " +
 			"if you join it with other producers' topics, add topology.PartitionedBy(topology.OtherHash) to its From")
 		return

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/engine/symptom"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/stream/internal/pause"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -235,7 +236,7 @@ func (w *watch) misplacedKeys() (problems []status.Problem) {
 				continue
 			}
 			p := status.Problem{Kind: status.MisplacedKeys, Subject: s.Name, Detail: "the partitioner is not a known one: use topology.PartitionedBy(topology.OtherHash)"}
-			if by != plan.OtherHash {
+			if by != record.OtherHash {
 				p.Detail = (&report.PartitionerError{Topic: s.Name, Partitioner: string(by)}).Error()
 			}
 			problems = append(problems, p)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
@@ -277,7 +278,7 @@ var unusualApps = []struct {
 	{"another partitioner without a join", func(r *rig) {
 		r.From(in).GroupByKey().Count("counts")
 		r.feed("in", 100, 5*second, func(i int) plan.Record {
-			return inPartition(client.PartitionBy(plan.SaramaHash, plain(i).Key, 2), plain(i))
+			return inPartition(client.PartitionBy(record.SaramaHash, plain(i).Key, 2), plain(i))
 		})
 	}},
 }

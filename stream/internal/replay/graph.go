@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/state"
 )
 
@@ -249,7 +250,7 @@ func (o *output) hasOverlappingWindows() bool {
 // mixesKeys reports whether records with the same key can reach the output along different paths.
 func (o *output) mixesKeys() bool {
 	return len(o.writers) > 1 || slices.ContainsFunc(upstream(o.writers...), func(n *node) bool {
-		return n.ChangesKey() || len(n.flows) > 1 || (n.input != nil && n.input.Partitioner != plan.KafkaHash)
+		return n.ChangesKey() || len(n.flows) > 1 || (n.input != nil && n.input.Partitioner != record.KafkaHash)
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // This file decides which topics to split. It reads only partition counts and offsets.
@@ -158,7 +159,7 @@ func (r *rescale) checkSource(s plan.Source, from int32, n sizes) error {
 			"%[1]d, such as %[4]d", from, name, to, plan.RoundUpPartitions(from, to))
 	case to%from != 0:
 		return fmt.Errorf("the %d tasks that read topic %s can only be split evenly: rescale to a multiple of %[1]d, such as %[3]d", from, name, plan.RoundUpPartitions(from, to))
-	case !s.Internal && s.Partitioner != plan.KafkaHash:
+	case !s.Internal && s.Partitioner != record.KafkaHash:
 		return fmt.Errorf("topic %s doesn't use Kafka's partitioner, so Leat can't tell which task will receive each key: put a Repartition after its source", name)
 	}
 	return nil
@@ -206,7 +207,7 @@ func (r *rescale) surveyInput(ctx context.Context, s plan.Source, n sizes) error
 		return nil
 	case to%input.From != 0:
 		err = refusal{what: fmt.Sprintf("%d is not a multiple of %d", to, input.From)}
-	case s.Partitioner != plan.KafkaHash:
+	case s.Partitioner != record.KafkaHash:
 		err = refusal{what: "it doesn't use Kafka's partitioner"}
 	default:
 		err = r.checkUnread(ctx, input, committed)

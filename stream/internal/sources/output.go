@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/topology/source"
 )
 
@@ -41,7 +42,7 @@ func (s *session) Emit(r source.Record[[]byte, []byte]) error {
 			s.laterSnapshot.Do(func() { s.warnOfLaterSnapshot(at) })
 		}
 		err := s.write(at, r.Key, r.Value)
-		if errors.Is(err, plan.ErrRejected) {
+		if errors.Is(err, record.ErrRejected) {
 			origin := fmt.Sprintf("the record with key %.100q", r.Key)
 			if r.Origin != nil {
 				origin = r.Origin.String()
@@ -113,7 +114,7 @@ func (s *session) reject(origin string, raw []byte, cause error) error {
 	if s.DeadLetter != "" {
 		reason = plan.DropDeadLetter
 		err := s.writeLetter(raw, cause)
-		if errors.Is(err, plan.ErrRejected) && len(raw) > shortenedLetterBytes {
+		if errors.Is(err, record.ErrRejected) && len(raw) > shortenedLetterBytes {
 			err = s.writeLetter(raw[:shortenedLetterBytes], fmt.Errorf("(shortened from %d bytes) %w", len(raw), cause))
 		}
 		if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/stream/internal/keys"
 )
 
@@ -77,11 +78,11 @@ func (m *Manager) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits
 			if !slices.ContainsFunc(group, begins) {
 				continue
 			}
-			partitioners := map[string]plan.Partitioner{}
+			partitioners := map[string]record.Partitioner{}
 			for _, s := range group {
 				isRescaled := s.ReadsEvents() && m.isRescaledEntity(ctx, s.Name)
 				if s.Internal || (isRescaled && s.FollowsLineage()) {
-					partitioners[s.FullName(m.app)] = plan.KafkaHash
+					partitioners[s.FullName(m.app)] = record.KafkaHash
 					continue
 				}
 				next := m.nextKeys(ctx, s, commits[s.Name])
@@ -151,20 +152,20 @@ func resizedInput(s plan.Source) deploy.Difference {
 }
 
 // partitionerNames maps each partitioner to its constant's name in package topology, for error messages.
-var partitionerNames = map[plan.Partitioner]string{plan.SaramaHash: "SaramaHash", plan.LibrdkafkaHash: "LibrdkafkaHash", plan.OtherHash: "OtherHash"}
+var partitionerNames = map[record.Partitioner]string{record.SaramaHash: "SaramaHash", record.LibrdkafkaHash: "LibrdkafkaHash", record.OtherHash: "OtherHash"}
 
 // otherPartitioners returns a difference for each source that uses a non-default partitioner and disagrees with
 // another topic in its co-partitioned group. Topics that all use the same partitioner are fine, whichever it is.
 // partitioners maps topics to their partitioners, where known.
-func (m *Manager) otherPartitioners(group []plan.Source, partitioners map[string]plan.Partitioner) (found []deploy.Difference) {
+func (m *Manager) otherPartitioners(group []plan.Source, partitioners map[string]record.Partitioner) (found []deploy.Difference) {
 	for _, s := range group {
 		by, known := partitioners[s.Name]
 		at := slices.IndexFunc(group, func(other plan.Source) bool {
 			its, known := partitioners[other.FullName(m.app)]
-			knownToDiffer := its != by && its != plan.OtherHash && by != plan.OtherHash
-			return known && (its == plan.KafkaHash || knownToDiffer)
+			knownToDiffer := its != by && its != record.OtherHash && by != record.OtherHash
+			return known && (its == record.KafkaHash || knownToDiffer)
 		})
-		if s.Internal || !known || by == plan.KafkaHash || at < 0 {
+		if s.Internal || !known || by == record.KafkaHash || at < 0 {
 			continue
 		}
 		found = append(found, deploy.Difference{

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
@@ -76,7 +77,7 @@ func (f *failure) handle() error {
 // putAside writes the dead letter to a sink.
 func (f *failure) putAside(sink int) error {
 	rejected := f.I.Ctx.Emit(sink, f.deadLetter())
-	if errors.Is(rejected, plan.ErrRejected) {
+	if errors.Is(rejected, record.ErrRejected) {
 		return f.failed(fmt.Errorf("the dead letter for this error was rejected: %w: %w", rejected, f.err))
 	} else if rejected != nil {
 		return rejected

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -50,7 +51,7 @@ func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
 			stamps.add(out)
 		}
 		err = ctx.Emit(to, out)
-		if err == nil || !errors.Is(err, plan.ErrRejected) {
+		if err == nil || !errors.Is(err, record.ErrRejected) {
 			return err
 		}
 		if stamps != nil && stamps.handover != nil { // emitNow changes the timestamp, which invalidates the handover

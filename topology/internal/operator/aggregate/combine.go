@@ -7,6 +7,7 @@ import (
 	"unsafe"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -224,7 +225,7 @@ func (c *combiner) write(entry int) (err error) {
 		c.out.Value = c.value
 		c.out.Timestamp = e.timestamp
 		c.out.Headers[0].Value = plan.AppendPartial(c.out.Headers[0].Value[:0], e.records, e.time, e.timestamp)
-		if err = c.i.Ctx.Emit(c.i.SinkOf(c.node), &c.out); !errors.Is(err, plan.ErrRejected) {
+		if err = c.i.Ctx.Emit(c.i.SinkOf(c.node), &c.out); !errors.Is(err, record.ErrRejected) {
 			return err
 		}
 	}
