@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/plantopic"
-	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // Deploys and autoscalers stop processes all the time, and a clean stop must not look like a crash. A running process

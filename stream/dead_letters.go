@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/redrive"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/report"
 )
 

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
-	"github.com/leatlog/leat/stream/internal/pause"
-	"github.com/leatlog/leat/stream/internal/rebuild"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/rebuild"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/internal/topics"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/bridge"
-	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/lifecycle/offline"
+	"github.com/leatlog/leat/internal/lifecycle/rescale"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/member"
-	"github.com/leatlog/leat/stream/internal/offline"
-	"github.com/leatlog/leat/stream/internal/rescale"
 	"github.com/leatlog/leat/topology"
 )
 

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/lifecycle/savepoint"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/member"
-	"github.com/leatlog/leat/stream/internal/savepoint"
 )
 
 // SaveOptions configures [Save].

@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/member"
-	"github.com/leatlog/leat/stream/internal/offline"
 	"github.com/leatlog/leat/stream/internal/sources"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/pause"
 	"github.com/leatlog/leat/stream/internal/tail"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // awaitAtShutdown is how long an AwaitHandler keeps waiting after its server has begun to shut down. Most sagas finish in

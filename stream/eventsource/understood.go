@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // During a rolling deploy, a new process can send a command to a key that an old process still owns. If the owner

@@ -23,8 +23,8 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/internal/pause"
 	budgets "github.com/leatlog/leat/stream/internal/budget"
-	"github.com/leatlog/leat/stream/internal/pause"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"
 )

@@ -29,10 +29,10 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/coalesce"
 	"github.com/leatlog/leat/stream/internal/follow"
-	"github.com/leatlog/leat/stream/internal/pause"
 )
 
 var (

@@ -8,7 +8,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 const (

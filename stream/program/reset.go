@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"

@@ -15,9 +15,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/security/httpguard"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/pause"
 )
 
 // web is a program's HTTP server.

@@ -36,9 +36,9 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
 // Entry is a record of a catalog. The zero value stands for an empty catalog.

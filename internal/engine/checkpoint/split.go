@@ -9,7 +9,7 @@ import (
 )
 
 // Split describes how tasks share the records of an input partition that were unread at a rescale. The zero value
-// means that there was no rescale. Package stream/internal/rescale explains the whole design.
+// means that there was no rescale. Package internal/lifecycle/rescale explains the whole design.
 //
 // Suppose that a topic grows from 2 to 4 partitions while offsets 70 to 99 of partition 1 are unread. Partition 1 is
 // the parent, and its keys are divided between its heirs, partitions 1 and 3. Task 3 inherits: it first processes its

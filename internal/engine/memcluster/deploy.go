@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/assign"
-	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 )
 
 // Topics has committed records by topic and partition. A record's offset is its index.

@@ -3,10 +3,10 @@ package memcluster
 import (
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/cut"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/engine/task"
+	"github.com/leatlog/leat/internal/lifecycle/cut"
 )
 
 // Rebuild ties a rebuild's cluster to the serving program's. All views of the rebuild's cluster share it.

@@ -9,7 +9,7 @@ import (
 )
 
 // A rescale splits each task into several. Here operators declare where their rows must go. Package
-// stream/internal/rescale explains the design.
+// internal/lifecycle/rescale explains the design.
 
 // Owner says which tasks receive a store's row in a rescale.
 type Owner struct {

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 )
 
 // Position is an offset in a partition. It mirrors stream.Position.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/sink"

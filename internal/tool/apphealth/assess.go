@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
 // Verdict sums up an app's health in one word.

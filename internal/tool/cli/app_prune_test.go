@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 )
 
 func TestAppPrune(t *testing.T) {

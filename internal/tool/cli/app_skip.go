@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
 func appSkip(c *connection) *cobra.Command {

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 )
 
 func TestCommandsProtectEvents(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/engine/catalog"
-	"github.com/leatlog/leat/internal/engine/deploy"
-	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
 // IncompatiblePlanError reports that a plan would misread the state of an app.

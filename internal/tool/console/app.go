@@ -10,12 +10,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/tool/apphealth"
 	"github.com/leatlog/leat/stream/report"
 )

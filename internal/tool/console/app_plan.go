@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 )
 
 // maxPlanBytes limits the size of an uploaded plan, because comparing plans takes quadratic time.

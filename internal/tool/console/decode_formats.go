@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 )
 
 // recordFormats holds a topic's key and value formats, as accepted by [decodeBytes].

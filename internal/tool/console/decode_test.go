@@ -5,8 +5,8 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 )
 
 func TestDecodeBytes(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/engine/assign"
-	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
 // Group describes a consumer group's members and offsets.

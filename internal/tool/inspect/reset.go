@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
 // Target is the position that a reset moves to. N is an offset for ToOffset, a ListOffsets timestamp for ToTime, or a

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/metrics"
 	"github.com/leatlog/leat/stream/program"

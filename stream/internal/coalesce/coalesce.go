@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // ErrClosed is returned by [Requests.Fresh] after [Requests.Close].

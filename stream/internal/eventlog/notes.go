@@ -11,8 +11,8 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/plantopic"
-	"github.com/leatlog/leat/stream/internal/offline"
+	"github.com/leatlog/leat/internal/lifecycle/offline"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
 // note is a line in an export that is not an event. Exactly one field is set.

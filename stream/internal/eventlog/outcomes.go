@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/offline"
+	"github.com/leatlog/leat/internal/lifecycle/offline"
 )
 
 // After an import, a stream may send all of its commands again. The entity recognizes them by the rows in the topic

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/testenv/generate"
 	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/stream"

@@ -3,9 +3,9 @@ package lives
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/redrive"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/testenv/generate"
 	"github.com/leatlog/leat/stream/admin"
 )

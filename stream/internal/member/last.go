@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // departurePoll is how often the last process checks whether the others have left.

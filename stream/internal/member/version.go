@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/engine/assign"
-	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 )
 
 // version identifies the running program for display. It needs both the build and the plan: flags can change the

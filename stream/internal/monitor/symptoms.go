@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/engine/symptom"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/report"
 )
 

@@ -10,11 +10,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/internal/coalesce"
-	"github.com/leatlog/leat/stream/internal/pause"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // Permanent errors. Package stream documents them.

@@ -55,8 +55,8 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/state/badger"
 	"github.com/leatlog/leat/stream/internal/budget"
 	"github.com/leatlog/leat/topology"

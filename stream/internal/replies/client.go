@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 const (

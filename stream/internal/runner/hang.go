@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // ErrHung means that a worker was abandoned. Go can't end its goroutine, so the worker may still use its stores.

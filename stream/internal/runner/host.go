@@ -6,7 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/worker"
-	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // host implements [worker.Host] with goroutines.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/internal/coalesce"
-	"github.com/leatlog/leat/stream/internal/pause"
 )
 
 const (

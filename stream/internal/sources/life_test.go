@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream/admin"
-	"github.com/leatlog/leat/stream/internal/offline"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 )

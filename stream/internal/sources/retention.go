@@ -7,7 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // A stream source deletes its own old records. The broker's retention would delete unread records too, and it goes by

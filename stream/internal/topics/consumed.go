@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plantopic"
-	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // consumedTimeout limits one attempt to mark inputs as consumed, so that an unreachable cluster doesn't delay a stop for long.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 )
 
 // unreadUpdates returns a refusal for each compacted topic whose current rows a rebuild needs, but may not find before

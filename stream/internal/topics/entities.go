@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/catalog"
-	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 )
 
 // isOwnEvents reports whether a topic has the events of one of the app's entities. Settle creates such a topic along

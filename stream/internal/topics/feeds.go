@@ -6,9 +6,9 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
 // assumeFeeds fills in counts for the sources' topics that don't exist yet, using the partition counts that

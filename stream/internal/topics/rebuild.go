@@ -7,12 +7,12 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/engine/redrive"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/report"
 )

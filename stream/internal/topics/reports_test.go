@@ -11,8 +11,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/plantopic"
 	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
 func TestReportWithoutOffsetsKeepsThoseThatItReplaces(t *testing.T) {

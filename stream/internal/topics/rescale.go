@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/deploy"
-	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
 func errRescaling(m *deploy.Manifest) error {

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
-	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/pause"
 	"github.com/leatlog/leat/stream/report"
 )
 

@@ -7,10 +7,10 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
-	"github.com/leatlog/leat/internal/engine/deploy"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/watermark"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 )
 
 // leaveOutTruncated makes a rebuild, or an app that was reset, skip the windows whose input retention has partly

@@ -1,0 +1,403 @@
+package cut
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/task"
+	"github.com/leatlog/leat/internal/engine/watermark"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
+)
+
+// Rebuild describes a rebuild and the program that it follows. It is immutable.
+type Rebuild struct {
+	serving, own *deploy.Manifest
+	plan         *plan.Physical
+	inputs       []string
+	// adopted has the stores that the app will take over.
+	adopted []string
+	// loadFirst lists the inputs whose current rows precede all other input. See [deploy.Rebuild.LoadToEnd] for
+	// loadToEnd.
+	loadFirst, loadToEnd []string
+	// merged holds the groups of input topics whose partitions are merged by event time. The rebuild reads each group up
+	// to a common time; see "The head start" in the package comment. It is nil if the deploy doesn't allow a head start.
+	merged [][]string
+	// awaitsStop is the result of AwaitsStop.
+	awaitsStop bool
+	// idleMS has each input's idle time.
+	idleMS map[string]int64
+	// timed lists the stores that depend on event time. feeds describes what is upstream of each such store and each
+	// repartition topic, by name.
+	timed []*deploy.ManifestStore
+	feeds map[string]feed
+}
+
+// feed lists the topics and the timed stores that are upstream of a store or a topic.
+type feed struct{ topics, stores []string }
+
+// Plan returns the plan that one of an app's rebuilds runs. Its repartition topics get the same partition counts as the
+// app's, so that each row ends up in the right changelog partition.
+func Plan(program *plan.Physical, app string, r *deploy.Rebuild, partitions map[string]int32) *plan.Physical {
+	p := program.ForRebuild(r.Operators)
+	for _, sub := range p.SubTopologies {
+		for i := range sub.Sources {
+			source := &sub.Sources[i]
+			if source.Internal {
+				source.Partitions = partitions[source.FullName(app)]
+			}
+		}
+	}
+	return p
+}
+
+// New describes a rebuild that runs a plan from [Plan]. idle is the app's idle time.
+func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, idle time.Duration) *Rebuild {
+	app := plan.RebuildApp(serving.App, pending.ID)
+	r := &Rebuild{serving: serving, own: deploy.NewManifest(p, app, nil), plan: p, idleMS: map[string]int64{}, feeds: map[string]feed{}}
+	for _, sub := range p.SubTopologies {
+		for _, source := range sub.Sources {
+			if !source.Internal {
+				r.inputs = append(r.inputs, source.Name)
+				r.idleMS[source.Name] = cmp.Or(source.IdleTimeout.Milliseconds(), max(idle.Milliseconds(), source.DisorderMS))
+			}
+		}
+	}
+	for _, o := range r.own.Operators {
+		topics, stores := r.own.Upstream(o.Name)
+		if o.Role == prop.Repartition {
+			r.feeds[plan.RepartitionTopic(app, o.Topic)] = feed{topics, stores}
+		} else if o.Store != "" && o.Time != prop.Timeless {
+			i := slices.IndexFunc(r.own.Stores, func(s deploy.ManifestStore) bool { return s.Name == o.Store })
+			r.timed = append(r.timed, &r.own.Stores[i])
+			r.feeds[o.Store] = feed{topics, stores}
+		}
+	}
+	r.adopted = pending.Stores
+	r.loadFirst = pending.LoadFirst
+	r.loadToEnd = pending.LoadToEnd
+	r.awaitsStop = len(pending.NewlyMerged(p, serving)) > 0
+	if pending.AllowsHeadStart {
+		for _, group := range r.own.MergedInputs {
+			r.merged = append(r.merged, group.Topics)
+		}
+	}
+	return r
+}
+
+// AwaitsStop reports whether the rebuild may finish only at the serving program's final cut. Other rebuilds finish
+// whenever nothing is in flight, and continue if the cut moves. But if the serving program doesn't keep its partitions in
+// step, finishing early would process 12:05 although the next cut may add 12:01.
+func (r *Rebuild) AwaitsStop() bool { return r.awaitsStop }
+
+// ServingTopics returns the topics that a snapshot of the serving program must include. places lists the repartition
+// topics among them, which must also be inspected for unread records.
+func (r *Rebuild) ServingTopics() (topics []string, places []deploy.Place) {
+	isDropped := func(p deploy.Place) bool { return slices.Contains(r.own.Dropped, p.Operator) } // a dropped topic needn't drain
+	places = slices.DeleteFunc(r.serving.RepartitionPlaces(), isDropped)
+	topics = slices.Concat(r.inputs, deploy.TopicsOf(places))
+	for _, s := range r.timed {
+		if was := r.serving.Pins(r.own, s.Name); was != nil {
+			topics = append(topics, was.Sources...)
+		}
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics), places
+}
+
+// OwnTopics returns the topics that a snapshot of the rebuild must include. places lists the repartition topics among
+// them, which must also be inspected for unread records.
+func (r *Rebuild) OwnTopics() (topics []string, places []deploy.Place) {
+	places = r.own.RepartitionPlaces()
+	return slices.Concat(r.inputs, deploy.TopicsOf(places)), places
+}
+
+// Position compares a snapshot of the rebuild with a later snapshot of the serving program.
+type Position struct {
+	// Cut tells the tasks what to do next.
+	Cut *task.Cut
+
+	*Rebuild
+	served, rebuilt *progress.Snapshot
+	// commits holds the serving program's committed offsets.
+	commits deploy.Commits
+}
+
+// At returns the rebuild's position. isFinal reports whether the serving program has stopped at the cut with a number.
+func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal func(number int64) bool) *Position {
+	topics, places := r.ServingTopics()
+	cut := &task.Cut{
+		Inputs: map[string][]checkpoint.Commit{}, Bounds: map[string][]plan.Bounds{}, Ends: map[string][]int64{},
+		Step: checkpoint.Step{Cut: 1},
+	}
+	p := &Position{Cut: cut, Rebuild: r, served: served, rebuilt: rebuilt, commits: commitsIn(served, topics)}
+	for _, partitions := range p.commits { // number the cut with a sum that grows with every commit
+		for _, commit := range partitions {
+			cut.Step.Cut += commit.Offset + commit.Checkpoint.Task.Commits
+		}
+	}
+	mayFinish := !r.awaitsStop || isFinal(cut.Step.Cut) || p.ServingHasGivenUp()
+	cut.Drained = mayFinish && len(served.Waiting(places)) == 0
+	cut.HeadStarts = p.headStarts()
+	for _, h := range cut.HeadStarts { // extending a head start also raises the cut's number
+		cut.Step.Cut += h.Time
+	}
+	for _, topic := range r.inputs {
+		cut.Inputs[topic] = p.targetsIn(topic)
+		for partition := 0; cut.Drained && partition < len(p.commits[topic]); partition++ {
+			cut.Ends[topic] = append(cut.Ends[topic], cut.ReadUntil(topic, int32(partition)))
+		}
+	}
+	all, repartitions := r.OwnTopics()
+	for _, topic := range deploy.TopicsOf(repartitions) {
+		if p.hasEnded(r.feeds[topic]) {
+			cut.Ends[topic] = rebuilt.Ends(topic)
+		}
+	}
+	var timed, finishing []string
+	for _, s := range r.timed {
+		finishes := p.hasEnded(r.feeds[s.Name])
+		cut.Bounds[s.Name] = p.bounds(s, finishes)
+		timed = append(timed, s.Name)
+		if finishes {
+			finishing = append(finishing, s.Name)
+		}
+	}
+	cut.Step.Finished = checkpoint.SetOf(finishing)
+	cut.Step.Rests = p.hasEnded(feed{all, timed})
+	return p
+}
+
+// targetsIn returns the commits that the rebuild must reach in an input. They are the serving program's, unless the
+// rebuild loads all rows that the topic had when the rebuild began.
+func (p *Position) targetsIn(topic string) []checkpoint.Commit {
+	if !slices.Contains(p.loadToEnd, topic) {
+		return p.commits[topic]
+	}
+	targets := slices.Clone(p.commits[topic])
+	own := p.rebuilt.Topics[topic]
+	for i, end := range readableEnds(p.served.Topics[topic]) {
+		if hasBegun := i < len(own) && own[i].Checkpoint.Task.Commits > 0; hasBegun {
+			end = max(own[i].Checkpoint.Input.LoadedUntil(), own[i].Committed)
+		}
+		targets[i].Offset = max(targets[i].Offset, end)
+	}
+	return targets
+}
+
+// FirstCheckpoint returns the checkpoint with which the rebuild starts in an input partition, at the current cut.
+// The rebuild orders the records as the serving program did, unless it has to use a table's current rows.
+func (p *Position) FirstCheckpoint(topic string, partition int32) checkpoint.Checkpoint {
+	served := checkpoint.Commit{Checkpoint: checkpoint.Initial()}
+	if commits := p.Cut.Inputs[topic]; int(partition) < len(commits) {
+		served = commits[partition]
+	}
+	first := served.Checkpoint.ForReplay()
+	first.Input.Shift = served.Checkpoint.Input.Shift
+	if slices.Contains(p.loadFirst, topic) && served.Offset > first.Input.LoadedUntil() {
+		first.Input.Clock = &checkpoint.Clock{Time: watermark.NoRecords, LoadedUntil: served.Offset}
+	}
+	return first
+}
+
+// ServingHasGivenUp reports whether the serving program has left the rest of an input partition to its successor, for
+// example because it can't read the next record. Waiting for that partition would deadlock the deploy.
+func (p *Position) ServingHasGivenUp() bool {
+	hasGivenUp := func(c checkpoint.Commit) bool { return c.Checkpoint.Input.Postponed == checkpoint.UntilNextProgram }
+	return slices.ContainsFunc(p.inputs, func(topic string) bool { return slices.ContainsFunc(p.commits[topic], hasGivenUp) })
+}
+
+func commitsIn(s *progress.Snapshot, topics []string) deploy.Commits {
+	commits := deploy.Commits{}
+	for _, topic := range topics {
+		for i, p := range s.Topics[topic] {
+			commits.Add(topic, int32(i), p.Committed, p.Checkpoint)
+		}
+	}
+	return commits
+}
+
+// hasEnded reports whether the upstream topics and stores in f have delivered all records up to the serving program's
+// position.
+func (p *Position) hasEnded(f feed) bool {
+	for _, topic := range f.topics {
+		hasUnread := !slices.Contains(p.inputs, topic) && p.rebuilt.HasRecords(topic)
+		if hasUnread || !p.hasConfirmed(topic, checkpoint.Step{}) {
+			return false
+		}
+	}
+	for _, s := range p.timed {
+		if slices.Contains(f.stores, s.Name) && !p.isFinished(s) {
+			return false
+		}
+	}
+	return p.Cut.Drained
+}
+
+func (p *Position) isFinished(s *deploy.ManifestStore) bool {
+	finished := checkpoint.Step{Finished: checkpoint.SetOf([]string{s.Name})}
+	return !slices.ContainsFunc(p.feeds[s.Name].topics, func(topic string) bool {
+		return slices.Contains(s.Sources, topic) && !p.hasConfirmed(topic, finished)
+	})
+}
+
+// hasConfirmed reports whether all readers of a topic have completed a step towards the cut, and have no work left.
+func (p *Position) hasConfirmed(topic string, step checkpoint.Step) bool {
+	step.Cut = p.Cut.Step.Cut
+	partitions := p.rebuilt.Topics[topic]
+	isBehind := func(at progress.Partition) bool { return at.Calling != 0 || !at.Checkpoint.Input.Step.Includes(step) }
+	return len(partitions) >= max(1, len(p.Cut.Inputs[topic])) && !slices.ContainsFunc(partitions, isBehind)
+}
+
+// Complete reports whether the rebuilt changelogs hold exactly the results of the cut, and will stay as they are.
+func (p *Position) Complete() bool {
+	topics, _ := p.OwnTopics()
+	return p.Cut.Step.Rests && !slices.ContainsFunc(topics, func(topic string) bool { return !p.hasConfirmed(topic, p.Cut.Step) })
+}
+
+// Outcome returns what the app has to record when it adopts a complete rebuild.
+func (p *Position) Outcome() deploy.Outcome {
+	offsets := map[string][]int64{}
+	reached := map[string]int64{}
+	for topic := range p.Cut.HeadStarts {
+		reached[topic] = p.greatestTime([]string{topic})
+		for _, at := range p.rebuilt.Topics[topic] {
+			offsets[topic] = append(offsets[topic], at.Committed)
+		}
+	}
+	return deploy.Outcome{HeadStart: deploy.HeadStart{Stores: p.adopted, Offsets: offsets}, Reached: reached, LatestTurns: p.latestTurns()}
+}
+
+func (p *Position) latestTurns() plan.Turns {
+	turns := plan.Turns{}
+	for _, sub := range p.plan.SubTopologies {
+		var topics []string
+		for _, source := range sub.Sources {
+			topics = append(topics, source.FullName(p.own.App))
+		}
+		commits := commitsIn(p.rebuilt, topics)
+		for i, source := range sub.Sources {
+			if !source.Ordered {
+				continue
+			}
+			name := source.FullName(p.serving.App)
+			for partition := range commits[topics[i]] {
+				turns[name] = append(turns[name], commits.OfTask(topics, partition).Task.LatestTurn)
+			}
+		}
+	}
+	return turns
+}
+
+// bounds returns, for each partition, how far a rebuilt store may close its windows. finishes is set once the store
+// has received all of its records, so that its event time can advance to the cut.
+func (p *Position) bounds(s *deploy.ManifestStore, finishes bool) []plan.Bounds {
+	was := p.serving.Pins(p.own, s.Name)
+	common := plan.Bounds{Pinned: was != nil, Finish: finishes}
+	if finishes {
+		common.Watermark = p.watermark(p.feeds[s.Name])
+	}
+	tasks := 0
+	for _, topic := range s.Sources {
+		tasks = max(tasks, len(p.rebuilt.Topics[topic]))
+	}
+	if was == nil {
+		return slices.Repeat([]plan.Bounds{common}, tasks)
+	}
+	bounds := slices.Repeat([]plan.Bounds{common}, max(tasks, int(was.Partitions))) // the topics may not exist yet
+	for i := range bounds {
+		bounds[i].Closed = p.commits.OfTask(was.Sources, i).Task.Closed.Of(s.Name)
+	}
+	return bounds
+}
+
+// watermark returns a feed's watermark at the cut: the minimum time over the active input partitions, or the maximum
+// if all are idle. Windows that must stay open upstream hold it back.
+func (p *Position) watermark(f feed) int64 {
+	least := int64(math.MaxInt64)
+	greatest := int64(plan.NoTime)
+	for _, topic := range f.topics {
+		if !slices.Contains(p.inputs, topic) {
+			continue
+		}
+		for i, served := range p.served.Topics[topic] {
+			time := partitionWatermark(p.rebuilt.Topics[topic][i].Checkpoint.Input)
+			greatest = max(greatest, time)
+			quietMS := p.served.Began - (served.Checkpoint.Provenance.At+1)*1000
+			if isIdle := !served.HasRecords() && (time == plan.NoTime || quietMS >= p.idleMS[topic]); !isIdle {
+				least = min(least, time)
+			}
+		}
+	}
+	for _, s := range p.timed {
+		if slices.Contains(f.stores, s.Name) && s.Holds == prop.HoldsWindows && p.serving.Pins(p.own, s.Name) != nil {
+			for _, b := range p.bounds(s, false) {
+				least = min(least, b.Closed+s.Windows.GraceMS)
+			}
+		}
+	}
+	return min(least, greatest)
+}
+
+func partitionWatermark(in checkpoint.Input) int64 {
+	switch {
+	case in.Unsorted != nil:
+		return in.Unsorted.Promise
+	case in.Clock != nil:
+		return in.Clock.Time.Time
+	}
+	return plan.NoTime
+}
+
+// CheckSeamless returns an error if adopting a complete rebuild would skip final results. That can happen in two rare
+// cases:
+//
+//   - The serving program was killed while emitting a sliced window.
+//   - An outer join's time has advanced further in the rebuild than in the serving program. The cause is a record
+//     that only the new program passes to the join, or a keyless record that went to a different partition.
+func (p *Position) CheckSeamless() error {
+	for _, s := range p.timed {
+		was := p.serving.Pins(p.own, s.Name)
+		if was == nil || was.Holds == prop.HoldsNothing {
+			continue
+		}
+		own := commitsIn(p.rebuilt, s.Sources)
+		for i, b := range p.Cut.Bounds[s.Name] {
+			served := p.commits.OfTask(was.Sources, i)
+			wasInterrupted := was.Windows.Sliced && served.Work.CallingSince != 0
+			// Processing a record fires a join's earlier timers, so all results before the latest record have been emitted too.
+			isAhead := own.OfTask(s.Sources, i).Task.Closed.Of(s.Name) > max(b.Closed, served.Task.LatestTurn.Time-was.Windows.GraceMS)
+			if served.Work.Holding.Contains(s.Name) && (wasInterrupted || isAhead) {
+				return fmt.Errorf("the previous program has stopped before store %q had emitted all results that were due: "+
+					"pause the producers, run that program with --until-end, and then start this one again", s.Name)
+			}
+		}
+	}
+	return nil
+}
+
+// EndAtCut returns a copy of the rebuild's snapshot in which each input appears to end where the drained serving
+// program stopped. Otherwise ordered tasks would wait for later records, which the rebuild will never read. A
+// partition that has later records never counts as idle, because they may belong to open windows.
+func (p *Position) EndAtCut(s *progress.Snapshot) *progress.Snapshot {
+	return s.Edit(p.inputs, func(topic string, i int, at *progress.Partition) {
+		end := at.End // only the task knows where a head start ends
+		if headStart := p.Cut.HeadStarts[topic]; headStart != nil {
+			at.Horizon = headStart.Time + 1
+		} else {
+			end = max(p.Cut.ReadUntil(topic, int32(i)), at.Committed)
+		}
+		isAtCut := at.Committed >= end || at.Checkpoint.Input.Step.Cut >= p.Cut.Step.Cut
+		if isAtCut && at.Committed < at.End {
+			at.Unread = progress.Postponed
+		}
+		at.End = min(at.End, end)
+		at.Checkpoint.Input.Sorter = nil // hide the sorter, or the partition could count as fully read and idle
+	})
+}

@@ -1,0 +1,78 @@
+package rebuild
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/offline"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+)
+
+// List returns the IDs of an app's rebuilds that haven't been removed.
+func List(ctx context.Context, c *client.Client, app string) (ids []string, err error) {
+	topics, err := c.TopicNames(ctx)
+	for _, topic := range topics {
+		id, isPlan := strings.CutSuffix(topic, plan.ManifestTopicName(""))
+		if owner, _ := plan.RebuildOwner(id); isPlan && owner == app {
+			ids = append(ids, strings.TrimPrefix(id, plan.RebuildApp(app, "")))
+		}
+	}
+	return ids, err
+}
+
+// Running returns the app IDs of an app's rebuilds that have a process. It ignores the rebuilds in adopted.
+func Running(ctx context.Context, c *client.Client, app string, adopted []string) (running []string, err error) {
+	ids, err := List(ctx, c, app)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range ids {
+		if slices.Contains(adopted, id) {
+			continue
+		}
+		stopped, err := hasStopped(ctx, c, plan.RebuildApp(app, id))
+		if err != nil {
+			return nil, err
+		}
+		if !stopped {
+			running = append(running, plan.RebuildApp(app, id))
+		}
+	}
+	return running, nil
+}
+
+// hasStopped reports whether an app's group is empty.
+func hasStopped(ctx context.Context, c *client.Client, app string) (bool, error) {
+	group, err := c.DescribeGroup(ctx, app)
+	if errors.Is(err, client.ErrUnknownGroup) {
+		return true, nil
+	}
+	return err == nil && len(group.Members) == 0, err
+}
+
+// Remove deletes a rebuild's group and topics, except for the changelogs that the app has adopted. It fails
+// while the rebuild still has processes, and can be repeated after any failure.
+func Remove(ctx context.Context, c *client.Client, app, id string) error {
+	rebuildApp := plan.RebuildApp(app, id)
+	scratch, err := plantopic.ReadManifest(ctx, c, rebuildApp)
+	if err != nil || scratch == nil {
+		return err
+	}
+	owner, err := plantopic.ReadManifest(ctx, c, app)
+	if err != nil || owner == nil {
+		return err
+	}
+	if err := c.DeleteGroups(ctx, rebuildApp); err != nil && !errors.Is(err, client.ErrUnknownGroup) {
+		return err
+	}
+	adopted := owner.OwnTopics()
+	topics := slices.DeleteFunc(scratch.OwnTopics(), func(topic string) bool { return slices.Contains(adopted, topic) })
+	if err := offline.DeleteTopics(ctx, c, append(topics, plan.ProgressTopic(rebuildApp))...); err != nil {
+		return err
+	}
+	return offline.DeleteTopics(ctx, c, plan.ManifestTopicName(rebuildApp)) // delete the plan last, because a retry needs it to find the other topics
+}

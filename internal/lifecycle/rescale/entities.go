@@ -1,0 +1,113 @@
+package rescale
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/catalog"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/state"
+)
+
+// entity is an event-sourced entity that is being rescaled.
+type entity struct {
+	Name string `json:"name"`
+	From int32  `json:"from"`
+}
+
+func (e entity) events() string { return e.Name + entityinfo.EventsSuffix }
+
+// surveyEntity adds an entity's topics to the work, and notes in n that its events will have the new partition count.
+func (r *rescale) surveyEntity(e *entityinfo.Entity, n sizes) error {
+	commands := e.Name + entityinfo.CommandsSuffix
+	from, to := n.ran[commands], r.Partitions
+	if from == 0 || n.now[commands] == 0 {
+		r.warn("entity %s is new, or its topics are missing, so it is left out", e.Name)
+		return nil
+	}
+	most := from // somebody may have added partitions by hand
+	for topic, count := range n.now {
+		if e.IsPartitionedLike(topic) {
+			most = max(most, count)
+		}
+	}
+
+	var obstacle string
+	switch {
+	case most > to:
+		obstacle = fmt.Sprintf("one of its topics already has %d partitions, and partitions can't be removed", most)
+	case from == to:
+		return nil
+	case e.Partitions != 0 && e.Partitions != to:
+		obstacle = fmt.Sprintf("it has the option Partitions(%d): change that to Partitions(%d)", e.Partitions, to)
+	case to%from != 0:
+		return fmt.Errorf("the %d partitions of entity %s can only be split evenly: rescale to a multiple of %[1]d, such as %[3]d",
+			from, e.Name, plan.RoundUpPartitions(from, to))
+	}
+	if canRunAsItIs := most == from; obstacle != "" && canRunAsItIs {
+		r.warn("entity %s is not rescaled, because %s", e.Name, obstacle)
+		return nil
+	} else if obstacle != "" {
+		return fmt.Errorf("entity %s can't be rescaled, because %s", e.Name, obstacle)
+	}
+
+	sub := r.reader(commands)
+	for _, spec := range sub.Stores {
+		if spec.Kind != state.Events {
+			r.work.Stores = append(r.work.Stores, &store{Name: spec.Name, Topic: plan.ChangelogTopic(r.App, spec), From: from})
+		}
+	}
+	split := entity{Name: e.Name, From: from}
+	r.work.Sources = append(r.work.Sources, &source{Topic: commands, From: from})
+	r.work.Entities = append(r.work.Entities, split)
+	n.now[split.events()] = to
+	return immovableIn(sub)
+}
+
+// checkEntities returns an error unless the app is the only writer of the entities that it is going to split.
+func (r *rescale) checkEntities(ctx context.Context) error {
+	for _, e := range r.work.Entities {
+		last, err := catalog.Read(ctx, r.Client, e.Name)
+		switch {
+		case err != nil:
+			return err
+		case last.Importing:
+			return fmt.Errorf("an import into entity %s is running or was interrupted: complete it first", e.Name)
+		case last.App != r.App:
+			return fmt.Errorf("this app wasn't the last to run entity %s: start the app once without --rescale", e.Name)
+		}
+	}
+	return nil
+}
+
+// entitySteps returns the extra steps needed to rescale entities. They run after partitions are added, and before the
+// tasks' offsets are recorded.
+func (r *rescale) entitySteps() []step {
+	if len(r.work.Entities) == 0 {
+		return nil
+	}
+	steps := []step{{"waiting for the senders of commands to use the new partitions", r.awaitSenders}}
+	for _, e := range r.work.Entities {
+		steps = append(steps, step{"recording the split offsets of topic " + e.events(), func(ctx context.Context) error {
+			return catalog.RecordSplit(ctx, r.Client, e.Name, e.From, r.work.To)
+		}})
+	}
+	return steps
+}
+
+// awaitSenders gives command senders time to notice the new partitions. The new tasks inherit any commands sent until
+// then. If a command reaches its key's previous partition after that, the entity will refuse it.
+func (r *rescale) awaitSenders(ctx context.Context) error {
+	if !pause.For(ctx, r.SenderDelay) {
+		return ctx.Err()
+	}
+	return r.Stopped(ctx)
+}
+
+// splitsEntity reports whether a topic has the commands of an entity that is being rescaled.
+func (r *rescale) splitsEntity(topic string) bool {
+	return slices.ContainsFunc(r.work.Entities, func(e entity) bool { return topic == e.Name+entityinfo.CommandsSuffix })
+}

@@ -1,0 +1,465 @@
+package savepoint
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/offline"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/state"
+)
+
+// This file decides which topics and records go into a savepoint.
+
+// survey fills in the index, except for the fields that are computed while the records are copied.
+func (s *save) survey(ctx context.Context) (err error) {
+	s.Cluster, err = s.Client.ClusterID(ctx)
+	if err != nil {
+		return err
+	}
+	s.found, err = s.Client.Topics(ctx)
+	if err != nil {
+		return err
+	}
+	ids, err := s.findApps(ctx)
+	if err != nil {
+		return err
+	}
+	for _, id := range ids {
+		if err := s.addApp(ctx, id); err != nil {
+			return err
+		}
+	}
+	for _, name := range s.Scope.Topics {
+		if s.found[name] == nil {
+			return fmt.Errorf("topic %q: %w: check its name", name, client.ErrUnknownTopic)
+		}
+		s.add(name, other, "", true)
+	}
+	for name, t := range s.found {
+		isPlan := func(id string) bool { return name == plan.ManifestTopicName(id) || name == plan.ProgressTopic(id) }
+		if s.WholeCluster && !t.Internal && !slices.ContainsFunc(ids, isPlan) {
+			s.add(name, other, "", true)
+		}
+	}
+	if err := s.findVaults(ctx, ids); err != nil {
+		return err
+	}
+	slices.SortFunc(s.index.Topics, func(a, b *topic) int { return strings.Compare(a.Name, b.Name) })
+	if err := s.noteSettings(ctx); err != nil {
+		return err
+	}
+	return s.noteRanges(ctx)
+}
+
+// findApps returns the ids of the apps to save.
+func (s *save) findApps(ctx context.Context) ([]string, error) {
+	more := slices.Clone(s.Scope.Apps)
+	if s.WholeCluster {
+		groups, err := s.Client.Groups(ctx)
+		if err != nil {
+			return nil, err
+		}
+		for _, g := range groups {
+			if is, err := plantopic.IsApp(ctx, s.Client, g.Group); err != nil {
+				return nil, err
+			} else if is {
+				more = append(more, g.Group)
+			} else {
+				s.warn("the savepoint lacks the offsets of group %q, which is not an app", g.Group)
+			}
+		}
+		for name := range s.found { // also look for plan topics, because a stopped app's group expires
+			if id, ok := strings.CutSuffix(name, plan.ManifestTopicName("")); ok {
+				if m, _ := plantopic.ReadManifest(ctx, s.Client, id); m != nil { // without a manifest, the name only looks like a plan topic's
+					more = append(more, id)
+				}
+			}
+		}
+	}
+	slices.Sort(more)
+	return append([]string{s.App}, slices.DeleteFunc(slices.Compact(more), func(id string) bool { return id == s.App })...), nil
+}
+
+// readApp reads a stopped app's offsets and plan topic. It reads the offsets first, because that waits for the app's
+// last transactions to end.
+func (s *save) readApp(ctx context.Context, id string) (a *app, h plantopic.History, err error) {
+	if err := offline.CheckStopped(ctx, s.Client, id); err != nil {
+		return nil, h, fmt.Errorf("app %q: %w", id, err)
+	}
+	committed, err := s.Client.CommittedOffsets(ctx, id, nil)
+	if err != nil {
+		return nil, h, err
+	}
+	a = &app{ID: id}
+	a.Manifest, err = plantopic.ReadManifest(ctx, s.Client, id)
+	if err != nil {
+		return nil, h, err
+	}
+	for _, p := range slices.SortedFunc(maps.Keys(committed), client.Partition.Compare) {
+		t := s.found[p.Topic]
+		if t == nil || int(p.Partition) >= len(t.Partitions) || !a.needsOffsets(p.Topic) {
+			continue
+		}
+		o := offset{Topic: p.Topic, Partition: p.Partition, Offset: committed[p].Offset, Metadata: committed[p].Metadata}
+		o.decode()
+		if o.unreadable != nil {
+			return nil, h, plantopic.RefuseCheckpoint(id, p, o.unreadable)
+		}
+		if !o.saved.IsForOtherTopic(t.ID) {
+			a.Offsets = append(a.Offsets, o)
+		}
+	}
+	if h, err = plantopic.ReadHistory(ctx, s.Client, id); err != nil {
+		return nil, h, err
+	}
+	if t := s.found[plan.ManifestTopicName(id)]; t != nil {
+		a.PlanID = t.ID[:]
+		a.Notes, err = readNotes(ctx, s.Client, id)
+	}
+	return a, h, err
+}
+
+// sources returns the topics that the app reads, plus those that fed its retired stores.
+func (a *app) sources() (names []string) {
+	m := a.plan()
+	for _, t := range slices.Concat(m.Topics, m.Repartitions, m.RetiredRepartitions) {
+		if t.Role != "sink" {
+			names = append(names, t.Topic)
+		}
+	}
+	for _, store := range m.RetiredStores {
+		names = append(names, store.Sources...)
+		if store.Retired != nil {
+			names = append(names, store.Retired.Topics...)
+		}
+	}
+	return names
+}
+
+// needsOffsets reports whether a topic's offsets should be saved. Inputs that the app no longer reads are left out,
+// because they can be large.
+func (a *app) needsOffsets(name string) bool {
+	return a.Manifest == nil || slices.Contains(a.Manifest.OwnTopics(), name) ||
+		slices.ContainsFunc(a.sources(), func(source string) bool { return name == source || name == plan.RedriveTopic(a.ID, source) })
+}
+
+// readNotes returns the plan topic records that remain valid in a copy of the app.
+func readNotes(ctx context.Context, c *client.Client, id string) (map[string]string, error) {
+	notes := map[string]string{}
+	err := offline.EachRecord(ctx, c, client.Partition{Topic: plan.ManifestTopicName(id)}, 0, offline.ToEnd, func(r *plan.Record) error {
+		name, ok := strings.CutPrefix(string(r.Key), id+"/")
+		switch name, _, _ = strings.Cut(name, "/"); {
+		case !ok, name == "savepoint", name == "rescale", name == "stalls", name == "intent", name == "skip", name == "pruning", name == "consumed":
+		case r.Value == nil:
+			delete(notes, string(r.Key))
+		default:
+			notes[string(r.Key)] = string(r.Value)
+		}
+		return nil
+	})
+	return notes, err
+}
+
+// addApp adds an app and its topics.
+func (s *save) addApp(ctx context.Context, id string) error {
+	a, h, err := s.readApp(ctx, id)
+	if err != nil {
+		return err
+	}
+	m := a.plan()
+	switch {
+	case a.Manifest == nil && !slices.ContainsFunc(a.Offsets, func(o offset) bool { return checkpoint.IsCheckpoint(o.Metadata) }):
+		if id == s.App {
+			return ErrNoApp
+		} else if slices.Contains(s.Scope.Apps, id) {
+			return fmt.Errorf("app %q has not run on this cluster: check its name with `leat app list`", id)
+		}
+		return nil
+	case m.Resetting:
+		return fmt.Errorf("a reset of app %q is not complete: run `leat app reset %[1]s` again", id)
+	case m.Rescaling != 0:
+		return fmt.Errorf("a rescale of app %q is not complete: run its program with --rescale %d again", id, m.Rescaling)
+	case h.Mark.State == plantopic.Restoring:
+		return h.Mark.Refusal(id)
+	}
+	if err := h.CheckOriginal(ctx, s.Client, m); err != nil {
+		return err
+	}
+	skips, err := plantopic.ReadSkips(ctx, s.Client, id)
+	s.index.Apps = append(s.index.Apps, a)
+	s.marks[id] = h.Mark
+	s.skips = append(s.skips, skips...)
+	for _, store := range slices.Concat(m.Stores, m.RetiredStores) {
+		if store.Changelog == "" {
+			s.warn("store %q has no changelog, so it is empty after a restore", store.Name)
+		} else if store.Permanent {
+			s.add(store.Changelog, permanent, id, true)
+			if store.Kind == state.Events.String() {
+				s.add(strings.TrimSuffix(store.Changelog, entityinfo.EventsSuffix)+entityinfo.CatalogSuffix, permanent, id, true)
+				s.events[store.Changelog] = true
+			}
+		} else {
+			s.add(store.Changelog, changelog, id, true)
+		}
+	}
+	for _, t := range slices.Concat(m.Repartitions, m.RetiredRepartitions) {
+		if t.Role == "sink" {
+			s.add(t.Topic, sink, id, false)
+		} else {
+			s.add(t.Topic, queue, id, false)
+		}
+	}
+	sources := a.sources()
+	for _, o := range a.Offsets {
+		sources = append(sources, o.Topic)
+	}
+	for _, name := range slices.Compact(sources) {
+		s.add(name, input, id, s.WholeTopics)
+		s.add(plan.RedriveTopic(id, name), queue, id, false)
+		err = errors.Join(err, s.addPosition(ctx, id, name))
+	}
+	for _, t := range m.Topics {
+		if t.Role == "sink" && t.Value == "" { // an output without a serde is a dead-letter topic
+			s.add(t.Topic, letters, id, s.WholeTopics)
+		} else if t.Role == "sink" {
+			s.add(t.Topic, other, id, s.WholeTopics)
+		}
+	}
+	for key := range a.Notes {
+		if name, ok := strings.CutPrefix(key, redrivenKey(id, "")); ok {
+			s.add(name, letters, id, s.WholeTopics)
+		}
+	}
+	for _, name := range m.Globals {
+		s.add(name, other, id, true)
+	}
+	if a.Manifest == nil && !s.WholeCluster {
+		s.warn("app %q has not run since its reset, so the cluster does not know its outputs, dead letters and global tables: name the ones to include with --topic", id)
+	}
+	return err
+}
+
+// addPosition adds the position of the source that writes an input, if there is one. Like a permanent store, a position is
+// copied to another cluster, but never rewound. It is found by its name, because a reset deletes the manifest.
+func (s *save) addPosition(ctx context.Context, app, input string) error {
+	name, isFeed := plan.FeedName(app, input)
+	if !isFeed || s.found[plan.PositionTopic(app, name)] == nil {
+		return nil
+	}
+	s.add(plan.PositionTopic(app, name), permanent, app, true)
+	return offline.AbortFeed(ctx, s.Client, app, name)
+}
+
+// add adds a topic to the savepoint if it exists. If whole is set, all of its records are saved, not just the unread
+// ones.
+func (s *save) add(name string, k kind, app string, whole bool) {
+	found := s.found[name]
+	if found == nil {
+		return
+	}
+	t := s.topic(name)
+	if t == nil {
+		t = &topic{Name: name, ID: found.ID[:], Kind: other}
+		s.index.Topics = append(s.index.Topics, t)
+	}
+	if t.App == "" {
+		t.App = app
+	}
+	if slices.Index(kinds, k) < slices.Index(kinds, t.Kind) {
+		t.Kind = k
+		t.App = app
+	}
+	s.whole[name] = (s.whole[name] || whole) && t.Kind != queue && t.Kind != sink
+}
+
+func isHeartbeat(r *plan.Record) bool {
+	return strings.HasPrefix(string(r.Key), entityinfo.VaultHeartbeat)
+}
+
+// findVaults adds the vaults that the apps have opened. Plans don't list vaults, but a vault's heartbeats name the
+// apps that use it.
+func (s *save) findVaults(ctx context.Context, apps []string) error {
+	for _, name := range slices.Sorted(maps.Keys(s.found)) {
+		t := s.topic(name)
+		hasKnownRole := t != nil && t.Kind != other
+		if len(s.found[name].Partitions) != 1 || s.found[name].Internal || hasKnownRole {
+			continue
+		}
+		settings, _ := s.Client.TopicConfigs(ctx, name) // if we can't read the settings, the topic isn't a vault that we may open
+		if settings[name]["cleanup.policy"].Value != "compact" || settings[name]["message.timestamp.type"].Value != "LogAppendTime" {
+			continue
+		}
+		var users []string
+		err := offline.EachRecord(ctx, s.Client, client.Partition{Topic: name}, 0, offline.ToEnd, func(r *plan.Record) error {
+			if user := strings.TrimPrefix(string(r.Key), entityinfo.VaultHeartbeat); isHeartbeat(r) && !slices.Contains(users, user) {
+				users = append(users, user)
+			}
+			return nil
+		})
+		switch {
+		case err != nil && !errors.Is(err, client.ErrAccess):
+			return err
+		case len(users) > 0 && (t != nil || slices.ContainsFunc(users, func(user string) bool { return slices.Contains(apps, user) })):
+			s.add(name, vault, s.App, true)
+			s.warn("the savepoint has the keys of vault %s, and erasure cannot reach them there: "+
+				"keep it no longer than your data retention rules allow, and if you restore it on another cluster, repeat the erasures made since the save", name)
+		case slices.Contains(users, ""):
+			s.warn("vault %s is left out, because it was opened without the id of this app: if the app needs it, add --topic %[1]s", name)
+		}
+	}
+	return nil
+}
+
+// essential lists the topic settings that are always saved, even if they are just this cluster's defaults.
+var essential = []string{"cleanup.policy", "max.message.bytes", "message.timestamp.type", "retention.bytes", "retention.ms"}
+
+func (s *save) noteSettings(ctx context.Context) error {
+	var names []string
+	for _, t := range s.index.Topics {
+		names = append(names, t.Name)
+	}
+	all, err := s.Client.TopicConfigs(ctx, names...)
+	for _, t := range s.index.Topics {
+		t.Settings = map[string]string{}
+		for name, e := range all[t.Name] {
+			aboutBrokers := name == "min.insync.replicas" || strings.HasSuffix(name, ".throttled.replicas") || strings.HasPrefix(name, "remote.")
+			if slices.Contains(essential, name) || (!e.Default && !aboutBrokers) {
+				t.Settings[name] = e.Value
+			}
+		}
+	}
+	return err
+}
+
+// noteRanges determines the offset range to save in each partition.
+func (s *save) noteRanges(ctx context.Context) error {
+	var all []client.Partition
+	for _, t := range s.index.Topics {
+		all = append(all, s.found[t.Name].All()...)
+	}
+	if len(all) == 0 {
+		return nil
+	}
+	starts, err := s.Client.ListOffsets(ctx, all, client.EarliestOffset, false)
+	if err != nil {
+		return err
+	}
+	ends, err := s.Client.ListOffsets(ctx, all, client.LatestOffset, false)
+	if err != nil {
+		return err
+	}
+	for _, t := range s.index.Topics {
+		for _, p := range s.found[t.Name].All() {
+			t.Parts = append(t.Parts, &part{Start: starts[p], Unread: ends[p], End: ends[p]})
+		}
+	}
+	for _, a := range s.index.Apps {
+		if err := s.noteUnread(ctx, a); err != nil {
+			return err
+		}
+	}
+	for _, t := range s.index.Topics {
+		isTable := t.Kind == input && strings.Contains(t.Settings["cleanup.policy"], "compact")
+		for _, p := range t.Parts {
+			p.From = p.Unread
+			if s.whole[t.Name] || isTable {
+				p.From = p.Start
+			}
+		}
+	}
+	return nil
+}
+
+// noteUnread makes sure that the savepoint includes the records that the app hasn't processed yet. In each partition
+// that the app reads, it moves part.Unread back to the app's position, if that position is earlier.
+//
+// If the cluster has lost records that the app needs, noteUnread returns an error, unless AcceptLostRecords is set.
+func (s *save) noteUnread(ctx context.Context, a *app) error {
+	m := a.plan()
+	positions := map[client.Partition]int64{}
+	lost := func(p client.Partition) error {
+		if s.AcceptLostRecords {
+			return nil
+		}
+		return fmt.Errorf("partition %s has lost records that app %q needs: start the app over with `leat app reset %[2]s`, "+
+			"or save it without them with --accept-lost-records", p, a.ID)
+	}
+	var fresh []client.Partition
+	for _, name := range a.sources() {
+		for _, name := range []string{name, plan.RedriveTopic(a.ID, name)} {
+			if t := s.found[name]; t != nil {
+				fresh = append(fresh, t.All()...)
+			}
+		}
+	}
+	for _, t := range s.index.Topics {
+		isConsumed := t.Kind == sink || t.Kind == queue || t.Kind == input
+		if t.App == a.ID && isConsumed {
+			fresh = append(fresh, s.found[t.Name].All()...)
+		}
+	}
+	for _, o := range a.Offsets {
+		p := o.partition()
+		t := s.topic(o.Topic)
+		if t.Kind == sink && !o.sink.IsFor(t.id()) {
+			continue
+		}
+		positions[p] = o.Offset
+		gone, err := plantopic.CheckInput(ctx, s.Client, p, o.commit())
+		inputLost := err == nil && (gone != nil || (t.Kind.isOwn() && o.Offset < t.Parts[o.Partition].Start))
+		if inputLost {
+			err = lost(p)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	slices.SortFunc(fresh, client.Partition.Compare)
+	begins, err := plantopic.BeginsAt(ctx, s.Client, a.ID, slices.DeleteFunc(slices.Compact(fresh), func(p client.Partition) bool {
+		_, committed := positions[p]
+		return committed
+	}))
+	if err != nil {
+		return err
+	}
+	maps.Copy(positions, begins)
+	for _, o := range a.Offsets {
+		for _, leg := range o.saved.Input.Split.Inherited(o.Partition) {
+			ancestor := client.Partition{Topic: o.Topic, Partition: leg.Partition(o.Partition)}
+			positions[ancestor] = min(positions[ancestor], leg.Next)
+		}
+	}
+	for _, t := range s.index.Topics {
+		if t.Kind == letters || slices.ContainsFunc(m.Topics, func(mt deploy.ManifestTopic) bool { return mt.Topic == t.Name && mt.Role == "sink" && mt.Value == "" }) {
+			offsets, err := redriven(a.Notes[redrivenKey(a.ID, t.Name)], t, len(t.Parts))
+			if err != nil {
+				return err
+			}
+			for i, offset := range offsets {
+				t.Parts[i].Unread = max(t.Parts[i].Start, min(t.Parts[i].Unread, offset))
+			}
+		}
+	}
+	for p, offset := range positions {
+		at := s.topic(p.Topic).Parts[p.Partition]
+		at.Unread = max(at.Start, min(at.Unread, offset))
+	}
+	for _, store := range m.Stores { // a truncated changelog has lost state, unless it holds windows or sessions
+		if t := s.topic(store.Changelog); t != nil && store.Kind != "window" && store.Kind != "session" {
+			if i := slices.IndexFunc(t.Parts, func(p *part) bool { return p.Start > 0 }); i >= 0 && !s.AcceptLostRecords {
+				return lost(t.partition(i))
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,173 @@
+package health_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
+)
+
+func TestRecordsBehindAnOpenTransaction(t *testing.T) {
+	inVirtualTime(t, func(r *rig) {
+		source := r.From(in)
+		table := source.ToTable("table")
+		counts := source.GroupBy("by-value", topology.Identity).Count("counts")
+		app := r.start()
+		r.sleep(10 * second)
+		end := r.openTransaction("in")
+		r.write("in", 100, plain)
+		briefly := func() context.Context {
+			ctx, cancel := context.WithTimeout(r.ctx, second/10)
+			r.Cleanup(cancel)
+			return ctx
+		}
+		queries := func() (direct, repartitioned error) {
+			_, _, direct = app.Table(table).Get(briefly(), "k7", stream.MaxStaleness(10*second))
+			_, _, repartitioned = app.Table(counts).Get(briefly(), "7", stream.MaxStaleness(10*second))
+			return direct, repartitioned
+		}
+		r.sleep(20 * second)
+		if direct, repartitioned := queries(); !errors.Is(direct, stream.ErrStale) || !errors.Is(repartitioned, stream.ErrStale) {
+			r.Errorf("the queries return %v and %v", direct, repartitioned)
+		}
+		if lag, behind := r.metric("lag_records"), r.metric("behind_seconds"); lag != 102 || behind < 2*19 {
+			r.Errorf("the lag is %v, and the tasks are %v seconds behind in sum", lag, behind)
+		}
+		r.within("the problem", 140*second, func() bool { return r.has("stuck-input in", "is open at offset 0") && r.metric("problem") == 1 })
+		end(false)
+		r.within("the problem is ending", 10*second, func() bool { return app.Health().Problems[0].Ending })
+		r.within("the queries have answers", 10*second, func() bool { return errors.Join(queries()) == nil })
+		r.within("the problem has ended", minute, func() bool { return len(r.problems()) == 0 })
+	})
+}
+
+func TestJoinCountsTheRecordsWithoutARow(t *testing.T) {
+	inVirtualTime(t, func(r *rig) {
+		r.join()
+		r.write("rows", 40, plain)
+		r.write("in", 100, plain)
+		r.start()
+		r.within("60 records are counted", minute, func() bool { return r.metric("dropped_records_total") == 60 })
+	})
+}
+
+func TestJoinOfStreamsCountsTheRecordsWithoutAPartner(t *testing.T) {
+	inVirtualTime(t, func(r *rig) {
+		r.From(in).Join("pairs", r.From(rows), topology.Within(10*second), first).To(out)
+		r.write("in", 100, plain)
+		r.write("rows", 5, unknownKeys)
+		r.sleep(6 * second) // so that the partners are in other rows
+		r.write("rows", 40, plain)
+		r.write("rows", 10, plain)
+		r.must(r.runFor(10 * second)) // the next process has to find in the store what has been matched
+		r.start()
+		r.sleep(minute)
+		r.write("in", 100, plain)
+		r.write("rows", 100, plain)
+		r.sleep(minute)
+		if n := r.metric("dropped_records_total"); n != 65 {
+			r.Errorf("%v records are counted", n)
+		}
+	})
+}
+
+// Partial aggregates stand for many records, so the few late ones must not seem to be most of the input.
+func TestSomeLateRecordsAreOnlyAWarning(t *testing.T) {
+	slow.Test(t)
+	inVirtualTime(t, func(r *rig) {
+		r.From(in).GroupBy("all", func(string) string { return "all" }).Window(topology.Tumbling(minute)).Count("counts", topology.OnWindowClose())
+		r.feed("in", 500, 2*second, oneInTenIsLate)
+		r.start()
+		r.sleep(minute)
+		if !r.has("late-records", "") || len(r.problems()) > 1 {
+			r.Errorf("the problems are %q", r.problems())
+		}
+	})
+}
+
+func TestAppWaitsForADeletedOutput(t *testing.T) {
+	slow.Test(t)
+	inVirtualTime(t, func(r *rig) {
+		r.From(in).To(out)
+		r.feed("in", 10, 2*second, plain)
+		r.start()
+		r.sleep(10 * second)
+		r.must(r.client.DeleteTopics(r.ctx, "out"))
+		r.within("the problem", 20*second, func() bool { return r.has("missing-topic out", "") })
+		r.always("it is the only one", 5*minute, func() bool { return r.has("missing-topic out", "") && len(r.problems()) == 1 })
+		r.must(r.client.CreateTopics(r.ctx, client.NewTopic{Name: "out", Partitions: 2, Replication: 1}))
+		r.within("the app has caught up", minute, func() bool { return len(r.problems()) == 0 && r.metric("lag_records") < 20 })
+	})
+}
+
+func TestResultsThatAreOlderThanTheRetention(t *testing.T) {
+	for name, c := range map[string]struct {
+		setting, value string
+		newFirst       bool
+		expires        bool
+	}{
+		"they are reported":           {setting: "cleanup.policy", value: "compact,delete", expires: true},
+		"compaction keeps them":       {setting: "cleanup.policy", value: "compact"},
+		"the cluster sets their time": {setting: "message.timestamp.type", value: "LogAppendTime"},
+		"a new one protects them":     {setting: "cleanup.policy", value: "delete", newFirst: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(r *rig) {
+				config := map[string]string{"retention.ms": "3600000", c.setting: c.value}
+				r.must(r.client.CreateTopics(r.ctx, client.NewTopic{Name: "results", Partitions: 1, Replication: 1, Config: config}))
+				r.From(in, timeInValue).To(topic("results"))
+				r.write("in", 10, func(i int) plan.Record {
+					age := map[bool]time.Duration{false: 2 * time.Hour}[c.newFirst && i == 0]
+					return record("k", fmt.Sprint(time.Now().Add(-age).UnixMilli()))
+				})
+				r.start()
+				r.sleep(10 * second)
+				if r.has("expired-results results", "keeps records for 1h0m0s") != c.expires || r.metric("records_total") != 10 {
+					r.Errorf("the problems after %v records are %q", r.metric("records_total"), r.problems())
+				}
+			})
+		})
+	}
+}
+
+// The app is stopped for an hour, in which a row is deleted and others are written, some of them in a transaction that is aborted.
+func TestDeletionsThatCompactionMayHaveRemoved(t *testing.T) {
+	for _, c := range []struct {
+		name, retention, segments string
+		reported                  bool
+	}{
+		{"the deletion is gone", "60000", "60000", true},
+		{"the topic keeps deletions for longer", "86400000", "60000", false},
+		{"nothing was compacted", "60000", "86400000", false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			inVirtualTime(t, func(r *rig) {
+				r.must(r.client.AlterConfigs(r.ctx, client.TopicResource("in"), map[string]string{
+					"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": c.retention, "segment.ms": c.segments,
+				}))
+				table := r.From(in).ToTable("table")
+				r.write("in", 100, plain)
+				r.must(r.runFor(10 * second))
+				r.write("in", 1, func(i int) plan.Record { return plan.Record{Key: plain(99).Key, Timestamp: time.Now().UnixMilli()} })
+				r.openTransaction("in")(false)
+				for write := r.writer("in", func(i int) plan.Record { return plain(i % 10) }); !r.after(time.Hour); r.sleep(5 * minute) {
+					write(10)
+				}
+				app := r.start()
+				r.sleep(20 * second)
+				_, stale, err := app.Table(table).Get(r.ctx, "k99")
+				r.must(err)
+				if stale != c.reported || r.has("missed-deletions in", "compaction has removed records") != c.reported {
+					t.Errorf("the deleted row is there: %v; the problems are %q", stale, r.problems())
+				}
+			})
+		})
+	}
+}
