@@ -18,8 +18,8 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/engine/progress"
-	"github.com/leatlog/leat/internal/engine/status"
-	"github.com/leatlog/leat/internal/engine/symptom"
+	"github.com/leatlog/leat/internal/health/status"
+	"github.com/leatlog/leat/internal/health/symptom"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/kafka/record"

@@ -1,7 +1,7 @@
 package stream
 
 import (
-	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/stream/report"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/internal/tool/console"

@@ -52,10 +52,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/topology"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/memcluster"
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/engine/task"
+	"github.com/leatlog/leat/internal/health/status"
 )
 
 // maxEndRounds guards against endless loops. Tasks normally finish in far fewer rounds.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
-	"github.com/leatlog/leat/internal/engine/symptom"
+	"github.com/leatlog/leat/internal/health/symptom"
 	"github.com/leatlog/leat/stream/report"
 )
 

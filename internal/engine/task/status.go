@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/symptom"
+	"github.com/leatlog/leat/internal/health/symptom"
 )
 
 // This file describes a task for metrics, health checks and the console. No result depends on it.

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/health/apphealth"
+	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/testenv/await"
-	"github.com/leatlog/leat/internal/tool/apphealth"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"

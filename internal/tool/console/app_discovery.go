@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/health/apphealth"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/tool/apphealth"
 )
 
 // startRecords is the most records that an app writes to its plan topic before its first manifest. A longer topic

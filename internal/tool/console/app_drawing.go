@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/health/status"
 )
 
 // The heights, in pixels, of an operator's box and of each strip below it. They must match the "graph" template.

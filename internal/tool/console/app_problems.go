@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/health/status"
 )
 
 // overviewProblems and listedProblems limit how many app problems are shown on the overview and on the Apps page,

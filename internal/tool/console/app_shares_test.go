@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/health/status"
 )
 
 func TestMatchRateCoversTheRecordsBetweenTwoPoints(t *testing.T) {

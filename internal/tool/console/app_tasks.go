@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/health/status"
 )
 
 type tasksData struct {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/tool/apphealth"
+	"github.com/leatlog/leat/internal/health/apphealth"
 	"github.com/leatlog/leat/stream/report"
 )
 

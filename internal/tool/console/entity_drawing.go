@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/health/status"
 )
 
 // An entity compiles to many operators: a source, a processor, four stores, and an output and sink for each

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/entityinfo"
-	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 

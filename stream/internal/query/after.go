@@ -9,10 +9,10 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/coalesce"
 	"github.com/leatlog/leat/stream/internal/included"
-	"github.com/leatlog/leat/stream/internal/monitor"
 )
 
 // holdTime is how long a request waits for a task to reach the requested positions. After that, the caller looks up

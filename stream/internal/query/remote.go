@@ -11,7 +11,7 @@ import (
 	"net/http"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/stream/report"
 )
 

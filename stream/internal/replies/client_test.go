@@ -3,8 +3,8 @@ package replies
 import (
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/engine/worker"
+	"github.com/leatlog/leat/internal/health/status"
 )
 
 func TestRepliesTakeNoWeakerPathThanTheCluster(t *testing.T) {

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/monitor"
 )
 
 // spaceInterval is how often a waiting task checks for free disk space.

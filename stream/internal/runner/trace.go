@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/symptom"
+	"github.com/leatlog/leat/internal/health/symptom"
 )
 
 // maxTraceBytes limits the stack traces of all goroutines together.

@@ -16,9 +16,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/health/apphealth"
+	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/tool/apphealth"
 	"github.com/leatlog/leat/internal/tool/cli"
 	"github.com/leatlog/leat/internal/tool/console"
 	"github.com/leatlog/leat/stream/report"

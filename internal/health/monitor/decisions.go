@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/entityinfo"
-	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/health/status"
 )
 
 // maxDecisionLabels limits the number of metric series per entity. Error type names are used as labels. A saga can

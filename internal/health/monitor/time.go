@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/status"
 	"github.com/leatlog/leat/internal/engine/worker"
+	"github.com/leatlog/leat/internal/health/status"
 )
 
 // behindAfter is how old a task's uncommitted input must be for the task to count as lagging.

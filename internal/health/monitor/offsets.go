@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/symptom"
+	"github.com/leatlog/leat/internal/health/symptom"
 )
 
 // offsets holds the measured offsets of every topic that the app reads, including partitions owned by other processes.

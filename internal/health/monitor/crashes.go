@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/status"
-	"github.com/leatlog/leat/internal/engine/symptom"
+	"github.com/leatlog/leat/internal/health/status"
+	"github.com/leatlog/leat/internal/health/symptom"
 )
 
 // crashes describes this process's crashed predecessors. A process in a crash loop looks healthy after every start.

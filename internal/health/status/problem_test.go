@@ -30,7 +30,7 @@ const runbookFile = "../../../docs/operations/problems.md"
 
 const runbookHeader = `# Respond to an app's problem
 
-<!-- Generated from internal/engine/status/problem.go. -->
+<!-- Generated from internal/health/status/problem.go. -->
 
 Look up the alert's "kind" label below. NAME stands for its "subject" label. Critical problems and warnings fire
 [alerts](alerts.yaml), but hints don't. [Run apps](apps.md#when-an-app-reports-a-problem) says when each problem begins and ends.

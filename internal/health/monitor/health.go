@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/status"
-	"github.com/leatlog/leat/internal/engine/symptom"
+	"github.com/leatlog/leat/internal/health/status"
+	"github.com/leatlog/leat/internal/health/symptom"
 	"github.com/leatlog/leat/stream/report"
 )
 

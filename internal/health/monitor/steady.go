@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/status"
+	"github.com/leatlog/leat/internal/health/status"
 )
 
 // lasts returns how long a problem stays listed after its cause is gone. patience is the time needed to detect a
