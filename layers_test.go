@@ -167,7 +167,7 @@ var layers = []layer{
 	{"the DSL and the node", []entry{
 		{"broker/internal/cluster/node", impure},
 		{"broker/internal/cluster/recovery", impure},
-		{"internal/engine/memcluster", pure},
+		{"internal/testenv/memcluster", pure},
 		{"stream/internal/intake", impure},
 		{"internal/health/monitor", impure},
 		{"internal/lifecycle/rebuild", impure},
@@ -177,7 +177,7 @@ var layers = []layer{
 	}},
 	{"the broker and an app's topics", []entry{
 		{"broker", impure},
-		{"internal/engine/schedule", impure},
+		{"internal/testenv/schedule", impure},
 		{"internal/testenv/model", impure},
 		{"stream/internal/encoded", pure},
 		{"stream/internal/standby", impure},

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/entityinfo"
-	"github.com/leatlog/leat/internal/engine/memcluster"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/testenv/memcluster"
 	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 )

@@ -38,9 +38,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/memcluster"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/worker"
+	"github.com/leatlog/leat/internal/testenv/memcluster"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream/report"

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/schedule"
+	"github.com/leatlog/leat/internal/testenv/schedule"
 )
 
 // CheckSchedules reruns the topology n times on the records sent so far, and fails the test if the results differ

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/schedule"
 	"github.com/leatlog/leat/internal/testenv/model"
+	"github.com/leatlog/leat/internal/testenv/schedule"
 )
 
 // Few generated programs have no state, and those are short. This one sorts its input, and again after a repartition, so

@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/schedule"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/model"
+	"github.com/leatlog/leat/internal/testenv/schedule"
 )
 
 // PartitionsOf returns the partition count of a From, Global or To step's topic.

@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/schedule"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/testenv/model"
+	"github.com/leatlog/leat/internal/testenv/schedule"
 )
 
 // This file starts an app with part of its program, and deploys the rest midway through the input. The model runs the

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/schedule"
 	"github.com/leatlog/leat/internal/testenv/model"
+	"github.com/leatlog/leat/internal/testenv/schedule"
 )
 
 // These are faults that generated programs have found. A seed gives another program after each change of the generator, so they are

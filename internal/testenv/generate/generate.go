@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/schedule"
 	"github.com/leatlog/leat/internal/testenv/model"
+	"github.com/leatlog/leat/internal/testenv/schedule"
 )
 
 // Case is a program with its input, and the schedule of a run in memory.

@@ -4,8 +4,8 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/schedule"
 	"github.com/leatlog/leat/internal/testenv/model"
+	"github.com/leatlog/leat/internal/testenv/schedule"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 

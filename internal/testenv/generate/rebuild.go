@@ -5,12 +5,12 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/memcluster"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/engine/schedule"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/testenv/memcluster"
 	"github.com/leatlog/leat/internal/testenv/model"
+	"github.com/leatlog/leat/internal/testenv/schedule"
 )
 
 // replayableOperators has the operators that a rebuild can run. It favors those that depend on event time.

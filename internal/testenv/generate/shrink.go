@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/schedule"
 	"github.com/leatlog/leat/internal/testenv/model"
+	"github.com/leatlog/leat/internal/testenv/schedule"
 )
 
 // Shrink returns a minimal failing case, from which no single step, option or record can be removed.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/schedule"
+	"github.com/leatlog/leat/internal/testenv/schedule"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology"
 )

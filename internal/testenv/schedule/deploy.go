@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/memcluster"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/testenv/memcluster"
 )
 
 // ErrDeployRefused is wrapped by a run's error if the app would have refused to start with its new plan.

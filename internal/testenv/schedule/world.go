@@ -10,11 +10,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/memcluster"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/memcluster"
 )
 
 // World is a simulated cluster and the apps running on it. [Run] drives it from start to finish, and engine tests can
