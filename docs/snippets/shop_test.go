@@ -1,5 +1,5 @@
 // Package snippets runs the code that the concepts, guides and reference show. Each page names the paragraphs that it takes
-// from here, and "LEAT_UPDATE_DOCS=1 go test . -run Docs" in the root of the module copies them.
+// from here, and "LEAT_UPDATE_DOCS=1 go test ./internal/repocheck -run Docs" in the root of the module copies them.
 package snippets
 
 import (

@@ -1,4 +1,4 @@
-package main
+package repocheck
 
 // These tests enforce the rules in the section "Statements" of docs/contributing/style.md. They look only at syntax,
 // so they also cover other modules and files with build tags.
@@ -32,6 +32,7 @@ const (
 )
 
 func TestStyle(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	sources := filesWithSuffix(t, ".go")
 	for _, name := range slices.Sorted(maps.Keys(sources)) {
 		set := token.NewFileSet()

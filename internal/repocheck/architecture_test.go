@@ -1,4 +1,4 @@
-package main
+package repocheck
 
 import (
 	"go/ast"
@@ -16,6 +16,10 @@ import (
 )
 
 const module = "github.com/leatlog/leat"
+
+// repositoryRoot is the working directory of every check. Each test enters it itself, because "go test" wouldn't notice
+// a change of directory in TestMain, and would then reuse a cached result although the files have changed.
+const repositoryRoot = "../.."
 
 // placement is where a package appears in layers.
 type placement struct {
@@ -141,6 +145,7 @@ func imports(f sourceFile) []string {
 }
 
 func TestPackageTableMatchesDisk(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	onDisk := map[string]bool{}
 	for _, f := range sourceFiles(t) {
 		place, ok := placementOf(f.pkg)
@@ -165,6 +170,7 @@ func TestPackageTableMatchesDisk(t *testing.T) {
 }
 
 func TestPackagesImportLowerLayersOnly(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	for _, f := range sourceFiles(t) {
 		own, ok := placementOf(f.pkg)
 		if !ok {
@@ -187,6 +193,7 @@ func TestPackagesImportLowerLayersOnly(t *testing.T) {
 }
 
 func TestLibrariesStayInTheirPackage(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	for _, f := range sourceFiles(t) {
 		for _, p := range imports(f) {
 			for library, owners := range onlyIn {
@@ -199,6 +206,7 @@ func TestLibrariesStayInTheirPackage(t *testing.T) {
 }
 
 func TestPurePackagesOnlyDecide(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	for _, name := range pureFiles {
 		if _, err := os.Stat(name); err != nil {
 			t.Errorf("layers_test.go: update pureFiles: %v", err)
@@ -228,6 +236,7 @@ func TestPurePackagesOnlyDecide(t *testing.T) {
 }
 
 func TestOtherPackagesAreInternal(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	for _, f := range sourceFiles(t) {
 		folders := strings.Split(f.pkg, "/")
 		if !slices.Contains(public, f.pkg) && !slices.Contains(folders, "internal") && f.ast.Name.Name != "main" &&
@@ -238,6 +247,7 @@ func TestOtherPackagesAreInternal(t *testing.T) {
 }
 
 func TestFilesAndFunctionsStaySmall(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	for _, f := range sourceFiles(t) {
 		if lines := f.set.Position(f.ast.End()).Line; lines > 1000 {
 			t.Errorf("%s has %d lines; split it, a file holds one thing", f.name, lines)
@@ -256,6 +266,7 @@ func TestFilesAndFunctionsStaySmall(t *testing.T) {
 }
 
 func TestTopLevelDirectories(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	entries, err := os.ReadDir(".")
 	if err != nil {
 		t.Fatal(err)

@@ -1,4 +1,4 @@
-package main
+package repocheck
 
 import (
 	"go/ast"
@@ -9,6 +9,7 @@ import (
 
 // A package needs one call to httpguard for each HTTP server that it creates, so a new listener can't forget the protection.
 func TestEveryHTTPServerIsGuarded(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	servers := map[string]int{}
 	guards := map[string]int{
 		"internal/tool/backup": 1, // listens on a Unix socket, which browsers can't reach

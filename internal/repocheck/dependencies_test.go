@@ -1,4 +1,4 @@
-package main
+package repocheck
 
 import (
 	"os/exec"
@@ -41,6 +41,7 @@ var optionalPackages = []string{
 
 // TestTheConsoleLinksNoSchemaLibraries checks a program with a broker and a console, which TestWhatAMinimalAppLinks leaves out.
 func TestTheConsoleLinksNoSchemaLibraries(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "./examples/wordcount").Output()
 	if err != nil || !strings.Contains(string(out), "/internal/tool/console\n") {
 		t.Fatalf("the example has no console: %v", err)
@@ -54,6 +55,7 @@ func TestTheConsoleLinksNoSchemaLibraries(t *testing.T) {
 
 // TestWhatAMinimalAppLinks checks that programs pay only for what they use.
 func TestWhatAMinimalAppLinks(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	for _, app := range []struct {
 		arguments []string
 		more      []string // modules

@@ -1,4 +1,4 @@
-package main
+package repocheck
 
 import (
 	"bytes"
@@ -18,6 +18,7 @@ import (
 // TestExportedAPI compares what the public packages export with docs/api, so that nobody changes it
 // by accident.
 func TestExportedAPI(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	a := newAPI(sourceFiles(t))
 	for _, pkg := range public {
 		got := strings.Join(a.exported(pkg), "\n") + "\n"
@@ -40,7 +41,7 @@ func TestExportedAPI(t *testing.T) {
 		}
 	}
 	if t.Failed() {
-		t.Log("if you mean to change the API, run LEAT_UPDATE_DOCS=1 go test . -run ExportedAPI")
+		t.Log("if you mean to change the API, run LEAT_UPDATE_DOCS=1 go test ./internal/repocheck -run ExportedAPI")
 	}
 }
 
@@ -53,6 +54,7 @@ func difference(a, b string) []string {
 // TestUsersCanNameExportedTypes fails when an exported declaration uses a type that is internal or unexported. That includes an
 // alias of an internal type, because go doc does not show its fields and methods.
 func TestUsersCanNameExportedTypes(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	a := newAPI(sourceFiles(t))
 	for _, pkg := range public {
 		a.exported(pkg)

@@ -1,4 +1,4 @@
-package main
+package repocheck
 
 // These tests keep the documents true. They only read files, so they take a moment. The code that the documents show is
 // compiled and run by the tests of the packages from which it is taken. docs/contributing/style.md explains the rules.
@@ -57,6 +57,7 @@ var (
 func prose(document string) string { return codeBlock.ReplaceAllString(document, "\n") }
 
 func TestDocsShowRealYAML(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	yamlBlock := regexp.MustCompile("(?ms)^<!-- code: (\\S+) -->\n```yaml\n(.*?)^```$")
 	for name, document := range filesWithSuffix(t, ".md") {
 		for _, m := range yamlBlock.FindAllStringSubmatch(document, -1) {
@@ -68,6 +69,7 @@ func TestDocsShowRealYAML(t *testing.T) {
 }
 
 func TestDocsShowRealCode(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	quoted := regexp.MustCompile(`"([^"]+)"`)
 	looksLikeGo := regexp.MustCompile(`.*( := |\b(topology|stream|program)\.[A-Z]\w*\().*`)
 	for name, document := range filesWithSuffix(t, ".md") {
@@ -93,7 +95,7 @@ func TestDocsShowRealCode(t *testing.T) {
 			return strings.TrimSuffix(block, m[3]+"```") + source + "```"
 		})
 		if fresh != document && os.Getenv("LEAT_UPDATE_DOCS") == "" {
-			t.Errorf("%s shows code that has changed: run LEAT_UPDATE_DOCS=1 go test . -run Docs, and read the text around it", name)
+			t.Errorf("%s shows code that has changed: run LEAT_UPDATE_DOCS=1 go test ./internal/repocheck -run Docs, and read the text around it", name)
 		} else if fresh != document {
 			if err := os.WriteFile(name, []byte(fresh), 0o644); err != nil {
 				t.Fatal(err)
@@ -173,6 +175,7 @@ func anchors(document string) (list []string) {
 }
 
 func TestDocsHaveNoBrokenLinks(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	documents := filesWithSuffix(t, ".md")
 	headings := map[string][]string{}
 	for name, document := range documents {
@@ -191,6 +194,7 @@ func TestDocsHaveNoBrokenLinks(t *testing.T) {
 
 // The index lists every page. Only the decisions have a list of their own.
 func TestDocsAreInTheIndex(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	documents := filesWithSuffix(t, ".md")
 	listed := map[string]bool{"docs/README.md": true}
 	for _, index := range []string{"docs/README.md", "docs/contributing/decisions/README.md"} {
@@ -207,6 +211,7 @@ func TestDocsAreInTheIndex(t *testing.T) {
 
 // Prose such as `stream.Read` or `Config.StateDir` must not outlive the API that it names.
 func TestDocsNameAPIThatExists(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	api := map[string]string{}
 	for _, pkg := range []string{"topology", "topology-serde", "stream", "stream-program", "stream-streamtest"} {
 		api[pkg[strings.Index(pkg, "-")+1:]] = readText(t, "docs/api/"+pkg+".txt")
@@ -229,6 +234,7 @@ func TestDocsNameAPIThatExists(t *testing.T) {
 
 // Users want to know what Leat does, and not which test shows it. That evidence is collected in docs/guarantees.md.
 func TestDocsNameTestsOnlyAsGuarantees(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	declared := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark)\w*)\(`)
 	tests := map[string]bool{}
 	for _, source := range filesWithSuffix(t, "_test.go") {
@@ -255,6 +261,7 @@ func TestDocsNameTestsOnlyAsGuarantees(t *testing.T) {
 // The module, its releases and its image are not published, so all commands must work from a clone. Remove the first check
 // when they are.
 func TestDocsWorkFromAClone(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	published := regexp.MustCompile(`leatlog/leat(\S*@|/releases|\.git|:v)|pkg\.go\.dev/github\.com/leatlog`)
 	for _, suffix := range []string{".md", ".yaml"} {
 		for name, document := range filesWithSuffix(t, suffix) {

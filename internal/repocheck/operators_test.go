@@ -1,4 +1,4 @@
-package main
+package repocheck
 
 import (
 	"go/ast"
@@ -16,6 +16,7 @@ var showKinds = []string{
 // Cross-cutting features must use the properties in package prop instead of keeping their own lists of operators.
 // They may copy or print an operator's kind, but must not branch on the kind or on Detail.
 func TestOnlyTopologyDecidesByTheKindOfAnOperator(t *testing.T) {
+	t.Chdir(repositoryRoot)
 	copies := 0
 	for _, f := range sourceFiles(t) {
 		if strings.HasPrefix(f.name, "topology/") || slices.Contains(showKinds, f.name) {
