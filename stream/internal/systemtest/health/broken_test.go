@@ -169,7 +169,7 @@ var brokenApps = []struct {
 	}},
 	{"a producer chooses partitions itself", "misplaced-keys in", "OtherHash", 70 * second, func(r *rig) {
 		r.From(in).LeftJoinTable(r.From(rows).ToTable("table"), firstOfLeft).To(out)
-		r.feed("in", 300, 5*second, func(i int) plan.Record { return inPartition(int32(i%2), record(fmt.Sprint("key-", i), "v")) })
+		r.feed("in", 300, 5*second, func(i int) plan.Record { return inPartition(int32(i%2), sentRecord(fmt.Sprint("key-", i), "v")) })
 	}},
 	{"the producer has died", "unmet-expectation in", "the last record was", 50 * second, func(r *rig) {
 		r.From(in).Expect(everyHalfMinute).To(out)
@@ -244,7 +244,7 @@ var brokenApps = []struct {
 	}},
 	{"all records have got the same id", "unmet-expectation once", "records passed", minute, func(r *rig) {
 		r.From(in).Distinct("once", time.Hour).Expect(mostPass).To(out)
-		r.feed("in", 10, 2*second, r.changed(func(i int) plan.Record { return record(fmt.Sprint(i), "v") }, func(int) plan.Record { return record("0", "v") }))
+		r.feed("in", 10, 2*second, r.changed(func(i int) plan.Record { return sentRecord(fmt.Sprint(i), "v") }, func(int) plan.Record { return sentRecord("0", "v") }))
 	}},
 	{"all jobs fail and are tried again for ever", "unmet-expectation in.merge.split.1", "records passed", minute, func(r *rig) {
 		r.retryBad(mostPass)
@@ -273,7 +273,7 @@ var brokenApps = []struct {
 	{"one record is from the future", "late-records counts", "offset 20 of partition 1 of topic in is from the future", 20 * second, func(r *rig) {
 		r.count(topology.Tumbling(10*second), timeInValue)
 		r.feed("in", 10, 2*second, func(i int) plan.Record {
-			return inPartition(1, record("k", fmt.Sprint(time.Now().Add(map[bool]time.Duration{true: 50 * minute}[i == 20]).UnixMilli())))
+			return inPartition(1, sentRecord("k", fmt.Sprint(time.Now().Add(map[bool]time.Duration{true: 50 * minute}[i == 20]).UnixMilli())))
 		})
 	}},
 	{"the field with the time is missing", "implausible-time in", "may be missing", 45 * second, func(r *rig) {

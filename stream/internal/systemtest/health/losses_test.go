@@ -125,7 +125,7 @@ func TestResultsThatAreOlderThanTheRetention(t *testing.T) {
 				r.From(in, timeInValue).To(topic("results"))
 				r.write("in", 10, func(i int) plan.Record {
 					age := map[bool]time.Duration{false: 2 * time.Hour}[c.newFirst && i == 0]
-					return record("k", fmt.Sprint(time.Now().Add(-age).UnixMilli()))
+					return sentRecord("k", fmt.Sprint(time.Now().Add(-age).UnixMilli()))
 				})
 				r.start()
 				r.sleep(10 * second)

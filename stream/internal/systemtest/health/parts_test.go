@@ -40,7 +40,7 @@ var timeInValue = topology.EventTime(func(v string) time.Time { return time.Unix
 
 // withTime makes records whose values are times.
 func withTime(value func(i int) int64) maker {
-	return func(i int) plan.Record { return record(fmt.Sprint("k", i%100), fmt.Sprint(value(i))) }
+	return func(i int) plan.Record { return sentRecord(fmt.Sprint("k", i%100), fmt.Sprint(value(i))) }
 }
 
 // call lets the app make a call for each record.
@@ -82,7 +82,7 @@ func (r *rig) changedAfter(d time.Duration, before, after maker) maker {
 }
 
 func always(value string) maker {
-	return func(i int) plan.Record { return record(fmt.Sprint("k", i%100), value) }
+	return func(i int) plan.Record { return sentRecord(fmt.Sprint("k", i%100), value) }
 }
 
 // commitEvery writes a record each second, in transactions of some length.
@@ -102,7 +102,7 @@ func (r *rig) commitEvery(topic string, d time.Duration) {
 	})
 }
 
-func unknownKeys(i int) plan.Record { return record(fmt.Sprint("K-", i%100), "v") }
+func unknownKeys(i int) plan.Record { return sentRecord(fmt.Sprint("K-", i%100), "v") }
 
 // steady feeds the input with five records a second.
 func steady(r *rig) { r.feed("in", 10, 2*second, plain) }

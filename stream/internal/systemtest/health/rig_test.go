@@ -147,12 +147,12 @@ func (r *rig) sleep(d time.Duration) bool { return pause.For(r.ctx, d) }
 // maker returns the ith record.
 type maker func(i int) plan.Record
 
-func record(key, value string) plan.Record {
+func sentRecord(key, value string) plan.Record {
 	return plan.Record{Key: []byte(key), Value: []byte(value), Timestamp: time.Now().UnixMilli()}
 }
 
 // plain makes records with 100 keys, whose values are their numbers.
-func plain(i int) plan.Record { return record(fmt.Sprint("k", i%100), fmt.Sprint(i)) }
+func plain(i int) plan.Record { return sentRecord(fmt.Sprint("k", i%100), fmt.Sprint(i)) }
 
 // write writes n records at once.
 func (r *rig) write(topic string, n int, records maker) { r.writer(topic, records)(n) }

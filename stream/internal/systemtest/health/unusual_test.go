@@ -271,7 +271,7 @@ var unusualApps = []struct {
 	}},
 	{"a filter whose only matches move to another process", func(r *rig) {
 		r.From(in).Filter(func(v string) bool { return v == "1" }).To(out)
-		r.feed("in", 20, 2*second, func(i int) plan.Record { return inPartition(int32(i%2), record("k", fmt.Sprint(i%2))) })
+		r.feed("in", 20, 2*second, func(i int) plan.Record { return inPartition(int32(i%2), sentRecord("k", fmt.Sprint(i%2))) })
 		r.start()
 		r.sleep(30 * second)
 	}},
