@@ -66,7 +66,7 @@ func (a *App) Writer[K, V any](topic topology.Topic[K, V]) *Writer[K, V] {
 	if err := checkTopic(topic); err != nil {
 		return &Writer[K, V]{topic: topic, to: failedWriter(err)}
 	}
-	create := func(bootstrap ...string) string { return bridge.CreateCommand(topic, bootstrap...) }
+	create := func(bootstrap ...string) string { return bridge.Open(&topic).CreateCommand(topic.Name, bootstrap...) }
 	return &Writer[K, V]{topic: topic.Using(a.cfg.SchemaRegistry), to: a.writers.get(&a.cfg, topic.Name, create)}
 }
 
@@ -107,7 +107,7 @@ func NewWriter[K, V any](config Config, topic topology.Topic[K, V]) (*Writer[K, 
 	if err := cmp.Or(checkTopic(topic), config.completeOthers()); err != nil {
 		return nil, err
 	}
-	to, err := newTopicWriter(&config, topic.Name, bridge.CreateCommand(topic, config.Bootstrap...))
+	to, err := newTopicWriter(&config, topic.Name, bridge.Open(&topic).CreateCommand(topic.Name, config.Bootstrap...))
 	if err != nil {
 		return nil, err
 	}

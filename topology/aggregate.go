@@ -25,7 +25,7 @@ import (
 //
 // After [Stream.GroupBy], each task counts its own records and repartitions only the partial counts. See [Merger].
 func (g *Grouped[K, V]) Count[_ onUse](name string, opts ...TableOption) *Table[K, int64] {
-	return &Table[K, int64]{aggregateByKey(g.out, name, counting[K, V](), collect(opts))}
+	return newTable[K, int64](aggregateByKey(g.out, name, counting[K, V](), collect(opts)))
 }
 
 // Reduce combines each key's values in time order, and keeps the results in a store with the given name. A key's
@@ -34,7 +34,7 @@ func (g *Grouped[K, V]) Count[_ onUse](name string, opts ...TableOption) *Table[
 // f must not modify its arguments, because other operators may share them. To update a result in place, use
 // [Grouped.Aggregate].
 func (g *Grouped[K, V]) Reduce[_ onUse](name string, f func(V, V) V, opts ...AggregateOption) *Table[K, V] {
-	return &Table[K, V]{aggregateByKey(g.out, name, reducing[K](g.out, f), collect(opts))}
+	return newTable[K, V](aggregateByKey(g.out, name, reducing[K](g.out, f), collect(opts)))
 }
 
 // Aggregate folds each key's values into an aggregate in time order, and keeps the aggregates in a store with the
@@ -52,18 +52,18 @@ func (g *Grouped[K, V]) Aggregate[A any](name string, f func(A, V) A, opts ...Ag
 
 // AggregateRecord is like [Grouped.Aggregate], but f receives the whole record and can return an error.
 func (g *Grouped[K, V]) AggregateRecord[A any](name string, f func(A, *Record[K, V]) (A, error), opts ...AggregateOption) *Table[K, A] {
-	return &Table[K, A]{aggregateByKey(g.out, name, aggregating(g.out, f), collect(opts))}
+	return newTable[K, A](aggregateByKey(g.out, name, aggregating(g.out, f), collect(opts)))
 }
 
 // Count counts the records for each key and window. See [Grouped.Count].
 func (g *WindowedGroup[K, V]) Count[_ onUse](name string, opts ...WindowOption) *WindowedTable[K, int64] {
-	return &WindowedTable[K, int64]{g.aggregate(name, inWindows(counting[K, V]()), collect(opts))}
+	return newWindowedTable[K, int64](g.aggregate(name, inWindows(counting[K, V]()), collect(opts)))
 }
 
 // Reduce combines the values for each key and window, following the rules of [Grouped.Reduce]. If a record bridges
 // two sessions, f also merges their results.
 func (g *WindowedGroup[K, V]) Reduce[_ onUse](name string, f func(V, V) V, opts ...WindowOption) *WindowedTable[K, V] {
-	return &WindowedTable[K, V]{g.aggregate(name, inWindows(reducing[K](g.out, f)), collect(opts))}
+	return newWindowedTable[K, V](g.aggregate(name, inWindows(reducing[K](g.out, f)), collect(opts)))
 }
 
 // Aggregate folds the values for each key and window into an aggregate, following the rules of [Grouped.Aggregate].
@@ -74,7 +74,7 @@ func (g *WindowedGroup[K, V]) Aggregate[A any](name string, f func(A, V) A, opts
 
 // AggregateRecord is like [WindowedGroup.Aggregate], but f receives the whole record and can return an error.
 func (g *WindowedGroup[K, V]) AggregateRecord[A any](name string, f func(A, *Record[K, V]) (A, error), opts ...WindowOption) *WindowedTable[K, A] {
-	return &WindowedTable[K, A]{g.aggregate(name, inWindows(aggregating(g.out, f)), collect(opts))}
+	return newWindowedTable[K, A](g.aggregate(name, inWindows(aggregating(g.out, f)), collect(opts)))
 }
 
 // ofAggregate adapts f to the signature that AggregateRecord takes. If f is nil, it returns nil so that the operator
@@ -151,14 +151,14 @@ func aggregating[K, V, A any](s flow, f func(A, *Record[K, V]) (A, error)) aggre
 func aggregateByKey[K, V, A any](s flow, name string, a aggregator[K, V, A], o *options) table {
 	merge := mergerOf(s.t, name, a, Windows{}, o)
 	op, rows := s.aggregation(name, a.traits, a.serde, o)
-	spec := aggregate.Aggregation[K, K, V, A]{
+	spec := &aggregate.Aggregation[K, K, V, A]{
 		Input: inputOf[K, V](s, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, StepIn: a.stepIn, Mutable: a.kind == "aggregate",
 		ResultKey: func(key K, _ Window) K { return key }, Merge: merge,
 	}
 	op.node.ReadsTurns = a.stepIn != nil
 	rows.node = op.addCode(run.Code{
 		Compile: func(i *run.Instance, n *graph.Node) any { return aggregate.Keyed(spec, i, n) },
-		Combine: aggregate.Combine(spec.Key, spec.Aggregate, spec.Step, spec.StepIn, spec.Windows),
+		Combine: aggregate.Combine(spec),
 		Rows:    plan.NewRowFormat(spec.Key, spec.Aggregate),
 	})
 	encodable[K, V](s)
@@ -215,7 +215,7 @@ func inWindows[K, V, A any](a aggregator[K, V, A]) windowedAggregation {
 func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K, V, A], o *options) table {
 	merge := mergerOf(g.out.t, name, a, g.windows, o)
 	op, rows, timing := g.aggregation(name, a.traits, a.serde, o)
-	spec := aggregate.Aggregation[WindowedKey[K], K, V, A]{
+	spec := &aggregate.Aggregation[WindowedKey[K], K, V, A]{
 		Input: inputOf[K, V](g.out, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, StepIn: a.stepIn, Mutable: a.kind == "aggregate",
 		ResultKey: func(key K, w Window) WindowedKey[K] { return WindowedKey[K]{Key: key, Window: w} },
 		Merge:     merge, Windows: timing, OnClose: o.onClose,
@@ -226,7 +226,7 @@ func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K
 	format.Merge = aggregate.MergeEncoded(spec.Aggregate, merge)
 	rows.node = op.addCode(run.Code{
 		Compile: func(i *run.Instance, n *graph.Node) any { return window.Windowed(spec, i, n) },
-		Combine: aggregate.Combine(spec.Key, spec.Aggregate, spec.Step, spec.StepIn, spec.Windows),
+		Combine: aggregate.Combine(spec),
 		Rows:    format,
 	})
 	encodable[K, V](g.out)

@@ -7,23 +7,46 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// init connects the hooks through which Leat's other packages use unexported parts of this one.
+// Public types embed these aliases, whose names keep the fields unexported. See package bridge.
+type (
+	sealedBuilder        = bridge.Sealed[bridgeBuilder]
+	sealedSettings       = bridge.Sealed[plan.TopicSettings]
+	sealedRows[K, V any] = bridge.Sealed[bridge.Rows[K, V]]
+	rowsHolder[K, V any] = bridge.Holder[bridge.Rows[K, V]]
+)
+
+type bridgeBuilder = bridge.Builder[Expectation, ProcessorStore, ProcessorContext]
+
+// builder implements [bridge.Builder].
+type builder struct{ t *Topology }
+
+func (b builder) AddMistake(operator, message string) { b.t.mistake(operator, "%s", message) }
+
+func (b builder) DeclareEntity(e entityinfo.Entity, expectations map[string][]Expectation) {
+	t := b.t
+	t.entities = append(t.entities, e)
+	node := slices.IndexFunc(t.graph.Nodes, func(n *graph.Node) bool { return n.Name == e.Name })
+	if node < 0 { // the entity's name is invalid, which has already been reported
+		return
+	}
+	for _, message := range slices.Sorted(maps.Keys(expectations)) {
+		t.expect(expected{node: node, message: message}, expectations[message])
+	}
+}
+
+func (builder) NewEncodedStore(spec state.Spec) (ProcessorStore, bridge.EncodedStore[ProcessorContext]) {
+	s := newEncodedStore(spec)
+	return s, s
+}
+
 func init() {
-	bridge.AddMistake = func(t any, operator, message string) { t.(*Topology).mistake(operator, "%s", message) }
-	bridge.DeclareEntity = func(t any, e entityinfo.Entity, expectations any) {
-		t.(*Topology).declareEntity(e, expectations.(map[string][]Expectation))
-	}
-	bridge.CreateCommand = func(topic any, bootstrap ...string) string {
-		return topic.(interface{ createCommand([]string) string }).createCommand(bootstrap)
-	}
-	bridge.NewEncodedStore = newEncodedStore
-	bridge.Rows = func(queryable any) (any, error) { return queryable.(interface{ rows() (any, error) }).rows() }
 	run.Extend = func(input, results any, e run.Extension) { *flowOf(results) = extend(*flowOf(input), e) }
 }
 
@@ -47,16 +70,4 @@ func extend(in flow, e run.Extension) flow {
 	out := in.t.forward(id, "results", pureStep("results", prop.NewKeys, prop.Records), e.Forward)
 	in.t.graph.Nodes[out].Optional = true // a stateful operator's results may go unused
 	return flow{in.t, out, e.Key, e.Value}
-}
-
-// declareEntity adds an event-sourced entity to the plan. expectations is keyed by message type.
-func (t *Topology) declareEntity(e entityinfo.Entity, expectations map[string][]Expectation) {
-	t.entities = append(t.entities, e)
-	node := slices.IndexFunc(t.graph.Nodes, func(n *graph.Node) bool { return n.Name == e.Name })
-	if node < 0 { // the entity's name is invalid, which has already been reported
-		return
-	}
-	for _, message := range slices.Sorted(maps.Keys(expectations)) {
-		t.expect(expected{node: node, message: message}, expectations[message])
-	}
 }

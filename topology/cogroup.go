@@ -50,14 +50,14 @@ func applyUpdate[K, A any](a A, r *Record[K, update[A]]) (A, error) { return r.V
 
 // Aggregate folds the records from all inputs into one aggregate per key, in time order. It follows the rules of
 // [Grouped.Aggregate].
-func (c *Cogrouped[K, A]) Aggregate(name string, opts ...TableOption) *Table[K, A] {
+func (c *Cogrouped[K, A]) Aggregate[_ onUse](name string, opts ...TableOption) *Table[K, A] {
 	s := c.merged()
-	return &Table[K, A]{aggregateByKey(s, name, aggregating(s, applyUpdate[K, A]), collect(opts))}
+	return newTable[K, A](aggregateByKey(s, name, aggregating(s, applyUpdate[K, A]), collect(opts)))
 }
 
 // AggregateIn folds the records from all inputs into one aggregate per key and window. Session windows require a
 // [Merger].
-func (c *Cogrouped[K, A]) AggregateIn(name string, w Windows, opts ...WindowOption) *WindowedTable[K, A] {
+func (c *Cogrouped[K, A]) AggregateIn[_ onUse](name string, w Windows, opts ...WindowOption) *WindowedTable[K, A] {
 	g := &windowedFlow{out: c.merged(), windows: w}
-	return &WindowedTable[K, A]{g.aggregate(name, inWindows(aggregating(g.out, applyUpdate[K, A])), collect(opts))}
+	return newWindowedTable[K, A](g.aggregate(name, inWindows(aggregating(g.out, applyUpdate[K, A])), collect(opts)))
 }

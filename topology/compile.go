@@ -155,7 +155,7 @@ func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {
 	if code := t.code[n.Origin]; code.Topic != nil {
 		topic.KeyFormat, topic.ValueFormat = code.Topic.Formats(n)
 		if n.Role != prop.Repartition {
-			topic.NewCodec = func(registry *serde.Registry) *plan.Codec { return code.Topic.NewCodec(registry, n.Topic) }
+			topic.NewCodec = func(registry *serde.Registry) *plan.Codec { return code.Topic.NewCodec(registry, n) }
 		}
 	}
 	if target := t.targets[n.Origin]; target != nil {

@@ -20,15 +20,19 @@ type encodedStore struct {
 	run     processor.EncodedStore
 	routing graph.Routing
 	waits   bool
+	sealedRows[[]byte, []byte]
 }
 
-func newEncodedStore(spec state.Spec) bridge.EncodedStore {
-	return &encodedStore{spec: spec, run: processor.EncodedStore{Name: spec.Name}, routing: graph.Routing{Refusal: plan.NoOwner}}
+func newEncodedStore(spec state.Spec) *encodedStore {
+	var rows bridge.Rows[[]byte, []byte] = func() (statekey.Rows[[]byte, []byte], error) { return statekey.EncodedRows(spec.Name), nil }
+	return &encodedStore{
+		spec: spec, run: processor.EncodedStore{Name: spec.Name}, routing: graph.Routing{Refusal: plan.NoOwner}, sealedRows: bridge.Seal(rows),
+	}
 }
 
-func (s *encodedStore) SetAgent(waits bool, start func(any, plan.AgentContext) (plan.Agent, error)) {
+func (s *encodedStore) SetAgent(waits bool, start func(*ProcessorContext, plan.AgentContext) (plan.Agent, error)) {
 	s.waits = waits
-	s.run.Start = start
+	s.run.Start = func(c any, ctx plan.AgentContext) (plan.Agent, error) { return start(c.(*ProcessorContext), ctx) }
 }
 
 func (s *encodedStore) SetRouting(keyFormat string, keyOf func(rowKey []byte) []byte) {
@@ -38,7 +42,7 @@ func (s *encodedStore) SetRouting(keyFormat string, keyOf func(rowKey []byte) []
 	}}
 }
 
-func (s *encodedStore) Agent(c any) plan.Agent { return s.run.Agent(&c.(*ProcessorContext).run) }
+func (s *encodedStore) Agent(c *ProcessorContext) plan.Agent { return s.run.Agent(&c.run) }
 
 func (s *encodedStore) declare(t *Topology) int {
 	if _, known := t.stores[s]; !known {
@@ -55,8 +59,4 @@ func (s *encodedStore) declare(t *Topology) int {
 
 func (s *encodedStore) runtime() processor.Store { return &s.run }
 
-func (s *encodedStore) In(c any) (plan.Store, error) { return s.run.In(&c.(*ProcessorContext).run) }
-
-func (s *encodedStore) rows() (any, error) { return statekey.EncodedRows(s.spec.Name), nil }
-
-func (*encodedStore) rowTypes(_, _ []byte) {}
+func (s *encodedStore) In(c *ProcessorContext) (plan.Store, error) { return s.run.In(&c.run) }

@@ -108,10 +108,10 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 		Rows:    plan.NewRowFormat(joined.Key, joined.Value),
 	})
 	copyable[K, R](out)
-	return &Table[K, R]{table{out: out, hasStore: true}}
+	return newTable[K, R](table{out: out, hasStore: true})
 }
 
 // groupingCode returns the code for a grouping whose input has already been re-keyed.
 func groupingCode[K, V any](records run.Input[K, V]) run.Code {
-	return run.Code{Compile: run.Forward[K, V](), Topic: run.NewTopic(records, nil)}
+	return run.Code{Compile: run.Forward[K, V](), Topic: run.NewTopic(run.Erase(records))}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -55,7 +56,7 @@ func fromSource[K, V any](t *Topology, feed plan.Feed, src source.Source[K, V], 
 	}
 	stored := flow{t: t, key: serdeOf[K](key), value: serdeOf[V](value)}.stored(feed.Name, o)
 	topic := NewTopic(feed.Name+plan.FeedSuffix, serdeOf[K](stored.key), serdeOf[V](stored.value))
-	topic.declared = plan.TopicSettings{Partitions: o.partitions, Compacted: feed.Table}
+	topic.sealedSettings = bridge.Seal(plan.TopicSettings{Partitions: o.partitions, Compacted: feed.Table})
 	topic.noHandover = true
 
 	feed.Topic = topic.Name
@@ -65,10 +66,10 @@ func fromSource[K, V any](t *Topology, feed plan.Feed, src source.Source[K, V], 
 		feed.Types = append(stores.ValueTypes("values", stored.value), stores.KeyType("keys", stored.key))
 	}
 	feed.Read = func(ctx context.Context, from []byte, out source.Output[[]byte, []byte]) error {
-		return src.Read(ctx, from, &encodingOutput[K, V]{Output: out, topic: topic, nullValue: run.NullCheck[V]().IsNull, buffer: []byte{}})
+		return src.Read(ctx, from, &encodingOutput[K, V]{Output: out, topic: topic, nullValue: run.NullCheck[V](), buffer: []byte{}})
 	}
 	o.name = o.nameOr(t, feed.Name+".source")
-	s := from(t, topic, o)
+	s := from(t, &topic, o)
 	t.addFeed(feed, t.graph.Nodes[s.out.node], o)
 	return s
 }
@@ -154,7 +155,7 @@ func (t *Topology) planWithFeeds(g *graph.Graph) *plan.Physical {
 type encodingOutput[K, V any] struct {
 	source.Output[[]byte, []byte]
 	topic     Topic[K, V]
-	nullValue func(V) bool
+	nullValue run.Nulls[V]
 	buffer    []byte // never nil, because nil stands for null
 }
 
@@ -186,7 +187,7 @@ func (o *encodingOutput[K, V]) encode(r source.Record[K, V]) (encoded source.Rec
 		}
 		encoded.Key = buffer
 	}
-	if !r.Null && !o.nullValue(r.Value) {
+	if !r.Null && !run.IsNull(o.nullValue, r.Value) {
 		if buffer, err = o.topic.Value.Append(buffer, r.Value); err != nil {
 			return encoded, fmt.Errorf("encode the value: %w", err)
 		}

@@ -1,8 +1,6 @@
 package topology
 
 import (
-	"reflect"
-
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/stateless"
@@ -45,9 +43,14 @@ func (s flow) regroup(n graph.Node, o *options) (*operator, flow) {
 //
 //go:noinline
 func addRegroup[K, V any](op *operator, out flow, compile run.Compile) flow {
-	out.node = op.addCode(run.Code{Compile: compile, Topic: run.NewTopic(inputOf[K, V](out, op.policy), nil)})
-	op.t.keyTypes[out.node] = reflect.TypeFor[K]()
-	return out
+	return out.at(op.addWithTopic(compile, anyInputOf[K, V](&out, &op.policy)))
+}
+
+// addWithTopic adds an operator whose results go through an internal topic, and returns its node.
+func (op *operator) addWithTopic(compile run.Compile, records *run.AnyInput) int {
+	node := op.addCode(run.Code{Compile: compile, Topic: run.NewTopic(records)})
+	op.t.keyTypes[node], _ = records.Types()
+	return node
 }
 
 // Grouped is a stream that has been grouped by key and is ready to be aggregated. Create one with [Stream.GroupBy] or
@@ -104,7 +107,7 @@ func (g *Grouped[K, V]) Window[_ onUse](w Windows) *WindowedGroup[K, V] {
 //	minutes := hits.GroupByKey().Window(topology.Tumbling(time.Minute))
 //	minutes.Count("hits-per-minute").To(counts)
 //	minutes.Late().To(lateHits)
-func (g *WindowedGroup[K, V]) Late() *Stream[K, V] {
+func (g *WindowedGroup[K, V]) Late[_ onUse]() *Stream[K, V] {
 	if len(g.aggregations) == 0 {
 		g.out.t.mistake(g.out.name(), "Late is called before the group is aggregated: call Count, Reduce or Aggregate first")
 		return &Stream[K, V]{g.out}

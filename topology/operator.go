@@ -60,6 +60,13 @@ func inputOf[K, V any](s flow, policy run.Policy) run.Input[K, V] {
 	return run.Input[K, V]{Policy: policy, Key: s.key.(Serde[K]), Value: value}
 }
 
+// anyInputOf is [inputOf] for code without type parameters.
+//
+//go:noinline
+func anyInputOf[K, V any](s *flow, policy *run.Policy) *run.AnyInput {
+	return run.Erase(inputOf[K, V](*s, *policy))
+}
+
 // stored returns a copy of s with the serdes that the operator uses for its store or internal topic.
 func (s flow) stored(operator string, o *options) flow {
 	s.t.settleSerdes(operator, o, &s.key, &s.value)
@@ -149,6 +156,8 @@ type operator struct {
 }
 
 // add adds the operator to the topology and returns its node.
+//
+//go:noinline
 func (op *operator) add(compile run.Compile) int { return op.addCode(run.Code{Compile: compile}) }
 
 //go:noinline

@@ -82,8 +82,8 @@ type options struct {
 	versionPast plan.Past
 	withHistory bool
 	policy      *ErrorPolicy
-	eventTime   any
-	movesTime   any
+	eventTime   run.ValueFunc[time.Time]
+	movesTime   run.ValueFunc[bool]
 	guards      *[2]time.Duration
 	ahead       *aheadLimit
 	latest      bool
@@ -113,6 +113,7 @@ type options struct {
 
 // collect applies opts and returns the resulting settings.
 //
+//go:noinline
 //go:noinline
 func collect[O any](opts []O) *options {
 	o := new(options)

@@ -61,7 +61,7 @@ func (t *Topology) refuseAnyOrder(operator string, o *options) {
 //go:noinline
 func encodable[K, V any](s flow) {
 	if s, needed := s.forTopic(); needed {
-		s.t.code[s.node].Topic = run.NewTopic(inputOf[K, V](s, s.t.policy.policy), nil)
+		s.t.code[s.node].Topic = run.NewTopic(anyInputOf[K, V](&s, &s.t.policy.policy))
 		s.t.keyTypes[s.node] = reflect.TypeFor[K]()
 	}
 }

@@ -3,8 +3,10 @@ package topology
 import (
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/processor"
@@ -25,6 +27,16 @@ type processorStore[K, V any] struct {
 	key     Serde[K]
 	value   Serde[V]
 	options options
+	sealedRows[K, V]
+}
+
+func newProcessorStore[K, V any](spec state.Spec, key Serde[K], value Serde[V], o *options) processorStore[K, V] {
+	queried := spec
+	if o.formerly != nil {
+		queried.Name = *o.formerly
+	}
+	var rows bridge.Rows[K, V] = func() (statekey.Rows[K, V], error) { return statekey.NewRows(queried, key, value), nil }
+	return processorStore[K, V]{spec, key, value, *o, bridge.Seal(rows)}
 }
 
 // declareStore adds a store to a topology unless it was added before.
@@ -85,7 +97,7 @@ func NewKeyValueStore[K, V any](name string, key Serde[K], value Serde[V], opts 
 	key = serdeOf[K](key)
 	value = o.migrated(serdeOf[V](value)).(Serde[V])
 	return &KeyValueStore[K, V]{
-		processorStore[K, V]{state.Spec{Name: name}, key, value, *o}, processor.KeyValueStore[K, V]{Name: name, Key: key, Value: value},
+		newProcessorStore(state.Spec{Name: name}, key, value, o), processor.KeyValueStore[K, V]{Name: name, Key: key, Value: value},
 	}
 }
 
@@ -152,7 +164,7 @@ func NewVersionedStore[K, V any](name string, key Serde[K], value Serde[V], hist
 	key = serdeOf[K](key)
 	value = o.migrated(serdeOf[V](value)).(Serde[V])
 	return &VersionedStore[K, V]{
-		processorStore[K, V]{state.Spec{Name: name, Kind: state.Versioned, Retention: history}, key, value, *o},
+		newProcessorStore(state.Spec{Name: name, Kind: state.Versioned, Retention: history}, key, value, o),
 		processor.VersionedStore[K, V]{Name: name, Key: key, Value: value},
 	}
 }

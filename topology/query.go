@@ -3,6 +3,7 @@ package topology
 import (
 	"fmt"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/statekey"
 )
 
@@ -11,31 +12,22 @@ import (
 // The results of Filter, MapValues and MapRows are computed from the original table's store on each query. Querying a
 // suppressed table, or any other table without a store, returns an error.
 type Queryable[K, V any] interface {
-	// rows returns the store's statekey.Rows[K, V], or an error if there is no store to query.
-	rows() (any, error)
-	// rowTypes is never called. It lets the compiler infer and check K and V.
-	rowTypes(K, V)
+	rowsHolder[K, V]
 }
 
-func (*Table[K, V]) rowTypes(K, V)                      {}
-func (*WindowedTable[K, V]) rowTypes(WindowedKey[K], V) {}
-func (*processorStore[K, V]) rowTypes(K, V)             {}
-
-func (t *Table[K, V]) rows() (any, error) { return rowsOf[K, V](t.table) }
-
-func (t *WindowedTable[K, V]) rows() (any, error) {
-	return rowsOf[WindowedKey[K], V](t.table)
-}
-
+// rowsOf returns the function that describes a table's rows to a query.
+//
 //go:noinline
-func rowsOf[K, V any](t table) (statekey.Rows[K, V], error) {
-	if err := t.whyNotQueryable(); err != nil {
-		return statekey.Rows[K, V]{}, err
+func rowsOf[K, V any](t *table) bridge.Rows[K, V] {
+	return func() (statekey.Rows[K, V], error) {
+		if err := t.whyNotQueryable(); err != nil {
+			return statekey.Rows[K, V]{}, err
+		}
+		if t.computed != nil {
+			return t.computed.(bridge.Rows[K, V])()
+		}
+		return statekey.NewRows(*t.out.t.graph.Nodes[t.out.node].Store, t.out.key.(Serde[K]), t.out.value.(Serde[V])), nil
 	}
-	if t.computed != nil {
-		return t.computed.(func() (statekey.Rows[K, V], error))()
-	}
-	return statekey.NewRows(*t.out.t.graph.Nodes[t.out.node].Store, t.out.key.(Serde[K]), t.out.value.(Serde[V])), nil
 }
 
 func (t table) whyNotQueryable() error {
@@ -46,12 +38,4 @@ func (t table) whyNotQueryable() error {
 		return fmt.Errorf("topology: table %q has no store and cannot be queried: write it to a topic and read that with ToTable, or query the tables it is computed from", t.out.name())
 	}
 	return nil
-}
-
-func (d *processorStore[K, V]) rows() (any, error) {
-	spec := d.spec
-	if d.options.formerly != nil {
-		spec.Name = *d.options.formerly
-	}
-	return statekey.NewRows(spec, d.key, d.value), nil
 }

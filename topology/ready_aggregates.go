@@ -36,72 +36,72 @@ func Identity[V any](v V) V { return v }
 // overlapping windows that are merged from slices, an overflow can fail the window's result instead.
 func (g *Grouped[K, V]) Sum[N Number](name string, f func(V) N, opts ...TableOption) *Table[K, N] {
 	if isFloat[N]() {
-		return &Table[K, N]{resultsOf[K](aggregateByKey(g.out, name, totalling[K]("sum", f), collect(opts)), sumOf[N], nil)}
+		return newTable[K, N](resultsOf[K](aggregateByKey(g.out, name, totalling[K]("sum", f), collect(opts)), sumOf[N], nil))
 	}
-	return &Table[K, N]{aggregateByKey(g.out, name, summing[K](f), collect(opts))}
+	return newTable[K, N](aggregateByKey(g.out, name, summing[K](f), collect(opts)))
 }
 
 // Min keeps the smallest result of f for each key. Like the built-in min, it yields NaN if any input is NaN, so
 // filter out such values if you want to ignore them.
 func (g *Grouped[K, V]) Min[N cmp.Ordered](name string, f func(V) N, opts ...TableOption) *Table[K, N] {
-	return &Table[K, N]{aggregateByKey(g.out, name, extreme[K]("min", f), collect(opts))}
+	return newTable[K, N](aggregateByKey(g.out, name, extreme[K]("min", f), collect(opts)))
 }
 
 // Max keeps the largest result of f for each key. Like the built-in max, it yields NaN if any input is NaN.
 func (g *Grouped[K, V]) Max[N cmp.Ordered](name string, f func(V) N, opts ...TableOption) *Table[K, N] {
-	return &Table[K, N]{aggregateByKey(g.out, name, extreme[K]("max", f), collect(opts))}
+	return newTable[K, N](aggregateByKey(g.out, name, extreme[K]("max", f), collect(opts)))
 }
 
 // Mean computes the arithmetic mean of the numbers that f extracts from each key's values. It accumulates them with
 // at least 128 bits, so integers can't overflow.
 func (g *Grouped[K, V]) Mean[N Number](name string, f func(V) N, opts ...TableOption) *Table[K, float64] {
-	return &Table[K, float64]{resultsOf[K](aggregateByKey(g.out, name, totalling[K]("mean", f), collect(opts)), aggregate.Total.Mean, nil)}
+	return newTable[K, float64](resultsOf[K](aggregateByKey(g.out, name, totalling[K]("mean", f), collect(opts)), aggregate.Total.Mean, nil))
 }
 
 // First keeps the value with the earliest event time for each key, no matter when it arrives. Ties are broken by the
 // order in which [Grouped.Reduce] would see the records. Within one input partition, the lowest offset wins.
 func (g *Grouped[K, V]) First[_ onUse](name string, opts ...TableOption) *Table[K, V] {
-	return &Table[K, V]{pickByKey[K, V](g.out, name, "first", collect(opts))}
+	return newTable[K, V](pickByKey[K, V](g.out, name, "first", collect(opts)))
 }
 
 // Last keeps the value with the latest event time for each key. Ties are broken by the order in which
 // [Grouped.Reduce] would see the records. Within one input partition, the highest offset wins.
 func (g *Grouped[K, V]) Last[_ onUse](name string, opts ...TableOption) *Table[K, V] {
-	return &Table[K, V]{pickByKey[K, V](g.out, name, "last", collect(opts))}
+	return newTable[K, V](pickByKey[K, V](g.out, name, "last", collect(opts)))
 }
 
 // Sum adds up the results of f for each key and window. See [Grouped.Sum] for rounding and overflow.
 func (g *WindowedGroup[K, V]) Sum[N Number](name string, f func(V) N, opts ...WindowOption) *WindowedTable[K, N] {
 	if isFloat[N]() {
-		return &WindowedTable[K, N]{g.aggregate(name, totalByWindow[K]("sum", f, sumOf[N]), collect(opts))}
+		return newWindowedTable[K, N](g.aggregate(name, totalByWindow[K]("sum", f, sumOf[N]), collect(opts)))
 	}
-	return &WindowedTable[K, N]{g.aggregate(name, inWindows(summing[K](f)), collect(opts))}
+	return newWindowedTable[K, N](g.aggregate(name, inWindows(summing[K](f)), collect(opts)))
 }
 
 // Min keeps the smallest result of f for each key and window. See [Grouped.Min].
 func (g *WindowedGroup[K, V]) Min[N cmp.Ordered](name string, f func(V) N, opts ...WindowOption) *WindowedTable[K, N] {
-	return &WindowedTable[K, N]{g.aggregate(name, inWindows(extreme[K]("min", f)), collect(opts))}
+	return newWindowedTable[K, N](g.aggregate(name, inWindows(extreme[K]("min", f)), collect(opts)))
 }
 
 // Max keeps the largest result of f for each key and window. See [Grouped.Max].
 func (g *WindowedGroup[K, V]) Max[N cmp.Ordered](name string, f func(V) N, opts ...WindowOption) *WindowedTable[K, N] {
-	return &WindowedTable[K, N]{g.aggregate(name, inWindows(extreme[K]("max", f)), collect(opts))}
+	return newWindowedTable[K, N](g.aggregate(name, inWindows(extreme[K]("max", f)), collect(opts)))
 }
 
 // Mean averages the results of f for each key and window. See [Grouped.Mean].
 func (g *WindowedGroup[K, V]) Mean[N Number](name string, f func(V) N, opts ...WindowOption) *WindowedTable[K, float64] {
-	return &WindowedTable[K, float64]{g.aggregate(name, totalByWindow[K]("mean", f, aggregate.Total.Mean), collect(opts))}
+	return newWindowedTable[K, float64](g.aggregate(name, totalByWindow[K]("mean", f, aggregate.Total.Mean), collect(opts)))
 }
 
 // First keeps the value with the earliest event time for each key and window. See [Grouped.First] for how ties are
 // broken.
 func (g *WindowedGroup[K, V]) First[_ onUse](name string, opts ...WindowOption) *WindowedTable[K, V] {
-	return &WindowedTable[K, V]{g.aggregate(name, pickByWindow[K, V]("first"), collect(opts))}
+	return newWindowedTable[K, V](g.aggregate(name, pickByWindow[K, V]("first"), collect(opts)))
 }
 
 // Last keeps the value with the latest event time for each key and window. See [Grouped.Last] for how ties are broken.
 func (g *WindowedGroup[K, V]) Last[_ onUse](name string, opts ...WindowOption) *WindowedTable[K, V] {
-	return &WindowedTable[K, V]{g.aggregate(name, pickByWindow[K, V]("last"), collect(opts))}
+	return newWindowedTable[K, V](g.aggregate(name, pickByWindow[K, V]("last"), collect(opts)))
 }
 
 func isFloat[N Number]() bool { return N(1)/2 != 0 }

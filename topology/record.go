@@ -48,10 +48,12 @@ type Record[K, V any] struct {
 }
 
 // HasKey reports whether the key is not null.
-func (r *Record[K, V]) HasKey() bool { return !r.nullKey && !run.NullCheck[K]().IsNull(r.Key) }
+func (r *Record[K, V]) HasKey() bool { return !r.nullKey && !run.IsNull(run.NullCheck[K](), r.Key) }
 
 // HasValue reports whether the value is not null. A record without a value removes its key from a table.
-func (r *Record[K, V]) HasValue() bool { return !r.nullValue && !run.NullCheck[V]().IsNull(r.Value) }
+func (r *Record[K, V]) HasValue() bool {
+	return !r.nullValue && !run.IsNull(run.NullCheck[V](), r.Value)
+}
 
 // Header returns the value of the last header with the given key, or nil if there is none.
 func (r *Record[K, V]) Header(key string) []byte { return lastHeader(r.Headers, key) }
@@ -80,6 +82,10 @@ func outerRecord[K, V any](r *run.Record[K, V]) *Record[K, V] {
 
 func innerFunc[K, V, R any](f func(*Record[K, V]) (R, error)) func(*run.Record[K, V]) (R, error) {
 	return *(*func(*run.Record[K, V]) (R, error))(unsafe.Pointer(&f))
+}
+
+func erasedFunc[K, V, R any](f func(*Record[K, V]) (R, error)) func(run.AnyRecord) (R, error) {
+	return *(*func(run.AnyRecord) (R, error))(unsafe.Pointer(&f))
 }
 
 func innerMap[K, V, K2, V2 any](f func(*Record[K, V]) (K2, V2, error)) func(*run.Record[K, V]) (K2, V2, error) {

@@ -19,7 +19,7 @@ import "slices"
 //
 // Call RollUp on the table that an aggregation or another RollUp returns, before you filter or map it.
 func (t *WindowedTable[K, V]) RollUp[_ onUse](name string, w Windows, opts ...WindowOption) *WindowedTable[K, V] {
-	return &WindowedTable[K, V]{t.table.rollUp(name, w, opts)}
+	return newWindowedTable[K, V](t.table.rollUp(name, w, opts))
 }
 
 // windowedAggregation adds an aggregation of g to the topology, and returns the resulting table. It may modify o.

@@ -15,7 +15,7 @@ import (
 // Using returns a copy of the topic whose serdes look up their schemas in the given registry. You need it only if you
 // call [Topic.Decode] or [Topic.Encode] yourself with serdes from package schema. Apps, readers and writers use the
 // registry in their stream.Config.
-func (topic Topic[K, V]) Using(registry *serde.Registry) Topic[K, V] {
+func (topic Topic[K, V]) Using[_ onUse](registry *serde.Registry) Topic[K, V] {
 	topic.Key = serde.Bind(topic.Key, plan.PlaceOf(registry, topic.Name, true))
 	topic.Value = serde.Bind(topic.Value, plan.PlaceOf(registry, topic.Name, false))
 	return topic

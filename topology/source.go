@@ -20,7 +20,7 @@ func (t *Topology) From[K, V any](topic Topic[K, V], opts ...SourceOption) *Stre
 	if _, unpacks := topic.Value.(plan.Unpacker[V]); !unpacks {
 		t.decodes(topic.Name, topic.Value)
 	}
-	return from(t, topic, collect(opts))
+	return from(t, &topic, collect(opts))
 }
 
 // decodes notes the struct into which a topic's values are decoded, so that the app can check its fields.
@@ -32,47 +32,60 @@ func (t *Topology) decodes(topic string, values run.Format) {
 	}
 }
 
-func from[K, V any](t *Topology, topic Topic[K, V], o *options) *Stream[K, V] {
-	name := o.nameOr(t, topic.Name)
-	eventTime, fits := o.eventTime.(func(V) time.Time)
-	switch {
-	case o.eventTime == nil:
-	case !fits:
-		t.mistake(name, "EventTime was given a %T, but the values of topic %q are %s: pass a func(%[3]s) time.Time",
-			o.eventTime, topic.Name, reflect.TypeFor[V]())
-	case eventTime == nil:
-		t.mistake(name, "the function passed to EventTime is nil")
-	}
-	if moves, fits := o.movesTime.(func(V) bool); o.movesTime != nil && (!fits || moves == nil) {
-		t.mistake(name, "MovesTime was given a %T, but the values of topic %q are %s: pass a non-nil func(%[3]s) bool",
-			o.movesTime, topic.Name, reflect.TypeFor[V]())
-	}
-	declareTopic(t, name, &topic)
-	if serde.SchemaOf(topic.Key) != nil && o.partitioner == "" {
+//go:noinline
+func from[K, V any](t *Topology, topic *Topic[K, V], o *options) *Stream[K, V] {
+	records := run.Erase(run.Input[K, V]{Key: serdeOf[K](topic.Key), Value: serdeOf[V](topic.Value)})
+	return &Stream[K, V]{t.from(eraseTopic(topic), records, o)}
+}
+
+// from adds a source. records has the topic's serdes, with a default in place of a missing one, so that the rest of the
+// topology can still be checked.
+func (t *Topology) from(topic *anyTopic, records *run.AnyInput, o *options) flow {
+	name := o.nameOr(t, topic.name)
+	keyType, valueType := records.Types()
+	key, value := records.Serdes()
+	t.checkTimeFuncs(name, topic.name, valueType, o)
+	t.declare(name, topic)
+	if serde.SchemaOf(key) != nil && o.partitioner == "" {
 		o.partitioner = OtherHash // a key's partition depends on its schema version, so repartition
 	}
-	key := serdeOf[K](topic.Key)
-	value := serdeOf[V](topic.Value)
-	op := t.source(name, topic.Name, o)
-	s := flow{t: t, key: serde.Bind(key, serde.Place{}), value: serde.Bind(value, serde.Place{})}
-	if unpacker, ok := value.(plan.Unpacker[V]); ok {
-		s.value = unpacker.Unpacked()
-		if err := unpacker.Check(); err != nil {
+	op := t.source(name, topic.name, o)
+	s := flow{t: t}
+	s.key, s.value = records.InternalSerdes()
+	if records.Unpacks() {
+		if err := serde.Check(value); err != nil {
 			t.mistake(name, "%v", err)
 		}
 	}
 	// Ignore the upstream app's time header with MovesTime or MaxAhead, because it reflects the very records that those
 	// options exclude. Ignore it in a cycle too, where the app would wait for itself.
-	op.node.Handover = !topic.noHandover && o.movesTime == nil && o.ahead == nil && !o.feedback
+	op.node.Handover = !topic.noHandover && o.movesTime.Given == nil && o.ahead == nil && !o.feedback
 	op.node.Types = s.types() // for the repartition that PartitionedBy inserts
-	code := run.NewTopic(run.Input[K, V]{Policy: op.policy, Key: key, Value: value}, eventTime)
-	code.MovesTime = o.movesTime
+	records.Policy = op.policy
+	code := run.NewTopic(records)
+	code.EventTime = o.eventTime.Call
+	code.MovesTime = o.movesTime.Call
 	if o.ahead != nil {
 		code.Ahead = &run.Ahead{Limit: o.ahead.limit, Policy: o.ahead.policy.policy}
 	}
 	s.node = op.addCode(run.Code{Topic: code})
-	t.keyTypes[s.node] = reflect.TypeFor[K]()
-	return &Stream[K, V]{s}
+	t.keyTypes[s.node] = keyType
+	return s
+}
+
+// checkTimeFuncs reports a function for [EventTime] or [MovesTime] that is nil, or doesn't take the topic's values. The
+// runtime relies on this check, because it calls the functions without their types.
+func (t *Topology) checkTimeFuncs(source, topic string, values reflect.Type, o *options) {
+	switch f := o.eventTime; {
+	case f.Given == nil:
+	case f.Takes != values:
+		t.mistake(source, "EventTime was given a %T, but the values of topic %q are %s: pass a func(%[3]s) time.Time", f.Given, topic, values)
+	case f.Call == nil:
+		t.mistake(source, "the function passed to EventTime is nil")
+	}
+	if f := o.movesTime; f.Given != nil && (f.Takes != values || f.Call == nil) {
+		t.mistake(source, "MovesTime was given a %T, but the values of topic %q are %s: pass a non-nil func(%[3]s) bool", f.Given, topic, values)
+	}
 }
 
 func (t *Topology) source(name, topic string, o *options) *operator {
@@ -102,7 +115,7 @@ func (t *Topology) source(name, topic string, o *options) *operator {
 // timestamp. If f returns a time before 1970 or after 9999, the record fails and the [OnError] policy applies. If V
 // isn't the topic's value type, [Topology.Build] returns an error.
 func EventTime[V any](f func(V) time.Time) SourceOption {
-	return option(func(s *options) { s.eventTime = f })
+	return option(func(s *options) { s.eventTime = run.EraseFunc(f) })
 }
 
 // MovesTime lets a record advance its partition's event time only if f returns true. Other records, including those
@@ -113,7 +126,7 @@ func EventTime[V any](f func(V) time.Time) SourceOption {
 //
 // By default every record advances event time, even if a filter later removes it.
 func MovesTime[V any](f func(V) bool) SourceOption {
-	return option(func(s *options) { s.movesTime = f })
+	return option(func(s *options) { s.movesTime = run.EraseFunc(f) })
 }
 
 // TimeGuards configures two checks that detect producers with a wrong clock. A suspicious record is processed and

@@ -15,16 +15,17 @@ import (
 type Stream[K, V any] struct{ out flow }
 
 // To writes the stream to a topic. It assigns keys to partitions in the same way as Kafka's Java client.
-func (s *Stream[K, V]) To(topic Topic[K, V], opts ...Option) { writeTo(s.out, &topic, opts) }
+func (s *Stream[K, V]) To(topic Topic[K, V], opts ...Option) { s.out.writeTo(eraseTopic(&topic), opts) }
 
-//go:noinline
-func writeTo[K, V any](s flow, topic *Topic[K, V], opts []Option) {
-	op := s.sink(topic.Name, opts)
+func (s flow) writeTo(topic *anyTopic, opts []Option) {
+	key, value := topic.records.Serdes()
+	op := s.sink(topic.name, opts)
 	op.node.Handover = !topic.noHandover
-	s.t.checkWindowsFit(op.node.Name, s.node, topic.Key)
-	declareTopic(s.t, op.node.Name, topic)
-	s.t.declareSchemas(op.node.Name, topic.Name, topic.Key, topic.Value, true)
-	op.addCode(run.Code{Topic: run.NewWrittenTopic(run.Input[K, V]{Policy: op.policy, Key: topic.Key, Value: topic.Value})})
+	s.t.checkWindowsFit(op.node.Name, s.node, key)
+	s.t.declare(op.node.Name, topic)
+	s.t.declareSchemas(op.node.Name, topic.name, key, value, true)
+	topic.records.Policy = op.policy
+	op.addCode(run.Code{Topic: run.NewTopic(topic.records)})
 }
 
 func (s flow) sink(topic string, opts []Option) *operator {
@@ -40,8 +41,9 @@ func (s flow) sink(topic string, opts []Option) *operator {
 }
 
 var (
-	filterNode = pureStep("filter", prop.SameKeys, prop.Subset)
-	peekNode   = graph.Node{Kind: "peek", Properties: prop.Properties{
+	filterNode      = pureStep("filter", prop.SameKeys, prop.Subset)
+	valueFilterNode = keepingValues(filterNode)
+	peekNode        = graph.Node{Kind: "peek", Properties: prop.Properties{
 		Role: prop.Step, Keys: prop.SameKeys, Emits: prop.OneEach, Order: prop.AnyOrder, State: prop.Stateless, Past: prop.NoPast,
 		Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.ForEffects,
 	}}
@@ -55,30 +57,29 @@ func keepingValues(n graph.Node) graph.Node {
 
 // Filter keeps the records for which f returns true.
 func (s *Stream[K, V]) Filter(f func(V) bool, opts ...Option) *Stream[K, V] {
-	return filterStream(s, keepingValues(filterNode), f != nil, func(r *Record[K, V]) (bool, error) { return f(r.Value), nil }, opts)
+	return filterStream(s, &valueFilterNode, f != nil, func(r *Record[K, V]) (bool, error) { return f(r.Value), nil }, opts)
 }
 
 // FilterRecord is like [Stream.Filter], but f receives the whole record and can return an error.
-func (s *Stream[K, V]) FilterRecord(f func(*Record[K, V]) (bool, error), opts ...Option) *Stream[K, V] {
-	return filterStream(s, filterNode, f != nil, f, opts)
+func (s *Stream[K, V]) FilterRecord[_ onUse](f func(*Record[K, V]) (bool, error), opts ...Option) *Stream[K, V] {
+	return filterStream(s, &filterNode, f != nil, f, opts)
 }
 
 // Peek calls f for every value and passes the record on unchanged. After a failure, a record can be processed
 // again, so f can see a value several times.
-func (s *Stream[K, V]) Peek(f func(V), opts ...Option) *Stream[K, V] {
-	return filterStream(s, peekNode, f != nil, func(r *Record[K, V]) (bool, error) { f(r.Value); return true, nil }, opts)
+func (s *Stream[K, V]) Peek[_ onUse](f func(V), opts ...Option) *Stream[K, V] {
+	return filterStream(s, &peekNode, f != nil, func(r *Record[K, V]) (bool, error) { f(r.Value); return true, nil }, opts)
 }
 
 // PeekRecord is like [Stream.Peek], but f receives the whole record and can return an error.
-func (s *Stream[K, V]) PeekRecord(f func(*Record[K, V]) error, opts ...Option) *Stream[K, V] {
-	return filterStream(s, peekNode, f != nil, func(r *Record[K, V]) (bool, error) { return true, f(r) }, opts)
+func (s *Stream[K, V]) PeekRecord[_ onUse](f func(*Record[K, V]) error, opts ...Option) *Stream[K, V] {
+	return filterStream(s, &peekNode, f != nil, func(r *Record[K, V]) (bool, error) { return true, f(r) }, opts)
 }
 
 //go:noinline
-//go:noinline
-func filterStream[K, V any](s *Stream[K, V], n graph.Node, given bool, f func(*Record[K, V]) (bool, error), opts []Option) *Stream[K, V] {
-	op := s.out.stateless(n, given, opts)
-	return &Stream[K, V]{s.out.at(op.add(stateless.Filter(inputOf[K, V](s.out, op.policy), innerFunc(f))))}
+func filterStream[K, V any](s *Stream[K, V], n *graph.Node, given bool, f func(*Record[K, V]) (bool, error), opts []Option) *Stream[K, V] {
+	op := s.out.stateless(*n, given, opts)
+	return &Stream[K, V]{s.out.at(op.add(stateless.Filter(anyInputOf[K, V](&s.out, &op.policy), erasedFunc(f))))}
 }
 
 // InOrder delivers records in time order to operators that don't normally require it, such as [Stream.To] and

@@ -88,13 +88,13 @@ func (s Suppression) complaint() string {
 // Suppress uses event time, so its output depends only on the input. This also means that an update isn't released
 // until later records arrive.
 func (t *Table[K, V]) Suppress[_ onUse](name string, s Suppression, opts ...StoreOption) *Table[K, V] {
-	return &Table[K, V]{suppress[K, V](t.table, name, s, opts)}
+	return newTable[K, V](suppress[K, V](t.table, name, s, opts))
 }
 
 // Suppress reduces the rate of updates for each key and window. See [Table.Suppress]. If you want only each window's
 // final result, pass [OnWindowClose] to the aggregation instead.
 func (t *WindowedTable[K, V]) Suppress[_ onUse](name string, s Suppression, opts ...StoreOption) *WindowedTable[K, V] {
-	return &WindowedTable[K, V]{suppress[WindowedKey[K], V](t.table, name, s, opts)}
+	return newWindowedTable[K, V](suppress[WindowedKey[K], V](t.table, name, s, opts))
 }
 
 // suppress adds a Suppress operator, and returns the resulting table.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/engine/statekey"
@@ -17,7 +18,13 @@ import (
 // Table holds the latest value for each key. Aggregations, [Stream.ToTable] and [Stream.ToVersionedTable] return
 // tables that are kept in a store. Operators such as [Table.Filter] and [Table.Join] return tables that are computed
 // on demand.
-type Table[K, V any] struct{ table table }
+type Table[K, V any] struct {
+	table table
+	sealedRows[K, V]
+}
+
+//go:noinline
+func newTable[K, V any](t table) *Table[K, V] { return &Table[K, V]{t, bridge.Seal(rowsOf[K, V](&t))} }
 
 // table is a [Table] or a [WindowedTable] without its type parameters.
 type table struct {
@@ -30,7 +37,7 @@ type table struct {
 	// versioned is set if the table supports lookups by timestamp.
 	versioned bool
 	// hasStore is set if the rows are kept in the node's own store. If the table is instead derived from a single other table,
-	// computed holds a func() (statekey.Rows[K, V], error).
+	// computed holds its bridge.Rows[K, V].
 	hasStore bool
 	computed any
 }
@@ -43,22 +50,23 @@ func (t table) isFinal() bool { return t.out.t.graph.EmitsFinalRows(t.out.node) 
 //
 // To guarantee this, the table must process its input in order and wait for its slowest partition. If you only need
 // the latest values, [Table.To] is faster.
-func (t *Table[K, V]) Stream() *Stream[K, V] { return &Stream[K, V]{updatesOf[K, V](t.table, false)} }
+func (t *Table[K, V]) Stream() *Stream[K, V] {
+	return &Stream[K, V]{t.table.updates(run.Forward[K, V](), false)}
+}
 
 // To writes the table's changes to a topic: the new value for an updated key, or null for a deleted key. If a key
 // changes several times between two commits, the intermediate values may be skipped. Declare the topic as [Compacted]
 // so that it retains each key's latest value.
 func (t *Table[K, V]) To(topic Topic[K, V], opts ...Option) {
-	writeTo(updatesOf[K, V](t.table, true), &topic, opts)
+	t.table.updates(run.Forward[K, V](), true).writeTo(eraseTopic(&topic), opts)
 }
 
-// updatesOf returns a table's updates as a flow. If skips is set, intermediate updates may be omitted.
-//
-//go:noinline
-func updatesOf[K, V any](t table, skips bool) flow {
+// updates returns a table's updates as a flow. If skips is set, intermediate updates may be omitted. forward
+// is [run.Forward] for the table's types.
+func (t *table) updates(forward run.Compile, skips bool) flow {
 	n := pureStep("stream", prop.SameKeys, prop.Updates)
 	n.SkipsUpdates = skips
-	return t.out.at(t.out.t.forward(t.out.node, "stream", n, run.Forward[K, V]()))
+	return t.out.at(t.out.t.forward(t.out.node, "stream", n, forward))
 }
 
 // ToTable keeps the latest value for each key in a store with the given name, which is backed by the topic
@@ -68,7 +76,7 @@ func updatesOf[K, V any](t table, skips bool) flow {
 // The value that arrives last wins, regardless of its timestamp. To go by timestamps instead, use
 // [Stream.ToVersionedTable].
 func (s *Stream[K, V]) ToTable[_ onUse](name string, opts ...TableOption) *Table[K, V] {
-	return &Table[K, V]{tableOf(s.out, name, "to-table", state.Spec{}, tables.Table[K, V], collect(opts))}
+	return newTable[K, V](tableOf(s.out, name, "to-table", state.Spec{}, tables.Table[K, V], collect(opts)))
 }
 
 // ToVersionedTable returns a table that remembers each key's past values, as in Kafka's KIP-889 and KIP-914.
@@ -85,7 +93,7 @@ func (s *Stream[K, V]) ToTable[_ onUse](name string, opts ...TableOption) *Table
 // it with [Disorder]. The app counts and reports versions that arrive after a join needed them.
 func (s *Stream[K, V]) ToVersionedTable[_ onUse](name string, history time.Duration, opts ...StoreOption) *Table[K, V] {
 	store := state.Spec{Kind: state.Versioned, Retention: history}
-	return &Table[K, V]{tableOf(s.out, name, "to-versioned-table", store, tables.Versioned[K, V], collect(opts))}
+	return newTable[K, V](tableOf(s.out, name, "to-versioned-table", store, tables.Versioned[K, V], collect(opts)))
 }
 
 //go:noinline
@@ -134,32 +142,39 @@ func (t *Topology) setHistory(n *graph.Node) {
 // deleted from the result. The result has no store, so f runs for each update and again for each lookup. Filtering a
 // versioned table returns a versioned table.
 func (t *Table[K, V]) Filter[_ onUse](f func(V) bool, opts ...Option) *Table[K, V] {
-	return &Table[K, V]{transformTable(t.table, "filter-table", f != nil, func(_ K, v V) (V, bool) { return v, f(v) }, opts)}
+	return newTable[K, V](transformTable(t.table, "filter-table", f != nil, func(_ K, v V) (V, bool) { return v, f(v) }, opts))
 }
 
 // MapValues returns a table with f applied to each value. The result has no store, so f runs for each update and
 // again for each lookup.
 func (t *Table[K, V]) MapValues[V2 any](f func(V) V2, opts ...Option) *Table[K, V2] {
-	return &Table[K, V2]{transformTable(t.table, "map-table", f != nil, func(_ K, v V) (V2, bool) { return f(v), true }, opts)}
+	return newTable[K, V2](transformTable(t.table, "map-table", f != nil, func(_ K, v V) (V2, bool) { return f(v), true }, opts))
 }
 
 // MapRows transforms and filters rows in one step. f receives a row's key and value, and returns the new value and
 // whether to keep the row. As with [Table.MapValues], the result has no store.
 func (t *Table[K, V]) MapRows[V2 any](f func(K, V) (value V2, keep bool), opts ...Option) *Table[K, V2] {
-	return &Table[K, V2]{transformTable(t.table, "map-table", f != nil, f, opts)}
+	return newTable[K, V2](transformTable(t.table, "map-table", f != nil, f, opts))
 }
 
 //go:noinline
 func transformTable[K, V, V2 any](from table, kind graph.Kind, given bool, f func(K, V) (V2, bool), opts []Option) table {
-	op := from.out.stateless(pureStep(kind, prop.SameKeys, prop.MappedRows), given, opts)
+	op := from.transformation(kind, given, opts)
+	inputRows := rowsOf[K, V](&from)
 	to := from
-	op.node.Tables = []int{from.out.node}
-	op.node.Optional = from.whyNotQueryable() == nil // the table may exist only to be queried, so it needs no readers
 	to.out = results[K, V2](from.out, op.add(tables.Transform(inputOf[K, V](from.out, op.policy), f, from.isFinal())))
 	to.hasStore = false
-	to.computed = func() (statekey.Rows[K, V2], error) {
-		rows, err := rowsOf[K, V](from)
+	to.computed = bridge.Rows[K, V2](func() (statekey.Rows[K, V2], error) {
+		rows, err := inputRows()
 		return statekey.MapRows(rows, f), err
-	}
+	})
 	return to
+}
+
+// transformation returns an operator that computes a table's rows from those of t.
+func (t *table) transformation(kind graph.Kind, given bool, opts []Option) *operator {
+	op := t.out.stateless(pureStep(kind, prop.SameKeys, prop.MappedRows), given, opts)
+	op.node.Tables = []int{t.out.node}
+	op.node.Optional = t.whyNotQueryable() == nil // the table may exist only to be queried, so it needs no readers
+	return op
 }

@@ -126,5 +126,5 @@ func (g *GroupedTable[K, V]) aggregate[A any](name string, kind graph.Kind, valu
 		}
 		return f(a, found, &r.Value), nil
 	}
-	return &Table[K, A]{aggregateByKey(g.changes, name, aggregator[K, tables.Change[V], A]{traits: traits{kind: kind, given: given}, serde: value, step: step}, o)}
+	return newTable[K, A](aggregateByKey(g.changes, name, aggregator[K, tables.Change[V], A]{traits: traits{kind: kind, given: given}, serde: value, step: step}, o))
 }

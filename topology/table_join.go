@@ -84,7 +84,7 @@ func (t *Table[K, V]) join[B, R any](other *Table[K, B], kind graph.Kind, given 
 	encodable[K, V](s)
 	encodable[K, B](other.table.out)
 	spec := join.TableJoin[K, V, B, R]{NeedA: kind != "outer-join-tables", NeedB: kind == "join-tables", F: f}
-	return &Table[K, R]{table{out: results[K, R](s, op.add(spec.Compile))}}
+	return newTable[K, R](table{out: results[K, R](s, op.add(spec.Compile))})
 }
 
 // GlobalTable is a table that every process holds in memory in full. Create one with [Topology.Global]. Use it for

@@ -31,13 +31,13 @@ func (s *Stream[K, V]) ToSink[_ onUse](name string, target sink.Target[K, V], op
 
 // ToSink writes the table's changes to an external system, possibly skipping intermediate values. See [Stream.ToSink].
 func (t *Table[K, V]) ToSink[_ onUse](name string, target sink.Target[K, V], opts ...SerdeOption) {
-	toSink(updatesOf[K, V](t.table, true), name, target, opts)
+	toSink(t.table.updates(run.Forward[K, V](), true), name, target, opts)
 }
 
 // ToSink writes the windowed results to an external system, possibly skipping intermediate values. See
 // [Stream.ToSink].
 func (t *WindowedTable[K, V]) ToSink[_ onUse](name string, target sink.Target[WindowedKey[K], V], opts ...SerdeOption) {
-	toSink(updatesOf[WindowedKey[K], V](t.table, true), name, target, opts)
+	toSink(t.table.updates(run.Forward[WindowedKey[K], V](), true), name, target, opts)
 }
 
 //go:noinline
@@ -69,7 +69,7 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Serd
 	if f, ok := target.(sink.FinalOnly); ok {
 		n.FinalOnly = f.FinalOnly()
 	}
-	node := s.t.add(n, run.Code{Topic: run.NewWrittenTopic(in)})
+	node := s.t.add(n, run.Code{Topic: run.NewTopic(run.Erase(in))})
 	s.t.targets[node] = &plan.Target{
 		Position: target.Position, Write: typed.write, Close: typed.close, Serdes: typed.topic,
 		Skip: policy.Skip, Attempts: policy.Attempts, Backoff: policy.Backoff, PauseAfter: policy.PauseAfter, DeadLetter: policy.DeadLetter,

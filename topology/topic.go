@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -15,7 +16,7 @@ type Topic[K, V any] struct {
 	Key   Serde[K]
 	Value Serde[V]
 
-	declared plan.TopicSettings
+	sealedSettings
 	// noHandover is set by WithoutTimeHeader.
 	noHandover bool
 }
@@ -29,52 +30,59 @@ type Topic[K, V any] struct {
 //
 //	customers := topology.NewTopic("customers", serde.String, serde.JSON[Customer](), topology.Partitions(8), topology.Compacted())
 func NewTopic[K, V any](name string, key Serde[K], value Serde[V], opts ...TopicOption) Topic[K, V] {
-	return Topic[K, V]{Name: name, Key: key, Value: value, declared: topicSettings(opts), noHandover: collect(opts).noHandover}
+	return Topic[K, V]{Name: name, Key: key, Value: value, sealedSettings: topicSettings(opts), noHandover: collect(opts).noHandover}
 }
 
-func topicSettings(opts []TopicOption) plan.TopicSettings {
+func topicSettings(opts []TopicOption) sealedSettings {
 	o := collect(opts)
-	return plan.TopicSettings{Partitions: o.partitions, Retention: o.retention, Compacted: o.compacted, AppendTime: o.appendTime}
+	return bridge.Seal(plan.TopicSettings{Partitions: o.partitions, Retention: o.retention, Compacted: o.compacted, AppendTime: o.appendTime})
 }
 
 // Declare registers a topic and its settings, so that package program will create it. Use it for a [DeadLetter]
 // topic, which the topology knows only by name, or for a topic that is used only outside the topology, for example by
 // an HTTP handler.
-func (t *Topology) Declare[K, V any](topic Topic[K, V]) { declareTopic(t, topic.Name, &topic) }
+func (t *Topology) Declare[K, V any](topic Topic[K, V]) { t.declare(topic.Name, eraseTopic(&topic)) }
 
-// declareTopic adds a topic to t, and reports mistakes in its declaration.
-func declareTopic[K, V any](t *Topology, operator string, topic *Topic[K, V]) {
-	t.declare(operator, topic.Name, topic.Key != nil && topic.Value != nil, topic.declared)
-	t.declareSchemas(operator, topic.Name, topic.Key, topic.Value, false)
+// anyTopic is a [Topic] without its type parameters.
+type anyTopic struct {
+	name       string
+	settings   plan.TopicSettings
+	noHandover bool
+	// records has the topic's serdes, and no error policy yet.
+	records *run.AnyInput
 }
 
-func (t *Topology) declare(operator, topic string, hasSerdes bool, settings plan.TopicSettings) {
-	if !hasSerdes {
-		t.mistake(operator, "topic %q needs a serde for keys and one for values: use NewTopic", topic)
+//go:noinline
+func eraseTopic[K, V any](topic *Topic[K, V]) *anyTopic {
+	records := run.Erase(run.Input[K, V]{Key: topic.Key, Value: topic.Value})
+	return &anyTopic{topic.Name, bridge.Open(&topic.sealedSettings), topic.noHandover, records}
+}
+
+// declare adds a topic to t, and reports mistakes in its declaration.
+func (t *Topology) declare(operator string, topic *anyTopic) {
+	key, value := topic.records.Serdes()
+	if key == nil || value == nil {
+		t.mistake(operator, "topic %q needs a serde for keys and one for values: use NewTopic", topic.name)
 	}
-	switch other := t.declared[topic]; {
+	switch other := t.declared[topic.name]; {
 	case other == plan.TopicSettings{}:
-		t.declared[topic] = settings
-	case settings != plan.TopicSettings{} && settings != other:
-		t.mistake(operator, "topic %q is declared twice with different options: use one variable for the topic", topic)
+		t.declared[topic.name] = topic.settings
+	case topic.settings != plan.TopicSettings{} && topic.settings != other:
+		t.mistake(operator, "topic %q is declared twice with different options: use one variable for the topic", topic.name)
 	}
-}
-
-// createCommand returns the command line that creates the topic, as declared, on the cluster with the given addresses.
-func (topic Topic[K, V]) createCommand(bootstrap []string) string {
-	return topic.declared.CreateCommand(topic.Name, bootstrap...)
+	t.declareSchemas(operator, topic.name, key, value, false)
 }
 
 // Decode decodes a record that you have read with your own Kafka client. A nil key or value means null, and at is the
 // record's timestamp. See also stream.Read and [Topic.Using].
-func (topic Topic[K, V]) Decode(key, value []byte, at time.Time, headers []Header) (*Record[K, V], error) {
+func (topic Topic[K, V]) Decode[_ onUse](key, value []byte, at time.Time, headers []Header) (*Record[K, V], error) {
 	r, err := run.Decode(topic.Key, topic.Value, &plan.Record{Key: key, Value: value, Timestamp: at.UnixMilli(), Headers: headers})
 	return outerRecord(r), err
 }
 
 // DecodeAll is like [Topic.Decode], but also supports the event topics in package eventsource. There, a stored event
 // yields no records if its type isn't selected, and several records if an upgrade splits it.
-func (topic Topic[K, V]) DecodeAll(key, value []byte, at time.Time, headers []Header) ([]*Record[K, V], error) {
+func (topic Topic[K, V]) DecodeAll[_ onUse](key, value []byte, at time.Time, headers []Header) ([]*Record[K, V], error) {
 	unpacker, unpacks := topic.Value.(plan.Unpacker[V])
 	if !unpacks || value == nil {
 		r, err := topic.Decode(key, value, at, headers)
@@ -100,7 +108,7 @@ func (topic Topic[K, V]) DecodeAll(key, value []byte, at time.Time, headers []He
 }
 
 // Encode serializes a record's key and value. A null key or value is returned as nil.
-func (topic Topic[K, V]) Encode(r *Record[K, V]) (key, value []byte, err error) {
+func (topic Topic[K, V]) Encode[_ onUse](r *Record[K, V]) (key, value []byte, err error) {
 	if r.HasKey() {
 		if key, err = topic.Key.Append([]byte{}, r.Key); err != nil {
 			return nil, nil, fmt.Errorf("key: %w", err)

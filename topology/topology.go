@@ -133,6 +133,8 @@ type Topology struct {
 	// schemas and recoders are copied into the plan.
 	schemas  []plan.TopicSchema
 	recoders map[string]func(*serde.Registry) plan.Recoder
+
+	sealedBuilder
 }
 
 // New returns an empty topology. Pass [OnError] to set the default error policy for all of its operators.
@@ -140,6 +142,7 @@ func New(opts ...ErrorOption) *Topology {
 	t := &Topology{names: map[string]bool{}, stores: map[ProcessorStore]int{}, globals: map[string]bool{}, decoded: map[string]*shape.Object{},
 		declared: map[string]plan.TopicSettings{}, targets: map[int]*plan.Target{}, keyTypes: map[int]reflect.Type{},
 		topicTypes: map[int][]plan.StoredType{}, windows: map[int]Windows{}, recoders: map[string]func(*serde.Registry) plan.Recoder{}}
+	t.sealedBuilder = bridge.Seal[bridgeBuilder](builder{t})
 	o := collect(opts)
 	if o.policy != nil {
 		t.policy = *o.policy

@@ -3,6 +3,7 @@ package topology
 import (
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/topology/internal/operator/stateless"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -10,7 +11,15 @@ import (
 
 // WindowedTable holds a value for each key and window. It is the result of aggregating a [WindowedGroup]. By default
 // it emits updates as the values change. With [OnWindowClose], it emits only each window's final value.
-type WindowedTable[K, V any] struct{ table table }
+type WindowedTable[K, V any] struct {
+	table table
+	sealedRows[WindowedKey[K], V]
+}
+
+//go:noinline
+func newWindowedTable[K, V any](t table) *WindowedTable[K, V] {
+	return &WindowedTable[K, V]{t, bridge.Seal(rowsOf[WindowedKey[K], V](&t))}
+}
 
 // tableWindows describes the keys of a [WindowedTable].
 type tableWindows struct {
@@ -24,32 +33,32 @@ type tableWindows struct {
 // Stream returns every update to the table, as [Table.Stream] does. A null value means that a row was deleted, for
 // example because two sessions were merged. The compiler infers W, so the result is a *Stream[WindowedKey[K], V].
 func (t *WindowedTable[K, V]) Stream[W WindowedKey[K]]() *Stream[W, V] {
-	return &Stream[W, V]{updatesOf[W, V](t.table, false)}
+	return &Stream[W, V]{t.table.updates(run.Forward[W, V](), false)}
 }
 
 // To writes the table's changes to a topic. For the topic's keys, use [serde.Windowed], [serde.Session] or
 // [serde.Calendar], depending on the kind of window.
 func (t *WindowedTable[K, V]) To(topic Topic[WindowedKey[K], V], opts ...Option) {
-	writeTo(updatesOf[WindowedKey[K], V](t.table, true), &topic, opts)
+	t.table.updates(run.Forward[WindowedKey[K], V](), true).writeTo(eraseTopic(&topic), opts)
 }
 
 // Filter keeps the rows for which f returns true. See [Table.Filter]. With [OnWindowClose], a rejected row produces
 // no tombstone, because there is no earlier value to delete.
-func (t *WindowedTable[K, V]) Filter(f func(V) bool, opts ...Option) *WindowedTable[K, V] {
+func (t *WindowedTable[K, V]) Filter[_ onUse](f func(V) bool, opts ...Option) *WindowedTable[K, V] {
 	accept := func(_ WindowedKey[K], v V) (V, bool) { return v, f(v) }
-	return &WindowedTable[K, V]{transformTable(t.table, "filter-table", f != nil, accept, opts)}
+	return newWindowedTable[K, V](transformTable(t.table, "filter-table", f != nil, accept, opts))
 }
 
 // MapValues returns a windowed table with f applied to each value. See [Table.MapValues].
 func (t *WindowedTable[K, V]) MapValues[V2 any](f func(V) V2, opts ...Option) *WindowedTable[K, V2] {
 	replace := func(_ WindowedKey[K], v V) (V2, bool) { return f(v), true }
-	return &WindowedTable[K, V2]{transformTable(t.table, "map-table", f != nil, replace, opts)}
+	return newWindowedTable[K, V2](transformTable(t.table, "map-table", f != nil, replace, opts))
 }
 
 // MapRows transforms and filters rows in one step. f also receives the key and window, so it can copy them into the
 // value. See [Table.MapRows].
 func (t *WindowedTable[K, V]) MapRows[V2 any](f func(WindowedKey[K], V) (value V2, keep bool), opts ...Option) *WindowedTable[K, V2] {
-	return &WindowedTable[K, V2]{transformTable(t.table, "map-table", f != nil, f, opts)}
+	return newWindowedTable[K, V2](transformTable(t.table, "map-table", f != nil, f, opts))
 }
 
 // DropWindow returns the table's updates as a stream, with the window removed from each key. The stream is still
@@ -59,7 +68,7 @@ func (t *WindowedTable[K, V]) MapRows[V2 any](f func(WindowedKey[K], V) (value V
 //
 // If you add up the results, pass [OnWindowClose] to the aggregation. Otherwise a window with several updates would
 // be counted several times.
-func (t *WindowedTable[K, V]) DropWindow() *Stream[K, V] {
+func (t *WindowedTable[K, V]) DropWindow[_ onUse]() *Stream[K, V] {
 	s := t.table.out
 	op := s.stateless(pureStep("drop-window", prop.SameKeys, prop.WindowUpdates), true, nil)
 	node := op.add(stateless.DropWindow(inputOf[WindowedKey[K], V](s, op.policy)))

@@ -29,10 +29,10 @@ func Add(t *topology.Topology, entities ...AnyEntity) {
 		}
 		slices.Sort(mistakes)
 		for _, mistake := range slices.Compact(mistakes) {
-			bridge.AddMistake(t, d.name, mistake)
+			bridge.Open(t).AddMistake(d.name, mistake)
 		}
 		newOperator(d, all).addTo(t)
-		bridge.DeclareEntity(t, d.planned(), d.expected)
+		bridge.Open(t).DeclareEntity(d.planned(), d.expected)
 	}
 }
 

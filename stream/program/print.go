@@ -56,7 +56,7 @@ func (p *printer[K, V]) start(ctx context.Context, r *Running) error {
 		return err
 	}
 	if topics[p.topic.Name] == nil {
-		return fmt.Errorf("topic %q, which the program prints, does not exist: create it with: %s", p.topic.Name, bridge.CreateCommand(p.topic, r.Config.Bootstrap...))
+		return fmt.Errorf("topic %q, which the program prints, does not exist: create it with: %s", p.topic.Name, bridge.Open(&p.topic).CreateCommand(p.topic.Name, r.Config.Bootstrap...))
 	}
 	p.next, err = r.client.ListOffsets(ctx, topics[p.topic.Name].All(), client.LatestOffset, false)
 	return err

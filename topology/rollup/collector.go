@@ -178,7 +178,7 @@ func (c *collector) all() iter.Seq2[int32, *series] {
 func (c *collector) process(r *run.Record[string, Batch]) error {
 	b := metric.ContentsOf(&r.Value)
 	h := &c.head
-	if !r.HasValue() {
+	if r.NullValue {
 		c.i.Ctx.Dropped(c.operator, plan.DropNullValue, nil)
 		return nil
 	}

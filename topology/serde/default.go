@@ -36,19 +36,34 @@ import (
 // Keys are compared by their encoded bytes. The same instant in two time zones makes two different keys, so convert
 // times in keys to UTC.
 func For[T any]() Serde[T] {
-	for _, basic := range []any{String, Bytes, Bool, Int32, Int64, Uint64, Float64} {
-		if s, ok := basic.(Serde[T]); ok {
-			return s
-		}
+	switch format := defaultFormatOf(reflect.TypeFor[T]()).(type) {
+	case *defaultFormat:
+		return (*defaultSerde[T])(format)
+	case *jsonFormat:
+		return (*jsonSerde[T])(format)
+	default:
+		return format.(Serde[T])
 	}
-	t := reflect.TypeFor[T]()
+}
+
+// defaultFormatOf is the part of [For] that isn't generic. It returns one of basicSerdes, a *defaultFormat or a *jsonFormat.
+func defaultFormatOf(t reflect.Type) any {
+	if s, ok := basicSerdes[t]; ok {
+		return s
+	}
 	if name, ok := basicNames[t.Kind()]; ok {
-		return &defaultSerde[T]{name: name, kind: t.Kind()}
+		return &defaultFormat{name: name, kind: t.Kind()}
 	}
-	if null, ok := any(*new(T)).(proto.Message); ok && t.Kind() == reflect.Pointer {
-		return &defaultSerde[T]{name: "proto(" + t.Elem().String() + ")", kind: t.Kind(), null: null}
+	if null, ok := reflect.Zero(t).Interface().(proto.Message); ok && t.Kind() == reflect.Pointer {
+		return &defaultFormat{name: "proto(" + t.Elem().String() + ")", kind: t.Kind(), null: null}
 	}
-	return (*jsonSerde[T])(newJSON(t, true))
+	return newJSON(t, true)
+}
+
+var basicSerdes = map[reflect.Type]any{
+	reflect.TypeFor[string](): String, reflect.TypeFor[[]byte](): Bytes, reflect.TypeFor[bool](): Bool,
+	reflect.TypeFor[int32](): Int32, reflect.TypeFor[int64](): Int64, reflect.TypeFor[uint64](): Uint64,
+	reflect.TypeFor[float64](): Float64,
 }
 
 var basicNames = map[reflect.Kind]string{
@@ -59,7 +74,10 @@ var basicNames = map[reflect.Kind]string{
 // defaultSerde encodes a T as its underlying basic type, or as a protobuf message. Generic code can't convert a T to
 // its underlying type, so it relies on both having the same memory layout. One type handles all kinds, because [For]
 // is instantiated for every type in a topology.
-type defaultSerde[T any] struct {
+type defaultSerde[T any] defaultFormat
+
+// defaultFormat is the part of a defaultSerde that does not depend on its type.
+type defaultFormat struct {
 	name string
 	kind reflect.Kind
 	// null is a nil T if T is a protobuf message. Otherwise it is unset.

@@ -1,9 +1,13 @@
 // Package bridge lets Leat's own packages use parts of package topology that aren't in the public API.
 //
-// Package topology sets the function variables when it is initialized, and they never change afterwards. Because topology
-// imports this package, its types appear here as any. A function panics if an argument doesn't have the documented type.
+// A public type embeds a [Sealed] value under an unexported name. Sealed has no exported fields or methods, so users
+// don't see it, and only [Open] reaches its content:
 //
-// One more hook, Extend, lives in topology/internal/run, because its arguments have types from that package.
+//	*topology.Topology         a [Builder]
+//	*topology.Topic[K, V]      the plan.TopicSettings with which the topic was declared
+//	topology.Queryable[K, V]   the [Rows] of the store
+//
+// Package topology imports this package, so its types appear here as type parameters.
 package bridge
 
 import (
@@ -16,40 +20,50 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-var (
-	// AddMistake makes Build fail for the *topology.Topology t, with a message about an operator.
-	AddMistake func(t any, operator, message string)
+// Sealed hides a value inside a public type.
+type Sealed[T any] struct{ content T }
 
-	// DeclareEntity adds an event-sourced entity to the plan of the *topology.Topology t. expectations is a
-	// map[string][]topology.Expectation, keyed by message type.
-	DeclareEntity func(t any, e entityinfo.Entity, expectations any)
+func (s *Sealed[T]) open() T { return s.content }
 
-	// CreateCommand returns the command line that creates a topology.Topic, as declared, on the cluster with the given addresses.
-	CreateCommand func(topic any, bootstrap ...string) string
+// Holder is a pointer to a struct that embeds a Sealed[T].
+type Holder[T any] interface{ open() T }
 
-	// NewEncodedStore returns a processor store that holds raw bytes. Use it through package stream/internal/encoded.
-	NewEncodedStore func(state.Spec) EncodedStore
+// Seal wraps a value for embedding in a public type.
+func Seal[T any](content T) Sealed[T] { return Sealed[T]{content} }
 
-	// Rows returns the statekey.Rows of a topology.Queryable. Use it through [ReaderOf].
-	Rows func(queryable any) (any, error)
-)
+// Open returns the value that is sealed in h.
+func Open[T any](h Holder[T]) T { return h.open() }
 
-// ReaderOf returns a decoder for the rows of a topology.Queryable[K, V], or an error if there is no store to query.
-func ReaderOf[K, V any](queryable any) (statekey.Reader[K, V], error) {
-	rows, err := Rows(queryable)
-	if err != nil {
-		return statekey.Reader[K, V]{}, err
-	}
-	return statekey.ReaderOf(rows.(statekey.Rows[K, V])), nil
+// Builder adds to a topology what only package eventsource needs. The type parameters stand for topology.Expectation,
+// topology.ProcessorStore and topology.ProcessorContext.
+type Builder[Expectation, Store, Context any] interface {
+	// AddMistake makes Build fail, with a message about an operator.
+	AddMistake(operator, message string)
+	// DeclareEntity adds an event-sourced entity to the plan. expectations is keyed by message type.
+	DeclareEntity(e entityinfo.Entity, expectations map[string][]Expectation)
+	// NewEncodedStore returns both views of a processor store that holds raw bytes: the one that a processor declares, and
+	// the one that reads and writes it. Like any processor store, it can be used in any topology.
+	NewEncodedStore(state.Spec) (Store, EncodedStore[Context])
 }
 
-// EncodedStore is a processor store that holds raw bytes. Package stream/internal/encoded wraps it with typed methods, and
-// documents them. The argument c is always a *topology.ProcessorContext.
-type EncodedStore interface {
-	In(c any) (plan.Store, error)
-	Agent(c any) plan.Agent
-	SetAgent(waits bool, start func(c any, ctx plan.AgentContext) (plan.Agent, error))
+// EncodedStore is a processor store that holds raw bytes. Package stream/internal/encoded wraps it, and documents its
+// methods. Context stands for topology.ProcessorContext.
+type EncodedStore[Context any] interface {
+	Holder[Rows[[]byte, []byte]]
+	In(*Context) (plan.Store, error)
+	Agent(*Context) plan.Agent
+	SetAgent(waits bool, start func(*Context, plan.AgentContext) (plan.Agent, error))
 	SetRouting(keyFormat string, keyOf func(rowKey []byte) []byte)
+}
+
+// Rows describes the rows of a topology.Queryable[K, V]. It returns an error if there is no store to query.
+type Rows[K, V any] func() (statekey.Rows[K, V], error)
+
+// ReaderOf returns a decoder for the rows of a topology.Queryable[K, V], or an error if there is no store to query.
+func ReaderOf[K, V any](queryable Holder[Rows[K, V]]) (statekey.Reader[K, V], error) {
+	describe := queryable.open()
+	rows, err := describe()
+	return statekey.ReaderOf(rows), err
 }
 
 // BuildError lists all the mistakes in a program's topology.

@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"strings"
 	"time"
 	"unicode"
@@ -71,18 +72,26 @@ type RowFormat struct {
 func NewRowFormat[K, V any](key serde.Serde[K], value serde.Serde[V]) *RowFormat {
 	return &RowFormat{Key: decodedText(key), Value: decodedText(value), ParseKey: func(text string) ([]byte, error) {
 		var k K
-		switch to := any(&k).(type) {
-		case *string:
-			*to = text
-		case *[]byte:
-			*to = parseBytes(text)
-		default:
-			if err := json.Unmarshal([]byte(text), to); err != nil {
-				return nil, fmt.Errorf("invalid key %q: write a %T as JSON", text, k)
-			}
+		if err := parseKey(text, &k); err != nil {
+			return nil, err
 		}
 		return key.Append([]byte{}, k)
 	}}
+}
+
+// parseKey converts text to the key that pointer refers to.
+func parseKey(text string, pointer any) error {
+	switch to := pointer.(type) {
+	case *string:
+		*to = text
+	case *[]byte:
+		*to = parseBytes(text)
+	default:
+		if err := json.Unmarshal([]byte(text), to); err != nil {
+			return fmt.Errorf("invalid key %q: write a %s as JSON", text, reflect.TypeOf(pointer).Elem())
+		}
+	}
+	return nil
 }
 
 // RowFormat returns the format of a store.

@@ -15,13 +15,13 @@ import (
 type Store struct {
 	topology.ProcessorStore
 	topology.Queryable[[]byte, []byte]
-	inner bridge.EncodedStore
+	inner bridge.EncodedStore[topology.ProcessorContext]
 }
 
 // NewStore returns a store. Its row keys must follow the layout that spec.Kind requires.
 func NewStore(spec state.Spec) *Store {
-	inner := bridge.NewEncodedStore(spec)
-	return &Store{inner.(topology.ProcessorStore), inner.(topology.Queryable[[]byte, []byte]), inner}
+	declared, inner := bridge.Open(topology.New()).NewEncodedStore(spec)
+	return &Store{ProcessorStore: declared, Queryable: inner, inner: inner}
 }
 
 // In returns the current task's part of the store. The result is valid for as long as c is.
@@ -30,9 +30,7 @@ func (s *Store) In(c *topology.ProcessorContext) (plan.Store, error) { return s.
 // WithAgent makes each task call start to create an agent, which can act even when no records arrive. Set waits if the store
 // holds pending work during normal operation. WithAgent returns s.
 func (s *Store) WithAgent(waits bool, start func(*topology.ProcessorContext, plan.AgentContext) (plan.Agent, error)) *Store {
-	s.inner.SetAgent(waits, func(c any, ctx plan.AgentContext) (plan.Agent, error) {
-		return start(c.(*topology.ProcessorContext), ctx)
-	})
+	s.inner.SetAgent(waits, start)
 	return s
 }
 

@@ -9,52 +9,86 @@ import (
 )
 
 // Decode decodes a record outside of a topology.
+//
+//go:noinline
 func Decode[K, V any](keys Serde[K], values Serde[V], in *plan.Record) (*Record[K, V], error) {
 	r := new(Record[K, V])
-	if err := NewDecoder(keys, values)(plan.SchemaIDsOf(keys, values).Prefixed(in), r); err != nil {
+	if err := DecodeInto(r, keys, values, plan.SchemaIDsOf(keys, values).Prefixed(in)); err != nil {
 		return nil, err
 	}
 	return r, nil
 }
 
-// NewDecoder returns the function that decodes a record.
-func NewDecoder[K, V any](keys Serde[K], values Serde[V]) func(*plan.Record, *Record[K, V]) error {
-	return recordDecoder(keys.Decode, values.Decode, nil)
+// DecodeInto decodes a record into r. Unlike a [decoder], it needs no preparation.
+func DecodeInto[K, V any](r *Record[K, V], keys Serde[K], values Serde[V], in *plan.Record) (err error) {
+	*r = Record[K, V]{Time: At(in.Timestamp), Headers: plan.UserHeaders(in.Headers)}
+	r.NullKey = in.Key == nil && !NullCheck[K]().Possible
+	r.NullValue = in.Value == nil && !NullCheck[V]().Possible
+	if in.Key != nil {
+		r.Key, err = keys.Decode(in.Key)
+		if err != nil {
+			return Wrap("key", err)
+		}
+	}
+	if in.Value != nil {
+		r.Value, err = values.Decode(in.Value)
+		if err != nil {
+			return Wrap("value", err)
+		}
+	}
+	return checkTimestamp(in.Timestamp)
 }
 
-// recordDecoder builds a record decoder from a key decoder and a value decoder. See [NewTopic] for eventTime.
+// NewDecoder returns a function that calls [DecodeInto] with the given serdes.
 //
 //go:noinline
-func recordDecoder[K, V any](key func([]byte) (K, error), value func([]byte) (V, error), eventTime func(V) time.Time) func(*plan.Record, *Record[K, V]) error {
-	nullKey := NullCheck[K]()
-	nullValue := NullCheck[V]()
-	return func(in *plan.Record, r *Record[K, V]) (err error) {
-		*r = Record[K, V]{Time: At(in.Timestamp), Headers: plan.UserHeaders(in.Headers)}
-		if in.Key == nil {
-			r.NullKey = !nullKey.Possible()
-		} else {
-			r.Key, err = key(in.Key)
-			if err != nil {
-				return Wrap("key", err)
-			}
-		}
-		if in.Value == nil {
-			r.NullValue = !nullValue.Possible()
-		} else {
-			r.Value, err = value(in.Value)
-			if err != nil {
-				return Wrap("value", err)
-			} else if eventTime != nil && !nullValue.IsNull(r.Value) { // a serde may decode a delete to nil, which has no event time
-				timestamp, err := TimestampOf(eventTime(r.Value))
-				if err != nil {
-					return Wrap("EventTime", err)
-				}
-				r.Time = At(timestamp)
-				return nil
-			}
-		}
+func NewDecoder[K, V any](keys Serde[K], values Serde[V]) func(*plan.Record, *Record[K, V]) error {
+	return func(in *plan.Record, r *Record[K, V]) error { return DecodeInto(r, keys, values, in) }
+}
+
+// decoder decodes a topic's records, and assigns their event times.
+type decoder struct {
+	input      *AnyInput
+	key, value fieldDecoder
+	// eventTime extracts the event time from a value. If it is nil, the record's timestamp is used.
+	eventTime func(AnyField) time.Time
+}
+
+// decode overwrites r. After an error, r's contents are undefined.
+func (d *decoder) decode(in *plan.Record, r AnyRecord) error {
+	t := d.input.Records
+	envelope := t.Envelope(r)
+	envelope.Time = At(in.Timestamp)
+	envelope.Headers = plan.UserHeaders(in.Headers)
+	envelope.NullKey = in.Key == nil && !t.key.nullable
+	envelope.NullValue = in.Value == nil && !t.value.nullable
+	if in.Key == nil {
+		d.input.key.clear(t.key.in(r))
+	} else if err := d.key(t.key.in(r), in.Key); err != nil {
+		return Wrap("key", err)
+	}
+	if in.Value == nil {
+		d.input.value.clear(t.value.in(r))
+	} else if err := d.value(t.value.in(r), in.Value); err != nil {
+		return Wrap("value", err)
+	}
+	if d.eventTime == nil || !t.hasValue(r) { // a serde may decode a delete to nil, which has no event time
 		return checkTimestamp(in.Timestamp)
 	}
+	timestamp, err := TimestampOf(d.eventTime(t.value.in(r)))
+	if err != nil {
+		return Wrap("EventTime", err)
+	}
+	envelope.Time = At(timestamp)
+	return nil
+}
+
+// clear zeroes r.
+func (d *decoder) clear(r AnyRecord) {
+	t := d.input.Records
+	d.input.key.clear(t.key.in(r))
+	d.input.value.clear(t.value.in(r))
+	*t.Envelope(r) = Envelope{}
 }
 
 // A source decodes short strings into shared blocks of memory, which saves an allocation per string. However, a
@@ -65,26 +99,19 @@ const (
 	statefulBlock  = 256
 )
 
-// decodeFunc returns the Decode function of a serde, for use by one goroutine. Strings share blocks of the given size.
-func decodeFunc[T any](s Serde[T], blockSize int) func([]byte) (T, error) {
-	if any(s) == any(serde.String) {
-		return any(stringDecoder(blockSize)).(func([]byte) (T, error))
+// taskDecoder returns a decode function for use by one goroutine. Strings share blocks of the given size.
+func (s *anySerde) taskDecoder(blockSize int) fieldDecoder {
+	switch {
+	case s.format == Format(serde.String):
+		newString := stringAllocator(blockSize)
+		return func(to AnyField, src []byte) error {
+			*(*string)(to) = newString(src)
+			return nil
+		}
+	case s.sharingDecoder != nil:
+		return s.sharingDecoder(stringAllocator(blockSize))
 	}
-	if s, ok := s.(sharesStrings[T]); ok {
-		return s.Decoder(stringAllocator(blockSize))
-	}
-	return s.Decode
-}
-
-// sharesStrings is a serde that lets its caller allocate the strings within a value, as the JSON serdes do.
-type sharesStrings[T any] interface {
-	Decoder(newString func([]byte) string) func([]byte) (T, error)
-}
-
-//go:noinline
-func stringDecoder(blockSize int) func([]byte) (string, error) {
-	newString := stringAllocator(blockSize)
-	return func(src []byte) (string, error) { return newString(src), nil }
+	return s.decode
 }
 
 // stringAllocator returns a function that copies bytes into a string.

@@ -9,6 +9,16 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
+// decodeFunc returns a function that decodes values as a source does: always into the same variable.
+func decodeFunc[T any](s Serde[T], blockSize int) func([]byte) (T, error) {
+	decode := eraseSerde(s).taskDecoder(blockSize)
+	value := new(T)
+	return func(src []byte) (T, error) {
+		err := decode(AnyField(value), src)
+		return *value, err
+	}
+}
+
 func TestStringsThatShareABlockDoNotChange(t *testing.T) {
 	decode := decodeFunc(serde.String, statefulBlock)
 	var decoded []string

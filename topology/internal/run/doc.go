@@ -7,7 +7,7 @@
 // operator:
 //
 //	func(i *run.Instance, n *graph.Node) any {
-//		next, in := run.Next[K, V](i, n), run.NewInlet(i, n, spec)
+//		next, in := run.Next[K, V](i, n), run.NewInlet(i, n, run.Erase(spec))
 //		return run.Sink[K, V](func(r *run.Record[K, V]) error {
 //			if err := check(r.Value); err != nil {
 //				return in.Handle(err, r) // the error policy decides
@@ -33,6 +33,6 @@
 // Comments in these packages often mention a record's turn. That is its position in the deterministic order in which
 // a single thread would process all input; see plan.Turn.
 //
-// Generic code is recompiled for each combination of types in a user's program, so it must stay small. See
-// docs/contributing/style.md.
+// Generic code is recompiled for each combination of types in a user's program, so the core works on records whose
+// types are erased (erased.go), and only an operator's own function is generic. See docs/contributing/style.md.
 package run

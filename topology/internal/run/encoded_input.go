@@ -41,19 +41,9 @@ func (in *encodedInput) missing() (part string, err error) {
 
 // encodeField encodes a key or value with its stream's serde. If the serde fails or is unknown, it falls back to
 // JSON, provided that the type survives a round trip.
-//
-//go:noinline
-func encodeField[T any](at *site, s Serde[T], v *T, null bool) encodedField {
-	if null {
-		return encodedField{}
-	}
-	return at.encodeAny(s, func() ([]byte, error) { return s.Append([]byte{}, *v) }, v)
-}
-
-// encodeAny is the part of encodeField that is not generic. s can be nil.
-func (at *site) encodeAny(s Format, encode func() ([]byte, error), pointer any) (own encodedField) {
-	if s != nil {
-		own = tryEncoding(s.Name(), encode)
+func (at *site) encodeField(with *anySerde, field *fieldType, r AnyRecord) (own encodedField) {
+	if s := with.format; s != nil {
+		own = tryEncoding(s.Name(), func() ([]byte, error) { return with.append([]byte{}, field.in(r)) })
 		if own.lost == nil && at.I.Graph.Nodes[at.node].Role != prop.Sink { // a sink's serde would lose the same data anyway
 			own.lost = serde.Check(s)
 		}
@@ -61,8 +51,9 @@ func (at *site) encodeAny(s Format, encode func() ([]byte, error), pointer any) 
 			return own
 		}
 	}
+	pointer := field.reflect(r).Addr().Interface()
 	asJSON := tryEncoding(jsonFormat(pointer), func() ([]byte, error) { return json.Marshal(pointer) })
-	asJSON.lost = cmp.Or(serde.CheckJSON(reflect.TypeOf(pointer).Elem()), asJSON.lost)
+	asJSON.lost = cmp.Or(serde.CheckJSON(field.goType), asJSON.lost)
 	if asJSON.lost == nil || own.bytes == nil {
 		return asJSON
 	}
@@ -80,18 +71,15 @@ func tryEncoding(format string, encode func() ([]byte, error)) (field encodedFie
 
 func jsonFormat(pointer any) string { return "json(" + reflect.TypeOf(pointer).Elem().String() + ")" }
 
-// decodeField is the reverse of encodeField.
-//
-//go:noinline
-func decodeField[T any](s Serde[T], field encodedField, v *T) (err error) {
-	switch {
+// decode is the reverse of encodeField.
+func (field encodedField) decode(with *anySerde, to *fieldType, r AnyRecord) error {
+	switch s := with.format; {
 	case field.bytes == nil:
+		return nil
 	case s != nil && s.Name() == field.format, isTagged(s): // a serde with migrations can also read earlier formats
-		*v, err = s.Decode(field.bytes)
-	default:
-		err = field.decodeJSON(v)
+		return with.decode(to.in(r), field.bytes)
 	}
-	return err
+	return field.decodeJSON(to.reflect(r).Addr().Interface())
 }
 
 func (field encodedField) decodeJSON(pointer any) error {

@@ -125,7 +125,7 @@ func (f *failure) eventTime() int64 {
 		return f.time
 	case i.record == nil:
 		return plan.NoTime
-	case n.Role == prop.Source && i.code[n.Origin].Topic.timeInValue && i.Ctx.StreamTime() >= 0:
+	case n.Role == prop.Source && i.code[n.Origin].Topic.EventTime != nil && i.Ctx.StreamTime() >= 0:
 		return i.Ctx.StreamTime()
 	}
 	return i.record.Timestamp

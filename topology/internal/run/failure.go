@@ -11,8 +11,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// site identifies an operator and holds its error policy. Avoid adding methods: generic types embed site, so each method
-// is compiled again for every instantiation, which slows users' builds.
+// site identifies an operator and holds its error policy.
 type site struct {
 	Policy   Policy
 	I        *Instance

@@ -1,6 +1,7 @@
 package run
 
 import (
+	"reflect"
 	"strconv"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -14,62 +15,63 @@ type Input[K, V any] struct {
 	Value  Serde[V]
 }
 
+// AnyInput is an [Input] without its type parameters.
+type AnyInput struct {
+	Policy     Policy
+	Records    *RecordType
+	key, value *anySerde
+}
+
+// Erase removes the type parameters of an input.
+//
+//go:noinline
+func Erase[K, V any](spec Input[K, V]) *AnyInput {
+	return &AnyInput{spec.Policy, recordTypeOf((*Record[K, V])(nil)), eraseSerde(spec.Key), eraseSerde(spec.Value)}
+}
+
+// Types returns K and V.
+func (spec *AnyInput) Types() (key, value reflect.Type) {
+	return spec.Records.key.goType, spec.Records.value.goType
+}
+
+// Serdes returns the Serde[K] and the Serde[V].
+func (spec *AnyInput) Serdes() (key, value Format) { return spec.key.format, spec.value.format }
+
 // Inlet is one task's instance of an [Input]. It applies the error policy, and is where redriven records re-enter.
-type Inlet[K, V any] struct {
+type Inlet struct {
 	*site
-	Key       Serde[K]
-	Value     Serde[V]
-	nullKey   Nulls[K]
-	nullValue Nulls[V]
-	// name is the inlet's key in Instance.entries. to returns the Sink that processes the inlet's records.
+	records    *RecordType
+	key, value *anySerde
+	// name is the inlet's key in Instance.entries. to returns the sink that processes the inlet's records.
 	name string
-	to   func() any
-}
-
-// anyInlet is an [Inlet] with its type parameters erased.
-type anyInlet interface {
-	// decode decodes the record of a dead letter, and returns the function that passes it to the operator.
-	decode(*encodedInput) (send func() error, err error)
-}
-
-// entry is an operator input at which a redriven record can re-enter.
-type entry struct {
-	node  int
-	inlet anyInlet
+	to   func() AnySink
 }
 
 // NewInlet creates an input for an operator that calls user functions. An operator with several [Ports] must create
 // its inlets in port order.
-//
-//go:noinline
-func NewInlet[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *Inlet[K, V] {
+func NewInlet(i *Instance, n *graph.Node, spec *AnyInput) *Inlet {
+	operator := i.nodes.byID[n.ID]
+	port := len(operator.inlets)
 	in := NewUnguardedInlet(i, n, spec)
-	in.name, in.to = addPort(i, i.nodes.byID[n.ID], in)
-	return in
-}
-
-// addPort registers an operator's next input. It returns the input's name, and a function that returns its sink once
-// the operator is compiled.
-func addPort(i *Instance, n *node, in anyInlet) (name string, to func() any) {
-	port := len(n.inlets)
-	name = n.Name
+	in.name = n.Name
 	if port > 0 {
-		name += "/" + strconv.Itoa(port)
+		in.name += "/" + strconv.Itoa(port)
 	}
-	n.inlets = append(n.inlets, in)
-	i.entries[name] = entry{n.ID, in}
-	return name, func() any { return n.sink(port) }
+	in.to = func() AnySink { return operator.sink(port) } // the operator is still being compiled
+	operator.inlets = append(operator.inlets, in)
+	i.entries[in.name] = in
+	return in
 }
 
 // NewOwnInlet creates an inlet for records that an operator generates itself, such as timer events. Their dead
 // letters identify the inlet by name, and a redrive passes them to process.
 //
 //go:noinline
-func NewOwnInlet[K, V any](i *Instance, n *graph.Node, name string, spec Input[K, V], process Sink[K, V]) *Inlet[K, V] {
-	in := NewUnguardedInlet(i, n, spec)
+func NewOwnInlet[K, V any](i *Instance, n *graph.Node, name string, spec Input[K, V], process Sink[K, V]) *Inlet {
+	in := NewUnguardedInlet(i, n, Erase(spec))
 	in.name = n.Name + "/" + name
-	in.to = func() any { return process }
-	i.entries[in.name] = entry{n.ID, in}
+	in.to = func() AnySink { return eraseSink(process) }
+	i.entries[in.name] = in
 	return in
 }
 
@@ -77,45 +79,58 @@ func NewOwnInlet[K, V any](i *Instance, n *graph.Node, name string, spec Input[K
 // points to, the dead letter will contain *madeFrom instead.
 //
 //go:noinline
-func StandIn[K, V any](in *Inlet[K, V], result any, madeFrom **Record[K, V]) {
-	in.I.standIns[result] = func() encodedInput { return in.encode(*madeFrom) }
+func StandIn[K, V, R any](in *Inlet, result *Record[K, R], madeFrom **Record[K, V]) {
+	in.I.standIns[AnyRecord(result)] = func() encodedInput { return in.encode(in.records.erase(*madeFrom)) }
 }
 
-// NewUnguardedInlet creates an input for an operator that calls no user functions, and so doesn't need [guarded] to
-// catch panics.
-func NewUnguardedInlet[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *Inlet[K, V] {
-	return &Inlet[K, V]{site: newSite(i, n, spec.Policy), Key: spec.Key, Value: spec.Value, nullKey: NullCheck[K](), nullValue: NullCheck[V]()}
+// NewUnguardedInlet creates an input for an operator that calls no user functions, and so doesn't need [Inlet.guarded]
+// to catch panics.
+//
+//go:noinline
+func NewUnguardedInlet(i *Instance, n *graph.Node, spec *AnyInput) *Inlet {
+	return &Inlet{site: newSite(i, n, spec.Policy), records: spec.Records, key: spec.key, value: spec.value}
 }
 
-// NoKey reports whether the key of a record is null.
-func (in *Inlet[K, V]) NoKey(r *Record[K, V]) bool { return r.NullKey || in.nullKey.IsNull(r.Key) }
+// NoKey reports whether one of the inlet's records has a null key.
+func (in *Inlet) NoKey[K, V any](r *Record[K, V]) bool {
+	return r.NullKey || (in.records.key.nullable && isNil(AnyField(&r.Key)))
+}
 
-// NoValue reports whether the value of a record is null.
-func (in *Inlet[K, V]) NoValue(r *Record[K, V]) bool {
-	return r.NullValue || in.nullValue.IsNull(r.Value)
+// NoValue reports whether one of the inlet's records has a null value.
+func (in *Inlet) NoValue[K, V any](r *Record[K, V]) bool {
+	return r.NullValue || (in.records.value.nullable && isNil(AnyField(&r.Value)))
 }
 
 // Drop counts a record that the operator leaves out.
-func (in *Inlet[K, V]) Drop(reason plan.DropReason) error {
+//
+//go:noinline
+func (in *Inlet) Drop(reason plan.DropReason) error {
 	in.I.Ctx.Dropped(in.Operator, reason, nil)
 	return nil
 }
 
-// Settle applies the error policy if err is a [RecordError]. It returns any other error unchanged.
-func (in *Inlet[K, V]) Settle(err error, r *Record[K, V]) error {
+// Settle is like [Inlet.Handle] if err is a [RecordError]. It returns any other error unchanged.
+func (in *Inlet) Settle(err error, record any) error {
 	if e, ok := err.(RecordError); ok {
-		return in.Handle(e.Err, r)
+		return in.Handle(e.Err, record)
 	}
 	return err
 }
 
-// Handle applies the error policy to a failed record (see [failure.handle]). r is nil if no record is involved.
-func (in *Inlet[K, V]) Handle(err error, r *Record[K, V]) error {
+// Handle applies the error policy to a failed record (see [failure.handle]). record is a *Record[K, V] with the
+// inlet's types, or nil if no record is involved.
+func (in *Inlet) Handle(err error, record any) error {
+	return in.HandleAny(err, in.records.erase(record))
+}
+
+// HandleAny is [Inlet.Handle] for an operator without type parameters.
+func (in *Inlet) HandleAny(err error, r AnyRecord) error {
 	f := failure{site: in.site, err: err}
 	if r != nil {
-		f.key = r.Key
-		f.hasKey = !r.NullKey
-		f.time = r.Time.UnixMilli()
+		envelope := in.records.Envelope(r)
+		f.key = in.records.key.copyOf(r)
+		f.hasKey = !envelope.NullKey
+		f.time = envelope.Time.UnixMilli()
 		f.encode = in.I.standIns[r]
 		if f.encode == nil {
 			f.encode = func() encodedInput { return in.encode(r) }
@@ -124,20 +139,37 @@ func (in *Inlet[K, V]) Handle(err error, r *Record[K, V]) error {
 	return f.handle()
 }
 
-func (in *Inlet[K, V]) encode(r *Record[K, V]) encodedInput {
-	return encodedInput{in.name, encodeField(in.site, in.Key, &r.Key, in.NoKey(r)), encodeField(in.site, in.Value, &r.Value, in.NoValue(r)), r.Time.UnixMilli(), r.Headers}
+// encode encodes a record for a dead letter.
+func (in *Inlet) encode(r AnyRecord) encodedInput {
+	t := in.records
+	encoded := encodedInput{entry: in.name, timestamp: t.Envelope(r).Time.UnixMilli(), headers: t.Envelope(r).Headers}
+	if t.hasKey(r) {
+		encoded.key = in.encodeField(in.key, &t.key, r)
+	}
+	if t.hasValue(r) {
+		encoded.value = in.encodeField(in.value, &t.value, r)
+	}
+	return encoded
 }
 
-func (in *Inlet[K, V]) decode(from *encodedInput) (send func() error, err error) {
-	r := &Record[K, V]{Time: At(from.timestamp), Headers: from.headers}
-	r.NullKey = from.key.bytes == nil && !in.nullKey.Possible()
-	r.NullValue = from.value.bytes == nil && !in.nullValue.Possible()
-	if err = decodeField(in.Key, from.key, &r.Key); err == nil {
-		err = decodeField(in.Value, from.value, &r.Value)
+// decode decodes the record of a dead letter, and returns the function that passes it to the operator.
+func (in *Inlet) decode(from *encodedInput) (send func() error, err error) {
+	t := in.records
+	r := t.newRecord()
+	*t.Envelope(r) = Envelope{
+		Time:      At(from.timestamp),
+		Headers:   from.headers,
+		NullKey:   from.key.bytes == nil && !t.key.nullable,
+		NullValue: from.value.bytes == nil && !t.value.nullable,
 	}
-	to := in.to().(Sink[K, V])
+	if err = from.key.decode(in.key, &t.key, r); err == nil {
+		err = from.value.decode(in.value, &t.value, r)
+	}
+	sink := in.to()
+	sink.Records.mustDescribe(t.prototype)
+	to := sink.Process
 	if in.I.Ctx.Isolating() {
-		to = guarded(in, to)
+		to = in.guarded(to)
 	}
 	return func() error { return to(r) }, err
 }
@@ -147,13 +179,11 @@ func (in *Inlet[K, V]) decode(from *encodedInput) (send func() error, err error)
 //
 // Guards and similar checks cost more than the operators themselves. A task therefore enables them only while it
 // reprocesses records after a panic or a failed flush. See plan.Context.Isolating.
-//
-//go:noinline
-func guarded[K, V any](in *Inlet[K, V], s Sink[K, V]) Sink[K, V] {
-	return func(r *Record[K, V]) (err error) {
+func (in *Inlet) guarded(s func(AnyRecord) error) func(AnyRecord) error {
+	return func(r AnyRecord) (err error) {
 		defer func() {
 			if value := recover(); value != nil {
-				err = in.Handle(plan.Recovered(value), r)
+				err = in.HandleAny(plan.Recovered(value), r)
 			}
 		}()
 		return s(r)

@@ -44,25 +44,19 @@ type Instance struct {
 	// sinks and deadLetters are indexes into plan.SubTopology.Sinks, by node and by topic.
 	sinks       map[int]int
 	deadLetters map[string]int
-	sources     []sourceFuncs
+	sources     []*source
 	// topics has the name of each source's topic.
 	topics []string
 	// entries indexes all inlets by name, including timer inlets. Typical names are "join", "join/1" and "expire/due".
-	entries map[string]entry
-	// standIns has an entry for each *Record[K, V] that can't be encoded. If the record fails, the function provides
+	entries map[string]*Inlet
+	// standIns has an entry for each record that can't be encoded. If the record fails, the function provides
 	// the contents of its dead letter. See [StandIn].
-	standIns   map[any]func() encodedInput
+	standIns   map[AnyRecord]func() encodedInput
 	afterFlush []func() error
 	// earlyLookups tracks the lookups that found a table still empty, by the table's node ID.
 	earlyLookups map[int]*EarlyLookups
 	// before holds the callbacks registered with BeforeRecords, by source.
 	before map[int]func(timestamp int64) (bool, error)
-}
-
-// sourceFuncs implements Process and EventTime for one source.
-type sourceFuncs struct {
-	process   func([]plan.Record) (int, error)
-	eventTime func(*plan.Record) (int64, bool)
 }
 
 // New compiles a sub-topology's operators. It works from downstream to upstream, because each operator needs its
@@ -71,7 +65,7 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 	registry *serde.Registry) (*Instance, error) {
 	i := &Instance{
 		Ctx: ctx, Graph: g, Registry: registry, Tables: map[int]any{}, LateCopies: map[int][]any{}, part: part, code: code, nodes: newNodes(g, part),
-		sinks: sinks, deadLetters: deadLetters, entries: map[string]entry{}, standIns: map[any]func() encodedInput{},
+		sinks: sinks, deadLetters: deadLetters, entries: map[string]*Inlet{}, standIns: map[AnyRecord]func() encodedInput{},
 	}
 	if _, provisional := ctx.(plan.ProvisionalContext); !provisional {
 		i.Tracer = plan.TracerOf(ctx)
@@ -82,7 +76,7 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 	for _, id := range slices.Backward(part.Nodes) {
 		if n := i.nodes.byID[id]; n.Role != prop.Source {
 			i.compiling = n
-			n.input = i.compile(n.Node)
+			n.sinks = sinksOf(i.compile(n.Node))
 			n.compiled = true
 		}
 	}
@@ -97,7 +91,7 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 	for index, id := range part.Sources {
 		i.topics = append(i.topics, ctx.TopicName(index))
 		topic := code[g.Nodes[id].Origin].Topic
-		i.sources = append(i.sources, topic.read(newSource(i, g.Nodes[id], topic, index), g.Nodes[id]))
+		i.sources = append(i.sources, newSource(i, g.Nodes[id], topic, index))
 	}
 	return i, nil
 }
@@ -143,9 +137,6 @@ func (i *Instance) SinkOf(n *graph.Node) int { return i.sinks[n.ID] }
 
 // Unmatched returns the counter of the results that a join emits without a match, see [plan.OperatorFigures].
 func (i *Instance) Unmatched(n *graph.Node) *uint64 { return &i.nodes.byID[n.ID].unmatched }
-
-// OutletOf returns the *Outlet[K, V] of a node that is already compiled.
-func (i *Instance) OutletOf(node int) any { return i.nodes.byID[node].outlet }
 
 // Element returns the variable in which a one-to-many operator, such as FlatMap, must keep the index of its current
 // output. Dead letters record this index, so that a redrive can skip the other outputs. See [Redrive.Skips].

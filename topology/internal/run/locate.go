@@ -15,8 +15,8 @@ import (
 //
 //	main.geocode(...)
 //	run.(*Outlet[...]).Send(...)              on to the only reader of node 1
-//	run.(*Outlet[...]).Send(...)              on to the only reader of the source, which is node 1
-//	run.processRecord[...](0x0, 0x2e1, ...)   source 0, offset 737
+//	run.(*AnyOutlet).Send(...)                on to the only reader of the source, which is node 1
+//	run.processRecord(0x0, 0x2e1, ...)        source 0, offset 737
 //
 // So a chain of stateless operators needs no bookkeeping at all. Wherever the next operator doesn't follow from the previous
 // one, as at a fork, a timer or a flush, the call goes through a marker function whose first argument is the operator's node.
@@ -39,7 +39,7 @@ func inOperator(node int, work func() error) error {
 // toOperator passes a record to an operator, and leaves the operator's node ID on the stack for [Instance.Locate].
 //
 //go:noinline
-func toOperator[K, V any](node int, to Sink[K, V], r *Record[K, V]) error {
+func toOperator(node int, to func(AnyRecord) error, r AnyRecord) error {
 	err := to(r)
 	runtime.KeepAlive(node)
 	return err
@@ -51,20 +51,22 @@ func (i *Instance) Locate(stack string) plan.Location {
 	var source, operator *node
 	for _, line := range slices.Backward(strings.Split(stack, "\n")) {
 		switch function, args := parseFrame(line); {
-		case function == "run.processRecord[...]" && len(args) >= 2, function == "run.decodeRecord" && len(args) >= 2:
+		case function == "run.processRecord" && len(args) >= 2, function == "run.decodeRecord" && len(args) >= 2:
 			source = nil
 			if args[0] < uint64(len(i.topics)) {
 				source = i.nodes.byID[i.part.Sources[args[0]]]
 				at = plan.Location{Topic: i.topics[args[0]], Offset: int64(args[1])}
 			}
 			operator = source
-		case function == "run.inOperator", function == "run.toOperator[...]":
+		case function == "run.inOperator", function == "run.toOperator":
 			operator = nil
 			if len(args) > 0 && args[0] < uint64(len(i.nodes.byID)) {
 				operator = i.nodes.byID[args[0]].pastForwards()
 			}
-		case function == "run.(*Outlet[...]).Send" && operator != nil:
-			operator = operator.onlyReader.pastForwards()
+		case function == "run.(*Outlet[...]).Send", function == "run.(*AnyOutlet).Send":
+			if operator != nil {
+				operator = operator.onlyReader.pastForwards()
+			}
 		case function == "run.(*TimerService).Aside": // a timer is running, so the record isn't to blame
 			at = plan.Location{}
 		case function == "task.taskContext.Emit": // the task is waiting for the cluster, so no operator is stuck
@@ -99,8 +101,8 @@ func (n *node) pastForwards() *node {
 }
 
 // parseFrame splits a stack trace line such as "example.com/a/b.f(0x1, 0x2?)" into "b.f" and its leading integer
-// arguments. The runtime marks a possibly inaccurate value with "?". parseFrame accepts such values, because in
-// generic functions the runtime marks accurate ones too.
+// arguments. The runtime marks a possibly inaccurate value with "?". parseFrame accepts such values, because the
+// runtime often marks accurate ones too.
 func parseFrame(line string) (function string, args []uint64) {
 	open := strings.LastIndexByte(line, '(')
 	if open < 0 {

@@ -11,11 +11,12 @@ type node struct {
 	*graph.Node
 	// compiled is set once the operator has been created. It stays false for a topic that the task only reads.
 	compiled bool
-	// input is the Sink or Ports that [Compile] returned. inlets lists the inputs with user functions, by port.
-	input  any
-	inlets []anyInlet
+	// sinks holds the sinks that [Compile] returned: one per port, or one for all ports. inlets lists the inputs with user
+	// functions, by port.
+	sinks  []AnySink
+	inlets []*Inlet
 	// outlet is nil if the operator writes a topic or sends only through side outlets.
-	outlet anyOutlet
+	outlet *AnyOutlet
 	// forwards is set for a [Forward] node.
 	forwards bool
 	// onlyReader lets [Instance.Locate] follow a chain of operators. It is nil unless the outlet has exactly one reader.
@@ -35,12 +36,27 @@ type node struct {
 	probe
 }
 
-// sink returns the Sink[K, V] of the operator for one of its inputs.
-func (n *node) sink(port int) any {
-	if byPort, several := n.input.(Ports); several {
-		return byPort[port]
+// sinksOf converts the result of a [Compile] function.
+func sinksOf(compiled any) (sinks []AnySink) {
+	switch compiled := compiled.(type) {
+	case nil:
+		return nil
+	case Ports:
+		for _, sink := range compiled {
+			sinks = append(sinks, eraseSink(sink))
+		}
+		return sinks
+	default:
+		return []AnySink{eraseSink(compiled)}
 	}
-	return n.input
+}
+
+// sink returns the operator's sink for one of its inputs.
+func (n *node) sink(port int) AnySink {
+	if len(n.sinks) == 1 {
+		return n.sinks[0]
+	}
+	return n.sinks[port]
 }
 
 // nodes has the nodes of a task, including the repartitions that it reads.
@@ -59,28 +75,33 @@ func newNodes(g *graph.Graph, part *graph.SubTopology) nodes {
 	return all
 }
 
-// readersOf returns the operators of this task that read a node. For each it also returns the Sink[K, V], and the
-// *Inlet[K, V], which is nil if the operator has no user functions.
-func (all nodes) readersOf(g *graph.Graph, id int) (ids []int, sinks []any, inlets []anyInlet) {
+// reader is one input of an operator, as its upstream operator sees it.
+type reader struct {
+	node int
+	sink AnySink
+	// inlet is nil if the operator has no user functions.
+	inlet *Inlet
+}
+
+// readersOf returns the operator inputs in this task that read a node.
+func (all nodes) readersOf(g *graph.Graph, id int) (readers []reader) {
 	for _, readerID := range g.Readers(id) {
-		reader := all.byID[readerID]
-		if reader == nil || !reader.compiled {
+		n := all.byID[readerID]
+		if n == nil || !n.compiled {
 			continue // another sub-topology reads the node, through a topic
 		}
-		for port, from := range reader.Flows() {
+		for port, from := range n.Flows() {
 			if from != id {
 				continue
 			}
-			var inlet anyInlet
-			if port < len(reader.inlets) {
-				inlet = reader.inlets[port]
+			r := reader{node: readerID, sink: n.sink(port)}
+			if port < len(n.inlets) {
+				r.inlet = n.inlets[port]
 			}
-			ids = append(ids, readerID)
-			sinks = append(sinks, reader.sink(port))
-			inlets = append(inlets, inlet)
+			readers = append(readers, r)
 		}
 	}
-	return ids, sinks, inlets
+	return readers
 }
 
 // sentBy returns the number of records that a node has emitted.
@@ -90,7 +111,7 @@ func (all nodes) sentBy(id int) (records uint64) {
 		return 0
 	}
 	if n.outlet != nil {
-		records = n.outlet.total()
+		records = n.outlet.sent
 	}
 	if n.forwards {
 		records += all.receivedBy(id)

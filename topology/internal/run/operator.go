@@ -19,7 +19,7 @@ type Sink[K, V any] func(*Record[K, V]) error
 // Ports are the sinks of an operator whose inputs have different types.
 type Ports []any
 
-// Compile creates an operator in a task. It returns a Sink[K, V] or [Ports].
+// Compile creates an operator in a task. It returns a Sink[K, V], an [AnySink] or [Ports].
 //
 // Mark functions that return a Compile as noinline. When the Go compiler inlines a function, it copies the function's
 // closures, and inlines nothing in the copies. That would cost a call to [Outlet.Send] per record.
@@ -38,7 +38,7 @@ type Code struct {
 	// values.
 	Rows *plan.RowFormat
 	// Combine creates the combiner for a mergeable aggregation. See [aggregate.Combine].
-	Combine func(i *Instance, repartition *graph.Node, write any) any
+	Combine func(i *Instance, repartition *graph.Node, write AnySink) any
 }
 
 // Stateful is an operator with a store or timers.

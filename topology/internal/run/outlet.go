@@ -5,111 +5,129 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// Outlet sends an operator's results to its readers, and counts them.
+// AnyOutlet sends an operator's results to its readers, and counts them.
 //
-// An observation examines records by temporarily replacing To, so all other records pay only for the counter.
-type Outlet[K, V any] struct {
+// An observation examines records by temporarily replacing the function that Send calls, so all other records pay only
+// for the counter.
+type AnyOutlet struct {
 	sent, taken uint64
-	// To is the function that Send calls. It is normally direct, which just calls the readers. During an observation it
+	// to is the function that Send calls. It is normally direct, which just calls the readers. During an observation it
 	// is examining, which also measures them.
-	To, direct, examining Sink[K, V]
+	to, direct, examining func(AnyRecord) error
 	// examined calls the readers and measures each of them.
-	examined Sink[K, V]
+	examined func(AnyRecord) error
+	records  *RecordType
 	observer *observer
 	node     *node
 }
 
-// anyOutlet is an [Outlet] with its type parameters erased.
-type anyOutlet interface {
-	// take returns the number of records since the last call.
-	take() uint64
-	// total returns the number of records sent so far.
-	total() uint64
-	// intercept makes the outlet decide at the next record whether to examine it.
-	intercept()
-}
+// Outlet is an [AnyOutlet] whose record type is checked at compile time.
+type Outlet[K, V any] AnyOutlet
 
 // Send passes a record downstream. It must stay small enough to be inlined.
 func (o *Outlet[K, V]) Send(r *Record[K, V]) error {
 	o.sent++
-	return o.To(r)
+	return o.to(AnyRecord(r))
 }
 
-func (o *Outlet[K, V]) take() (sent uint64) {
+// Send is like [Outlet.Send]. r must have the type for which the outlet was created.
+func (o *AnyOutlet) Send(r AnyRecord) error {
+	o.sent++
+	return o.to(r)
+}
+
+// take returns the number of records since the last call.
+func (o *AnyOutlet) take() (sent uint64) {
 	sent = o.sent - o.taken
 	o.taken = o.sent
 	return sent
 }
 
-func (o *Outlet[K, V]) total() uint64 { return o.sent }
-
-func (o *Outlet[K, V]) intercept() { o.To = o.examining }
+// intercept makes the outlet decide at the next record whether to examine it.
+func (o *AnyOutlet) intercept() { o.to = o.examining }
 
 // examine measures a record if the observation needs more records from this outlet, or if the record was derived from
 // a measured record.
-func (o *Outlet[K, V]) examine(r *Record[K, V]) error {
+func (o *AnyOutlet) examine(r AnyRecord) error {
 	n := o.node
 	if n.left <= 0 && o.observer.depth == 0 {
-		o.To = o.direct
+		o.to = o.direct
 		return o.direct(r)
 	}
 	n.left--
 	if n.sampled && len(n.figures.Samples) < samplesPerObservation {
-		o.observer.sample(n, o.observer.elapsed(), r.Time.UnixMilli(), r.Key, r.HasKey(), r.Value, r.HasValue())
+		t := o.records
+		o.observer.sample(n, o.observer.elapsed(), t.Envelope(r).Time.UnixMilli(), t.key.copyOf(r), t.hasKey(r), t.value.copyOf(r), t.hasValue(r))
 	}
 	return o.examined(r)
 }
 
 // Next creates the outlet of a node.
+//
+//go:noinline
 func Next[K, V any](i *Instance, n *graph.Node) *Outlet[K, V] {
-	o := newOutlet[K, V](i, n)
+	return (*Outlet[K, V])(NextAny(i, n, recordTypeOf((*Record[K, V])(nil))))
+}
+
+// NextAny is [Next] for an operator without type parameters.
+func NextAny(i *Instance, n *graph.Node, records *RecordType) *AnyOutlet {
+	o := newOutlet(i, n, records)
 	if n.State != prop.Stateless && n.Role != prop.Repartition { // a store can emit while its operator isn't on the stack, as in a backfill
-		markReader(o)
+		o.markReader()
 	}
 	return o
 }
 
 // markReader makes the outlet's reader identifiable in stack traces. It is needed for outlets that can be called from
 // outside their own operator. See locate.go.
-//
-//go:noinline
-func markReader[K, V any](o *Outlet[K, V]) {
+func (o *AnyOutlet) markReader() {
 	if reader := o.node.onlyReader; reader != nil { // with several readers, fanOut already adds the markers
 		id := reader.ID
 		direct := o.direct
-		o.direct = func(r *Record[K, V]) error { return toOperator(id, direct, r) }
-		o.To = o.direct
+		o.direct = func(r AnyRecord) error { return toOperator(id, direct, r) }
+		o.to = o.direct
 	}
 }
 
-func newOutlet[K, V any](i *Instance, n *graph.Node) *Outlet[K, V] {
-	ids, readers, inlets := i.nodes.readersOf(i.Graph, n.ID)
-	direct, examined := make([]Sink[K, V], len(ids)), make([]Sink[K, V], len(ids))
-	for j, id := range ids {
-		to := readers[j].(Sink[K, V])
-		if in, ok := inlets[j].(*Inlet[K, V]); ok && i.Ctx.Isolating() {
-			to = guarded(in, to)
-		}
-		if skips := i.skipRule(id); skips != nil {
-			reader := to
-			to = func(r *Record[K, V]) error {
-				if skips() {
-					return nil
-				}
-				return reader(r)
-			}
-		}
-		direct[j] = to
-		examined[j] = measured(i, id, to)
+func newOutlet(i *Instance, n *graph.Node, records *RecordType) *AnyOutlet {
+	var ids []int
+	var direct, examined []func(AnyRecord) error
+	for _, reader := range i.nodes.readersOf(i.Graph, n.ID) {
+		to := i.connect(reader, records)
+		ids = append(ids, reader.node)
+		direct = append(direct, to)
+		examined = append(examined, measured(i, reader.node, records, to))
 	}
-	o := &Outlet[K, V]{observer: &i.observer, node: i.nodes.byID[n.ID], direct: fanOut(i, n, direct, ids), examined: fanOut(i, n, examined, ids)}
-	o.To = o.direct
+	o := &AnyOutlet{
+		records: records, observer: &i.observer, node: i.nodes.byID[n.ID],
+		direct: fanOut(i, n, direct, ids), examined: fanOut(i, n, examined, ids),
+	}
+	o.to = o.direct
 	o.examining = o.examine
 	o.node.outlet = o
 	if len(ids) == 1 {
 		o.node.onlyReader = i.nodes.byID[ids[0]]
 	}
 	return o
+}
+
+// connect returns the function that passes an outlet's records to one reader. It panics if their types differ.
+func (i *Instance) connect(reader reader, records *RecordType) func(AnyRecord) error {
+	reader.sink.Records.mustDescribe(records.prototype)
+	to := reader.sink.Process
+	if reader.inlet != nil && reader.inlet.records.equals(records) && i.Ctx.Isolating() {
+		to = reader.inlet.guarded(to)
+	}
+	skips := i.skipRule(reader.node)
+	if skips == nil {
+		return to
+	}
+	return func(r AnyRecord) error {
+		if skips() {
+			return nil
+		}
+		return to(r)
+	}
 }
 
 // skipRule returns a function that reports whether a node must not receive the current record, or nil if it receives all.
@@ -129,14 +147,14 @@ func (i *Instance) skipRule(id int) func() bool {
 // fanOut returns the sink that passes records on to all readers of a node.
 //
 //go:noinline
-func fanOut[K, V any](i *Instance, n *graph.Node, readers []Sink[K, V], ids []int) Sink[K, V] {
+func fanOut(i *Instance, n *graph.Node, readers []func(AnyRecord) error, ids []int) func(AnyRecord) error {
 	switch len(readers) {
 	case 0:
-		return func(*Record[K, V]) error { return nil }
+		return func(AnyRecord) error { return nil }
 	case 1:
 		return readers[0]
 	}
-	return func(r *Record[K, V]) error {
+	return func(r AnyRecord) error {
 		for j, reader := range readers {
 			offRedrivePath := i.Redrive != nil && i.Redrive.leaves(n.ID, ids[j])
 			refusesProvisional := i.provisional && !i.takesProvisional(ids[j])
@@ -153,16 +171,14 @@ func fanOut[K, V any](i *Instance, n *graph.Node, readers []Sink[K, V], ids []in
 }
 
 // measured returns a sink that samples the keys and measures the time of an operator.
-//
-//go:noinline
-func measured[K, V any](i *Instance, node int, operator Sink[K, V]) Sink[K, V] {
+func measured(i *Instance, node int, records *RecordType, operator func(AnyRecord) error) func(AnyRecord) error {
 	n := i.nodes.byID[node]
 	if n.forwards {
-		operator = Side[K, V](i, node).examine
+		operator = n.outlet.examine
 	}
-	return func(r *Record[K, V]) error {
-		if n.NeedsKey() && len(n.figures.Keys) < recordsPerObservation && r.HasKey() {
-			i.sampleKey(n, i.elapsed(), r.Key)
+	return func(r AnyRecord) error {
+		if n.NeedsKey() && len(n.figures.Keys) < recordsPerObservation && records.hasKey(r) {
+			i.sampleKey(n, i.elapsed(), records.key.copyOf(r))
 		}
 		n.figures.Timed++
 		defer i.leave(n, i.enter())
@@ -173,33 +189,38 @@ func measured[K, V any](i *Instance, node int, operator Sink[K, V]) Sink[K, V] {
 // Forward passes records on unchanged. It costs nothing, because upstream operators call its readers directly.
 //
 //go:noinline
-func Forward[K, V any]() Compile {
+func Forward[K, V any]() Compile { return forward(recordTypeOf((*Record[K, V])(nil))) }
+
+//go:noinline
+func forward(records *RecordType) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		i.nodes.byID[n.ID].forwards = true
-		o := newOutlet[K, V](i, n)
+		o := newOutlet(i, n, records)
 		readers := o.direct
-		markReader(o) // another operator may call this outlet as its side output, see [Side]
-		return readers
+		o.markReader() // another operator may call this outlet as its side output, see [Side]
+		return AnySink{records, readers}
 	}
 }
 
-// Side returns the outlet of a [Forward] node, for use as another operator's side output.
+// Side returns the outlet of a [Forward] node, for use as another operator's side output. It panics if the node
+// forwards other types.
 func Side[K, V any](i *Instance, node int) *Outlet[K, V] {
-	return i.OutletOf(node).(*Outlet[K, V])
+	o := i.nodes.byID[node].outlet
+	_ = o.records.prototype.(*Record[K, V])
+	return (*Outlet[K, V])(o)
 }
 
-// LateSink returns the sink for late records of an aggregation.
-//
-//go:noinline
-func LateSink[K, V any](i *Instance, n *graph.Node) Sink[K, V] {
-	var readers []*Outlet[K, V]
-	for _, id := range i.Graph.Readers(n.ID) {
-		if _, fits := i.nodes.byID[id].input.(Sink[K, V]); fits && i.Graph.Nodes[id].Role == prop.LateOutput {
-			readers = append(readers, Side[K, V](i, id))
+// LateSink returns the sink for the late records that an aggregation has received through in.
+func LateSink(in *Inlet) AnySink {
+	i := in.I
+	var readers []*AnyOutlet
+	for _, id := range i.Graph.Readers(in.node) {
+		if reader := i.nodes.byID[id]; reader.Role == prop.LateOutput && reader.outlet.records.equals(in.records) {
+			readers = append(readers, reader.outlet)
 		}
 	}
-	return func(r *Record[K, V]) error {
-		if i.Partial.isFor(n.Name) { // a partial aggregate left by a previous version has no records to pass on
+	return AnySink{in.records, func(r AnyRecord) error {
+		if i.Partial.isFor(in.Operator) { // a partial aggregate left by a previous version has no records to pass on
 			return nil
 		}
 		for _, reader := range readers {
@@ -208,5 +229,5 @@ func LateSink[K, V any](i *Instance, n *graph.Node) Sink[K, V] {
 			}
 		}
 		return nil
-	}
+	}}
 }

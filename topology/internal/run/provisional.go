@@ -116,7 +116,7 @@ func (i *Instance) takesProvisional(node int) bool {
 }
 
 // sendProvisional sends the current record, which is provisional, to the operators that accept it.
-func (s *source) sendProvisional(send func() error) error {
+func (s *source) sendProvisional() error {
 	i := s.I
 	n := s.I.Graph.Nodes[s.node]
 	p := passageBehind(i.Graph, n)
@@ -128,7 +128,7 @@ func (s *source) sendProvisional(send func() error) error {
 	}
 	i.provisional = true
 	defer func() { i.provisional = false }()
-	return send()
+	return s.send()
 }
 
 // endsInRows reports whether all of a node's results end up in tables or compacted topics, where later results can

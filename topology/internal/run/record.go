@@ -12,7 +12,7 @@ import (
 )
 
 // Record is a record in flight between operators. User code sees it as a topology.Record, so the two types must have
-// the same fields.
+// the same fields. [RecordType] and [Envelope] depend on the order of the fields.
 type Record[K, V any] struct {
 	Key   K
 	Value V
@@ -28,38 +28,25 @@ type Record[K, V any] struct {
 // At converts milliseconds since the Unix epoch to a UTC time.
 func At(timestamp int64) time.Time { return time.UnixMilli(timestamp).UTC() }
 
-// HasKey reports whether the key is non-null. For a null key, Key is the zero value.
-func (r *Record[K, V]) HasKey() bool { return !r.NullKey && !NullCheck[K]().IsNull(r.Key) }
-
-// HasValue reports whether the value is non-null. For a null value, Value is the zero value.
-func (r *Record[K, V]) HasValue() bool { return !r.NullValue && !NullCheck[V]().IsNull(r.Value) }
-
 // NullRecord returns a record with a null value.
-func NullRecord[K, V any]() Record[K, V] { return Record[K, V]{NullValue: !NullCheck[V]().Possible()} }
+func NullRecord[K, V any]() Record[K, V] { return Record[K, V]{NullValue: !NullCheck[V]().Possible} }
 
-// Nulls detects null values of a type. The zero value is for types that cannot represent null.
-type Nulls[T any] struct{ check func(T) bool }
-
-// NullCheck returns a null detector for T. Pointers, interfaces and []byte represent null as nil.
-func NullCheck[T any]() Nulls[T] {
-	switch t := reflect.TypeFor[T](); {
-	case t.Kind() == reflect.Pointer, t.Kind() == reflect.Interface:
-		var null T
-		return Nulls[T]{func(v T) bool { return any(v) == any(null) }}
-	case t == reflect.TypeFor[[]byte]():
-		return Nulls[T]{func(v T) bool { return any(v).([]byte) == nil }}
-	}
-	return Nulls[T]{}
+// Nulls detects null values of type T, see [IsNull].
+type Nulls[T any] struct {
+	// Possible is set if T can represent null.
+	Possible bool
 }
 
-// Possible reports whether the type can represent null.
-func (n Nulls[T]) Possible() bool { return n.check != nil }
+// NullCheck returns a null detector for T. Pointers, interfaces and []byte represent null as nil.
+//
+//go:noinline
+func NullCheck[T any]() Nulls[T] { return Nulls[T]{isNullable(reflect.TypeFor[T]())} }
 
 // IsNull reports whether a value is null.
-func (n Nulls[T]) IsNull(v T) bool { return n.check != nil && n.check(v) }
+func IsNull[T any](n Nulls[T], v T) bool { return n.Possible && isNil(AnyField(&v)) }
 
-// HasValue reports whether r's value is non-null. It is faster than [Record.HasValue], because it reuses n.
-func HasValue[K, V any](r *Record[K, V], n Nulls[V]) bool { return !r.NullValue && !n.IsNull(r.Value) }
+// HasValue reports whether r's value is non-null. For a null value, r.Value is the zero value.
+func HasValue[K, V any](r *Record[K, V], n Nulls[V]) bool { return !r.NullValue && !IsNull(n, r.Value) }
 
 // maxTimestamp is the largest allowed event time in milliseconds: the end of the year 9999. The limit lets operators
 // add window sizes, grace periods and retention to timestamps without checking for overflow. Some databases write

@@ -128,7 +128,7 @@ func (r redriver) enterSource(source int, record *plan.Record, about map[string]
 func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (process func() (int, error), err error) {
 	redrive := r.Redrive
 	input := r.entries[string(about[plan.HeaderInput])]
-	if input.inlet != nil {
+	if input != nil {
 		redrive.path = r.pathTo(redrive.operator, input.node)
 	}
 	if redrive.path == nil {
@@ -142,7 +142,7 @@ func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (proc
 		record.Headers = plan.WithRedrives(record.Headers, redrive.redrives)
 	}
 	defer RecoverTo(&err) // a serde may panic
-	send, err := input.inlet.decode(&encodedInput{
+	send, err := input.decode(&encodedInput{
 		key:       encodedField{bytes: record.Key, format: string(about[plan.HeaderKeyFormat])},
 		value:     encodedField{bytes: record.Value, format: string(about[plan.HeaderValueFormat])},
 		timestamp: record.Timestamp, headers: record.Headers,

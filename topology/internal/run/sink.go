@@ -12,22 +12,23 @@ import (
 
 // writeTopic returns an operator that writes to the topic with index to in plan.SubTopology.Sinks. stamps is nil
 // unless the topic is a repartition topic or has a handover.
-//
-//go:noinline
-func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
+func writeTopic(in *Inlet, to int, stamps *stamper) func(AnyRecord) error {
+	t := in.records
 	key, value := make([]byte, 0, 64), make([]byte, 0, 256)
 	ctx := in.I.Ctx
 	out := new(plan.Record)
-	appendValue := in.Value.Append
+	appendKey := in.key.append
+	appendValue := in.value.append
 	if stamps != nil && stamps.handover == nil {
-		appendValue = ValueEncoder(in.I, stamps.node.Inputs[0], in.Value)
+		appendValue = in.ValueEncoder(stamps.node.Inputs[0])
 	}
-	ids := plan.SchemaIDsOf(in.Key, in.Value)
-	return func(r *Record[K, V]) error {
+	ids := plan.SchemaIDsOf(in.key.format, in.value.format)
+	return func(r AnyRecord) error {
 		var err error
-		*out = plan.Record{Timestamp: r.Time.UnixMilli(), Headers: r.Headers}
+		envelope := t.Envelope(r)
+		*out = plan.Record{Timestamp: envelope.Time.UnixMilli(), Headers: envelope.Headers}
 		if ids != nil {
-			out.Headers = ids.Without(r.Headers)
+			out.Headers = ids.Without(envelope.Headers)
 		}
 		if in.I.Trace != nil {
 			out.Headers = in.I.Traced(out.Headers)
@@ -35,15 +36,15 @@ func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
 		if in.I.provisional {
 			out.Headers = plan.MarkProvisional(out.Headers)
 		}
-		if !in.NoKey(r) {
-			if key, err = in.Key.Append(key[:0], r.Key); err != nil {
-				return in.Handle(Wrap("key", err), r)
+		if t.hasKey(r) {
+			if key, err = appendKey(key[:0], t.key.in(r)); err != nil {
+				return in.HandleAny(Wrap("key", err), r)
 			}
 			out.Key = NotNil(key)
 		}
-		if !in.NoValue(r) {
-			if value, err = appendValue(value[:0], r.Value); err != nil {
-				return in.Handle(Wrap("value", err), r)
+		if t.hasValue(r) {
+			if value, err = appendValue(value[:0], t.value.in(r)); err != nil {
+				return in.HandleAny(Wrap("value", err), r)
 			}
 			out.Value = NotNil(value)
 		}
@@ -60,7 +61,7 @@ func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
 		if emitNow(in.site, to, out, err) {
 			return nil
 		}
-		return in.Handle(err, r)
+		return in.HandleAny(err, r)
 	}
 }
 

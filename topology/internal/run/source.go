@@ -15,17 +15,25 @@ import (
 // source is a topic that a task reads.
 type source struct {
 	*site
-	index     int // in plan.SubTopology.Sources
-	blockSize int // see decodeFunc
+	index int // in plan.SubTopology.Sources
 	// ahead has the policy for event times that are more than aheadLimit ahead of the clock, or is nil.
 	ahead      *site
 	aheadLimit time.Duration
 	// internal is set for a repartition topic.
 	internal  bool
-	isolating bool // see plan.Context.Isolating
-	movesTime any  // see Topic
-	// decoded is the record that EventTime most recently decoded. It saves Process from decoding that record again.
-	decoded *plan.Record
+	isolating bool                // see plan.Context.Isolating
+	movesTime func(AnyField) bool // see Topic
+	// allowed is the latest allowed event time when the current batch began.
+	allowed int64
+
+	decoder decoder
+	decodedRecord
+	next *AnyOutlet
+	// sendEach is nil unless a record can hold several values. It passes each of them to next.
+	sendEach func() error
+
+	// peeked is the record that EventTime most recently decoded. It saves Process from decoding that record again.
+	peeked *plan.Record
 	// postponed is a temporary error that EventTime ran into. The task then chose the next record without knowing its
 	// time, so Process must fail even if the cause has cleared up. Otherwise the record could be processed out of order.
 	postponed error
@@ -37,24 +45,59 @@ type source struct {
 	before func(timestamp int64) (bool, error)
 }
 
+// decodedRecord is a source's most recently decoded record. The source decodes all records into the same memory.
+type decodedRecord struct {
+	record AnyRecord
+	// envelope and value point into record. value is a *V.
+	envelope *Envelope
+	value    any
+
+	advanceTo   int64 // the event time, or plan.NoTime if the record must not advance partition time
+	combined    int64 // for a partial aggregate, the number of records in it; otherwise 0
+	provisional bool
+}
+
 func newSource(i *Instance, n *graph.Node, t *Topic, index int) *source {
-	s := &source{site: newSite(i, n, t.policy), index: index, blockSize: statelessBlock, internal: n.Role == prop.Repartition}
+	s := &source{site: newSite(i, n, t.input.Policy), index: index, internal: n.Role == prop.Repartition}
 	s.before = i.before[n.ID]
 	s.isolating = i.Ctx.Isolating()
-	s.lags = false // errors here can always name their record, even if the topic's writer lags
-	if len(i.part.Stores) > 0 {
-		s.blockSize = statefulBlock
+	s.lags = false   // errors here can always name their record, even if the topic's writer lags
+	if !s.internal { // in a repartition topic, the timestamp is already the event time
+		s.useTimeOptions(n, t)
 	}
-	if s.internal {
-		return s
-	}
+	s.prepareDecoder(n, t)
+	s.next = NextAny(i, n, t.input.Records)
+	return s
+}
+
+func (s *source) useTimeOptions(n *graph.Node, t *Topic) {
+	s.decoder.eventTime = t.EventTime
 	s.movesTime = t.MovesTime
 	if t.Ahead != nil {
-		s.ahead = newSite(i, n, t.Ahead.Policy)
+		s.ahead = newSite(s.I, n, t.Ahead.Policy)
 		s.aheadLimit = t.Ahead.Limit
 		s.ahead.lags = false
 	}
-	return s
+}
+
+func (s *source) prepareDecoder(n *graph.Node, t *Topic) {
+	input := t.boundTo(s.I, n)
+	s.record = input.Records.newRecord()
+	s.envelope = input.Records.Envelope(s.record)
+	s.value = input.Records.value.reflect(s.record).Addr().Interface()
+	s.ids = plan.SchemaIDsOf(input.Serdes())
+
+	blockSize := statelessBlock
+	if len(s.I.part.Stores) > 0 {
+		blockSize = statefulBlock
+	}
+	s.decoder.input = input
+	s.decoder.key = input.key.taskDecoder(blockSize)
+	if t.input.Unpacks() && !s.internal {
+		s.unpackValues(n, t.input)
+	} else {
+		s.decoder.value = s.valueDecoder(input, blockSize)
+	}
 }
 
 // fireBefore runs the callback and the timers that must precede a record. It reports whether they all finished.
@@ -107,104 +150,74 @@ func (s *source) tooFarAhead(timestamp int64) error {
 	return s.refuse(&failure{site: s.ahead, err: err})
 }
 
-// recordInfo describes a source's most recently decoded record.
-type recordInfo struct {
-	eventTime   int64 // for Advance; plan.NoTime if the record must not advance partition time
-	combined    int64 // for a partial aggregate, the number of records in it; otherwise 0
-	provisional bool
-}
-
-// sourceDecoder returns a function that decodes a record into r and info.
-//
-//go:noinline
-func sourceDecoder[K, V any](
-	s *source, decode func(*plan.Record, *Record[K, V]) error, r *Record[K, V], info *recordInfo,
-) func(*plan.Record) error {
-	null := NullCheck[V]()
-	movesTime, _ := s.movesTime.(func(V) bool)
-	return func(record *plan.Record) error {
-		record, info.combined = s.forSerdes(record)
-		if err := decode(record, r); err != nil {
-			return err
-		}
-		info.eventTime = r.Time.UnixMilli()
-		info.provisional = len(record.Headers) > 0 && plan.IsProvisional(record.Headers)
-		switch {
-		case s.internal:
-			r.Headers = plan.WithoutStamp(r.Headers)
-		case info.provisional:
-			info.eventTime = plan.NoTime
-		case movesTime != nil:
-			if record.Value == nil || null.IsNull(r.Value) || !movesTime(r.Value) {
-				info.eventTime = plan.NoTime
-			}
-		}
-		return nil
+// read decodes a record into s.decodedRecord.
+func (s *source) read(record *plan.Record) error {
+	record, s.combined = s.forSerdes(record)
+	if err := s.decoder.decode(record, s.record); err != nil {
+		return err
 	}
+	s.advanceTo = s.envelope.Time.UnixMilli()
+	s.provisional = len(record.Headers) > 0 && plan.IsProvisional(record.Headers)
+	switch {
+	case s.internal:
+		s.envelope.Headers = plan.WithoutStamp(s.envelope.Headers)
+	case s.provisional:
+		s.advanceTo = plan.NoTime
+	case s.movesTime != nil:
+		if t := s.decoder.input.Records; !t.hasValue(s.record) || !s.movesTime(t.value.in(s.record)) {
+			s.advanceTo = plan.NoTime
+		}
+	}
+	return nil
 }
 
-// typedSource pairs a source with its most recently decoded record.
-type typedSource[K, V any] struct {
-	source *source
-	record Record[K, V]
-	info   recordInfo
-	// allowed is the latest allowed event time when the current batch began.
-	allowed int64
-	// read decodes into record and info. send passes record to next, and merge passes it to an aggregation.
-	read  func(*plan.Record) error
-	next  *Outlet[K, V]
-	send  func() error
-	merge func(to any) error
+// eventTime implements [Instance.EventTime] for this source.
+func (s *source) eventTime(record *plan.Record) (int64, bool) {
+	s.peeked = nil
+	if err := decodeRecord(s.index, record.Offset, s, record); err != nil || s.envelope.Time.UnixMilli() > s.latest() {
+		if errors.Is(err, plan.ErrTemporary) {
+			s.postponed = err
+		}
+		return plan.NoTime, s.postponed == nil // Process will hit the same error and apply the policy
+	}
+	s.peeked = record
+	return s.advanceTo, true
 }
 
-//go:noinline
-func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) error, next *Outlet[K, V]) sourceFuncs {
+// process implements [Instance.Process] for this source.
+func (s *source) process(records []plan.Record) (int, error) {
 	i := s.I
-	t := &typedSource[K, V]{source: s, next: next}
-	r := &t.record
-	t.read = sourceDecoder(s, decode, r, &t.info)
-	t.send = func() error { return next.Send(r) }
-	t.merge = func(to any) error {
-		next.sent += uint64(t.info.combined)
-		return to.(Sink[K, V])(r)
-	}
-	peek := func(record *plan.Record) (int64, bool) {
-		s.decoded = nil
-		if err := decodeRecord(s.index, record.Offset, t.read, record); err != nil || r.Time.UnixMilli() > s.latest() {
-			if errors.Is(err, plan.ErrTemporary) {
-				s.postponed = err
-			}
-			return plan.NoTime, s.postponed == nil // Process will hit the same error and apply the policy
+	i.source = s.index
+	s.allowed = s.latest()
+	for j := range records {
+		i.record = &records[j]
+		if done, err := processRecord(s.index, records[j].Offset, s); !done {
+			return j, err
 		}
-		s.decoded = record
-		return t.info.eventTime, true
-	}
-	process := func(records []plan.Record) (int, error) {
-		i.source = s.index
-		t.allowed = s.latest()
-		for j := range records {
-			i.record = &records[j]
-			if done, err := processRecord(s.index, records[j].Offset, t); !done {
-				return j, err
-			}
-			if j == len(records)-1 || i.Ctx.Interrupted() {
-				// Release the record, because its headers would keep a whole batch in memory.
-				i.record = nil
-				*r = Record[K, V]{}
-				return j + 1, nil
-			}
+		if j == len(records)-1 || i.Ctx.Interrupted() {
+			// Release the record, because its headers would keep a whole batch in memory.
+			i.record = nil
+			s.decoder.clear(s.record)
+			return j + 1, nil
 		}
-		return 0, nil
 	}
-	return sourceFuncs{process, peek}
+	return 0, nil
 }
 
-// decodeRecord calls read, and turns a panic into an error. Its first two arguments are for [Instance.Locate].
+// send passes the decoded record downstream.
+func (s *source) send() error {
+	if s.sendEach != nil {
+		return s.sendEach()
+	}
+	return s.next.Send(s.record)
+}
+
+// decodeRecord calls s.read, and turns a panic into an error. Its first two arguments are for [Instance.Locate].
 //
 //go:noinline
-func decodeRecord(index int, offset int64, read func(*plan.Record) error, record *plan.Record) (err error) {
+func decodeRecord(index int, offset int64, s *source, record *plan.Record) (err error) {
 	defer RecoverTo(&err)
-	err = read(record)
+	err = s.read(record)
 	runtime.KeepAlive(index)
 	runtime.KeepAlive(offset)
 	return err
@@ -214,42 +227,41 @@ func decodeRecord(index int, offset int64, read func(*plan.Record) error, record
 // while earlier timers fired. The first two arguments are for [Instance.Locate].
 //
 //go:noinline
-func processRecord[K, V any](index int, offset int64, t *typedSource[K, V]) (done bool, err error) {
-	s := t.source
+func processRecord(index int, offset int64, s *source) (done bool, err error) {
 	i := s.I
-	r := &t.record
+	r := s.envelope
 	switch {
 	case s.postponed != nil:
 		err = s.postponed
-	case s.decoded == i.record:
+	case s.peeked == i.record:
 	case s.isolating:
-		err = decodeRecord(index, offset, t.read, i.record)
+		err = decodeRecord(index, offset, s, i.record)
 	default:
-		err = t.read(i.record)
+		err = s.read(i.record)
 	}
-	s.decoded = nil
+	s.peeked = nil
 	switch {
 	case err != nil:
 		err = s.undecodable(err)
-	case r.Time.UnixMilli() > t.allowed && r.Time.UnixMilli() > s.latest(): // reread the clock, since t.allowed may be outdated
+	case r.Time.UnixMilli() > s.allowed && r.Time.UnixMilli() > s.latest(): // reread the clock, since s.allowed may be outdated
 		err = s.tooFarAhead(r.Time.UnixMilli())
 	default:
 		if s.before != nil || i.Timers.next != Never {
-			if done, err := s.fireBefore(i.record, t.info.eventTime); !done {
+			if done, err := s.fireBefore(i.record, s.advanceTo); !done {
 				i.record = nil
 				return false, err
 			}
 		}
-		i.Stamp = i.Ctx.Advance(i.record, t.info.eventTime)
+		i.Stamp = i.Ctx.Advance(i.record, s.advanceTo)
 		i.steps = 0
-		if t.info.combined > 0 {
-			err = s.merge(t.info.combined, t.merge)
-		} else if t.info.provisional {
-			err = s.sendProvisional(t.send)
+		if s.combined > 0 {
+			err = s.merge()
+		} else if s.provisional {
+			err = s.sendProvisional()
 		} else if i.Tracer != nil {
-			err = s.sendTraced(&r.Headers, &r.Value, t.send)
+			err = s.sendTraced(&r.Headers, s.value, s.send)
 		} else {
-			err = t.next.Send(r)
+			err = s.send()
 		}
 		i.Stamp.InHeadStart = false // whatever the stores emit later doesn't come from this record
 	}
@@ -262,15 +274,17 @@ func processRecord[K, V any](index int, offset int64, t *typedSource[K, V]) (don
 // version can't merge.
 var errNoMerger = errors.New("no aggregation of this program can merge it: process it with the version of the program that has written it")
 
-// merge passes the current record, a partial aggregate, to its aggregation. send calls the aggregation with the
-// record's key and time.
-func (s *source) merge(records int64, send func(to any) error) error {
+// merge passes the current record, a partial aggregate, to its aggregation.
+func (s *source) merge() error {
 	i := s.I
 	n := s.I.Graph.Nodes[s.node]
 	if n.Aggregation == graph.None {
-		return s.undecodable(fmt.Errorf("the record is an aggregate of %d records, but %w", records, errNoMerger))
+		return s.undecodable(fmt.Errorf("the record is an aggregate of %d records, but %w", s.combined, errNoMerger))
 	}
-	i.Partial = Partial{i.Graph.Nodes[n.Aggregation].Name, records, i.record.Value}
+	i.Partial = Partial{i.Graph.Nodes[n.Aggregation].Name, s.combined, i.record.Value}
 	defer func() { i.Partial = Partial{} }()
-	return inOperator(n.Aggregation, func() error { return send(i.nodes.byID[n.Aggregation].sink(0)) })
+	aggregation := i.nodes.byID[n.Aggregation].sink(0)
+	aggregation.Records.mustDescribe(s.next.records.prototype)
+	s.next.sent += uint64(s.combined)
+	return toOperator(n.Aggregation, aggregation.Process, s.record)
 }

@@ -28,15 +28,18 @@ import (
 //
 // None of this affects results, except that an invalid value that is only counted doesn't stop the task.
 
-// valueDecoder returns a source's function for decoding values. hasEventTime indicates that the event time is
-// extracted from the value.
-//
-//go:noinline
-func valueDecoder[V any](s *source, values Serde[V], hasEventTime bool) func([]byte) (V, error) {
-	if !hasEventTime && !NullCheck[V]().Possible() && s.skipsValues(func(src []byte) (any, error) { return values.Decode(src) }) {
-		return func([]byte) (zero V, _ error) { return zero, nil }
+// valueDecoder returns the source's function for decoding values.
+func (s *source) valueDecoder(input *AnyInput, blockSize int) fieldDecoder {
+	t := input.Records
+	decodeSample := func(src []byte) (any, error) {
+		r := t.newRecord()
+		err := input.value.decode(t.value.in(r), src)
+		return t.value.copyOf(r), err
 	}
-	return decodeFunc(values, s.blockSize)
+	if s.decoder.eventTime == nil && !t.value.nullable && s.skipsValues(decodeSample) {
+		return func(AnyField, []byte) error { return nil } // the value stays zero
+	}
+	return input.value.taskDecoder(blockSize)
 }
 
 // skipsValues reports whether the source can skip decoding values. If so, it saves decode for the console's samples.
@@ -68,34 +71,33 @@ func onlyCounted(g *graph.Graph, node int) bool {
 }
 
 const (
-	// compareEvery is how often, in values, [ValueEncoder] compares the source bytes with a fresh encoding.
+	// compareEvery is how often, in values, [Inlet.ValueEncoder] compares the source bytes with a fresh encoding.
 	compareEvery = 64
 	// largestCopy is the largest source value that is copied verbatim. It is far below any topic's size limit, so a large
 	// field that the program ignores can't make a record fail.
 	largestCopy = 8 << 10
 )
 
-// ValueEncoder returns a function that encodes a node's values for a store or an internal topic, reusing the source
-// bytes where possible. Only structs qualify, because user functions receive a copy of a struct, but could modify a
-// map or a pointer's target.
-//
-//go:noinline
-func ValueEncoder[V any](i *Instance, from int, values Serde[V]) func([]byte, V) ([]byte, error) {
-	t := reflect.TypeFor[V]()
-	format := values.Name()
+// ValueEncoder returns a function that encodes the inlet's values for a store or an internal topic, reusing the source
+// bytes where possible. from is the node that sends the values. Only structs qualify, because user functions receive a
+// copy of a struct, but could modify a map or a pointer's target.
+func (in *Inlet) ValueEncoder(from int) func(dst []byte, value AnyField) ([]byte, error) {
+	i := in.I
+	t := in.records.value.goType
+	format := in.value.format.Name()
 	if t.Kind() != reflect.Struct || !strings.HasPrefix(format, "json(") || !hasSourceValues(i, from, format) || decodesItself(t, map[reflect.Type]bool{}) {
-		return values.Append
+		return in.value.append
 	}
 	copies := 0 // how many more values to copy before comparing again
-	return func(dst []byte, v V) ([]byte, error) {
+	return func(dst []byte, v AnyField) ([]byte, error) {
 		if i.Redrive != nil || len(i.record.Value) > largestCopy { // in a redrive, i.record may not hold this value
-			return values.Append(dst, v)
+			return in.value.append(dst, v)
 		}
 		if copies > 0 {
 			copies--
 			return append(dst, i.record.Value...), nil
 		}
-		extended, err := values.Append(dst, v)
+		extended, err := in.value.append(dst, v)
 		if err == nil && len(i.record.Value) <= len(extended)-len(dst) {
 			copies = compareEvery - 1
 		}
@@ -136,7 +138,7 @@ func hasSourceValues(i *Instance, node int, format string) bool {
 	n := i.Graph.Nodes[node]
 	if n.Role == prop.Source || n.Role == prop.Repartition {
 		topic := i.code[n.Origin].Topic
-		return topic.ValueFormat == format && !topic.unpacks
+		return topic.ValueFormat == format && !topic.input.Unpacks()
 	}
 	return n.KeepsValues && !slices.ContainsFunc(n.Inputs, func(input int) bool { return !hasSourceValues(i, input, format) })
 }

@@ -21,19 +21,12 @@ type Topic struct {
 	innerKey, innerValue string
 	// Ahead limits how far the event time may be ahead of the clock, or is nil.
 	Ahead *Ahead
-	// MovesTime, if not nil, is a func(V) bool that reports whether a value may advance partition time.
-	MovesTime any
-	// timeInValue is set if the event time is extracted from the value, rather than taken from the record's timestamp.
-	timeInValue bool
-	// unpacks is set if the topic is read with a [plan.Unpacker].
-	unpacks bool
-	// NewCodec returns the codec that decodes the records of a topic outside of a task.
-	NewCodec func(registry *serde.Registry, topic string) *plan.Codec
+	// EventTime extracts the event time from a value. If it is nil, the record's timestamp is used.
+	EventTime func(value AnyField) time.Time
+	// MovesTime, if not nil, reports whether a value may advance partition time.
+	MovesTime func(value AnyField) bool
 
-	policy Policy
-	// read creates a task's source for this topic, and write creates its sink.
-	read  func(*source, *graph.Node) sourceFuncs
-	write Compile
+	input *AnyInput
 }
 
 // Ahead is a limit for event times that are ahead of the clock.
@@ -42,49 +35,41 @@ type Ahead struct {
 	Policy Policy
 }
 
-// NewTopic returns the code that reads and writes a topic. eventTime extracts the event time from a value. If it is
-// nil, the record's timestamp is used.
-//
-//go:noinline
-func NewTopic[K, V any](spec Input[K, V], eventTime func(V) time.Time) *Topic {
-	t := NewWrittenTopic(spec)
-	unpacker, unpacks := spec.Value.(plan.Unpacker[V])
-	if unpacks {
-		t.unpacks = true
-		t.innerValue = unpacker.Unpacked().Name()
-		t.NewCodec = codecs[K, V](spec.Key, firstValue[V]{spec.Value, unpacker})
-	}
-	t.NewCodec = sourceCodecs(t, t.NewCodec, eventTime)
-	t.timeInValue = eventTime != nil
-	t.read = func(s *source, n *graph.Node) sourceFuncs {
-		eventTime := eventTime
-		if s.internal { // in a repartition topic, the timestamp is already the event time
-			eventTime = nil
-		}
-		keys := serde.Bind(spec.Key, placeOf(s.I, n, true))
-		values := serde.Bind(spec.Value, placeOf(s.I, n, false))
-		s.ids = plan.SchemaIDsOf(keys, values)
-		if unpacks && !s.internal {
-			return readUnpacked(s, n, keys, unpacker, eventTime)
-		}
-		decode := recordDecoder(decodeFunc(keys, s.blockSize), valueDecoder(s, values, eventTime != nil), eventTime)
-		return readTopic(s, decode, Next[K, V](s.I, n))
-	}
+// NewTopic returns the code that reads and writes a topic.
+func NewTopic(input *AnyInput) *Topic {
+	t := &Topic{input: input, Value: input.value.format}
+	key, value := input.InternalSerdes()
+	t.KeyFormat, t.innerKey = t.namesOf(input.key.format, key)
+	t.ValueFormat, t.innerValue = t.namesOf(input.value.format, value)
 	return t
 }
 
-// NewWrittenTopic returns the code for a topic that is only written. It instantiates less generic code than
-// [NewTopic].
-//
-//go:noinline
-func NewWrittenTopic[K, V any](spec Input[K, V]) *Topic {
-	t := &Topic{policy: spec.Policy, Value: spec.Value, NewCodec: codecs(spec.Key, spec.Value), write: func(i *Instance, n *graph.Node) any {
-		bound := Input[K, V]{spec.Policy, serde.Bind(spec.Key, placeOf(i, n, true)), serde.Bind(spec.Value, placeOf(i, n, false))}
-		return writeTopic(NewInlet(i, n, bound), i.sinks[n.ID], newStamper(i, n))
-	}}
-	t.KeyFormat, t.innerKey = t.namesOf(spec.Key, serde.Bind(spec.Key, serde.Place{}))
-	t.ValueFormat, t.innerValue = t.namesOf(spec.Value, serde.Bind(spec.Value, serde.Place{}))
-	return t
+// InternalSerdes returns the serdes with which stores and internal topics hold the records from an input topic.
+func (spec *AnyInput) InternalSerdes() (key, value Format) {
+	key = spec.key.bind(serde.Place{}).format
+	if spec.Unpacks() {
+		return key, spec.value.unpacked
+	}
+	return key, spec.value.bind(serde.Place{}).format
+}
+
+// Unpacks reports whether the value serde is a [plan.Unpacker].
+func (spec *AnyInput) Unpacks() bool { return spec.value.unpack != nil }
+
+// bind returns a copy of the input whose serdes are bound to the given places. See [serde.Bind].
+func (spec *AnyInput) bind(key, value serde.Place) *AnyInput {
+	return &AnyInput{spec.Policy, spec.Records, spec.key.bind(key), spec.value.bind(value)}
+}
+
+// boundTo returns the input with its serdes bound to n's topic.
+func (t *Topic) boundTo(i *Instance, n *graph.Node) *AnyInput {
+	return t.input.bind(placeOf(i, n, true), placeOf(i, n, false))
+}
+
+// write creates a task's sink for the topic.
+func (t *Topic) write(i *Instance, n *graph.Node) AnySink {
+	in := NewInlet(i, n, t.boundTo(i, n))
+	return AnySink{in.records, writeTopic(in, i.sinks[n.ID], newStamper(i, n))}
 }
 
 // namesOf returns the names of a serde and of its replacement in internal topics.
@@ -96,7 +81,7 @@ func (t *Topic) namesOf(own, inner Format) (string, string) {
 }
 
 // DeadLetter returns the dead-letter topic for records that can't be encoded or decoded, or "".
-func (t *Topic) DeadLetter() string { return t.policy.DeadLetter }
+func (t *Topic) DeadLetter() string { return t.input.Policy.DeadLetter }
 
 // Formats returns the serde names for n's topic. They depend on n because a source shares its Topic with the
 // repartition that follows it.

@@ -2,9 +2,9 @@ package run
 
 import (
 	"errors"
+	"reflect"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -13,74 +13,74 @@ import (
 // of them.
 const wholeRecord = -1
 
-// readUnpacked reads a topic whose records can each hold several values (see [plan.Unpacker]). The task still sees a
-// single record, so no commit can fall between its values. All values share the first value's event time.
-//
-//go:noinline
-func readUnpacked[K, V any](s *source, n *graph.Node, keys Serde[K], unpacker plan.Unpacker[V], eventTime func(V) time.Time) sourceFuncs {
-	var values []V // from the most recently decoded record
-	unpack := func(src []byte) (first V, err error) {
-		values, err = unpacker.Unpack(src)
-		if len(values) > 0 {
-			first = values[0]
-		}
-		return first, err
+// unpackValues makes the source read a topic whose records can each hold several values (see [plan.Unpacker]). The task
+// still sees a single record, so no commit can fall between its values. All values share the first value's event time.
+func (s *source) unpackValues(n *graph.Node, input *AnyInput) {
+	var values reflect.Value // the []V from the most recently decoded record
+	s.decoder.value = func(first AnyField, src []byte) (err error) {
+		values, err = unpack(input, first, src)
+		return err
 	}
 
 	// A record may unpack to no values. There is then nothing to pass to EventTime or MovesTime, so it must not advance
 	// time.
-	if movesTime, _ := s.movesTime.(func(V) bool); movesTime != nil || eventTime != nil {
-		s.movesTime = func(first V) bool { return len(values) > 0 && (movesTime == nil || movesTime(first)) }
+	eventTime := s.decoder.eventTime
+	movesTime := s.movesTime
+	if movesTime != nil || eventTime != nil {
+		s.movesTime = func(first AnyField) bool { return values.Len() > 0 && (movesTime == nil || movesTime(first)) }
 	}
-	var timeOfFirst func(V) time.Time
 	if eventTime != nil {
-		timeOfFirst = func(first V) time.Time {
-			if len(values) == 0 {
+		s.decoder.eventTime = func(first AnyField) time.Time {
+			if values.Len() == 0 {
 				return At(0)
 			}
 			return eventTime(first)
 		}
 	}
 
-	next := Next[K, V](s.I, n)
 	element := s.I.Element(n)
-	out := new(Record[K, V])
-	sendEach := func(r *Record[K, V]) error {
-		if s.I.record.Value == nil || len(values) == 1 {
+	out := input.Records.newRecord()
+	s.sendEach = func() error {
+		if s.I.record.Value == nil || values.Len() == 1 {
 			*element = wholeRecord
-			return next.Send(r)
+			return s.next.Send(s.record)
 		}
-		for j, value := range values {
+		for j := range values.Len() {
 			if s.I.Redrive.Skips(n.ID, j) {
 				continue
 			}
 			*element = j
-			*out = *r
-			out.Value = value
-			if err := next.Send(out); err != nil {
+			input.Records.copy(out, s.record)
+			input.Records.value.reflect(out).Set(values.Index(j))
+			if err := s.next.Send(out); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	return readTopic(s, recordDecoder(decodeFunc(keys, s.blockSize), unpack, timeOfFirst), &Outlet[K, V]{To: sendEach})
 }
 
-// firstValue decodes the value that gives a record its event time.
-type firstValue[V any] struct {
-	Serde[V]
-	unpacker plan.Unpacker[V]
+// unpack returns a record's values as a []V. It also copies the first value to first, or zeroes first if there is none.
+func unpack(input *AnyInput, first AnyField, src []byte) (reflect.Value, error) {
+	unpacked, err := input.value.unpack(src)
+	values := reflect.ValueOf(unpacked)
+	if values.Len() == 0 {
+		input.value.clear(first)
+	} else {
+		input.Records.value.at(first).Set(values.Index(0))
+	}
+	return values, err
 }
 
 var errNoValue = errors.New("the reader leaves the record out")
 
-func (s firstValue[V]) Decode(src []byte) (first V, err error) {
-	values, err := s.unpacker.Unpack(src)
-	if err != nil {
-		return first, err
+// firstValue returns a function that decodes the value that gives a record its event time.
+func firstValue(input *AnyInput) fieldDecoder {
+	return func(first AnyField, src []byte) error {
+		values, err := unpack(input, first, src)
+		if err == nil && values.Len() == 0 {
+			return errNoValue
+		}
+		return err
 	}
-	if len(values) == 0 {
-		return first, errNoValue
-	}
-	return values[0], nil
 }

@@ -90,10 +90,10 @@ func FirstWindow(timestamp, size, advance int64) int64 {
 }
 
 // Keyed aggregates by key.
-func Keyed[R, K, V, A any](spec Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) any {
+func Keyed[R, K, V, A any](spec *Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) any {
 	spec = ForTask(spec, i, n)
 	t := stores.NewKeyedTable(i, n, spec.Key, spec.Aggregate, stores.NewEmitter(run.Next[R, A](i, n), spec.ResultKey))
-	in := run.NewInlet(i, n, spec.Input)
+	in := run.NewInlet(i, n, run.Erase(spec.Input))
 	return run.Sink[K, V](func(r *run.Record[K, V]) error {
 		e, err := t.Entry(r.Key)
 		if err != nil {
@@ -113,11 +113,12 @@ func Keyed[R, K, V, A any](spec Aggregation[R, K, V, A], i *run.Instance, n *gra
 	})
 }
 
-// ForTask returns a copy of spec with its functions bound to a task. The returned Step also merges partial aggregates.
+// ForTask returns a copy of an aggregation with its functions bound to a task. The returned Step also merges partial aggregates.
 //
 // While the task is reprocessing records to find the one that failed (see plan.Context.Isolating), the Step is
 // stricter: it fails if its result can't be stored, and a failure leaves the aggregate unchanged.
-func ForTask[R, K, V, A any](spec Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) Aggregation[R, K, V, A] {
+func ForTask[R, K, V, A any](shared *Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) *Aggregation[R, K, V, A] {
+	spec := new(*shared)
 	if spec.StepIn != nil {
 		spec.Step = spec.StepIn(i)
 	}
@@ -162,7 +163,7 @@ func MergeEncoded[K, V, A any](values run.Serde[A], merge Merger[K, V, A]) func(
 		if err = cmp.Or(xErr, yErr); err != nil {
 			return nil, err
 		}
-		if x, err = merge(x, y, nil); err != nil || null.IsNull(x) {
+		if x, err = merge(x, y, nil); err != nil || run.IsNull(null, x) {
 			return nil, err
 		}
 		return values.Append([]byte{}, x)

@@ -37,31 +37,31 @@ import (
 // We could have allowed only partial aggregates in the topic. But then the combiner would need its own handling of
 // late records, errors and dead letters, all of which would have to match the aggregation's.
 
-// Combine returns a constructor for an aggregation's combiner. The constructor takes the Sink[K, V] that writes the
+// Combine returns a constructor for an aggregation's combiner. The constructor takes the sink that writes the
 // repartition topic, and wraps it in a sink that combines records.
 //
 //go:noinline
-func Combine[K, V, A any](keys run.Serde[K], values run.Serde[A], step Step[K, V, A], stepIn func(*run.Instance) Step[K, V, A], w Windows) func(*run.Instance, *graph.Node, any) any {
-	return func(i *run.Instance, n *graph.Node, write any) any {
-		step := step
-		if stepIn != nil {
-			step = stepIn(i)
+func Combine[R, K, V, A any](spec *Aggregation[R, K, V, A]) func(*run.Instance, *graph.Node, run.AnySink) any {
+	return func(i *run.Instance, n *graph.Node, write run.AnySink) any {
+		step := spec.Step
+		if spec.StepIn != nil {
+			step = spec.StepIn(i)
 		}
-		single := write.(run.Sink[K, V])
+		single := run.TypedSink[K, V](write)
 		null := run.NullCheck[A]()
 		var aggregates []A // parallel to the combiner's entries
-		c := newCombiner(i, n, w, int(unsafe.Sizeof(*new(A))))
+		c := newCombiner(i, n, spec.Windows, int(unsafe.Sizeof(*new(A))))
 		c.encode = func(dst []byte, entry int) ([]byte, error) {
-			if null.IsNull(aggregates[entry]) {
+			if run.IsNull(null, aggregates[entry]) {
 				return nil, nil
 			}
-			dst, err := values.Append(dst, aggregates[entry])
+			dst, err := spec.Aggregate.Append(dst, aggregates[entry])
 			return run.NotNil(dst), err
 		}
 		c.forget = func(release bool) { aggregates = emptied(aggregates, release) }
 		return run.Sink[K, V](func(r *run.Record[K, V]) (err error) {
 			timestamp := r.Time.UnixMilli()
-			c.key, err = keys.Append(c.key[:0], r.Key)
+			c.key, err = spec.Key.Append(c.key[:0], r.Key)
 			if err != nil || !c.accepts(timestamp) {
 				return single(r)
 			}
@@ -69,7 +69,7 @@ func Combine[K, V, A any](keys run.Serde[K], values run.Serde[A], step Step[K, V
 			if entry == len(aggregates) {
 				aggregates = append(aggregates, *new(A))
 			}
-			next, err := step(aggregates[entry], found && !null.IsNull(aggregates[entry]), r)
+			next, err := step(aggregates[entry], found && !run.IsNull(null, aggregates[entry]), r)
 			if err != nil {
 				return single(r)
 			}

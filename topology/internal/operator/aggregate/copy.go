@@ -15,7 +15,7 @@ func Copier[A any](values run.Serde[A], mutable bool) func(A) (A, error) {
 	null := run.NullCheck[A]()
 	var buf []byte
 	return func(v A) (_ A, err error) {
-		if assignable || null.IsNull(v) {
+		if assignable || run.IsNull(null, v) {
 			return v, nil
 		}
 		if buf, err = values.Append(buf[:0], v); err == nil {

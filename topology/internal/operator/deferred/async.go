@@ -168,7 +168,7 @@ func (a *asyncCall[K, V, R]) Finish(err error) error {
 func (c *caller[K, V, R]) emit(r *run.Record[K, V], result R) error {
 	c.out = *run.WithValue(r, result)
 	if r.NullValue {
-		c.out.NullValue = !run.NullCheck[R]().Possible()
+		c.out.NullValue = !run.NullCheck[R]().Possible
 	}
 	former := c.In.I.Resume(r.Headers)
 	err := c.next.Send(&c.out)

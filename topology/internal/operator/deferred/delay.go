@@ -17,7 +17,7 @@ import (
 func Delay[K, V any](spec run.Input[K, V], wall bool, until func(*run.Record[K, V]) time.Time) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
 		next := run.Next[K, V](i, n)
-		in := run.NewInlet(i, n, spec)
+		in := run.NewInlet(i, n, run.Erase(spec))
 		decode := run.NewDecoder(spec.Key, spec.Value)
 		s := timers.NewSchedule(i, n, wall)
 		s.Start(n, 0)
@@ -44,7 +44,7 @@ func Delay[K, V any](spec run.Input[K, V], wall bool, until func(*run.Record[K, 
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
 			due, err := run.TimestampOf(until(r))
 			if err == nil {
-				row, err = backlog.AppendRow(row[:0], in, r, 0)
+				row, err = backlog.AppendRow(row[:0], in, &spec, r, 0)
 			}
 			if err == nil {
 				err = i.CheckRowSize(n.Store.Name, row)

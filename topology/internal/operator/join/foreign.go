@@ -88,10 +88,10 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) an
 	out := new(run.Record[FK, Subscription])
 	null := run.NullCheck[FK]()
 	rows := stores.NewKeyedTable(i, n, spec.Key, serde.Bytes, stores.Discard)
-	in := run.NewInlet(i, n, run.Input[K, A]{Policy: spec.Policy, Key: spec.Key, Value: spec.Value})
+	in := run.NewInlet(i, n, run.Erase(run.Input[K, A]{Policy: spec.Policy, Key: spec.Key, Value: spec.Value}))
 	send := func(foreignKey []byte, s Subscription, r *run.Record[K, A]) (err error) {
 		raw, _, has := stores.CutSized(foreignKey)
-		*out = run.Record[FK, Subscription]{Value: s, Time: r.Time, NullKey: !has && !null.Possible()}
+		*out = run.Record[FK, Subscription]{Value: s, Time: r.Time, NullKey: !has && !null.Possible}
 		if has {
 			out.Key, err = spec.Foreign.Decode(raw)
 			if err != nil {
@@ -134,7 +134,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) an
 
 // encode returns a row's encoded foreign key and value. foreignKey is nil if the row can't produce a result.
 func (spec *ForeignJoin[K, A, FK, B, R]) encode(a A, null run.Nulls[FK]) (foreignKey, value []byte, err error) {
-	if foreign := spec.ForeignKey(a); !null.IsNull(foreign) {
+	if foreign := spec.ForeignKey(a); !run.IsNull(null, foreign) {
 		if foreignKey, err = stores.AppendSized(nil, spec.Foreign, foreign); err != nil {
 			return nil, nil, run.Wrap("foreign key", err)
 		}
@@ -155,8 +155,8 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.N
 	out := new(run.Record[K, Response[R]])
 	store := i.Ctx.Store(n.Store.Name)
 	null := run.NullCheck[R]()
-	subscriptions := run.NewInlet(i, n, run.Input[FK, Subscription]{Policy: spec.Policy, Key: spec.Foreign, Value: SubscriptionSerde{spec.Value}})
-	changes := run.NewInlet(i, n, run.Input[FK, B]{Policy: spec.Policy, Key: spec.Foreign})
+	subscriptions := run.NewInlet(i, n, run.Erase(run.Input[FK, Subscription]{Policy: spec.Policy, Key: spec.Foreign, Value: SubscriptionSerde{spec.Value}}))
+	changes := run.NewInlet(i, n, run.Erase(run.Input[FK, B]{Policy: spec.Policy, Key: spec.Foreign}))
 	respond := func(foreignKey []byte, s Subscription, b tableValue[B], timestamp int64) error {
 		key, err := spec.Key.Decode(s.key)
 		response := Response[R]{foreignKey: foreignKey}
@@ -165,7 +165,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.N
 			var a A
 			if a, err = spec.Value.Decode(s.value); err == nil {
 				response.result = spec.F(a, b.value, b.found)
-				response.found = !null.IsNull(response.result)
+				response.found = !run.IsNull(null, response.result)
 			}
 		}
 		if err != nil {

@@ -106,7 +106,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Origins(i *run.Instance, n *graph.Node)
 	results := stores.NewUpdates[K, R](i, n)
 	table := i.Graph.Readers(n.ID)[0]
 	rows := stores.NewKeyedTable(i, n, spec.Key, serde.Bytes, stores.Discard)
-	in := run.NewInlet(i, n, run.Input[K, Response[R]]{Policy: spec.Policy, Key: spec.Key, Value: ResponseSerde[R]{spec.Result}})
+	in := run.NewInlet(i, n, run.Erase(run.Input[K, Response[R]]{Policy: spec.Policy, Key: spec.Key, Value: ResponseSerde[R]{spec.Result}}))
 	// apply updates a row's origins and returns the update for the table. A response without a foreign key means that the
 	// table doesn't change.
 	apply := func(o *origins, key K, r Response[R]) (_ Response[R], err error) {

@@ -93,13 +93,14 @@ type fullKey struct {
 
 // joinSide joins the records X of one stream with their partners Y.
 type joinSide[K, A, B, X, Y, R any] struct {
-	*run.Inlet[K, X]
+	in *run.Inlet
 	// second is set for the second stream.
 	second bool
 	// before and after bound a partner's timestamp relative to the record's, in milliseconds.
 	before, after int64
 	both          func(X, Y) R
-	encode        func([]byte, X) ([]byte, error)
+	encode        func([]byte, run.AnyField) ([]byte, error)
+	serde         run.Serde[X]
 	partnerSerde  run.Serde[Y]
 	// only computes the result for an unmatched record, and is nil if this side drops such records. partnersWait is set
 	// if the other side emits its unmatched records.
@@ -117,21 +118,24 @@ func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any 
 		buckets: buckets{bucket: spec.Bucket(), span: spec.span()}, next: run.Next[K, R](i, n), overflow: map[fullKey]int64{},
 		pendingDrops: map[int64]int{},
 		first: joinSide[K, A, B, A, B, R]{
-			Inlet: run.NewInlet(i, n, run.Input[K, A]{Policy: spec.Policy, Key: spec.Key, Value: spec.A}), before: spec.Before, after: spec.After,
-			encode: run.ValueEncoder(i, n.Inputs[0], spec.A), both: spec.Both, only: spec.OnlyA, partnersWait: spec.OnlyB != nil,
-			partnerSerde: spec.B,
-			mine:         func(rows *joinRows[A, B]) *[]joinRecord[A] { return &rows.a },
-			theirs:       func(rows *joinRows[A, B]) []joinRecord[B] { return rows.b },
+			in:     run.NewInlet(i, n, run.Erase(run.Input[K, A]{Policy: spec.Policy, Key: spec.Key, Value: spec.A})),
+			before: spec.Before, after: spec.After,
+			both: spec.Both, only: spec.OnlyA, partnersWait: spec.OnlyB != nil,
+			serde: spec.A, partnerSerde: spec.B,
+			mine:   func(rows *joinRows[A, B]) *[]joinRecord[A] { return &rows.a },
+			theirs: func(rows *joinRows[A, B]) []joinRecord[B] { return rows.b },
 		},
 		second: joinSide[K, A, B, B, A, R]{
-			Inlet: run.NewInlet(i, n, run.Input[K, B]{Policy: spec.Policy, Key: spec.Key, Value: spec.B}), second: true, before: spec.After, after: spec.Before,
-			encode: run.ValueEncoder(i, n.Inputs[1], spec.B),
-			both:   func(b B, a A) R { return spec.Both(a, b) }, only: spec.OnlyB, partnersWait: spec.OnlyA != nil,
-			partnerSerde: spec.A,
-			mine:         func(rows *joinRows[A, B]) *[]joinRecord[B] { return &rows.b },
-			theirs:       func(rows *joinRows[A, B]) []joinRecord[A] { return rows.a },
+			in:     run.NewInlet(i, n, run.Erase(run.Input[K, B]{Policy: spec.Policy, Key: spec.Key, Value: spec.B})),
+			second: true, before: spec.After, after: spec.Before,
+			both: func(b B, a A) R { return spec.Both(a, b) }, only: spec.OnlyB, partnersWait: spec.OnlyA != nil,
+			serde: spec.B, partnerSerde: spec.A,
+			mine:   func(rows *joinRows[A, B]) *[]joinRecord[B] { return &rows.b },
+			theirs: func(rows *joinRows[A, B]) []joinRecord[A] { return rows.a },
 		},
 	}
+	j.first.encode = j.first.in.ValueEncoder(n.Inputs[0])
+	j.second.encode = j.second.in.ValueEncoder(n.Inputs[1])
 	i.Register(j)
 	if spec.emitsUnmatched() {
 		i.Timers.Add(j, n, 0)
@@ -156,17 +160,17 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	// it.
 	pastDeadline := s.deadline(r.Time.UnixMilli(), j.spec.Grace) < j.cache.Clock.Time
 	switch {
-	case s.NoValue(r):
-		return s.Drop(plan.DropNullValue)
-	case s.NoKey(r) && s.only == nil:
-		return s.Drop(plan.DropNullKey)
-	case s.NoKey(r):
+	case s.in.NoValue(r):
+		return s.in.Drop(plan.DropNullValue)
+	case s.in.NoKey(r) && s.only == nil:
+		return s.in.Drop(plan.DropNullKey)
+	case s.in.NoKey(r):
 		*i.Unmatched(j.node)++
 		j.out = *run.WithValue(r, s.only(r.Value))
 		return j.next.Send(&j.out)
 	case late, pastDeadline:
 		if i.KeepsExpired() {
-			return s.Handle(run.Expired(r.Time.UnixMilli(), "its partners had expired"), r)
+			return s.in.Handle(run.Expired(r.Time.UnixMilli(), "its partners had expired"), r)
 		}
 		j.cache.Clock.DropLate(r.Time.UnixMilli(), closes)
 		return nil
@@ -176,12 +180,12 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	var err error
 	j.raw, err = j.spec.Key.Append(j.raw[:0], r.Key)
 	if err != nil {
-		return s.Handle(run.Wrap("key", err), r)
+		return s.in.Handle(run.Wrap("key", err), r)
 	}
 	j.spare.Key = r.Key
-	encoded, err := s.encode([]byte{}, r.Value)
+	encoded, err := s.encode([]byte{}, run.AnyField(&r.Value))
 	if err != nil {
-		return s.Handle(run.Wrap("value", err), r)
+		return s.in.Handle(run.Wrap("value", err), r)
 	}
 	// Mark the pairs as the join's results, so that downstream operators allow for the join's lag when they judge lateness.
 	// Other readers of this stream must still see the original stamp.
@@ -192,7 +196,7 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	joined, missed, err := joinPartners(j, s, r)
 	i.Stamp = stamp
 	if err == nil && missed && i.KeepsExpired() {
-		err = s.Handle(run.Expired(r.Time.UnixMilli(), "a partner had already been emitted as unmatched"), r)
+		err = s.in.Handle(run.Expired(r.Time.UnixMilli(), "a partner had already been emitted as unmatched"), r)
 	}
 	if err != nil {
 		return err
@@ -454,7 +458,7 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 			j.cache.I.Ctx.Dropped(j.node.Name, plan.DropPartial, nil)
 			continue
 		}
-		if err := r.decode(s.Value); err != nil {
+		if err := r.decode(s.serde); err != nil {
 			return j.cache.Broken(err)
 		}
 		j.cache.I.Stamp = j.cache.Clock.Closing(d.deadline+1, d.raw, d.timestamp, side)

@@ -28,10 +28,10 @@ type finder[K, V, T any] func(r *run.Record[K, V]) (value T, found, noKey bool, 
 // joinTable joins each record with the row that find looks up. If left is set, unmatched records are kept.
 //
 //go:noinline
-func joinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, bool) R, find func(*run.Instance, *graph.Node, *run.Inlet[K, V]) finder[K, V, T]) run.Compile {
+func joinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, bool) R, find func(*run.Instance, *graph.Node, *run.Inlet) finder[K, V, T]) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
 		next := run.Next[K, R](i, n)
-		in := run.NewInlet(i, n, spec)
+		in := run.NewInlet(i, n, run.Erase(spec))
 		out := new(run.Record[K, R])
 		find := find(i, n, in)
 		unmatched := i.Unmatched(n)
@@ -61,7 +61,7 @@ func joinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, boo
 //
 //go:noinline
 func JoinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, bool) R) run.Compile {
-	return joinTable(spec, left, f, func(i *run.Instance, n *graph.Node, in *run.Inlet[K, V]) finder[K, V, T] {
+	return joinTable(spec, left, f, func(i *run.Instance, n *graph.Node, in *run.Inlet) finder[K, V, T] {
 		var table stores.Lookup[K, T] // resolved on first use, because the table is compiled after this operator
 		countMiss := i.MissCounter(n)
 		return func(r *run.Record[K, V]) (value T, found, noKey bool, err error) {
@@ -84,7 +84,7 @@ func JoinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, boo
 //
 //go:noinline
 func JoinGlobal[K, V, G, T, R any](spec run.Input[K, V], topic string, keys run.Serde[G], values run.Serde[T], left bool, key func(V) G, f func(V, T, bool) R) run.Compile {
-	return joinTable(spec, left, f, func(i *run.Instance, _ *graph.Node, in *run.Inlet[K, V]) finder[K, V, T] {
+	return joinTable(spec, left, f, func(i *run.Instance, _ *graph.Node, in *run.Inlet) finder[K, V, T] {
 		rows := i.Ctx.Global(topic)
 		null := run.NullCheck[G]()
 		// A global table re-encodes its keys with the default serde (see plan.Recoder), so lookups must use that serde too.
@@ -93,7 +93,7 @@ func JoinGlobal[K, V, G, T, R any](spec run.Input[K, V], topic string, keys run.
 		var raw, stored []byte
 		return func(r *run.Record[K, V]) (value T, found, noKey bool, err error) {
 			k := key(r.Value)
-			if null.IsNull(k) {
+			if run.IsNull(null, k) {
 				return value, false, true, nil
 			}
 			if raw, err = keys.Append(raw[:0], k); err != nil {

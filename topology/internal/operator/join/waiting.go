@@ -22,14 +22,14 @@ type WaitingJoin[K, V, T, R any] struct {
 
 type waitingJoiner[K, V, T, R any] struct {
 	*backlog.Queues
-	in        *run.Inlet[K, V]
+	in        *run.Inlet
 	read      func(*backlog.Queued, *run.Record[K, V]) error
 	spec      *WaitingJoin[K, V, T, R]
 	ctx       plan.Context
 	node      *graph.Node
 	table     stores.Lookup[K, T]
 	next      *run.Outlet[K, R]
-	unmatched *run.Outlet[K, V]
+	unmatched run.Sink[K, V]
 	out       run.Record[K, R]
 	waiting   run.Record[K, V]
 	raw       []byte
@@ -39,15 +39,15 @@ type waitingJoiner[K, V, T, R any] struct {
 // Compile creates the operator.
 func (spec *WaitingJoin[K, V, T, R]) Compile(i *run.Instance, n *graph.Node) any {
 	j := &waitingJoiner[K, V, T, R]{
-		Queues: backlog.NewQueues(i, n), in: run.NewInlet(i, n, spec.Input), spec: spec, ctx: i.Ctx, node: n,
-		next: run.Next[K, R](i, n), unmatched: run.Side[K, V](i, spec.Unmatched), countMiss: i.MissCounter(n),
+		Queues: backlog.NewQueues(i, n), in: run.NewInlet(i, n, run.Erase(spec.Input)), spec: spec, ctx: i.Ctx, node: n,
+		next: run.Next[K, R](i, n), unmatched: run.Side[K, V](i, spec.Unmatched).Send, countMiss: i.MissCounter(n),
 	}
 	if len(i.Graph.Readers(spec.Unmatched)) == 0 {
-		j.unmatched = &run.Outlet[K, V]{To: func(r *run.Record[K, V]) error {
+		j.unmatched = func(r *run.Record[K, V]) error {
 			i.Ctx.Dropped(n.Name, plan.DropUnmatched,
 				fmt.Errorf("key %s found no row within %v: to keep such records, read the second stream of the join", run.KeyText(r.Key), spec.Wait))
 			return nil
-		}}
+		}
 	}
 	j.read = backlog.QueuedReader(j.Queues, spec.Input)
 	i.Register(j)
@@ -66,7 +66,7 @@ func (j *waitingJoiner[K, V, T, R]) release(key K) (waits bool, err error) {
 	if j.Empty() {
 		return false, nil
 	}
-	j.raw, err = j.in.Key.Append(j.raw[:0], key)
+	j.raw, err = j.spec.Key.Append(j.raw[:0], key)
 	if err != nil {
 		return false, nil // a key that can't be encoded was never queued
 	}
@@ -89,7 +89,7 @@ func (j *waitingJoiner[K, V, T, R]) process(r *run.Record[K, V]) error {
 	case j.in.NoValue(r):
 		return j.in.Drop(plan.DropNullValue)
 	case j.in.NoKey(r):
-		return j.unmatched.Send(r)
+		return j.unmatched(r)
 	}
 	waits, err := j.release(r.Key)
 	if err != nil {
@@ -101,7 +101,7 @@ func (j *waitingJoiner[K, V, T, R]) process(r *run.Record[K, V]) error {
 		}
 	}
 	j.in.I.Timers.Announce(j.deadline(j.in.I.Stamp.Time))
-	return j.in.Settle(backlog.Enqueue(j.Queues, j.in, r), r)
+	return j.in.Settle(backlog.Enqueue(j.Queues, j.in, &j.spec.Input, r), r)
 }
 
 // join emits the result of a record. done is false if the table has no row for it.
@@ -147,7 +147,7 @@ func (j *waitingJoiner[K, V, T, R]) emitQueue(w *backlog.Queued, giveUp bool) (w
 			done = true
 			err = j.countMiss(j.waiting.Time.UnixMilli())
 			if err == nil {
-				err = j.unmatched.Send(&j.waiting)
+				err = j.unmatched(&j.waiting)
 			}
 		}
 		i.Trace = former

@@ -14,12 +14,12 @@ import (
 
 // Context gives a processor access to its task. It is the implementation of topology.ProcessorContext.
 type Context struct {
-	i        *run.Instance
-	operator string
-	stores   []Store
-	tables   []any // parallel to stores
-	outputs  []any
-	outlets  []any // parallel to outputs
+	i           *run.Instance
+	operator    string
+	stores      []Store
+	tables      []any // parallel to stores
+	outputs     []any
+	outputNodes []int // parallel to outputs
 	// now and headers are the timestamp and headers for forwarded records.
 	now     time.Time
 	headers []plan.Header
@@ -102,10 +102,10 @@ type Punctuation[C any] struct {
 }
 
 // processing runs a processor in a task.
-type processing[C, K, V any] struct {
-	Processor[C, K, V]
+type processing[C any] struct {
+	Parts[C]
 	node    *graph.Node
-	in      *run.Inlet[K, V]
+	in      *run.Inlet
 	context *C
 	c       *Context
 	// due holds each punctuation's next run time, in milliseconds. nextStream is the earliest of these among the
@@ -118,20 +118,20 @@ type processing[C, K, V any] struct {
 
 // Compile creates the operator.
 func (spec *Processor[C, K, V]) Compile(i *run.Instance, n *graph.Node) any {
-	p := spec.start(i, n)
+	p := start(i, n, &spec.Parts, run.Erase(spec.Input))
 	return processorSink(p, p.in, spec.F)
 }
 
 // WithSecondInput creates a processor with a second input, whose records go to f.
 func WithSecondInput[C, K, A, B any](spec Processor[C, K, A], second run.Input[K, B], f func(*C, *run.Record[K, B]) error) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		p := spec.start(i, n)
-		return run.Ports{processorSink(p, p.in, spec.F), processorSink(p, run.NewInlet(i, n, second), f)}
+		p := start(i, n, &spec.Parts, run.Erase(spec.Input))
+		return run.Ports{processorSink(p, p.in, spec.F), processorSink(p, run.NewInlet(i, n, run.Erase(second)), f)}
 	}
 }
 
-func (spec *Processor[C, K, V]) start(i *run.Instance, n *graph.Node) *processing[C, K, V] {
-	p := &processing[C, K, V]{Processor: *spec, node: n, in: run.NewInlet(i, n, spec.Input), due: make([]int64, len(spec.Punctuations))}
+func start[C any](i *run.Instance, n *graph.Node, spec *Parts[C], input *run.AnyInput) *processing[C] {
+	p := &processing[C]{Parts: *spec, node: n, in: run.NewInlet(i, n, input), due: make([]int64, len(spec.Punctuations))}
 	p.context, p.c = spec.NewContext()
 	*p.c = Context{i: i, operator: n.Name, stores: spec.Stores, outputs: spec.Outputs, keepsKeys: spec.KeepsKeys}
 	for j, t := range spec.Punctuations {
@@ -149,7 +149,7 @@ func (spec *Processor[C, K, V]) start(i *run.Instance, n *graph.Node) *processin
 	for j, store := range spec.Stores {
 		table := store.open(i, i.Graph.Nodes[spec.StoreNodes[j]])
 		if t, ok := table.(*timerTable); ok {
-			t.attach(p.context, p.c, n, spec.Policy)
+			t.attach(p.context, p.c, n, input.Policy)
 			t.Start(n, int64(j))
 		}
 		if s, ok := store.(*EncodedStore); ok && s.Start != nil {
@@ -157,16 +157,14 @@ func (spec *Processor[C, K, V]) start(i *run.Instance, n *graph.Node) *processin
 		}
 		p.c.tables = append(p.c.tables, table)
 	}
-	for _, node := range *spec.OutputNodes {
-		p.c.outlets = append(p.c.outlets, i.OutletOf(node))
-	}
+	p.c.outputNodes = *spec.OutputNodes
 	return p
 }
 
 // processorSink returns the sink for one input of a processor.
-func processorSink[C, K, V, X any](p *processing[C, K, V], in *run.Inlet[K, X], f func(*C, *run.Record[K, X]) error) run.Sink[K, X] {
+func processorSink[C, K, V any](p *processing[C], in *run.Inlet, f func(*C, *run.Record[K, V]) error) run.Sink[K, V] {
 	key := new(K) // copied, because f could modify r.Key
-	return func(r *run.Record[K, X]) error {
+	return func(r *run.Record[K, V]) error {
 		*key = r.Key
 		p.c.key = key
 		p.c.now = r.Time
@@ -194,7 +192,7 @@ func (t Punctuation[C]) after(now int64) int64 {
 }
 
 // schedule recomputes when the next event-time punctuation is due.
-func (p *processing[C, K, V]) schedule() {
+func (p *processing[C]) schedule() {
 	p.nextStream = math.MaxInt64
 	for j, t := range p.Punctuations {
 		if !t.Wall {
@@ -205,7 +203,7 @@ func (p *processing[C, K, V]) schedule() {
 
 // runPunctuations runs the wall-time or event-time punctuations that are due. Event-time punctuations run only after
 // one of the processor's own records, so the task's other inputs can't trigger them.
-func (p *processing[C, K, V]) runPunctuations(wall bool) error {
+func (p *processing[C]) runPunctuations(wall bool) error {
 	for j, t := range p.Punctuations {
 		now := p.in.I.Stamp.Time
 		if wall {
@@ -238,9 +236,9 @@ func (p *processing[C, K, V]) runPunctuations(wall bool) error {
 	return nil
 }
 
-func (p *processing[C, K, V]) Open() error      { return nil }
-func (p *processing[C, K, V]) Punctuate() error { return p.runPunctuations(true) }
-func (p *processing[C, K, V]) Flush() error     { return nil }
+func (p *processing[C]) Open() error      { return nil }
+func (p *processing[C]) Punctuate() error { return p.runPunctuations(true) }
+func (p *processing[C]) Flush() error     { return nil }
 
 // IsCurrentKey reports whether key equals the key of the record or timer being processed.
 func IsCurrentKey[K any](c *Context, key K) bool {
@@ -263,7 +261,7 @@ func Send[K, V any](c *Context, output any, name string, r *run.Record[K, V]) er
 		return c.undeclared("output", name)
 	}
 	c.changed = true
-	if err := c.outlets[j].(*run.Outlet[K, V]).Send(r); err != nil {
+	if err := run.Side[K, V](c.i, c.outputNodes[j]).Send(r); err != nil {
 		return c.fail(err)
 	}
 	return nil

@@ -36,7 +36,7 @@ func (t *Timers[C, K, V]) open(i *run.Instance, n *graph.Node) any {
 	s := timers.NewSchedule(i, n, t.Wall)
 	byKey := timers.KeyedIndex{Index: s.Index}
 	return &timerTable{s, n.Store.Name, byKey, func(context any, c *Context, processor *graph.Node, policy run.Policy) {
-		var in *run.Inlet[K, V]
+		var in *run.Inlet
 		decode := run.NewDecoder(t.Key, t.Value)
 		call := func(r *run.Record[K, V]) (err error) {
 			if i.Ctx.Isolating() { // only then do downstream operators catch their own panics, so this one is ours
@@ -106,7 +106,7 @@ func (t *Timers[C, K, V]) Set(c *Context, key K, at time.Time, value V) error {
 	if err != nil {
 		return fmt.Errorf("timer %q: %w", t.Name, err)
 	}
-	row, err := backlog.AppendField(nil, t.Value, value, run.NullCheck[V]().IsNull(value))
+	row, err := backlog.AppendField(nil, t.Value, value, run.IsNull(run.NullCheck[V](), value))
 	if err == nil {
 		err = c.i.CheckRowSize(table.storeName, row)
 	}

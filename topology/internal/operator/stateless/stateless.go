@@ -13,27 +13,28 @@ import (
 // Filter passes on the records that f accepts.
 //
 //go:noinline
-func Filter[K, V any](spec run.Input[K, V], f func(*run.Record[K, V]) (bool, error)) run.Compile {
+func Filter(spec *run.AnyInput, f func(run.AnyRecord) (bool, error)) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		next := run.Next[K, V](i, n)
+		records := spec.Records
+		next := run.NextAny(i, n, records)
 		in := run.NewInlet(i, n, spec)
 		peeks := n.Calls == prop.ForEffects
 		if peeks && i.Graph.WithoutEffects {
-			return run.Sink[K, V](next.Send)
+			return run.AnySink{Records: records, Process: next.Send}
 		}
-		return run.Sink[K, V](func(r *run.Record[K, V]) error {
-			if r.NullValue || (peeks && i.Redrive.HasPassed(n.ID)) { // a redriven record has already been through this Peek
+		return run.AnySink{Records: records, Process: func(r run.AnyRecord) error {
+			if records.Envelope(r).NullValue || (peeks && i.Redrive.HasPassed(n.ID)) { // a redriven record has already been through this Peek
 				return next.Send(r)
 			}
 			keep, err := f(r)
 			if err != nil {
-				return in.Handle(err, r)
+				return in.HandleAny(err, r)
 			}
 			if !keep {
 				return nil
 			}
 			return next.Send(r)
-		})
+		}}
 	}
 }
 
@@ -43,7 +44,7 @@ func Filter[K, V any](spec run.Input[K, V], f func(*run.Record[K, V]) (bool, err
 func Map[K, V, K2, V2 any](spec run.Input[K, V], f func(*run.Record[K, V]) (K2, V2, error)) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
 		next := run.Next[K2, V2](i, n)
-		in := run.NewInlet(i, n, spec)
+		in := run.NewInlet(i, n, run.Erase(spec))
 		out := new(run.Record[K2, V2])
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
 			if r.NullValue {
@@ -67,7 +68,7 @@ func Map[K, V, K2, V2 any](spec run.Input[K, V], f func(*run.Record[K, V]) (K2, 
 func MapValues[K, V, V2 any](spec run.Input[K, V], f func(*run.Record[K, V]) (V2, error)) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
 		next := run.Next[K, V2](i, n)
-		in := run.NewInlet(i, n, spec)
+		in := run.NewInlet(i, n, run.Erase(spec))
 		out := new(run.Record[K, V2])
 		null := run.NullRecord[K, V2]()
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
@@ -99,7 +100,7 @@ func FlatMap[K, V, K2, V2 any, P ~struct {
 }](spec run.Input[K, V], f func(K, V) []P) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
 		next := run.Next[K2, V2](i, n)
-		in := run.NewInlet(i, n, spec)
+		in := run.NewInlet(i, n, run.Erase(spec))
 		out := new(run.Record[K2, V2])
 		at := i.Element(n)
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
@@ -132,7 +133,7 @@ func FlatMap[K, V, K2, V2 any, P ~struct {
 func FlatMapValues[K, V, V2 any](spec run.Input[K, V], f func(V) []V2) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
 		next := run.Next[K, V2](i, n)
-		in := run.NewInlet(i, n, spec)
+		in := run.NewInlet(i, n, run.Erase(spec))
 		out := new(run.Record[K, V2])
 		at := i.Element(n)
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
@@ -165,7 +166,7 @@ func FlatMapValues[K, V, V2 any](spec run.Input[K, V], f func(V) []V2) run.Compi
 //go:noinline
 func Split[K, V any](spec run.Input[K, V], predicates []func(V) bool) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		in := run.NewInlet(i, n, spec)
+		in := run.NewInlet(i, n, run.Erase(spec))
 		var branches []*run.Outlet[K, V]
 		for _, reader := range i.Graph.Readers(n.ID) {
 			branches = append(branches, run.Side[K, V](i, reader))
@@ -189,7 +190,7 @@ func Split[K, V any](spec run.Input[K, V], predicates []func(V) bool) run.Compil
 func GroupByKey[K, V any](spec run.Input[K, V]) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
 		next := run.Next[K, V](i, n)
-		in := run.NewUnguardedInlet(i, n, spec)
+		in := run.NewUnguardedInlet(i, n, run.Erase(spec))
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
 			switch {
 			case in.NoKey(r):
@@ -208,7 +209,7 @@ func GroupByKey[K, V any](spec run.Input[K, V]) run.Compile {
 func GroupBy[K, V, K2 any](spec run.Input[K, V], f func(V) K2) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
 		next := run.Next[K2, V](i, n)
-		in := run.NewInlet(i, n, spec)
+		in := run.NewInlet(i, n, run.Erase(spec))
 		out := new(run.Record[K2, V])
 		nullKey := run.NullCheck[K2]()
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
@@ -216,7 +217,7 @@ func GroupBy[K, V, K2 any](spec run.Input[K, V], f func(V) K2) run.Compile {
 				return in.Drop(plan.DropNullValue)
 			}
 			key := f(r.Value)
-			if nullKey.IsNull(key) {
+			if run.IsNull(nullKey, key) {
 				return in.Drop(plan.DropNullKey)
 			}
 			*out = run.Record[K2, V]{Key: key, Value: r.Value, Time: r.Time, Headers: r.Headers}
@@ -232,7 +233,7 @@ func GroupBy[K, V, K2 any](spec run.Input[K, V], f func(V) K2) run.Compile {
 func DropWindow[K, V any](spec run.Input[serde.WindowedKey[K], V]) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
 		next := run.Next[K, V](i, n)
-		in := run.NewUnguardedInlet(i, n, spec)
+		in := run.NewUnguardedInlet(i, n, run.Erase(spec))
 		out := new(run.Record[K, V])
 		return run.Sink[serde.WindowedKey[K], V](func(r *run.Record[serde.WindowedKey[K], V]) error {
 			if in.NoValue(r) {
@@ -251,7 +252,7 @@ func DropWindow[K, V any](spec run.Input[serde.WindowedKey[K], V]) run.Compile {
 func ByWindow[K, V, G, E any](spec run.Input[serde.WindowedKey[K], V], f func(K, V) (G, E)) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
 		next := run.Next[G, E](i, n)
-		in := run.NewInlet(i, n, spec)
+		in := run.NewInlet(i, n, run.Erase(spec))
 		out := new(run.Record[G, E])
 		return run.Sink[serde.WindowedKey[K], V](func(r *run.Record[serde.WindowedKey[K], V]) error {
 			if in.NoValue(r) {
@@ -272,7 +273,7 @@ func ByWindow[K, V, G, E any](spec run.Input[serde.WindowedKey[K], V], f func(K,
 func Into[K, V, U any](spec run.Input[K, V], newUpdate func(current **run.Record[K, V]) U) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
 		next := run.Next[K, U](i, n)
-		in := run.NewInlet(i, n, spec)
+		in := run.NewInlet(i, n, run.Erase(spec))
 		out := new(run.Record[K, U])
 		current := new(*run.Record[K, V])
 		run.StandIn(in, out, current)

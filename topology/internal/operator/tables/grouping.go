@@ -142,7 +142,7 @@ func (spec *Grouping[K, V, K2, V2]) Format() string {
 // because a row creates a group even if it belongs to that group only briefly.
 func (spec *Grouping[K, V, K2, V2]) Compile(i *run.Instance, n *graph.Node) any {
 	next := run.Next[K2, Change[V2]](i, n)
-	in := run.NewInlet(i, n, spec.Input)
+	in := run.NewInlet(i, n, run.Erase(spec.Input))
 	out := new(run.Record[K2, Change[V2]])
 	serde := contributionSerde[K2, V2]{spec.NewKey, spec.NewValue}
 	rows := stores.NewKeyedTable[K, *contribution[K2, V2]](i, n, spec.Key, serde, stores.Discard)
@@ -160,7 +160,7 @@ func (spec *Grouping[K, V, K2, V2]) Compile(i *run.Instance, n *graph.Node) any 
 		var now *contribution[K2, V2]
 		if !in.NoValue(r) {
 			key, value := spec.F(r.Key, r.Value)
-			if !nullKey.IsNull(key) && !nullValue.IsNull(value) {
+			if !run.IsNull(nullKey, key) && !run.IsNull(nullValue, value) {
 				now = &contribution[K2, V2]{key: key, value: value}
 				if err := serde.encode(now); err != nil {
 					return in.Handle(err, r)

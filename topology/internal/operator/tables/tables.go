@@ -14,7 +14,7 @@ func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 	t := stores.NewKeyedTable(i, n, spec.Key, spec.Value, stores.NewEmitter(run.Next[K, V](i, n), stores.SameKey[K]))
 	early := i.EarlyLookups(n)
 	early.Watch()
-	in := run.NewInlet(i, n, spec)
+	in := run.NewInlet(i, n, run.Erase(spec))
 	return run.Sink[K, V](func(r *run.Record[K, V]) error {
 		if in.NoKey(r) {
 			return in.Drop(plan.DropNullKey)
@@ -48,7 +48,7 @@ func Versioned[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) a
 	v := stores.NewVersionedTable(i, n, spec.Key, spec.Value, stores.NewEmitter(run.Next[K, V](i, n), stores.SameKey[K]))
 	early := i.EarlyLookups(n)
 	early.Watch()
-	in := run.NewInlet(i, n, spec)
+	in := run.NewInlet(i, n, run.Erase(spec))
 	return run.Sink[K, V](func(r *run.Record[K, V]) error {
 		if in.NoKey(r) {
 			return in.Drop(plan.DropNullKey)
@@ -83,7 +83,7 @@ type transformedTable[K, V, R any] struct {
 	f    func(K, V) (R, bool)
 }
 
-func (t transformedTable[K, V, R]) Lookup(key K, at int64) (result R, found bool, err error) {
+func (t *transformedTable[K, V, R]) Lookup(key K, at int64) (result R, found bool, err error) {
 	v, found, err := t.i.Tables[t.node].(stores.Lookup[K, V]).Lookup(key, at)
 	if err != nil || !found {
 		return result, false, err
@@ -103,16 +103,16 @@ func (t transformedTable[K, V, R]) Lookup(key K, at int64) (result R, found bool
 func Transform[K, V, R any](spec run.Input[K, V], f func(K, V) (R, bool), final bool) run.Compile {
 	nulls := run.NullCheck[R]()
 	return func(i *run.Instance, n *graph.Node) any {
-		i.Tables[n.ID] = transformedTable[K, V, R]{i, n.Tables[0], f}
+		i.Tables[n.ID] = &transformedTable[K, V, R]{i, n.Tables[0], f}
 		updates := stores.NewUpdates[K, R](i, n)
-		in := run.NewInlet(i, n, spec)
+		in := run.NewInlet(i, n, run.Erase(spec))
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
 			var result R
 			found := !in.NoValue(r)
 			if found {
 				result, found = f(r.Key, r.Value)
 			}
-			found = found && !nulls.IsNull(result)
+			found = found && !run.IsNull(nulls, result)
 			return updates.Emit(r.Key, r.Time.UnixMilli(), result, found, !final)
 		})
 	}

@@ -27,7 +27,7 @@ type distinct struct {
 func Distinct[K, V any](spec run.Input[K, V], within int64) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
 		next := run.Next[K, V](i, n)
-		in := run.NewInlet(i, n, spec)
+		in := run.NewInlet(i, n, run.Erase(spec))
 		clock, admit := newDistinct(i, n, within)
 		var raw []byte
 		return run.Sink[K, V](func(r *run.Record[K, V]) (err error) {
@@ -35,7 +35,7 @@ func Distinct[K, V any](spec run.Input[K, V], within int64) run.Compile {
 			if in.NoKey(r) || in.NoValue(r) {
 				return next.Send(r)
 			}
-			if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
+			if raw, err = spec.Key.Append(raw[:0], r.Key); err != nil {
 				return in.Handle(run.Wrap("key", err), r)
 			}
 			switch first, err := admit(raw); {

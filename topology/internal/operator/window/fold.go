@@ -80,10 +80,10 @@ func (f *fold) fail(err error) error {
 }
 
 // Windowed aggregates by key and window.
-func Windowed[R, K, V, A any](spec aggregate.Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) any {
+func Windowed[R, K, V, A any](spec *aggregate.Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) any {
 	spec = aggregate.ForTask(spec, i, n)
-	in := run.NewInlet(i, n, spec.Input)
-	late := run.LateSink[K, V](i, n)
+	in := run.NewInlet(i, n, run.Erase(spec.Input))
+	late := run.TypedSink[K, V](run.LateSink(in))
 	step := spec.Step
 	merge := spec.Merge
 	copyOf := aggregate.Copier(spec.Aggregate, spec.Mutable)
@@ -118,12 +118,12 @@ func Windowed[R, K, V, A any](spec aggregate.Aggregation[R, K, V, A], i *run.Ins
 				return false, err
 			}
 			to.(*stores.Cell[K, A]).Value = value
-			return !null.IsNull(value), nil
+			return !run.IsNull(null, value), nil
 		},
 		merge: func(to, earlier, later stores.AnyCell) (present bool, err error) {
 			target := to.(*stores.Cell[K, A])
 			target.Value, err = merge(earlier.(*stores.Cell[K, A]).Value, later.(*stores.Cell[K, A]).Value, r)
-			return !null.IsNull(target.Value), err
+			return !run.IsNull(null, target.Value), err
 		},
 		copy: func(to, from stores.AnyCell) (err error) {
 			to.(*stores.Cell[K, A]).Value, err = copyOf(from.(*stores.Cell[K, A]).Value)
@@ -133,7 +133,7 @@ func Windowed[R, K, V, A any](spec aggregate.Aggregation[R, K, V, A], i *run.Ins
 			target, source := to.(*stores.Cell[K, A]), from.(*stores.Cell[K, A])
 			target.Value = source.Value
 			source.Value = *new(A)
-			return !null.IsNull(target.Value)
+			return !run.IsNull(null, target.Value)
 		},
 		handle: func(err error) error { return in.Handle(err, r) },
 		dropLate: func(closed int64) error {
@@ -146,7 +146,7 @@ func Windowed[R, K, V, A any](spec aggregate.Aggregation[R, K, V, A], i *run.Ins
 	return run.Sink[K, V](func(current *run.Record[K, V]) (err error) {
 		r = current
 		clock.Arrived()
-		if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
+		if raw, err = spec.Key.Append(raw[:0], r.Key); err != nil {
 			return in.Handle(run.Wrap("key", err), r)
 		}
 		return process(raw, r.Time.UnixMilli())

@@ -91,17 +91,17 @@ type suppressor struct {
 //go:noinline
 func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		in := run.NewInlet(i, n, spec)
+		in := run.NewInlet(i, n, run.Erase(spec))
 		updates := stores.NewUpdates[K, V](i, n)
 		s := newSuppressor(i, n, rule)
 		s.decodeKey = func(raw []byte) (any, error) {
-			key, err := in.Key.Decode(raw)
+			key, err := spec.Key.Decode(raw)
 			return &key, err
 		}
 		s.send = func(h *heldUpdate) (err error) {
 			var value V
 			if !h.null {
-				if value, err = in.Value.Decode(h.encoded); err != nil {
+				if value, err = spec.Value.Decode(h.encoded); err != nil {
 					return s.broken(run.Wrap("a suppressed update", err))
 				}
 			}
@@ -112,7 +112,7 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 			if (s.Limit == 0 && s.count == 0) || i.PassesRows(n) {
 				return updates.Emit(r.Key, r.Time.UnixMilli(), r.Value, !in.NoValue(r), true)
 			}
-			if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
+			if raw, err = spec.Key.Append(raw[:0], r.Key); err != nil {
 				return in.Handle(run.Wrap("key", err), r)
 			}
 			h, err := s.find(raw)
@@ -125,7 +125,7 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 			}
 			var encoded []byte
 			if !null {
-				if encoded, err = in.Value.Append([]byte{}, r.Value); err != nil {
+				if encoded, err = spec.Value.Append([]byte{}, r.Value); err != nil {
 					return in.Handle(run.Wrap("value", err), r)
 				}
 			}

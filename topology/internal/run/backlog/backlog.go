@@ -15,7 +15,8 @@ import (
 // the queues fit in memory. A flush moves the records' contents to the store, so that their offsets can be committed.
 // Records that complete before the flush are never written.
 type Backlog[K, V any] struct {
-	In        *run.Inlet[K, V]
+	In        *run.Inlet
+	spec      run.Input[K, V]
 	storeName string
 	store     plan.Store
 	decode    func(*plan.Record, *run.Record[K, V]) error
@@ -58,7 +59,8 @@ type waitQueue struct{ First, last *Waiter }
 // New returns the backlog in the store of a node. The operator must call Open and Flush.
 func New[K, V any](i *run.Instance, n *graph.Node, spec run.Input[K, V]) *Backlog[K, V] {
 	return &Backlog[K, V]{
-		In: run.NewInlet(i, n, spec), storeName: n.Store.Name, store: i.Ctx.Store(n.Store.Name), decode: run.NewDecoder(spec.Key, spec.Value),
+		In: run.NewInlet(i, n, run.Erase(spec)), spec: spec,
+		storeName: n.Store.Name, store: i.Ctx.Store(n.Store.Name), decode: run.NewDecoder(spec.Key, spec.Value),
 		Queues: map[string]waitQueue{}, share: i.CacheShare(), watermark: plan.NoTime,
 	}
 }
@@ -67,7 +69,7 @@ func (b *Backlog[K, V]) broken(err error) error { return run.Broken(b.In.I, b.In
 
 // Add adds a record. It returns a [run.RecordError] if the store cannot keep it.
 func (b *Backlog[K, V]) Add(r *run.Record[K, V]) (w *Waiter, err error) {
-	b.buf, err = AppendRow(b.buf[:0], b.In, r, b.watermark)
+	b.buf, err = AppendRow(b.buf[:0], b.In, &b.spec, r, b.watermark)
 	if err != nil {
 		return nil, run.RecordError{Err: err}
 	}

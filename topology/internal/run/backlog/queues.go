@@ -43,8 +43,8 @@ func NewQueues(i *run.Instance, n *graph.Node) *Queues {
 }
 
 // Enqueue adds a record, which must have a key. It returns a [run.RecordError] if the store cannot keep it.
-func Enqueue[K, V any](q *Queues, in *run.Inlet[K, V], r *run.Record[K, V]) error {
-	row, err := AppendRow(nil, in, r, plan.NoTime)
+func Enqueue[K, V any](q *Queues, in *run.Inlet, spec *run.Input[K, V], r *run.Record[K, V]) error {
+	row, err := AppendRow(nil, in, spec, r, plan.NoTime)
 	if err != nil {
 		return run.RecordError{Err: err}
 	}

@@ -35,14 +35,14 @@ type Row struct {
 
 // AppendRow encodes a newly arrived record and appends it to row. If the record is the result of a call, it keeps the
 // wall time at which it started waiting for that call.
-func AppendRow[K, V any](row []byte, in *run.Inlet[K, V], r *run.Record[K, V], watermark int64) (_ []byte, err error) {
+func AppendRow[K, V any](row []byte, in *run.Inlet, spec *run.Input[K, V], r *run.Record[K, V], watermark int64) (_ []byte, err error) {
 	for _, n := range [...]int64{cmp.Or(in.I.CallingSince, in.I.Ctx.WallTime()), watermark, r.Time.UnixMilli()} {
 		row = binary.BigEndian.AppendUint64(row, uint64(n))
 	}
-	if row, err = AppendField(row, in.Key, r.Key, in.NoKey(r)); err != nil {
+	if row, err = AppendField(row, spec.Key, r.Key, in.NoKey(r)); err != nil {
 		return nil, run.Wrap("key", err)
 	}
-	if row, err = AppendField(row, in.Value, r.Value, in.NoValue(r)); err != nil {
+	if row, err = AppendField(row, spec.Value, r.Value, in.NoValue(r)); err != nil {
 		return nil, run.Wrap("value", err)
 	}
 	return appendHeaders(row, plan.WithRedrives(in.I.Traced(r.Headers), in.I.Redrive.Count()), in.I.Time.Branch(), r.Time.UnixMilli()), nil

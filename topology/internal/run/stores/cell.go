@@ -87,7 +87,7 @@ type Emitter func(c AnyCell, w run.Window, present bool, timestamp int64) error
 //go:noinline
 func NewEmitter[R, K, V any](next *run.Outlet[R, V], resultKey func(K, run.Window) R) Emitter {
 	out := new(run.Record[R, V])
-	flagNull := !run.NullCheck[V]().Possible()
+	flagNull := !run.NullCheck[V]().Possible
 	return func(from AnyCell, w run.Window, present bool, timestamp int64) error {
 		c := from.(*Cell[K, V])
 		*out = run.Record[R, V]{Key: resultKey(c.Key, w), Time: run.At(timestamp)}

@@ -25,7 +25,7 @@ import (
 //   - A program can read every version that may be stored. The plan lists the versions and their shapes, and
 //     deploy.Compare refuses a program that lacks one.
 //   - Programs that write different versions never own tasks at the same time, because their group protocols differ.
-//   - Bytes are copied from a topic to a store only if both serdes are plain JSON. See [run.ValueEncoder].
+//   - Bytes are copied from a topic to a store only if both serdes are plain JSON. See [run.Inlet.ValueEncoder].
 //   - A migration belongs to one operator, and isn't inherited downstream (see [Untagged]). Otherwise a conversion
 //     from dollars to cents would also apply to every downstream store with the same Go type.
 //
@@ -60,7 +60,7 @@ func NewMigration[Old, New any](version int, old run.Serde[Old], f func(Old) New
 		convert: func(value any) (_ any, err error) {
 			defer run.RecoverTo(&err) // queries also convert values, outside the task's panic handling
 			converted := f(value.(Old))
-			if null.IsNull(converted) {
+			if run.IsNull(null, converted) {
 				return nil, errNilMigration
 			}
 			return converted, nil

@@ -155,7 +155,7 @@ func NewValueCheck[V any](i *run.Instance, n *graph.Node, values run.Serde[V]) f
 	null := run.NullCheck[V]()
 	row := make([]byte, TimestampSize)
 	return func(v V) error {
-		if !isolating || null.IsNull(v) {
+		if !isolating || run.IsNull(null, v) {
 			return nil
 		}
 		encoded, err := values.Append(row[:TimestampSize], v)

@@ -61,7 +61,7 @@ func (t *KeyedTable[K, V]) Current(e *Entry) (value V, found bool) {
 // Set changes an entry.
 func (t *KeyedTable[K, V]) Set(e *Entry, value V, timestamp int64) {
 	e.Cell.(*Cell[K, V]).Value = value
-	t.Cache.Changed(e, !t.null.IsNull(value), timestamp)
+	t.Cache.Changed(e, !run.IsNull(t.null, value), timestamp)
 }
 
 // Lookup implements [Lookup]. It returns the current value, flushed or not.

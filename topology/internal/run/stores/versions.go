@@ -225,7 +225,7 @@ func (v *VersionedTable[K, V]) Put(key K, value V, null bool, at int64) (stored 
 		return false, nil
 	}
 	t := v.table
-	null = null || t.null.IsNull(value)
+	null = null || run.IsNull(t.null, value)
 	e, err := t.Entry(key)
 	if err != nil {
 		return false, err

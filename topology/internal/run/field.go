@@ -1,0 +1,84 @@
+package run
+
+import (
+	"reflect"
+	"unsafe"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// AnyField points to the key or the value in an [AnyRecord].
+type AnyField unsafe.Pointer
+
+// fieldDecoder decodes src into a key or a value.
+type fieldDecoder func(to AnyField, src []byte) error
+
+// anySerde is a Serde[T] without its type parameter. Its functions take the address of a T.
+type anySerde struct {
+	// format is the Serde[T]. It is nil if the serde is unknown, and then append and decode must not be called.
+	format Format
+	append func(dst []byte, from AnyField) ([]byte, error)
+	decode fieldDecoder
+	clear  func(AnyField)
+	// bind is [serde.Bind].
+	bind func(serde.Place) *anySerde
+	// sharingDecoder is nil unless the serde implements [sharesStrings].
+	sharingDecoder func(newString func([]byte) string) fieldDecoder
+	// unpack and unpacked are nil unless the serde is a [plan.Unpacker]. unpack returns a []T.
+	unpack   func(src []byte) (any, error)
+	unpacked Format
+}
+
+// sharesStrings is a serde that lets its caller allocate the strings within a value, as the JSON serdes do.
+type sharesStrings[T any] interface {
+	Decoder(newString func([]byte) string) func([]byte) (T, error)
+}
+
+//go:noinline
+func eraseSerde[T any](s Serde[T]) *anySerde {
+	erased := &anySerde{
+		format: s,
+		append: func(dst []byte, from AnyField) ([]byte, error) { return s.Append(dst, *(*T)(from)) },
+		decode: func(to AnyField, src []byte) (err error) {
+			*(*T)(to), err = s.Decode(src)
+			return err
+		},
+		clear: func(field AnyField) { *(*T)(field) = *new(T) },
+		bind:  func(at serde.Place) *anySerde { return eraseSerde(serde.Bind(s, at)) },
+	}
+	if sharing, ok := s.(sharesStrings[T]); ok {
+		erased.sharingDecoder = func(newString func([]byte) string) fieldDecoder {
+			decode := sharing.Decoder(newString)
+			return func(to AnyField, src []byte) (err error) {
+				*(*T)(to), err = decode(src)
+				return err
+			}
+		}
+	}
+	if unpacker, ok := s.(plan.Unpacker[T]); ok {
+		erased.unpack = func(src []byte) (any, error) { return unpacker.Unpack(src) }
+		erased.unpacked = unpacker.Unpacked()
+	}
+	return erased
+}
+
+// ValueFunc is a user's func(V) R without the type parameter V. The zero value stands for no function.
+type ValueFunc[R any] struct {
+	// Given is the user's function, for error messages. Takes is V.
+	Given any
+	Takes reflect.Type
+	// Call is nil if the user's function is nil.
+	Call func(value AnyField) R
+}
+
+// EraseFunc converts a function that takes a record's value.
+//
+//go:noinline
+func EraseFunc[V, R any](f func(V) R) ValueFunc[R] {
+	erased := ValueFunc[R]{Given: f, Takes: reflect.TypeFor[V]()}
+	if f != nil {
+		erased.Call = func(value AnyField) R { return f(*(*V)(value)) }
+	}
+	return erased
+}
