@@ -176,7 +176,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	// Components stop in reverse order. That keeps the process in the group while the workers make their final commit and
 	// the sinks write the results.
 	host := Host{
-		AppID: a.cfg.AppID, Bootstrap: a.cfg.Bootstrap, Dialer: a.cfg.client().LoggedIn(), Stores: p.disk, Topic: p.topics.ID,
+		AppID: a.cfg.AppID, Bootstrap: a.cfg.Bootstrap, Dialer: a.cfg.client().LoggedIn(), Stores: p.disk, Topic: p.topicIDs.ID,
 		ReplicationFactor: a.cfg.ReplicationFactor, Logger: a.monitor.Log,
 	}
 	for _, g := range a.cfg.Guests {
@@ -196,13 +196,13 @@ func (a *App) run(ctx context.Context) (err error) {
 		})
 	})()
 	defer func() {
-		if err == nil && p.topics.IsSettled() {
+		if err == nil && p.startup.IsSettled() {
 			a.writeIntent(ctx, p, plantopic.Stopped)
 		}
 	}()
 	defer start(p.whenSettled(func(ctx context.Context) { a.keepIntent(ctx, p) }))()
 	if a.follower == nil { // the mark guards against duplicate output, and a rebuild has no output
-		defer start(p.topics.MarkConsumed)()
+		defer start(p.consumed.Run)()
 	}
 	defer p.sinks.Start()()
 	stopWorkers := p.startWorkers()
@@ -213,15 +213,15 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer start(func(ctx context.Context) { a.countDeadLetters(ctx, p) })()
 	defer start(p.whenSettled(func(ctx context.Context) { a.watchRecords(ctx, p) }))()
 	defer start(p.whenSettled(func(ctx context.Context) {
-		p.topics.MeasureProgress(ctx, progress.Limits{Order: a.cfg.OrderDelay, Idle: a.cfg.IdleTimeout}, p.wakeWorkers)
+		p.meter.Run(ctx, progress.Limits{Order: a.cfg.OrderDelay, Idle: a.cfg.IdleTimeout}, p.wakeWorkers)
 	}))()
 	defer start(p.whenSettled(func(ctx context.Context) {
-		p.topics.Watch(ctx, a.watchInterval, a.cfg.InstanceID != "", p.member.Reassign)
+		p.watcher.Watch(ctx, a.watchInterval, a.cfg.InstanceID != "", p.member.Reassign)
 	}))()
 
 	drained := make(chan struct{})
 	defer start(p.whenSettled(func(ctx context.Context) {
-		if a.cfg.Drain && p.topics.AwaitDrained(ctx, p.restWorkers, a.applyPause) {
+		if a.cfg.Drain && p.drain.AwaitDrained(ctx, p.restWorkers, a.applyPause) {
 			close(drained)
 		}
 	}))()

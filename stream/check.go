@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 
+	"github.com/leatlog/leat/internal/lifecycle/startup"
 	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/query"
@@ -39,7 +40,8 @@ func (a *App) Check(ctx context.Context) (err error) {
 		return err
 	}
 	_, certsErr := certs.Open(certs.Files{KeyStore: a.cfg.Query.KeyStore, TrustStore: a.cfg.Query.TrustStore}, a.monitor.Log)
-	return errors.Join(a.checkTransactions(ctx, p.client), a.newTopics(p.client, nil).Check(ctx), a.prepareSchemas(ctx, true), a.openBackends(p), certsErr,
+	checker := startup.NewChecker(a.newStartupConfig(p.client))
+	return errors.Join(a.checkTransactions(ctx, p.client), checker.Check(ctx), a.prepareSchemas(ctx, true), a.openBackends(p), certsErr,
 		checkPort("Config.Query.Listen", a.cfg.Query.Listen, query.Off),
 		checkPort("Config.LivenessListen", a.cfg.LivenessListen, member.LivenessOff))
 }

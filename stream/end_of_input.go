@@ -47,7 +47,7 @@ func (a *App) endInput(ctx context.Context, p *process) error {
 	if err := a.awaitSources(ctx, p); err != nil {
 		return err
 	}
-	defer p.topics.EndInput()()
+	defer p.meter.EndInput()()
 	defer start(func(ctx context.Context) { a.reportOpenTransactions(ctx, p) })()
 	atRest := func() bool {
 		return a.State() == Running && !slices.ContainsFunc(p.runners, func(r *runner.Runner) bool { return !r.AtRest() })

@@ -4,8 +4,10 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/topics"
+	"github.com/leatlog/leat/internal/lifecycle/startup"
 	"github.com/leatlog/leat/stream/internal/included"
-	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/internal/topicwatch"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -31,7 +33,7 @@ var (
 	ErrNoApp = included.ErrNoApp
 	// ErrTopicDeleted means that one of the App's topics was deleted. The App resumes using the topic once it is
 	// recreated.
-	ErrTopicDeleted = topics.ErrTopicDeleted
+	ErrTopicDeleted = topicwatch.ErrTopicDeleted
 	// ErrPartitionsAdded means that partitions were added to a topic that determines how the App's state is partitioned.
 	// The App fails, because records would no longer reach the task that holds their key's state. Use admin.Rescale to
 	// move the state.
@@ -41,5 +43,5 @@ var (
 	// ErrOffsetsForgotten means that the cluster has expired the app's committed offsets. This happens if the app stays
 	// stopped for longer than offsets.retention.minutes, a week by default. The app refuses to start, because it would
 	// reprocess all its input. Use admin.Reset to choose where it resumes.
-	ErrOffsetsForgotten = topics.ErrOffsetsForgotten
+	ErrOffsetsForgotten = startup.ErrOffsetsForgotten
 )

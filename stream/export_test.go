@@ -42,4 +42,4 @@ func (a *App) Reopen(topic *client.Topic) {
 }
 
 // Purge deletes records that are no longer needed from internal topics.
-func (a *App) Purge(ctx context.Context) { a.process.Load().topics.Purge(ctx) }
+func (a *App) Purge(ctx context.Context) { a.process.Load().purger.Purge(ctx) }

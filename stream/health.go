@@ -146,7 +146,7 @@ func (a *App) addHealth(h *monitor.Health) {
 	if p == nil {
 		return
 	}
-	h.MissingTopics = p.topics.Missing()
+	h.MissingTopics = p.watcher.Missing()
 	h.Sources = p.sources.Health()
 	h.Sinks = p.sinks.Health()
 	h.Standbys, _ = p.standbys.Following()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/assign"
+	"github.com/leatlog/leat/internal/engine/keys"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/engine/task"
@@ -25,7 +26,6 @@ import (
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream/internal/budget"
 	"github.com/leatlog/leat/stream/internal/included"
-	"github.com/leatlog/leat/stream/internal/keys"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/poller"
 	"github.com/leatlog/leat/stream/internal/query"
@@ -34,7 +34,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/sources"
 	"github.com/leatlog/leat/stream/internal/spill"
 	"github.com/leatlog/leat/stream/internal/standby"
-	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/internal/unreadable"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -60,7 +60,7 @@ const (
 //	standby    replicates other processes' state
 //	runner     drives a worker, the core engine, on a goroutine
 //	global     keeps the global tables up to date
-//	topics     creates, checks and watches the topics
+//	topics     creates, checks and watches the topics, see topicParts
 //	poller     polls offsets to measure the app's progress
 //	monitor    collects state, health, metrics and errors
 //
@@ -74,11 +74,11 @@ const (
 // Config callbacks may safely call App methods. The only lock from the first two levels that those methods take is
 // App.pausing, which is never held while calling the monitor.
 type process struct {
+	topicParts
 	budget       budget.Budget
 	client       *client.Client
 	disk, memory state.Backend // identical if there is no state directory
 	poller       *poller.Poller
-	topics       *topics.Manager
 	runners      []*runner.Runner
 	standbys     *standby.Set
 	member       *member.Member
@@ -129,7 +129,7 @@ func (a *App) closeAfter(p *process, err error) error {
 }
 
 // connect connects to the cluster, compares the plan with the deployed one, and creates the components. Changes to
-// the cluster are left to [topics.Manager.Settle].
+// the cluster are left to [startup.Deployer.Settle].
 func (a *App) connect(ctx context.Context, p *process) (err error) {
 	p.budget = budget.Budget(a.cfg.MemoryBytes)
 	if a.follower == nil { // a rebuild borrows its app's budget, and the app opens no store until the rebuild has stopped
@@ -144,10 +144,10 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	p.atEnd(p.client.Close)
 	p.poller = poller.New(p.client, a.cfg.AppID, a.cfg.tuning.Now)
 	p.atEnd(p.poller.Close)
-	p.topics = a.newTopics(p.client, p.poller)
-	p.atEnd(p.topics.Close)
+	p.topicParts = a.newTopicParts(p.client, p.poller)
+	p.atEnd(p.positions.Close)
 	p.poller.Complete = func(s *progress.Snapshot) *progress.Snapshot {
-		return s.Backfilling(a.plan, a.cfg.AppID, p.topics.Deployment())
+		return s.Backfilling(a.plan, a.cfg.AppID, p.startup.Deployment())
 	}
 	if err := p.client.Reach(ctx); err != nil {
 		return err
@@ -158,7 +158,7 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	if err := a.prepareSchemas(ctx, true); err != nil {
 		return err
 	}
-	if err := p.topics.Prepare(ctx); err != nil {
+	if err := p.deployer.Prepare(ctx); err != nil {
 		return err
 	}
 	if err := a.openBackends(p); err != nil {
@@ -176,12 +176,12 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 func (a *App) openSources(ctx context.Context, p *process) (err error) {
 	cfg := &a.cfg
 	p.sources, err = sources.Open(ctx, sources.Config{
-		App: cfg.AppID, Feeds: a.plan.Feeds, Client: p.client, Topics: p.topics, Poller: p.poller, Monitor: a.monitor,
+		App: cfg.AppID, Feeds: a.plan.Feeds, Client: p.client, Topics: p.topics, Hurry: p.meter.Hurry, Poller: p.poller, Monitor: a.monitor,
 		BufferBytes: p.budget.Produce(cfg.Workers + len(a.plan.Feeds)),
 		Codec:       cfg.codec(), CommitInterval: cfg.CommitInterval, Now: cfg.tuning.Now, Stdin: cmp.Or[io.Reader](cfg.Stdin, os.Stdin),
 	})
 	p.closers = append(p.closers, p.sources.Close)
-	p.topics.Fed = p.sources.Fed
+	p.meter.Fed = p.sources.Fed
 	return err
 }
 
@@ -193,14 +193,6 @@ func (a *App) clusterWentBack(p client.Partition, seen, end int64) {
 			"%s had records up to offset %d, and now ends at %d", p, seen, end),
 		Do:  "start the process again; it will resume from the cluster's current data, or report what is missing",
 		Err: &report.LostRecordsError{Topic: p.Topic, Partition: p.Partition, From: seen, To: end},
-	})
-}
-
-func (a *App) newTopics(c *client.Client, snapshots *poller.Poller) *topics.Manager {
-	return topics.New(topics.Config{
-		App: a.cfg.AppID, Plan: a.plan, Client: c, Poller: snapshots, Monitor: a.monitor, Follower: a.follower,
-		Now: a.cfg.tuning.Now, ReplicationFactor: a.cfg.ReplicationFactor, Drain: a.cfg.Drain,
-		StateDir: a.cfg.StateDir, AcceptLostRecords: a.cfg.AcceptLostRecords, CommitInterval: a.cfg.CommitInterval,
 	})
 }
 
@@ -245,7 +237,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	// Never read records from aborted transactions.
 	committed := client.FetcherConfig{TotalBytes: p.budget.FetchCopies(), ReadCommitted: true}
 	engine := a.workerConfig(ctx, p)
-	damages, stopWatching := p.topics.WatchDamages()
+	damages, stopWatching := unreadable.Watch(unreadable.Config{App: cfg.AppID, Client: p.client, Monitor: m, Creator: p.creator, Now: cfg.tuning.Now})
 	p.atEnd(stopWatching)
 	globals, err := openGlobalTables(ctx, globalConfig{
 		Topics: a.plan.Globals, Declared: a.plan.Declared, Recoder: a.plan.Recoder, Backend: p.memory, Client: p.client,
@@ -277,7 +269,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	m.Seen = fetcher.Seen
 	p.sinks, err = sinks.Open(sinks.Config{
 		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m, Tasks: p.member.Tasks,
-		Tracer: plan.OpenTracer(cfg.Tracer), Snapshot: p.poller.Try, Drain: cfg.Drain,
+		TopicIDs: p.topicIDs, IsRenewed: p.startup.IsRenewed, Tracer: plan.OpenTracer(cfg.Tracer), Snapshot: p.poller.Try, Drain: cfg.Drain,
 		Codec: cfg.codec(), Now: cfg.tuning.Now, StopTimeout: cfg.tuning.StopTimeout, AcceptLostRecords: cfg.AcceptLostRecords, Damages: damages,
 	})
 	p.closers = append(p.closers, p.sinks.Close)
@@ -289,7 +281,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	p.queries, err = query.Start(query.Config{
 		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Topics: p.topics, Monitor: m, Port: cfg.queryPort(), Included: p.included,
 		SecuredCluster: cfg.TLS != nil || cfg.SASL != nil, Rebuild: a.rebuildQueries, Process: p.member.Process, Listener: cfg.tuning.QueryListener,
-		Health: func() monitor.Health { return monitor.Health(a.Health()) },
+		Startup: p.startup, Health: func() monitor.Health { return monitor.Health(a.Health()) },
 	})
 	if err != nil {
 		return err
@@ -299,6 +291,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 
 	shared := &runner.Config{
 		Worker: engine, Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m,
+		Startup: p.startup, Fingerprints: p.fingerprints,
 		Codec: cfg.codec(), StopTimeout: cfg.tuning.StopTimeout, TransactionalID: p.member.TransactionalID, Fenced: p.member.Fenced,
 		Keys: keys.Watches(a.plan, m.FoundPartitioner, m.FoundSplitKeys), ProduceBytes: p.budget.Produce(cfg.Workers), Damages: damages,
 	}
@@ -310,7 +303,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 		p.atEnd(r.Close)
 		p.runners = append(p.runners, r)
 	}
-	p.topics.Checked = func(found map[string]*client.Topic, recreated []*client.Topic) {
+	p.watcher.Checked = func(found map[string]*client.Topic, recreated []*client.Topic) {
 		globals.TopicsChecked(found)
 		for _, r := range p.runners {
 			r.TopicsChecked(found, recreated)
@@ -342,9 +335,9 @@ func (a *App) workerConfig(ctx context.Context, p *process) *worker.Config {
 	return &worker.Config{
 		App: cfg.AppID, Plan: p.topics.Plan(), ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
 		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval,
-		Now: cfg.tuning.Now, Pause: pause.For, Topics: p.topics, Observer: m, Failpoint: a.failpoint, Hurry: p.topics.Hurry, FromReset: p.topics.FromReset,
-		Announce: p.topics.Announce,
-		Drain:    cfg.Drain, Cut: cut, Deployment: p.topics.Deployment, Tracer: plan.OpenTracer(cfg.Tracer),
+		Now: cfg.tuning.Now, Pause: pause.For, Topics: workerTopics{&p.topicParts}, Observer: m, Failpoint: a.failpoint,
+		Hurry: p.meter.Hurry, FromReset: p.startup.FromReset, Announce: p.announce,
+		Drain: cfg.Drain, Cut: cut, Deployment: p.startup.Deployment, Tracer: plan.OpenTracer(cfg.Tracer),
 		Disk:             &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.tuning.DiskTimeout},
 		UncommittedBytes: p.budget.Uncommitted(cfg.Workers),
 		CacheBytes:       func() int { return p.budget.Cache(a.plan, m.Owned()) },
@@ -352,9 +345,9 @@ func (a *App) workerConfig(ctx context.Context, p *process) *worker.Config {
 		Spill:            func() task.Spill { return &spill.Files{Dir: cfg.StateDir, Count: m.Metrics.Spilled.Add} },
 		Alignment:        &worker.Alignment{Lead: alignmentLead},
 		Sparing:          task.DefaultSparing,
-		Holds:            p.topics.Holds,
-		EachInherited:    p.topics.EachInherited,
-		Provenance:       p.topics.Provenance,
+		Holds:            p.positions.Holds,
+		EachInherited:    p.lineages.EachInherited,
+		Provenance:       p.fingerprints.Provenance,
 		OverlapOffsets:   a.overlapsOffsets(ctx, p.client),
 		Backend: func(spec state.Spec) state.Backend {
 			if spec.InMemory {
@@ -369,6 +362,7 @@ func (a *App) memberConfig(p *process) member.Config {
 	cfg := &a.cfg
 	return member.Config{
 		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Topics: p.topics, Monitor: a.monitor, Disk: p.disk, FormerTimeout: a.formerTimeout,
+		TopicIDs: p.topicIDs, Watcher: p.watcher, Settle: p.deployer.Settle,
 		Goal:       assign.Goal{Standbys: cfg.StandbyReplicas, AcceptableLag: uint64(cfg.tuning.AcceptableLag), WarmUps: cfg.tuning.WarmUps},
 		InstanceID: cfg.InstanceID, StateDir: cfg.StateDir, LivenessListen: cfg.LivenessListen, Workers: cfg.Workers,
 		SessionTimeout: cfg.SessionTimeout, TransactionTimeout: cfg.TransactionTimeout, ExactlyOnce: cfg.Guarantee == ExactlyOnce,
@@ -380,7 +374,7 @@ func (a *App) memberConfig(p *process) member.Config {
 // whenSettled returns a function that waits for the app's topics to exist, and then calls run.
 func (p *process) whenSettled(run func(context.Context)) func(context.Context) {
 	return func(ctx context.Context) {
-		if p.topics.AwaitSettled(ctx) {
+		if p.startup.AwaitSettled(ctx) {
 			run(ctx)
 		}
 	}
@@ -419,6 +413,6 @@ func (p *process) wakeWorkers() {
 // tidy periodically purges old records from internal topics, until ctx is done.
 func (p *process) tidy(ctx context.Context) {
 	for pause.For(ctx, tidyInterval) {
-		p.topics.Purge(ctx)
+		p.purger.Purge(ctx)
 	}
 }

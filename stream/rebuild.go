@@ -16,11 +16,11 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/cut"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/rebuild"
+	"github.com/leatlog/leat/internal/lifecycle/startup"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/runner"
-	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -44,8 +44,8 @@ type rebuildRun struct {
 	log      zerolog.Logger
 	// earlier lists the IDs of rebuilds that existed before the cutover. They are all obsolete once it completes.
 	earlier []string
-	// topics belongs to the app that will adopt the stores. It checks whether the deploy can still go ahead.
-	topics *topics.Manager
+	// checker belongs to the app that will adopt the stores. It checks whether the deploy can still go ahead.
+	checker *startup.Checker
 	// caughtUp is done once the rebuild is close enough for this process to join the serving app's group. Joining must
 	// not happen earlier, because it makes the process report ready, and a rolling update then stops a serving process.
 	caughtUp    context.Context
@@ -56,7 +56,7 @@ type rebuildRun struct {
 
 // prepareRebuild sets p.rebuild if the deploy needs a rebuild.
 func (a *App) prepareRebuild(ctx context.Context, p *process) error {
-	pending, serving, err := p.topics.PendingRebuild()
+	pending, serving, err := p.deployer.Checker().PendingRebuild()
 	if err != nil || pending == nil {
 		return err
 	}
@@ -74,12 +74,12 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 		return err
 	}
 	app.follower = follower
-	r := &rebuildRun{app: app, follower: follower, stores: pending.Stores, earlier: append(earlier, pending.ID), topics: p.topics}
+	r := &rebuildRun{app: app, follower: follower, stores: pending.Stores, earlier: append(earlier, pending.ID), checker: p.deployer.Checker()}
 	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Stores).Logger()
 	r.caughtUp, r.setCaughtUp = context.WithCancel(context.Background())
 	r.handedOver = make(chan struct{})
 	p.rebuild = r
-	p.topics.AwaitRebuild = r.awaitComplete
+	p.deployer.AwaitRebuild = r.awaitComplete
 	return nil
 }
 
@@ -125,7 +125,7 @@ func (a *App) runRebuild(ctx context.Context, p *process) {
 			return
 		}
 	}
-	if !p.topics.AwaitSettled(ctx) {
+	if !p.startup.AwaitSettled(ctx) {
 		return
 	}
 	a.handOver(ctx, p)
@@ -142,7 +142,7 @@ func (a *App) runRebuild(ctx context.Context, p *process) {
 
 func (a *App) removeRebuilds(ctx context.Context, p *process) error {
 	var failed []error
-	ids := p.topics.AdoptedRebuilds()
+	ids := p.deployer.Checker().AdoptedRebuilds()
 	if p.rebuild != nil {
 		ids = append(ids, p.rebuild.earlier...)
 	}
@@ -158,7 +158,7 @@ func (a *App) removeRebuilds(ctx context.Context, p *process) error {
 // runningRebuild returns the App that is rebuilding this one's stores, or nil.
 func (a *App) runningRebuild() *App {
 	p := a.process.Load()
-	if p == nil || p.rebuild == nil || p.topics.IsSettled() {
+	if p == nil || p.rebuild == nil || p.startup.IsSettled() {
 		return nil
 	}
 	return p.rebuild.app
@@ -205,7 +205,7 @@ func (r *rebuildRun) run(ctx context.Context) (result error) {
 
 	catchUp := rebuild.CatchUp{Stages: len(r.app.plan.SubTopologies)}
 	var failure error
-	deadLetters := topics.DeadLetterCounters{}
+	deadLetters := startup.DeadLetterCounters{}
 	checked := time.Now()
 	logged := time.Now()
 	for {
@@ -225,7 +225,7 @@ func (r *rebuildRun) run(ctx context.Context) (result error) {
 		isClose := err == nil && catchUp.Observe(status, time.Now())
 		if r.caughtUp.Err() == nil && (isClose || time.Since(logged) >= rebuildLogInterval) {
 			logged = time.Now()
-			err = cmp.Or(err, r.topics.CheckRebuild(ctx))
+			err = cmp.Or(err, r.checker.CheckRebuild(ctx))
 			switch {
 			case errors.As(err, new(*report.PlanError)):
 				return err
@@ -237,7 +237,7 @@ func (r *rebuildRun) run(ctx context.Context) (result error) {
 		}
 		if r.caughtUp.Err() != nil && time.Since(checked) >= deadLetterInterval {
 			checked = time.Now()
-			if err := r.topics.CheckDeadLetters(ctx, deadLetters); errors.As(err, new(*report.PlanError)) {
+			if err := r.checker.CheckDeadLetters(ctx, deadLetters); errors.As(err, new(*report.PlanError)) {
 				failure = err // the next poll shows whether the dead letter came after the cutover
 			}
 		}
@@ -261,7 +261,7 @@ func (r *rebuildRun) noticeStop(ctx context.Context) error {
 	if stopped, err := r.follower.ServingHasStopped(ctx); err != nil || !stopped {
 		return err
 	}
-	if err := r.topics.CheckRebuild(ctx); err != nil { // it may have stopped in the middle of a backlog
+	if err := r.checker.CheckRebuild(ctx); err != nil { // it may have stopped in the middle of a backlog
 		return err
 	}
 	return r.follower.DeclareFinal(ctx)
@@ -269,7 +269,7 @@ func (r *rebuildRun) noticeStop(ctx context.Context) error {
 
 // tryToJoin lets the process join the app's group, unless the previous version has to catch up first.
 func (r *rebuildRun) tryToJoin(ctx context.Context) {
-	err := r.topics.CheckSkew(ctx)
+	err := r.checker.CheckSkew(ctx)
 	if err == nil {
 		err = r.follower.RequestCatchUp(ctx)
 	}

@@ -56,12 +56,12 @@ func (a *App) handOver(ctx context.Context, p *process) {
 // movePreviousStores moves a task's pre-rebuild stores aside, so that the task can compare them with the rebuilt
 // stores. It isn't a method, because every user of App would then have to compile Badger's generic types.
 func movePreviousStores(ctx context.Context, a *App, p *process, disk *badger.Backend, id plan.TaskID) error {
-	for _, b := range p.topics.Deployment().BackfillsOf(p.topics.Plan().Of(id)) {
+	for _, b := range p.startup.Deployment().BackfillsOf(p.topics.Plan().Of(id)) {
 		held, isHeld := disk.Held(id.String(), b.Store)
 		if b.Previous == nil || !isHeld {
 			continue
 		}
-		changelog, err := p.topics.ID(ctx, b.Previous.Topic)
+		changelog, err := p.topicIDs.ID(ctx, b.Previous.Topic)
 		if err != nil {
 			return err
 		}

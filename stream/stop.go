@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/drain"
 	"github.com/leatlog/leat/internal/lifecycle/rebuild"
 	"github.com/leatlog/leat/internal/pause"
-	"github.com/leatlog/leat/stream/internal/topics"
 )
 
 // An app's last process drains on a clean shutdown, because the next version may remove an operator that still has
@@ -27,7 +27,7 @@ const stopDrainInterval = 50 * time.Millisecond
 // drainAtStop finishes the records in flight if this is the app's last process. It returns an error only if the app
 // fails meanwhile.
 func (a *App) drainAtStop(p *process) error {
-	if !p.topics.IsSettled() || a.cfg.Drain {
+	if !p.startup.IsSettled() || a.cfg.Drain {
 		return nil
 	}
 	ctx, giveUp := context.WithTimeout(context.Background(), a.cfg.tuning.StopTimeout/2)
@@ -60,7 +60,7 @@ type stopDrain struct {
 	// hasSuccessor is set if a rebuild is running. The timer is then off.
 	hasSuccessor bool
 	// inFlight and restored are the latest measurements of progress.
-	inFlight topics.InFlight
+	inFlight drain.InFlight
 	restored int64
 	// begun is set once the tasks have switched to draining.
 	begun bool
@@ -69,7 +69,7 @@ type stopDrain struct {
 // run drains until this process has nothing left to finish. It may leave the workers paused.
 func (d *stopDrain) run(ctx context.Context) error {
 	p := d.process
-	rebuilds, err := rebuild.Running(ctx, p.client, d.app.cfg.AppID, p.topics.AdoptedRebuilds())
+	rebuilds, err := rebuild.Running(ctx, p.client, d.app.cfg.AppID, p.deployer.Checker().AdoptedRebuilds())
 	if err != nil {
 		d.app.monitor.Log.Debug().Err(err).Msg("could not look for a rebuild; stopping as if there were none")
 	}
@@ -123,7 +123,7 @@ func (d *stopDrain) finishBacklog(ctx context.Context, rebuildApp string) error 
 		return err
 	}
 	deadline, _ := ctx.Deadline()
-	if d.app.isPaused() || !p.topics.FinishBacklog(ctx, time.Until(deadline)/3) {
+	if d.app.isPaused() || !p.backlog.Finish(ctx, time.Until(deadline)/3) {
 		return errors.New("the app is paused or too far behind")
 	}
 	return rebuild.ConfirmCatchUp(ctx, p.client, rebuildApp)
@@ -134,7 +134,7 @@ func (d *stopDrain) measure(ctx context.Context) error {
 	if err := awaitWorkers(ctx, d.process.restWorkers); err != nil {
 		return err
 	}
-	inFlight, err := d.process.topics.InFlight(ctx)
+	inFlight, err := d.process.drain.InFlight(ctx)
 	if err != nil {
 		return err
 	}
@@ -160,7 +160,7 @@ func (d *stopDrain) resume(ctx context.Context) error {
 				return err
 			}
 		}
-		p.topics.BeginDrain()
+		p.meter.BeginDrain()
 	}
 	d.app.applyPause()
 	return nil

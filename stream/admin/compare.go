@@ -10,11 +10,11 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/redrive"
-	"github.com/leatlog/leat/internal/health/monitor"
+	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/startup"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -29,10 +29,6 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 		return nil, err
 	}
 	physical := plan.Open(p).For(cfg.AppID).Using(cfg.SchemaRegistry)
-	m, err := monitor.New(monitor.Config{App: cfg.AppID, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(), Plan: physical})
-	if err != nil {
-		return nil, err
-	}
 	if cfg.Guarantee == stream.AtLeastOnce {
 		if err := physical.CheckAtLeastOnce(); err != nil {
 			return nil, fmt.Errorf("stream: %w", err)
@@ -45,8 +41,11 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 	defer c.Close()
 	var compared *deploy.Comparison
 	if err = c.Ping(ctx); err == nil {
-		compared, err = topics.New(topics.Config{
-			App: cfg.AppID, Plan: redrive.WithSources(physical, cfg.AppID), Client: c, Monitor: m, Now: time.Now,
+		log := cfg.Logger.With().Str("app", cfg.AppID).Logger()
+		ids := topics.NewIDs(c)
+		set := topics.NewSet(topics.Config{App: cfg.AppID, Plan: redrive.WithSources(physical, cfg.AppID), Client: c, IDs: ids})
+		compared, err = startup.NewChecker(startup.Config{
+			App: cfg.AppID, Client: c, Log: log, Topics: set, IDs: ids, Lineages: topics.NewLineages(set, log), Now: time.Now,
 			ReplicationFactor: cmp.Or(cfg.ReplicationFactor, -1),
 			CommitInterval:    cfg.CommitInterval,
 			AcceptLostRecords: cfg.AcceptLostRecords,

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/stream/internal/topics"
 )
 
 // findResized marks the inputs that determine how state is partitioned and that appear to hold records from before

@@ -20,12 +20,13 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/runner"
 	"github.com/leatlog/leat/stream/internal/standby"
-	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/internal/topicwatch"
 )
 
 // MaxWorkers is the maximum number of workers of a process.
@@ -33,11 +34,15 @@ const MaxWorkers = 1024
 
 // Config configures a [Member].
 type Config struct {
-	App     string
-	Plan    *plan.Physical
-	Client  *client.Client
-	Topics  *topics.Manager
-	Monitor *monitor.Monitor
+	App      string
+	Plan     *plan.Physical
+	Client   *client.Client
+	Topics   *topics.Set
+	TopicIDs *topics.IDs
+	Watcher  *topicwatch.Watcher
+	Monitor  *monitor.Monitor
+	// Settle records the plan and creates the topics, see startup.Deployer.Settle.
+	Settle func(ctx context.Context, hasTasks, wasAway bool) error
 	// Disk holds the stores. If it has checkpoints for a task, the group leader prefers to assign that task to this
 	// process.
 	Disk state.Backend

@@ -65,7 +65,7 @@ func (m *Member) held() (standbys []plan.TaskID, out []assign.Restored) {
 		if !followed && disk != nil {
 			for _, spec := range specs {
 				// Ignore the checkpoint if the changelog has been recreated since.
-				log := m.cfg.Topics.LastID(plan.ChangelogTopic(m.cfg.App, spec))
+				log := m.cfg.TopicIDs.LastID(plan.ChangelogTopic(m.cfg.App, spec))
 				if p, ok := disk.Held(id.String(), spec.Name); ok && !spec.InMemory && p.Log.Matches(log) {
 					sum += uint64(max(0, p.Offset))
 				}
@@ -137,7 +137,7 @@ func (m *Member) learn(told assign.Told) error {
 	ctx, cancel := context.WithTimeout(context.Background(), learnTimeout)
 	defer cancel()
 	for unknown() >= 0 && !m.stopping.Load() {
-		if _, err := m.cfg.Topics.Refresh(ctx); err != nil && ctx.Err() == nil {
+		if _, err := m.cfg.Watcher.Refresh(ctx); err != nil && ctx.Err() == nil {
 			return err
 		}
 		if i := unknown(); i >= 0 && !pause.For(ctx, learnTimeout/100) {
@@ -186,7 +186,7 @@ func (m *Member) lead(ctx context.Context, joined []client.Member) ([]client.Ass
 	}
 	soon, cancel := context.WithTimeout(ctx, endsTimeout) // keep this short, because the whole group is waiting
 	defer cancel()
-	if _, err := m.cfg.Topics.Refresh(soon); err != nil {
+	if _, err := m.cfg.Watcher.Refresh(soon); err != nil {
 		m.cfg.Monitor.Fail(err)
 	}
 	layout := m.cfg.Topics.Layout()
@@ -267,10 +267,10 @@ func (m *Member) assigned(userData []byte) (rejoin bool, err error) {
 	return rejoin, nil
 }
 
-// settle prepares for an assignment. It records the plan in the cluster if necessary (see [topics.Manager.Settle]),
+// settle prepares for an assignment. It records the plan in the cluster if necessary (see [Config.Settle]),
 // and calls Config.BeforeTasks before the first task. An error stops the app.
 func (m *Member) settle(ctx context.Context, hasTasks bool) error {
-	err := m.cfg.Topics.Settle(ctx, hasTasks, m.wasAway.Load())
+	err := m.cfg.Settle(ctx, hasTasks, m.wasAway.Load())
 	if err == nil && hasTasks && !m.prepared {
 		err = m.cfg.BeforeTasks(ctx)
 		m.prepared = err == nil

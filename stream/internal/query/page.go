@@ -340,7 +340,7 @@ func (q *Service) attempt(ctx context.Context, req Request) (Page, error) {
 	req.App = q.cfg.App
 	req.Task.SubTopology = store.sub
 	req.Identity = store.identity
-	if !q.cfg.Topics.IsSettled() {
+	if !q.cfg.Startup.IsSettled() {
 		return q.beforeJoining(ctx, req)
 	}
 	if err := q.arrive(ctx, &req); err != nil {

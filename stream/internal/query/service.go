@@ -16,15 +16,16 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/startup"
 	"github.com/leatlog/leat/stream/internal/coalesce"
 	"github.com/leatlog/leat/stream/internal/included"
 	"github.com/leatlog/leat/stream/internal/replies"
-	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -62,7 +63,8 @@ type Config struct {
 	App     string
 	Plan    *plan.Physical
 	Client  *client.Client
-	Topics  *topics.Manager
+	Topics  *topics.Set
+	Startup *startup.Result
 	Monitor *monitor.Monitor
 	Port    Port
 	// Listener replaces the port's socket, unless it is nil.

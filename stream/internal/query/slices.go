@@ -15,7 +15,7 @@ import (
 // Rows yields the matching rows from the given partitions, in order. It stops after an error.
 func (q *Service) Rows(ctx context.Context, req Request, partitions []int32) iter.Seq2[Row, error] {
 	rows := q.allRows(ctx, req, partitions)
-	began, added := q.cfg.Topics.Deployment().Began[req.Store]
+	began, added := q.cfg.Startup.Deployment().Began[req.Store]
 	if !added {
 		return rows
 	}

@@ -9,13 +9,14 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/engine/keys"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/internal/intake"
-	"github.com/leatlog/leat/stream/internal/keys"
-	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/internal/positions"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -42,7 +43,10 @@ func (c *cluster) FetchSource(s plan.Source, p client.Partition, topic [16]byte,
 	} else if c.cfg.Topics.Internal(p.Topic) {
 		reset = client.ResetFail
 	}
-	f := &sourceFeed{Feed: c.intake.Add(p, topic, from, reset), cfg: c.cfg.Worker, topics: c.cfg.Topics, partitions: c.cfg.Topics.Layout().Partitions[p.Topic]}
+	f := &sourceFeed{
+		Feed: c.intake.Add(p, topic, from, reset), cfg: c.cfg.Worker, topics: c.cfg.Topics, fingerprints: c.cfg.Fingerprints,
+		partitions: c.cfg.Topics.Layout().Partitions[p.Topic],
+	}
 	if s.Keyed && f.partitions > 1 {
 		f.keys = c.cfg.Keys[p.Topic]
 	}
@@ -54,14 +58,15 @@ func (c *cluster) FetchInherited(p client.Partition, topic [16]byte, from int64)
 	return c.intake.Add(p, topic, from, client.ResetNearest)
 }
 
-// sourceFeed wraps a source's feed. It adds remedies to errors about lost records, and lets the topic manager and the
+// sourceFeed wraps a source's feed. It adds remedies to errors about lost records, and lets the fingerprints and the
 // partitioner check observe the fetched records.
 type sourceFeed struct {
 	*intake.Feed
-	cfg        *worker.Config
-	topics     *topics.Manager
-	keys       *keys.Watch // nil if the partitions of the keys do not matter
-	partitions int32
+	cfg          *worker.Config
+	topics       *topics.Set
+	fingerprints *positions.Fingerprints
+	keys         *keys.Watch // nil if the partitions of the keys do not matter
+	partitions   int32
 }
 
 func (f *sourceFeed) Next() (*worker.Chunk, error) {
@@ -76,7 +81,7 @@ func (f *sourceFeed) Next() (*worker.Chunk, error) {
 		return nil, worker.RefuseLoss(f.cfg.App, lost)
 	}
 	if chunk != nil {
-		f.topics.Fetched(f.Partition, chunk.Records)
+		f.fingerprints.Fetched(f.Partition, chunk.Records)
 	}
 	if chunk != nil && f.keys != nil {
 		f.keys.Sample(f.cfg.Now(), f.Partition.Partition, f.partitions, chunk.Records)
@@ -96,7 +101,7 @@ func (c *cluster) ReplaceProducer(ctx context.Context) (worker.Producer, error) 
 	if err != nil {
 		return nil, err
 	}
-	// Wait for a deleted topic to be recreated. The topic manager reports the problem meanwhile.
+	// Wait for a deleted topic to be recreated. The topic watcher reports the problem meanwhile.
 	err = c.lookUpTopics(ctx, p)
 	for errors.Is(err, client.ErrUnknownTopic) && pause.For(ctx, time.Second) {
 		err = c.lookUpTopics(ctx, p)
@@ -109,10 +114,10 @@ func (c *cluster) ReplaceProducer(ctx context.Context) (worker.Producer, error) 
 	return producer{p, c.cfg}, nil
 }
 
-// lookUpTopics loads the producer's metadata for every topic that the app writes. It does nothing until the topic
-// manager has settled, because the topics may not exist yet.
+// lookUpTopics loads the producer's metadata for every topic that the app writes. It does nothing until the deploy
+// has settled, because the topics may not exist yet.
 func (c *cluster) lookUpTopics(ctx context.Context, p *client.Producer) error {
-	if !c.cfg.Topics.IsSettled() {
+	if !c.cfg.Startup.IsSettled() {
 		return nil
 	}
 	_, written, changelogs := c.cfg.Worker.Plan.Topics(c.cfg.Worker.App)

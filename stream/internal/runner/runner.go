@@ -13,15 +13,18 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/engine/keys"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/task"
+	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/lifecycle/startup"
 	"github.com/leatlog/leat/stream/internal/callslots"
-	"github.com/leatlog/leat/stream/internal/keys"
-	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/internal/positions"
+	"github.com/leatlog/leat/stream/internal/unreadable"
 )
 
 // Config is what the runners of a process share.
@@ -29,10 +32,13 @@ type Config struct {
 	Worker  *worker.Config
 	Client  *client.Client
 	Fetcher *client.Fetcher
-	Damages *topics.Damages
+	Damages *unreadable.Damages
 	Group   *client.Group
-	Topics  *topics.Manager
+	Topics  *topics.Set
+	Startup *startup.Result
 	Monitor *monitor.Monitor
+	// Fingerprints observes the fetched records.
+	Fingerprints *positions.Fingerprints
 	// Keys checks the partitioners of source topics, see [keys.Watches].
 	Keys  map[string]*keys.Watch
 	Codec record.Codec
@@ -272,7 +278,7 @@ func (r *Runner) Pause(paused bool) {
 	r.WakeUp()
 }
 
-// TopicsChecked tells the worker about added partitions and recreated topics. See topics.Manager.Checked.
+// TopicsChecked tells the worker about added partitions and recreated topics. See topicwatch.Watcher.Checked.
 func (r *Runner) TopicsChecked(found map[string]*client.Topic, recreated []*client.Topic) {
 	r.post(func() {
 		r.cluster.producer.Load().Grow(found)

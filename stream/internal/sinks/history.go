@@ -135,7 +135,7 @@ func (w *writer) checkOthers(ctx context.Context) error {
 			lost.From = position
 		}
 	}
-	isSuccessor := w.metadata.Limit == 0 && (w.replaced || w.cfg.Topics.IsRenewed(w.partition.Topic))
+	isSuccessor := w.metadata.Limit == 0 && (w.replaced || w.cfg.IsRenewed(w.partition.Topic))
 	if err == nil && others > w.metadata.Others && !isSuccessor {
 		err = w.accept(lost, "the target has received records from this sink that the cluster knows nothing about: "+
 			"it is another cluster, or was restored from a backup that predates the sink or a reset, "+

@@ -19,12 +19,13 @@ import (
 	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/pause"
-	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/internal/unreadable"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -39,14 +40,17 @@ const (
 
 // Config configures [Sinks].
 type Config struct {
-	App     string
-	Plan    *plan.Physical
-	Client  *client.Client
-	Fetcher *client.Fetcher
-	Damages *topics.Damages
-	Group   *client.Group
-	Topics  *topics.Manager
-	Monitor *monitor.Monitor
+	App      string
+	Plan     *plan.Physical
+	Client   *client.Client
+	Fetcher  *client.Fetcher
+	Damages  *unreadable.Damages
+	Group    *client.Group
+	Topics   *topics.Set
+	TopicIDs *topics.IDs
+	Monitor  *monitor.Monitor
+	// IsRenewed reports whether a sink's topic has replaced an earlier one on purpose.
+	IsRenewed func(topic string) bool
 	// Tasks returns the tasks of this process.
 	Tasks func() assign.Placement
 	// Snapshot reads the app's progress.

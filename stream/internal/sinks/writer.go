@@ -177,7 +177,7 @@ func (w *writer) follow(ctx context.Context) error {
 func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 	w.opened = false
 	name := w.partition.Topic
-	current, err := w.cfg.Topics.ID(ctx, name)
+	current, err := w.cfg.TopicIDs.ID(ctx, name)
 	if err != nil {
 		return topic, err
 	}
@@ -273,7 +273,7 @@ func (w *writer) purge(ctx context.Context, before int64) {
 	if before == 0 {
 		return
 	}
-	current, err := w.cfg.Topics.ID(ctx, w.id.Topic)
+	current, err := w.cfg.TopicIDs.ID(ctx, w.id.Topic)
 	if err == nil && current.Topic == w.topic {
 		err = w.cfg.Client.DeleteRecords(ctx, map[client.Partition]int64{w.partition: before})
 	}

@@ -233,7 +233,7 @@ func (s *session) commit() error {
 	before := s.fedUntil.Swap(s.readUntil)
 	firstCatchUp := before == 0 && s.readUntil > 0
 	if firstCatchUp {
-		s.cfg.Topics.Hurry()
+		s.cfg.Hurry()
 	}
 	s.noteRecovery(done.records, firstCatchUp)
 	return nil

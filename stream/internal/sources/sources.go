@@ -16,12 +16,12 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/internal/poller"
-	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology/source"
 )
@@ -38,9 +38,11 @@ type Config struct {
 	App     string
 	Feeds   []plan.Feed
 	Client  *client.Client
-	Topics  *topics.Manager
+	Topics  *topics.Set
 	Poller  *poller.Poller
 	Monitor *monitor.Monitor
+	// Hurry requests an early measurement of the app's progress.
+	Hurry func()
 	// BufferBytes limits each source's unacknowledged records.
 	BufferBytes int
 	// These come from stream.Config.

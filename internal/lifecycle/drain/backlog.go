@@ -1,0 +1,72 @@
+package drain
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/topics"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/rebuild"
+	"github.com/leatlog/leat/internal/pause"
+)
+
+// Backlog waits for an app to read its input. It looks only at committed offsets, so the app may run in other
+// processes. It keeps no state, and is safe for concurrent use.
+type Backlog struct {
+	app    string
+	client *client.Client
+	topics *topics.Set
+}
+
+// NewBacklog returns the Backlog of an app.
+func NewBacklog(c *client.Client, app string, set *topics.Set) *Backlog {
+	return &Backlog{app: app, client: c, topics: set}
+}
+
+// Finish waits until the app has read the input that exists now, and reports whether it did so in time. An app
+// that stops right afterwards leaves no skew.
+func (b *Backlog) Finish(ctx context.Context, timeout time.Duration) bool {
+	read, _, _ := b.topics.Plan().Topics(b.app)
+	inputs := slices.DeleteFunc(read, func(topic string) bool { return b.topics.Plan().Input(topic) == nil })
+	ends, err := b.StableEnds(ctx, inputs...)
+	return err == nil && b.AwaitRead(ctx, ends, timeout)
+}
+
+// StableEnds returns the last stable offsets of some topics. It omits empty partitions, in which the app may never commit.
+func (b *Backlog) StableEnds(ctx context.Context, topics ...string) (rebuild.Offsets, error) {
+	partitions := b.topics.PartitionsOf(topics...)
+	starts, err := b.client.ListOffsets(ctx, partitions, client.EarliestOffset, false)
+	if err != nil {
+		return nil, err
+	}
+	ends, err := b.client.ListOffsets(ctx, partitions, client.LatestOffset, true)
+	maps.DeleteFunc(ends, func(p client.Partition, end int64) bool { return end <= starts[p] })
+	return ends, err
+}
+
+// AwaitRead reports whether the app reads up to some offsets in time, apart from records that it can't read. It removes
+// the offsets that the app has reached.
+func (b *Backlog) AwaitRead(ctx context.Context, ends rebuild.Offsets, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		if committed, err := plantopic.ReadOffsets(ctx, b.client, b.app); err == nil {
+			maps.DeleteFunc(ends, func(p client.Partition, end int64) bool {
+				return FirstUnread(committed[p]) >= end || committed[p].Checkpoint.Input.Postponed == checkpoint.UntilNextProgram
+			})
+		}
+		if len(ends) == 0 {
+			return true
+		}
+		if !pause.For(ctx, drainInterval) {
+			return false
+		}
+	}
+}
+
+// FirstUnread returns the offset from which a task has read nothing. A task that sorts its input reads beyond its commit.
+func FirstUnread(c checkpoint.Commit) int64 { return max(c.Offset, c.Checkpoint.Input.ReadUntil()) }

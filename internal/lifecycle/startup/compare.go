@@ -1,0 +1,432 @@
+package startup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/catalog"
+	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/drain"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/report"
+)
+
+// Checker decides whether a program may take over an app. It changes nothing in the cluster.
+type Checker struct {
+	*env
+	history *History
+	keys    *keyCheck
+	times   *inputTimes
+	backlog *drain.Backlog
+
+	// atStart is what [Deployer.Prepare] has found. It doesn't change afterwards.
+	atStart verdict
+	// hasRun is set by [Deployer.Settle] once the process has been assigned tasks.
+	hasRun bool
+}
+
+// NewChecker returns a Checker for a program that isn't going to start. A starting process uses [Deployer.Checker].
+func NewChecker(cfg Config) *Checker {
+	e := newEnv(cfg)
+	return newChecker(e, newResult(e))
+}
+
+func newChecker(e *env, result *Result) *Checker {
+	return &Checker{
+		env: e, history: &History{env: e, result: result}, keys: &keyCheck{env: e, lineages: e.cfg.Lineages}, times: &inputTimes{e},
+		backlog: drain.NewBacklog(e.client, e.app, e.topics),
+	}
+}
+
+// Compare compares the plan with the one that the app ran last, as Prepare would. It changes nothing.
+func (c *Checker) Compare(ctx context.Context) (*deploy.Comparison, error) {
+	if err := c.useRecordedChangelogs(ctx); err != nil {
+		return nil, err
+	}
+	missing, err := c.missingOutputs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := c.topics.LayOut(ctx, missing...); err != nil {
+		return nil, c.explainLayout(ctx, err)
+	}
+	running, err := plantopic.ReadManifest(ctx, c.client, c.app)
+	if err != nil {
+		return nil, err
+	}
+	program := c.topics.Manifest()
+	if err := c.noteTopics(ctx, program); err != nil {
+		return nil, err
+	}
+	commits, err := plantopic.ReadCommits(ctx, c.client, c.app, false)
+	if err == nil && running == nil {
+		running, err = c.statelessPredecessor(ctx, commits)
+	}
+	if err != nil {
+		return nil, err
+	}
+	compared, err := c.comparePlans(ctx, running, program, false)
+	if err == nil {
+		err = catalog.Compare(ctx, c.client, compared)
+	}
+	if err == nil {
+		if err = plantopic.CheckNeighbours(ctx, c.client, c.topics.Manifest()); errors.Is(err, plantopic.ErrSharedTopic) {
+			compared.Refuse(err.Error())
+			err = nil
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	unread, err := c.unreadUpdates(ctx, compared.Rebuild)
+	if err != nil {
+		return nil, err
+	}
+	compared.Amend(unread)
+	compared.Amend(c.keys.misplacedKeys(ctx, commits, compared.Rebuild))
+	for _, t := range missing {
+		compared.Missing = append(compared.Missing, c.topics.Plan().SettingsOf(t, c.topics.Layout().Partitions).CreateCommand(t))
+	}
+	return compared, c.history.compareHistory(ctx, compared)
+}
+
+// missingOutputs returns the missing topics that a comparison does not need: outputs that no task reads, the topics of
+// global tables, and the command topics of the app's entities.
+func (c *Checker) missingOutputs(ctx context.Context) ([]string, error) {
+	read, written, _ := c.topics.Plan().Topics(c.app)
+	outputs := slices.DeleteFunc(c.topics.Plan().ExternalTopics(), func(name string) bool {
+		if slices.ContainsFunc(c.topics.Plan().Entities, func(e entityinfo.Entity) bool { return name == e.Name+"-commands" }) {
+			return false
+		}
+		return slices.Contains(read, name) || (!slices.Contains(written, name) && !slices.Contains(c.topics.Plan().Globals, name))
+	})
+	if len(outputs) == 0 {
+		return nil, nil
+	}
+	found, err := c.client.Topics(ctx, outputs...)
+	return slices.DeleteFunc(outputs, func(name string) bool { return found[name] != nil }), err
+}
+
+// Check returns an error if the topics that the plan reads and writes do not fit it. It changes nothing.
+func (c *Checker) Check(ctx context.Context) error {
+	if _, err := c.topics.LayOut(ctx); err != nil {
+		return err
+	}
+	program := c.topics.Manifest()
+	if err := plantopic.ReadFeedFormats(ctx, c.client, program); err != nil {
+		return err
+	}
+	if unreadable := program.UnreadableFeeds(); len(unreadable) > 0 {
+		return refusal(unreadable)
+	}
+	conflicts, err := plantopic.FormatConflicts(ctx, c.client, program)
+	if len(conflicts) > 0 {
+		return refusal(conflicts)
+	}
+	return err
+}
+
+// verdict is the result of comparing the plan with the recorded one.
+type verdict struct {
+	// recorded is the manifest in the plan topic, or nil. encoded is the manifest to write. They are identical if nothing
+	// has changed.
+	recorded []byte
+	encoded  []byte
+	// restructures is set if the new manifest must be recorded before any task can run. See [deploy.Manifest.Structure].
+	restructures bool
+	differences  []deploy.Difference
+	manifest     *deploy.Manifest
+	deployment   *plan.Deployment
+	// previous is the manifest from which this one takes over, and commits are the offsets at that moment.
+	previous *deploy.Manifest
+	commits  deploy.Commits
+	// rebuild, if not nil, is the rebuild that must finish before the manifest can be recorded.
+	rebuild *deploy.Rebuild
+}
+
+// lastManifests returns the manifests in the plan topic, oldest first, and the topic's end offset.
+func (c *Checker) lastManifests(ctx context.Context, topicExists bool) (found [][]byte, end int64, err error) {
+	if !topicExists {
+		return nil, 0, nil
+	}
+	return plantopic.Values(ctx, c.client, c.app, c.app, 0)
+}
+
+// judge compares the plan with the latest manifest found, and returns an error if the program must not run. It changes nothing.
+// admitted is set if the process is a member of the group.
+func (c *Checker) judge(ctx context.Context, found [][]byte, commits deploy.Commits, admitted bool) (v verdict, err error) {
+	mine := c.topics.Manifest()
+	if err := c.noteTopics(ctx, mine); err != nil {
+		return v, err
+	}
+	v.manifest = mine
+	if len(found) > 0 {
+		v.recorded = found[len(found)-1]
+	}
+	old, err := plantopic.Latest(found)
+	if err != nil {
+		return v, fmt.Errorf("the plan in topic %q: %w; if another program has written that record, produce the app's last plan to the topic again, "+
+			"or start over with a new AppID", plan.ManifestTopicName(c.app), err)
+	}
+	if old == nil {
+		old, err = c.withoutPlan(ctx, commits, admitted, &v)
+		v.restructures = true
+		if err == nil && (len(found) > 0 || commits.FollowReset()) { // a restore or reset replaced the sink topics on purpose
+			old.Renew(mine.SinkTopics()...)
+		}
+	} else {
+		err = c.judgeChange(ctx, old, admitted, &v)
+	}
+	if err != nil {
+		return v, err
+	}
+	if v.restructures && admitted {
+		if commits, err = plantopic.ReadCommits(ctx, c.client, c.app, true); err != nil {
+			return v, err
+		}
+	}
+	mine.Succeed(old, commits)
+	if admitted {
+		if err := c.times.leaveOutTruncated(ctx, old, mine, commits); err != nil {
+			return v, err
+		}
+	}
+	if err := c.history.noteRecreation(ctx, old, mine); err != nil {
+		return v, err
+	}
+	v.previous = old
+	v.commits = commits
+	err = v.deriveFromManifest()
+	return v, err
+}
+
+// deriveFromManifest sets the fields that follow from v.manifest.
+func (v *verdict) deriveFromManifest() (err error) {
+	v.deployment = v.manifest.Deployment()
+	v.encoded, err = v.manifest.Encode()
+	return err
+}
+
+// comparePlans compares two manifests, including the checks that need the program's code.
+func (c *Checker) comparePlans(ctx context.Context, old, program *deploy.Manifest, admitted bool) (*deploy.Comparison, error) {
+	compared, err := plantopic.Compare(ctx, c.client, old, program, plantopic.CompareOptions{Admitted: admitted, Truncations: c.times.truncationsOf})
+	if err != nil {
+		return nil, err
+	}
+	if !old.IsRecorded() { // the app may have been reset
+		conflicts, err := plantopic.FormatConflicts(ctx, c.client, program)
+		if err != nil {
+			return nil, err
+		}
+		compared.Amend(conflicts)
+	}
+	if compared.Rebuild == nil {
+		return compared, nil
+	}
+	if err := c.compareSkew(ctx, compared, admitted); err != nil {
+		return nil, err
+	}
+	if err := c.refuseDeadLetters(ctx, compared, DeadLetterCounters{}); err != nil {
+		return nil, err
+	}
+	return compared, c.refuseRedriven(ctx, compared)
+}
+
+// take applies a comparison to the verdict, and returns an error if the program must not run.
+func (v *verdict) take(compared *deploy.Comparison) error {
+	v.manifest.Stores = compared.Program.Stores
+	v.rebuild = compared.Rebuild
+	v.differences = compared.Differences
+	if compared.Class == deploy.Incompatible {
+		return refusal(v.differences)
+	}
+	return nil
+}
+
+// withoutPlan checks the program against an app that has no recorded plan. It returns a stand-in for the missing
+// manifest.
+func (c *Checker) withoutPlan(ctx context.Context, commits deploy.Commits, admitted bool, v *verdict) (*deploy.Manifest, error) {
+	stateless, err := c.statelessPredecessor(ctx, commits)
+	if err != nil {
+		return nil, err
+	}
+	compared, err := c.comparePlans(ctx, stateless, v.manifest, admitted)
+	if err != nil {
+		return nil, err
+	}
+	if err := v.take(compared); err != nil {
+		return nil, err
+	}
+	planIsLost, err := c.hasOwnTopics(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if planIsLost {
+		return c.topics.Manifest(), c.checkNeverRebuilt(ctx, commits)
+	}
+	saved, err := plantopic.ReadLastingFormats(ctx, c.client, c.app)
+	return v.manifest.FirstPredecessor(saved), err
+}
+
+// checkNeverRebuilt returns an error if the plan topic was lost after a rebuild. A rebuild replaces changelogs, and
+// only the plan recorded which ones are current.
+func (c *Checker) checkNeverRebuilt(ctx context.Context, commits deploy.Commits) error {
+	if read, _, _ := c.topics.Plan().Topics(c.app); !slices.ContainsFunc(read, commits.HasRead) {
+		return nil
+	}
+	names, err := c.client.TopicNames(ctx)
+	if slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, plan.RebuildApp(c.app, "")) }) {
+		return &report.PlanError{Differences: []string{fmt.Sprintf("the plan in topic %s is gone, and only it said which changelogs a rebuild "+
+			"has replaced: restore a savepoint; or, only if the inputs still have all of their records, "+
+			"start over by deleting those of the topics %v that exist and running `leat app reset %s`",
+			plan.ManifestTopicName(c.app), c.topics.Manifest().OwnTopics(), c.app)}}
+	}
+	return err
+}
+
+// statelessPredecessor handles an app that has read input but has no recorded plan. If the program has state but none
+// of its internal topics exist, the previous version must have been stateless, and the result is an empty manifest
+// that stands in for it. Otherwise the result is nil.
+func (c *Checker) statelessPredecessor(ctx context.Context, commits deploy.Commits) (*deploy.Manifest, error) {
+	read, _, _ := c.topics.Plan().Topics(c.app)
+	if !c.topics.Manifest().Durable() || !slices.ContainsFunc(read, commits.HasRead) {
+		return nil, nil
+	}
+	if planIsLost, err := c.hasOwnTopics(ctx); err != nil || planIsLost {
+		return nil, err
+	}
+	return &deploy.Manifest{App: c.app}, nil
+}
+
+// hasOwnTopics reports whether some of the program's internal topics exist, apart from those of a rebuild.
+func (c *Checker) hasOwnTopics(ctx context.Context) (bool, error) {
+	own := deploy.NewManifest(c.topics.Plan().WithRebuilds(nil), c.app, nil).OwnTopics()
+	if len(own) == 0 {
+		return false, nil
+	}
+	found, err := c.client.Topics(ctx, own...)
+	return len(found) > 0, err
+}
+
+// judgeChange compares the program with the app's recorded plan, and returns an error if the program must not run.
+func (c *Checker) judgeChange(ctx context.Context, old *deploy.Manifest, admitted bool, v *verdict) error {
+	mine := v.manifest
+	structure := old.Structure()
+	stores := len(old.Stores) + len(old.Repartitions)
+	switch {
+	case old.Resetting:
+		return fmt.Errorf("a reset of the app is not complete: run `leat app reset %s` again before you start the app", c.app)
+	case old.Rescaling != 0:
+		return errRescaling(old)
+	case c.hasRun && structure != mine.Structure():
+		return errors.New("a program with other stores, outputs or migrations has taken over the app while this process was not in the group: " +
+			"replace this process with that program")
+	}
+	c.ids.RanWith(old)
+	compared, err := c.comparePlans(ctx, old, mine, admitted)
+	if err != nil {
+		return err
+	}
+	lostTopics := len(old.Stores)+len(old.Repartitions) < stores // the comparison removes deleted topics from old
+	v.restructures = structure != compared.Program.Structure() || lostTopics
+	return v.take(compared)
+}
+
+// refusal returns the error for a start with these differences.
+func refusal(differences []deploy.Difference) error {
+	e := &report.PlanError{}
+	for _, incompatible := range []bool{true, false} {
+		for _, d := range differences {
+			if (d.Class == deploy.Incompatible) == incompatible {
+				e.Differences = append(e.Differences, d.String())
+			}
+		}
+	}
+	return e
+}
+
+func (c *Checker) compareAtStart(ctx context.Context) (v verdict, err error) {
+	if err := c.useRecordedChangelogs(ctx); err != nil {
+		return v, err
+	}
+	ran, err := c.topics.LayOut(ctx)
+	if err != nil {
+		return v, c.explainLayout(ctx, err)
+	}
+	if err := c.history.checkHistory(ctx); err != nil {
+		return v, err
+	}
+	c.client.ExpectTopics() // from here on, the app asks only about topics that it has seen or created
+	commits, err := plantopic.ReadCommits(ctx, c.client, c.app, false)
+	if err != nil {
+		return v, err
+	}
+	found, _, err := c.lastManifests(ctx, ran)
+	if err != nil {
+		return v, err
+	}
+	if v, err = c.judge(ctx, found, commits, false); err != nil {
+		return v, err
+	}
+	refusals, err := c.unreadUpdates(ctx, v.rebuild)
+	if err != nil {
+		return v, err
+	}
+	refusals = append(refusals, c.keys.misplacedKeys(ctx, commits, v.rebuild)...)
+	v.differences = append(v.differences, refusals...)
+	if len(refusals) > 0 {
+		return v, refusal(v.differences)
+	}
+	return v, nil
+}
+
+// isChanging reports whether the app's group is rebalancing, or its manifest no longer equals recorded.
+func (c *Checker) isChanging(ctx context.Context, recorded []byte) bool {
+	if group, err := c.client.DescribeGroup(ctx, c.app); err == nil && len(group.Members) > 0 && group.State != "Stable" {
+		return true
+	}
+	// A new app has no plan topic, and reading it would wait for the topic to appear.
+	name := plan.ManifestTopicName(c.app)
+	topics, err := c.client.Topics(ctx, name)
+	if err != nil {
+		return false
+	}
+	found, _, err := c.lastManifests(ctx, topics[name] != nil)
+	return err == nil && len(found) > 0 && !bytes.Equal(found[len(found)-1], recorded)
+}
+
+// noteTopics adds the IDs of the inputs and outputs to the app's manifest, and marks the compacted inputs.
+func (c *Checker) noteTopics(ctx context.Context, manifest *deploy.Manifest) error {
+	var names []string
+	for _, t := range manifest.Topics {
+		names = append(names, t.Topic)
+	}
+	ids, err := c.ids.LookUp(ctx, names...)
+	if err != nil {
+		return err
+	}
+	for i := range manifest.Topics {
+		t := &manifest.Topics[i]
+		id, exists := ids[t.Topic]
+		if !exists {
+			continue
+		}
+		t.ID = plantopic.ManifestID(id.Topic)
+		if t.Role != "source" {
+			continue
+		}
+		configs, err := c.client.TopicConfigs(ctx, t.Topic)
+		if err != nil && !errors.Is(err, client.ErrNotAuthorized) { // only a rebuild or a reset requires this permission
+			return err
+		}
+		t.EverCompacted = strings.Contains(configs[t.Topic]["cleanup.policy"].Value, "compact")
+	}
+	return nil
+}

@@ -1,0 +1,106 @@
+package startup
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/topics"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/state"
+)
+
+// Result holds what a [Deployer] has found, for the rest of the process. It is safe for concurrent use. Tasks may use
+// it only after [Deployer.Settle]. Once it is settled, it stays settled.
+type Result struct {
+	app    string
+	topics *topics.Set
+	ids    *topics.IDs
+
+	// ready is closed once settled is set. settled holds a *settled, and deployment holds a *plan.Deployment. They don't
+	// use atomic.Pointer, because every user's program would have to recompile its generic methods.
+	ready               chan struct{}
+	settled, deployment atomic.Value
+	// restore is the ID of the last savepoint restore, from the plantopic.Mark. It doesn't change after the first Settle.
+	restore [16]byte
+}
+
+func newResult(e *env) *Result {
+	return &Result{app: e.app, topics: e.topics, ids: e.ids, ready: make(chan struct{})}
+}
+
+// settled is what [Deployer.Settle] has found. It is immutable.
+type settled struct {
+	beginnings plantopic.Beginnings
+	// endsAtRecreation holds the changelogs' end offsets from when an input was recreated. See noteRecreation.
+	endsAtRecreation map[string][]int64
+	resets           ResetTopics
+	renewed          checkpoint.NameSet // sink topics that were deliberately replaced
+}
+
+// AwaitSettled waits until the topics of the app exist, and reports whether that happened before ctx ended.
+func (r *Result) AwaitSettled(ctx context.Context) bool {
+	select {
+	case <-r.ready:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// IsSettled reports whether Settle has succeeded, which means that the app's topics exist.
+func (r *Result) IsSettled() bool { return r.lastSettled() != nil }
+
+// Deployment returns the information about past deploys that tasks need. Until Settle has run, it returns Prepare's
+// preliminary result.
+func (r *Result) Deployment() *plan.Deployment {
+	d, _ := r.deployment.Load().(*plan.Deployment)
+	return d
+}
+
+// lastSettled returns the result of the last Settle, or nil before the first one.
+func (r *Result) lastSettled() *settled {
+	s, _ := r.settled.Load().(*settled)
+	return s
+}
+
+// FromReset reports whether a changelog was created by a reset or a rebuild, which explains why a local store doesn't
+// match it.
+func (r *Result) FromReset(topic state.LogID) bool {
+	return r.lastSettled().resets.Has(topic) || r.isRebuilt(topic)
+}
+
+// isRebuilt reports whether a changelog was written by a rebuild.
+func (r *Result) isRebuilt(changelog state.LogID) bool {
+	for _, s := range r.topics.Manifest().Stores {
+		if s.Rebuild != "" && r.ids.LastID(s.Changelog) == changelog {
+			return true
+		}
+	}
+	return false
+}
+
+// IsRenewed reports whether the topic of a sink has replaced an earlier one on purpose, see deploy.Manifest.Renewed.
+func (r *Result) IsRenewed(topic string) bool {
+	return r.lastSettled().renewed.Contains(topic)
+}
+
+// PlanID implements worker.Topics. The ID changes after a reset or a savepoint restore, even though a restore keeps
+// the plan topic.
+func (r *Result) PlanID() state.LogID {
+	id := r.ids.LastID(plan.ManifestTopicName(r.app))
+	for i, b := range r.restore {
+		id.Topic[i] ^= b
+	}
+	return id
+}
+
+// FirstOffset returns the lowest offset that a source may read if it has no committed offset.
+func (r *Result) FirstOffset(p client.Partition, start plan.Offset) int64 {
+	if start != plan.Latest {
+		return 0
+	}
+	return r.lastSettled().beginnings.Of(p, plantopic.TopicID(r.ids.LastID(p.Topic).Topic))
+}

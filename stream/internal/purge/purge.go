@@ -1,0 +1,57 @@
+// Package purge deletes the records that a running app no longer needs from its repartition topics and changelogs.
+package purge
+
+import (
+	"context"
+	"maps"
+	"sync"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/engine/topics"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// Purger tracks the deletion of records from internal topics. It is safe for concurrent use.
+type Purger struct {
+	client *client.Client
+	topics *topics.Set
+	log    zerolog.Logger
+
+	mu sync.Mutex
+	// Records before due can be deleted. Deletion has already been requested for those before done.
+	due, done map[client.Partition]int64
+}
+
+// New returns a Purger with nothing to delete.
+func New(c *client.Client, set *topics.Set, log zerolog.Logger) *Purger {
+	return &Purger{client: c, topics: set, log: log, due: make(map[client.Partition]int64), done: make(map[client.Partition]int64)}
+}
+
+// Processed implements worker.Topics.
+func (pg *Purger) Processed(p client.Partition, before int64) {
+	if pg.topics.Internal(p.Topic) {
+		pg.Expired(p, before)
+	}
+}
+
+// Expired implements worker.Topics.
+func (pg *Purger) Expired(p client.Partition, before int64) {
+	pg.mu.Lock()
+	defer pg.mu.Unlock()
+	if before > pg.done[p] {
+		pg.due[p] = before
+	}
+}
+
+// Purge deletes processed records from repartition topics, and expired windows from changelogs.
+func (pg *Purger) Purge(ctx context.Context) {
+	pg.mu.Lock()
+	due := maps.Clone(pg.due)
+	maps.Copy(pg.done, due)
+	clear(pg.due)
+	pg.mu.Unlock()
+	if err := pg.client.DeleteRecords(ctx, due); err != nil && ctx.Err() == nil {
+		pg.log.Debug().Err(err).Msg("deleting old records of internal topics failed; trying again later")
+	}
+}
