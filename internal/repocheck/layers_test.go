@@ -199,7 +199,9 @@ var layers = []layer{
 	}},
 	{"an app's services", []entry{
 		{"broker/brokertest", impure},
+		{"internal/lifecycle/prune", impure},
 		{"internal/lifecycle/rescale", impure},
+		{"internal/lifecycle/reset", impure},
 		{"internal/lifecycle/savepoint", impure},
 		{"internal/testenv/generate", impure},
 		{"internal/tool/console", impure},

@@ -1,12 +1,7 @@
 package admin
 
 import (
-	"fmt"
-	"slices"
-	"strings"
-
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/reset"
 )
 
 // ResetReport describes what a [Reset] does.
@@ -48,47 +43,25 @@ type ResetInput struct {
 }
 
 // ReadsAgain reports whether the app will read records that it has processed before.
-func (r *ResetReport) ReadsAgain() bool {
-	return slices.ContainsFunc(r.Inputs, func(in ResetInput) bool { return in.To < in.From })
-}
+func (r *ResetReport) ReadsAgain() bool { return r.internal().ReadsAgain() }
 
 // Warnings returns the consequences of the reset that a user should confirm, each as a sentence.
-func (r *ResetReport) Warnings() (warnings []string) {
-	if len(r.Outputs) > 0 {
-		warnings = append(warnings, "outdated results will stay in the outputs, and "+
-			"the app will write results again that it has written before, to "+strings.Join(r.Outputs, ", "))
+func (r *ResetReport) Warnings() (warnings []string) { return r.internal().Warnings() }
+
+func newResetReport(r *reset.Report) *ResetReport {
+	out := &ResetReport{App: r.App, Deleted: r.Deleted, Unwritten: r.Unwritten, Outputs: r.Outputs, Inexact: r.Inexact, Sources: r.Sources}
+	out.Inputs = make([]ResetInput, len(r.Inputs))
+	for i, in := range r.Inputs {
+		out.Inputs[i] = ResetInput(in)
 	}
-	for _, in := range r.Inputs {
-		if len(in.Feeds) > 0 && (in.To > 0 || in.Cut) {
-			warnings = append(warnings, fmt.Sprintf("the state of %s will lack the first records of topic %s, "+
-				"and windows that may be incomplete will be left out", strings.Join(in.Feeds, ", "), in.Topic))
-		}
-	}
-	for _, in := range r.Inputs {
-		if len(in.Feeds) > 0 && in.Resized {
-			warnings = append(warnings, fmt.Sprintf("if topic %s still has records from before it got more partitions, "+
-				"a key can be in two of its partitions, and the state of %s will be wrong unless the program has a Repartition "+
-				"downstream of that source", in.Topic, strings.Join(in.Feeds, ", ")))
-		}
-	}
-	warnings = append(warnings, r.lostHistory()...)
-	for _, name := range r.Sources {
-		warnings = append(warnings, fmt.Sprintf("topics %s and %s will stay, so earlier records won't reflect corrected input, new fields or new keys; %s",
-			plan.FeedTopic(r.App, name), plan.PositionTopic(r.App, name), deploy.RereadAdvice(name)))
-	}
-	for _, name := range r.Unwritten {
-		warnings = append(warnings, "the reset deletes records in "+name+" that may not have reached the sink's target")
-	}
-	return slices.Compact(warnings)
+	return out
 }
 
-// lostHistory describes [ResetInput.Emptied] and [ResetReport.Inexact], with one sentence per topic.
-func (r *ResetReport) lostHistory() (losses []string) {
-	for _, in := range r.Inputs {
-		if len(in.Emptied) > 0 {
-			losses = append(losses, fmt.Sprintf("the stores %q can lose their history, because topic %s also feeds "+
-				"a Permanent store and won't be read again", in.Emptied, in.Topic))
-		}
+func (r *ResetReport) internal() *reset.Report {
+	out := &reset.Report{App: r.App, Deleted: r.Deleted, Unwritten: r.Unwritten, Outputs: r.Outputs, Inexact: r.Inexact, Sources: r.Sources}
+	out.Inputs = make([]reset.Input, len(r.Inputs))
+	for i, in := range r.Inputs {
+		out.Inputs[i] = reset.Input(in)
 	}
-	return append(slices.Compact(losses), r.Inexact...)
+	return out
 }

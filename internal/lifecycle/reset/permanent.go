@@ -1,4 +1,4 @@
-package admin
+package reset
 
 import (
 	"context"
@@ -92,12 +92,12 @@ func (r *reset) checkRisks(ctx context.Context, fetched map[client.Partition]cli
 	if len(risks) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s: %s", strings.Join(risks, "; "), resetRemedy(len(unfinished) > 0, committed))
+	return fmt.Errorf("%s: %s", strings.Join(risks, "; "), remedy(len(unfinished) > 0, committed))
 }
 
-// resetRemedy returns the advice for a refused reset. Running the app would finish its unfinished records, but that
+// remedy returns the advice for a refused reset. Running the app would finish its unfinished records, but that
 // takes a version of Leat that can read the checkpoints. If they are damaged, no version can.
-func resetRemedy(unfinished bool, committed plantopic.Offsets) string {
+func remedy(unfinished bool, committed plantopic.Offsets) string {
 	const accept = "repeat the reset with --accept-lost-records (Config.AcceptLostRecords)"
 	var damaged, unreadable bool
 	for _, o := range committed {

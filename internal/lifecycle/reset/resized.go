@@ -1,4 +1,4 @@
-package admin
+package reset
 
 import (
 	"context"
@@ -21,7 +21,7 @@ func (r *reset) findResized(ctx context.Context, found map[string]*client.Topic)
 			!slices.ContainsFunc(r.manifest.Stores, func(s deploy.ManifestStore) bool { return slices.Contains(s.Sources, in.Topic) }) {
 			continue
 		}
-		oldest, err := topics.OldestKeys(ctx, r.client, in.Topic, partitions, func(p client.Partition) int64 { return r.offsets[p].Offset })
+		oldest, err := topics.OldestKeys(ctx, r.cfg.Client, in.Topic, partitions, func(p client.Partition) int64 { return r.offsets[p].Offset })
 		if err != nil && ctx.Err() != nil { // other errors are ignored, because a reset may be the way to skip unreadable input
 			return err
 		}

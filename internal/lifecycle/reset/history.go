@@ -1,4 +1,4 @@
-package admin
+package reset
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
-// findInexact fills in [ResetReport.Inexact].
+// findInexact fills in [Report.Inexact].
 func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic, committed plantopic.Offsets) error {
 	if r.manifest == nil {
 		return nil
@@ -28,7 +28,7 @@ func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic
 		}
 	}
 	reread = slices.Compact(reread)
-	losses, err := plantopic.ReadLosses(ctx, r.client, r.manifest, reread, committed.ByTopic())
+	losses, err := plantopic.ReadLosses(ctx, r.cfg.Client, r.manifest, reread, committed.ByTopic())
 	if err != nil {
 		return err
 	}
@@ -56,12 +56,12 @@ func (r *reset) isIntact(ctx context.Context, topic *client.Topic, committed pla
 		if wasCopied || r.offsets[p].Offset > 0 {
 			return false
 		}
-		end, err := r.client.ListOffset(ctx, p, client.LatestOffset)
+		end, err := r.cfg.Client.ListOffset(ctx, p, client.LatestOffset)
 		if err != nil {
 			return false
 		}
 		all := client.Peek{Topic: topic, Partition: p.Partition, To: end}
-		if gap, err := r.client.FirstGap(ctx, all, time.UnixMilli(math.MaxInt64)); err != nil || gap >= 0 {
+		if gap, err := r.cfg.Client.FirstGap(ctx, all, time.UnixMilli(math.MaxInt64)); err != nil || gap >= 0 {
 			return false
 		}
 	}
