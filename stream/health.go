@@ -160,7 +160,7 @@ func (a *App) addWork(work *symptom.Process) {
 	if p == nil {
 		return
 	}
-	if p.rebuild != nil && p.rebuild.caughtUp.Err() == nil {
+	if p.rebuild != nil && !p.rebuild.supervisor.HasCaughtUp() {
 		work.Joining = false // the process hasn't asked to join yet
 	}
 	if s := a.rebuildStanding.Load(); s != nil {

@@ -1,55 +1,37 @@
 package stream
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/cut"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/cutover"
 	"github.com/leatlog/leat/internal/lifecycle/rebuild"
-	"github.com/leatlog/leat/internal/lifecycle/startup"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/state/badger"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/runner"
-	"github.com/leatlog/leat/stream/report"
 )
 
-const (
-	// rebuildDirectory is the subdirectory of Config.StateDir for the stores of rebuilds.
-	rebuildDirectory = "rebuilds"
-	// rebuildLogInterval is how often a rebuild's progress is logged.
-	rebuildLogInterval = 5 * time.Second
-	// deadLetterInterval is how often a process looks for dead letters while it waits for the previous version to leave.
-	deadLetterInterval = time.Second
-	// cutoverPoll is how often a process checks the rebuild while the app's output is paused for it.
-	cutoverPoll = 50 * time.Millisecond
-)
+// rebuildDirectory is the subdirectory of Config.StateDir for the stores of rebuilds.
+const rebuildDirectory = "rebuilds"
 
 // rebuildRun tracks this process's share of a rebuild. Package rebuild explains the design.
 type rebuildRun struct {
 	// app recomputes the stores.
-	app      *App
-	follower *rebuild.Follower
-	stores   []string
-	log      zerolog.Logger
+	app        *App
+	supervisor *cutover.Supervisor
+	stores     []string
+	log        zerolog.Logger
 	// earlier lists the IDs of rebuilds that existed before the cutover. They are all obsolete once it completes.
 	earlier []string
-	// checker belongs to the app that will adopt the stores. It checks whether the deploy can still go ahead.
-	checker *startup.Checker
-	// caughtUp is done once the rebuild is close enough for this process to join the serving app's group. Joining must
-	// not happen earlier, because it makes the process report ready, and a rolling update then stops a serving process.
-	caughtUp    context.Context
-	setCaughtUp context.CancelFunc
 	// handedOver is closed by [App.handOver].
 	handedOver chan struct{}
 }
@@ -74,12 +56,15 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 		return err
 	}
 	app.follower = follower
-	r := &rebuildRun{app: app, follower: follower, stores: pending.Stores, earlier: append(earlier, pending.ID), checker: p.deployer.Checker()}
+	r := &rebuildRun{app: app, stores: pending.Stores, earlier: append(earlier, pending.ID)}
 	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Stores).Logger()
-	r.caughtUp, r.setCaughtUp = context.WithCancel(context.Background())
+	r.supervisor = cutover.NewSupervisor(cutover.Config{
+		Follower: follower, Checker: p.deployer.Checker(), Log: r.log, Stores: pending.Stores, Stages: len(app.plan.SubTopologies),
+		Wake: r.wake, Publish: app.rebuildStanding.Store,
+	})
 	r.handedOver = make(chan struct{})
 	p.rebuild = r
-	p.deployer.AwaitRebuild = r.awaitComplete
+	p.deployer.AwaitRebuild = r.supervisor.AwaitComplete
 	return nil
 }
 
@@ -168,7 +153,7 @@ func (a *App) runningRebuild() *App {
 // returns nil.
 func (a *App) rebuildQueries(store string) *query.Service {
 	p := a.process.Load()
-	if p == nil || p.rebuild == nil || p.rebuild.caughtUp.Err() == nil || !slices.Contains(p.rebuild.stores, store) {
+	if p == nil || p.rebuild == nil || !p.rebuild.supervisor.HasCaughtUp() || !slices.Contains(p.rebuild.stores, store) {
 		return nil
 	}
 	return p.rebuild.app.queries()
@@ -179,12 +164,7 @@ func (p *process) awaitCatchUp(ctx context.Context) bool {
 	if p.rebuild == nil {
 		return true
 	}
-	select {
-	case <-p.rebuild.caughtUp.Done():
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return p.rebuild.supervisor.AwaitCatchUp(ctx)
 }
 
 // run runs the rebuild until the serving program has been replaced, or until ctx ends.
@@ -203,82 +183,7 @@ func (r *rebuildRun) run(ctx context.Context) (result error) {
 		}
 	}()
 
-	catchUp := rebuild.CatchUp{Stages: len(r.app.plan.SubTopologies)}
-	var failure error
-	deadLetters := startup.DeadLetterCounters{}
-	checked := time.Now()
-	logged := time.Now()
-	for {
-		status, err := r.follower.Poll(ctx)
-		if err == nil {
-			err = r.noticeStop(ctx)
-		}
-		switch {
-		case errors.Is(err, rebuild.ErrOver): // ignore any failure, which the cutover itself may have caused
-			r.setCaughtUp()
-			return nil
-		case failure != nil:
-			return failure
-		case errors.As(err, new(*rebuild.AheadError)), errors.As(err, new(*report.PlanError)), errors.Is(err, client.ErrNotAuthorized):
-			return err
-		}
-		isClose := err == nil && catchUp.Observe(status, time.Now())
-		if r.caughtUp.Err() == nil && (isClose || time.Since(logged) >= rebuildLogInterval) {
-			logged = time.Now()
-			err = cmp.Or(err, r.checker.CheckRebuild(ctx))
-			switch {
-			case errors.As(err, new(*report.PlanError)):
-				return err
-			case isClose && err == nil:
-				r.tryToJoin(ctx)
-			default:
-				r.log.Info().Err(err).Msg("rebuilding: " + catchUp.Progress(logged).String())
-			}
-		}
-		if r.caughtUp.Err() != nil && time.Since(checked) >= deadLetterInterval {
-			checked = time.Now()
-			if err := r.checker.CheckDeadLetters(ctx, deadLetters); errors.As(err, new(*report.PlanError)) {
-				failure = err // the next poll shows whether the dead letter came after the cutover
-			}
-		}
-		r.app.rebuildStanding.Store(catchUp.Standing(r.stores, r.caughtUp.Err() != nil, time.Now()))
-
-		r.wake()
-		select {
-		case <-time.After(rebuild.PollInterval):
-		case failure = <-ended:
-		case <-ctx.Done():
-			return nil
-		}
-	}
-}
-
-// noticeStop lets the rebuild finish if the previous version has stopped before this process was ready.
-func (r *rebuildRun) noticeStop(ctx context.Context) error {
-	if r.caughtUp.Err() != nil || !r.follower.AwaitsFinalCut() {
-		return nil
-	}
-	if stopped, err := r.follower.ServingHasStopped(ctx); err != nil || !stopped {
-		return err
-	}
-	if err := r.checker.CheckRebuild(ctx); err != nil { // it may have stopped in the middle of a backlog
-		return err
-	}
-	return r.follower.DeclareFinal(ctx)
-}
-
-// tryToJoin lets the process join the app's group, unless the previous version has to catch up first.
-func (r *rebuildRun) tryToJoin(ctx context.Context) {
-	err := r.checker.CheckSkew(ctx)
-	if err == nil {
-		err = r.follower.RequestCatchUp(ctx)
-	}
-	if err != nil {
-		r.log.Warn().Err(err).Msg("the rebuild is waiting for the previous version")
-		return
-	}
-	r.log.Info().Msg("the rebuild has nearly caught up; the app will switch to it when the previous version has left")
-	r.setCaughtUp()
+	return r.supervisor.Follow(ctx, ended)
 }
 
 // wake notifies the rebuild's tasks that their target offsets may have advanced.
@@ -288,31 +193,36 @@ func (r *rebuildRun) wake() {
 	}
 }
 
-// awaitComplete waits until the rebuild has processed all input that the previous program has committed.
-func (r *rebuildRun) awaitComplete(ctx context.Context) (deploy.Outcome, error) {
-	logged := time.Now()
-	for {
-		status, err := r.follower.Poll(ctx)
-		if err == nil && r.follower.AwaitsFinalCut() {
-			err = r.follower.DeclareFinal(ctx)
-		}
-		switch {
-		case err != nil:
-			return deploy.Outcome{}, fmt.Errorf("wait for the rebuild: %w", err)
-		case status.Complete && status.Gap != nil:
-			return deploy.Outcome{}, status.Gap
-		case status.Complete:
-			r.log.Info().Msg("the rebuild is complete; switching to the rebuilt stores")
-			return status.Outcome, nil
-		}
-		if time.Since(logged) >= rebuildLogInterval {
-			logged = time.Now()
-			r.log.Warn().Int64("offsets_left", status.Behind(status.Targets)).
-				Msg("the output is paused until the rebuild has reached the point at which the previous version stopped")
-		}
-		r.wake()
-		if !pause.For(ctx, cutoverPoll) {
-			return deploy.Outcome{}, ctx.Err()
-		}
+// awaitHandover waits until the process's rebuild, if it has one, has released its memory and its files.
+func (p *process) awaitHandover(ctx context.Context) error {
+	if p.rebuild == nil {
+		return nil
+	}
+	select {
+	case <-p.rebuild.handedOver:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// handOver moves a stopped rebuild's store files into place, and then lets the app open its stores.
+func (a *App) handOver(ctx context.Context, p *process) {
+	if p.rebuild == nil {
+		return
+	}
+	defer close(p.rebuild.handedOver)
+	disk, isOnDisk := p.disk.(*badger.Backend)
+	if !isOnDisk || a.cfg.Stores != nil {
+		return
+	}
+	scratch := p.rebuild.app
+	files := cutover.Files{
+		Adopter:    cutover.App{ID: a.cfg.AppID, Plan: p.topics.Plan(), StateDir: a.cfg.StateDir},
+		Rebuild:    cutover.App{ID: scratch.cfg.AppID, Plan: scratch.plan, StateDir: scratch.cfg.StateDir},
+		Deployment: p.startup.Deployment, IDs: p.topicIDs, Held: disk.Held,
+	}
+	if err := files.Move(ctx, p.topics.Layout().Tasks); err != nil && ctx.Err() == nil {
+		p.rebuild.log.Warn().Err(err).Msg("could not reuse local files; the tasks will restore those stores from their changelogs")
 	}
 }

@@ -199,6 +199,7 @@ var layers = []layer{
 	}},
 	{"an app's services", []entry{
 		{"broker/brokertest", impure},
+		{"internal/lifecycle/cutover", impure},
 		{"internal/lifecycle/prune", impure},
 		{"internal/lifecycle/rescale", impure},
 		{"internal/lifecycle/reset", impure},
