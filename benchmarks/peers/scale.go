@@ -203,7 +203,7 @@ func (b *broker) deleteTopics(ctx context.Context) error {
 
 // logSizes returns the bytes of each partition, summed over its replicas.
 func (b *broker) logSizes(ctx context.Context) (map[client.Partition]int64, error) {
-	nodes, err := b.client.Admin().DescribeAllLogDirs(ctx, nil)
+	nodes, err := client.Admin(b.client).DescribeAllLogDirs(ctx, nil)
 	sizes := map[client.Partition]int64{}
 	for _, dirs := range nodes {
 		for _, dir := range dirs {

@@ -52,7 +52,7 @@ func deploy(t *testing.T) *deployment {
 	d.admin, err = client.New(client.Config{Bootstrap: []string{d.addr}, SASL: plain.Auth{User: "admin", Pass: "admin-secret"}.AsMechanism()})
 	must(t, err)
 	t.Cleanup(d.admin.Close)
-	created, err := d.admin.Admin().CreateACLs(t.Context(), kadm.NewACLs().Allow("User:reader").Operations(kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral).
+	created, err := client.Admin(d.admin).CreateACLs(t.Context(), kadm.NewACLs().Allow("User:reader").Operations(kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral).
 		Topics("flights", "weather", "flights-by-day", "top-destinations", "departures", "aircraft-sessions"))
 	must(t, err)
 	for _, acl := range created {
@@ -97,7 +97,7 @@ func (d *deployment) run(user string, to topics, arguments ...string) (string, e
 // state returns all topics with their ends, and all groups with their offsets.
 func (d *deployment) state() string {
 	ctx := d.t.Context()
-	admin := d.admin.Admin()
+	admin := client.Admin(d.admin)
 	topics, err := admin.ListTopicsWithInternal(ctx)
 	must(d.t, err)
 	ends, err := admin.ListEndOffsets(ctx, slices.DeleteFunc(topics.Names(), func(name string) bool { return name == "__cluster_metadata" })...)

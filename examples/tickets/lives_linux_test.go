@@ -206,7 +206,7 @@ func replay(l *life) {
 func rescale(l *life) {
 	dirs := l.stopAll()
 	l.await("the transactions of killed processes have ended", func() bool {
-		open, err := l.client.Admin().ListTransactions(l.t.Context(), nil, []string{"Ongoing", "PrepareCommit", "PrepareAbort"})
+		open, err := client.Admin(l.client).ListTransactions(l.t.Context(), nil, []string{"Ongoing", "PrepareCommit", "PrepareAbort"})
 		return err == nil && len(open) == 0
 	})
 	before := l.ends()

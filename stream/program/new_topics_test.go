@@ -40,7 +40,7 @@ func laggingCluster(t *testing.T, denials int) string {
 		t.Fatal(err)
 	}
 	defer admin.Close()
-	if _, err := admin.Admin().CommitOffsets(t.Context(), "words", kadm.Offsets{"other": {0: {Topic: "other"}}}); err != nil {
+	if _, err := client.Admin(admin).CommitOffsets(t.Context(), "words", kadm.Offsets{"other": {0: {Topic: "other"}}}); err != nil {
 		t.Fatal(err)
 	}
 	c.ControlKey(int16(kmsg.Metadata), func(r kmsg.Request) (kmsg.Response, error, bool) {

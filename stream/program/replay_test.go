@@ -95,7 +95,7 @@ func (c *recorded) write(topic string, commit bool, records ...string) {
 // awaitMarkers waits until readers see all ended transactions. The coordinator confirms a commit before it writes the markers.
 func (c *recorded) awaitMarkers() {
 	await.True(c.t, "the transaction markers", func() bool {
-		ending, err := c.client.Admin().ListTransactions(c.t.Context(), nil, []string{"PrepareCommit", "PrepareAbort"})
+		ending, err := client.Admin(c.client).ListTransactions(c.t.Context(), nil, []string{"PrepareCommit", "PrepareAbort"})
 		return err == nil && len(ending) == 0
 	})
 }
@@ -349,7 +349,7 @@ func TestReplayPrintsAndHasNoEffects(t *testing.T) {
 		t.Errorf("%v after %d calls, and printed\n%s\nwant\n%s", err, calls.Load(), out, want)
 	}
 	hasTexts(t, log, "really run", `Operator "check" would have written 1 dead letter.`, "no good")
-	topics, err := c.client.Admin().ListTopics(t.Context())
+	topics, err := client.Admin(c.client).ListTopics(t.Context())
 	if names := fmt.Sprint(topics.Names()); err != nil || names != "[in]" || len(target.Records()) > 0 {
 		t.Errorf("the cluster has the topics %s, %v, and the sink has %v", names, err, target.Records())
 	}

@@ -123,7 +123,7 @@ func (c *Client) unfinishedOnSome(ctx context.Context, brokers map[int32]string,
 	found := make(chan string, len(brokers))
 	for id := range brokers {
 		go func() {
-			topics, _, err := metadataOf(ctx, c.kgo.Broker(int(id)), false, names)
+			topics, _, err := metadataOf(ctx, kgoOf(c.kgo).Broker(int(id)), false, names)
 			if err != nil {
 				found <- ""
 				return
@@ -140,7 +140,7 @@ func (c *Client) unfinishedOnSome(ctx context.Context, brokers map[int32]string,
 
 // DeleteTopics deletes topics. It joins the per-topic errors.
 func (c *Client) DeleteTopics(ctx context.Context, names ...string) error {
-	responses, err := c.adm.DeleteTopics(ctx, names...)
+	responses, err := Admin(c).DeleteTopics(ctx, names...)
 	return joined(c, "delete topic", err, responses.Sorted(), func(r kadm.DeleteTopicResponse) (string, error) { return r.Topic, r.Err })
 }
 
@@ -161,7 +161,7 @@ func joined[R any](c *Client, action string, err error, responses []R, errorOf f
 // AddPartitions grows each topic to total partitions and waits until the brokers know about them. Some keys will then
 // hash to different partitions.
 func (c *Client) AddPartitions(ctx context.Context, total int, topics ...string) error {
-	responses, err := c.adm.UpdatePartitions(ctx, total, topics...)
+	responses, err := Admin(c).UpdatePartitions(ctx, total, topics...)
 	var grown []string
 	err = joined(c, "add partitions to topic", err, responses.Sorted(), func(r kadm.CreatePartitionsResponse) (string, error) {
 		if r.Err == nil {
@@ -184,7 +184,7 @@ func (c *Client) DeleteRecords(ctx context.Context, before map[Partition]int64) 
 	for p, o := range before {
 		offsets.Add(kadm.Offset{Topic: p.Topic, Partition: p.Partition, At: o})
 	}
-	responses, err := c.adm.DeleteRecords(ctx, offsets)
+	responses, err := Admin(c).DeleteRecords(ctx, offsets)
 	if err == nil {
 		err = responses.Error()
 	}

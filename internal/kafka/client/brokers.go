@@ -34,7 +34,7 @@ func (c *Client) Brokers(ctx context.Context) ([]BrokerInfo, error) {
 	}
 	var brokers []BrokerInfo
 	if err != nil { // Kafka before 2.8 does not support the request
-		metadata, olderErr := c.adm.BrokerMetadata(ctx)
+		metadata, olderErr := Admin(c).BrokerMetadata(ctx)
 		if olderErr != nil {
 			return nil, fmt.Errorf("client: list brokers: %w", c.closedOr(errors.Join(err, olderErr)))
 		}

@@ -79,8 +79,7 @@ func (p Partition) String() string { return fmt.Sprintf("%s-%d", p.Topic, p.Part
 // Client is connected to a cluster. It is safe for concurrent use.
 type Client struct {
 	cfg Config
-	kgo *kgo.Client
-	adm *kadm.Client
+	kgo kgoClient
 	log zerolog.Logger
 
 	metadata    metadataCache
@@ -95,11 +94,20 @@ type Client struct {
 	endChecks  context.CancelFunc
 
 	firstMu sync.Mutex
-	first   *kgo.Client // for transaction protocol version 1; created on first use
+	first   kgoClient // for transaction protocol version 1; created on first use
 
 	closeOnce sync.Once
 	closed    chan struct{}
 }
+
+// kgoClient is a *kgo.Client. Fields and method signatures use this interface instead of the concrete type, because Go
+// would otherwise compile kgo's generic types again in every package that uses ours, including each user's program.
+type kgoClient interface {
+	kmsg.Requestor
+	Close()
+}
+
+func kgoOf(k kgoClient) *kgo.Client { return k.(*kgo.Client) }
 
 // New returns a client. It does not connect yet.
 func New(cfg Config) (*Client, error) {
@@ -126,13 +134,12 @@ func New(cfg Config) (*Client, error) {
 	if cfg.hangs == nil && !cfg.Inspect {
 		c.cfg.hangs = newHangWatch(checks, c)
 	}
-	k, err := kgo.NewClient(c.options()...)
+	k, err := kgo.NewClient(kgoOptions(c)...)
 	if err != nil {
 		c.endChecks()
 		return nil, fmt.Errorf("client: %w", err)
 	}
 	c.kgo = k
-	c.adm = kadm.NewClient(k)
 	c.metadata.topics = make(map[string]*Topic)
 	c.metadata.addresses = make(map[int32]string)
 	if c.continuity != nil {
@@ -141,8 +148,8 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-func (c *Client) options() []kgo.Opt {
-	options := append(c.protocolOptions(), kgo.WithHooks(c.outage, &c.local))
+func kgoOptions(c *Client) []kgo.Opt {
+	options := append(protocolOptions(c), kgo.WithHooks(c.outage, &c.local))
 	if c.cfg.hangs != nil {
 		options = append(options, kgo.WithHooks(c.cfg.hangs))
 	}
@@ -156,7 +163,7 @@ func (c *Client) options() []kgo.Opt {
 }
 
 // protocolOptions returns the kgo options that all connections have in common. Callers add the dialer and any hooks.
-func (c *Client) protocolOptions() []kgo.Opt {
+func protocolOptions(c *Client) []kgo.Opt {
 	options := []kgo.Opt{
 		kgo.SeedBrokers(c.cfg.Bootstrap...),
 		kgo.ClientID(c.cfg.ClientID),
@@ -185,7 +192,7 @@ func (c *Client) Close() {
 
 // Ping returns nil if a broker answers.
 func (c *Client) Ping(ctx context.Context) error {
-	if err := c.kgo.Ping(ctx); err != nil {
+	if err := kgoOf(c.kgo).Ping(ctx); err != nil {
 		return c.noAnswer(ctx, err)
 	}
 	return nil
@@ -201,7 +208,7 @@ func (c *Client) noAnswer(ctx context.Context, err error) error {
 }
 
 // Admin returns a kadm client for admin requests that Client has no method for. [Client.Close] closes it.
-func (c *Client) Admin() *kadm.Client { return c.adm }
+func Admin(c *Client) *kadm.Client { return kadm.NewClient(kgoOf(c.kgo)) }
 
 // Request implements kmsg.Requestor. It sends a request to a broker that can answer it.
 func (c *Client) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
@@ -213,11 +220,11 @@ func (c *Client) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, 
 }
 
 // Broker returns a requestor that sends requests to one broker.
-func (c *Client) Broker(id int32) kmsg.Requestor { return c.kgo.Broker(int(id)) }
+func (c *Client) Broker(id int32) kmsg.Requestor { return kgoOf(c.kgo).Broker(int(id)) }
 
 // requestWith sends a request to a broker once.
-func (c *Client) requestWith(ctx context.Context, k *kgo.Client, broker int32, req kmsg.Request) (kmsg.Response, error) {
-	resp, err := k.Broker(int(broker)).Request(ctx, req)
+func (c *Client) requestWith(ctx context.Context, k kgoClient, broker int32, req kmsg.Request) (kmsg.Response, error) {
+	resp, err := kgoOf(k).Broker(int(broker)).Request(ctx, req)
 	if err != nil {
 		return nil, c.closedOr(err)
 	}

@@ -20,7 +20,7 @@ type fetchConnection struct {
 	shared bool
 
 	address string
-	kgo     *kgo.Client // nil until it is needed
+	kgo     kgoClient // nil until it is needed
 }
 
 // fetch sends a request once.
@@ -49,14 +49,15 @@ func (n *fetchConnection) requestor() (_ kmsg.Requestor, err error) {
 	}
 	if n.kgo == nil || n.address != address {
 		n.close()
-		options := append(c.options(), kgo.SeedBrokers(address), kgo.DisableClientMetrics())
-		n.kgo, err = kgo.NewClient(options...)
+		options := append(kgoOptions(c), kgo.SeedBrokers(address), kgo.DisableClientMetrics())
+		k, err := kgo.NewClient(options...)
 		if err != nil {
 			return nil, fmt.Errorf("client: broker %d: %w", n.broker, err)
 		}
+		n.kgo = k
 		n.address = address
 	}
-	return n.kgo.SeedBrokers()[0], nil
+	return kgoOf(n.kgo).SeedBrokers()[0], nil
 }
 
 // close closes the connection. The next fetch opens another one.

@@ -14,7 +14,7 @@ import (
 
 // Groups lists the cluster's groups, ordered by name. On error, it returns a partial result.
 func (c *Client) Groups(ctx context.Context) ([]kadm.ListedGroup, error) {
-	listed, err := c.adm.ListGroups(ctx)
+	listed, err := Admin(c).ListGroups(ctx)
 	if err != nil {
 		return listed.Sorted(), fmt.Errorf("client: list groups: %w", c.closedOr(known(err)))
 	}
@@ -49,7 +49,7 @@ func newGroupMember(id string, instance *string, clientID, host string, assigned
 // DescribeGroup describes a group that uses either the classic or the consumer protocol (KIP-848). It returns
 // [ErrUnknownGroup] if the group doesn't exist.
 func (c *Client) DescribeGroup(ctx context.Context, group string) (*GroupDescription, error) {
-	described, err := PastAbsent(func() (kadm.DescribedGroups, error) { return c.adm.DescribeGroups(ctx, group) })
+	described, err := PastAbsent(func() (kadm.DescribedGroups, error) { return Admin(c).DescribeGroups(ctx, group) })
 	if err != nil {
 		return nil, fmt.Errorf("client: describe group %q: %w", group, c.closedOr(known(err)))
 	}
@@ -84,7 +84,7 @@ func (c *Client) DescribeGroup(ctx context.Context, group string) (*GroupDescrip
 }
 
 func (c *Client) describeConsumerGroup(ctx context.Context, group string) (*GroupDescription, error) {
-	described, err := PastAbsent(func() (kadm.DescribedConsumerGroups, error) { return c.adm.DescribeConsumerGroups(ctx, group) })
+	described, err := PastAbsent(func() (kadm.DescribedConsumerGroups, error) { return Admin(c).DescribeConsumerGroups(ctx, group) })
 	g, ok := described[group]
 	if err == nil && ok {
 		err = g.Err
@@ -107,7 +107,7 @@ func (c *Client) describeConsumerGroup(ctx context.Context, group string) (*Grou
 // DeleteGroups deletes groups and their offsets. It joins the per-group errors, including [ErrGroupNotEmpty] for a
 // group that still has members.
 func (c *Client) DeleteGroups(ctx context.Context, groups ...string) error {
-	responses, err := c.adm.DeleteGroups(ctx, groups...)
+	responses, err := Admin(c).DeleteGroups(ctx, groups...)
 	return joined(c, "delete group", err, responses.Sorted(), func(r kadm.DeleteGroupResponse) (string, error) { return r.Group, r.Err })
 }
 
@@ -121,7 +121,7 @@ func (c *Client) CommitOffsets(ctx context.Context, group string, offsets map[Pa
 	for p, o := range offsets {
 		commit.Add(kadm.Offset{Topic: p.Topic, Partition: p.Partition, At: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Metadata})
 	}
-	responses, err := c.adm.CommitOffsets(ctx, group, commit)
+	responses, err := Admin(c).CommitOffsets(ctx, group, commit)
 	if err == nil {
 		err = responses.Error()
 	}
@@ -141,7 +141,7 @@ func (c *Client) DeleteOffsets(ctx context.Context, group string, partitions []P
 	if len(partitions) == 0 {
 		return nil
 	}
-	responses, err := c.adm.DeleteOffsets(ctx, group, byTopic(slices.Values(partitions)).IntoSet())
+	responses, err := Admin(c).DeleteOffsets(ctx, group, byTopic(slices.Values(partitions)).IntoSet())
 	if err == nil {
 		err = responses.Error()
 	}
@@ -153,7 +153,7 @@ func (c *Client) DeleteOffsets(ctx context.Context, group string, partitions []P
 
 // RemoveInstance removes a static member from a group before its session ends. The member need not exist.
 func (c *Client) RemoveInstance(ctx context.Context, group, instance, reason string) error {
-	removed, err := c.adm.LeaveGroup(ctx, kadm.LeaveGroup(group).InstanceIDs(instance).Reason(reason))
+	removed, err := Admin(c).LeaveGroup(ctx, kadm.LeaveGroup(group).InstanceIDs(instance).Reason(reason))
 	if err == nil {
 		err = removed.Error()
 	}

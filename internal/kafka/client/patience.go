@@ -93,7 +93,7 @@ func (p *patience) pause(ctx context.Context, err error) error {
 	if failed := (*net.OpError)(nil); errors.As(err, &failed) && failed.Op == "dial" {
 		// For some requests, such as OffsetFetch, kgo keeps trying a dead coordinator until it disappears from kgo's broker
 		// list.
-		p.client.kgo.ForceMetadataRefresh()
+		kgoOf(p.client.kgo).ForceMetadataRefresh()
 	}
 	wait := backoff(p.tries)
 	if errors.Is(err, kerr.ConcurrentTransactions) {

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -49,7 +48,7 @@ type Producer struct {
 	cancel context.CancelFunc
 	wait   sync.WaitGroup
 	// kgo owns the connections. version is the transaction protocol version, or 0 if the producer isn't transactional.
-	kgo     *kgo.Client
+	kgo     kgoClient
 	version int16
 
 	topics map[string]*ProducerTopic // used only by the goroutine that appends

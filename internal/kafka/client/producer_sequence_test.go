@@ -85,7 +85,7 @@ func TestSequenceOfARetriedBatchIsNotReused(t *testing.T) {
 	go func() { result <- appendAlone(t, to, large) }()
 	<-appended
 	limit := []kadm.AlterConfig{{Name: "max.message.bytes", Value: new("1000")}}
-	if _, err := c.Admin().AlterTopicConfigs(t.Context(), limit, topic); err != nil {
+	if _, err := client.Admin(c).AlterTopicConfigs(t.Context(), limit, topic); err != nil {
 		t.Fatal(err)
 	}
 	await.True(t, "the lower limit applies", func() bool { return appendAlone(t, probe, large) != nil })

@@ -60,7 +60,7 @@ func (c *Client) CallRoll(ctx context.Context) error {
 			seeds = append(seeds, address)
 		}
 	}
-	if err := c.kgo.UpdateSeedBrokers(seeds...); err != nil {
+	if err := kgoOf(c.kgo).UpdateSeedBrokers(seeds...); err != nil {
 		return err
 	}
 	return c.Ping(ctx) // refreshes kgo's broker list
@@ -76,7 +76,7 @@ func (c *Client) stillHolds(ctx context.Context, last *roll) bool {
 	defer cancel()
 	var failed atomic.Bool
 	var calls sync.WaitGroup
-	for _, broker := range c.kgo.DiscoveredBrokers() {
+	for _, broker := range kgoOf(c.kgo).DiscoveredBrokers() {
 		calls.Go(func() {
 			brokers, err := listBrokers(ctx, broker)
 			if err != nil || len(brokers) != len(last.brokers) {
@@ -143,7 +143,7 @@ func (c *Client) callAll(ctx context.Context, addresses []string, grace time.Dur
 func (c *Client) callAddress(ctx context.Context, address string) ([]kmsg.MetadataResponseBroker, error) {
 	unguarded := c.cfg
 	unguarded.hangs = nil // the call must also reach an address that is cut off
-	k, err := kgo.NewClient(append(c.protocolOptions(), kgo.SeedBrokers(address), kgo.Dialer(unguarded.dial), kgo.DisableClientMetrics())...)
+	k, err := kgo.NewClient(append(protocolOptions(c), kgo.SeedBrokers(address), kgo.Dialer(unguarded.dial), kgo.DisableClientMetrics())...)
 	if err != nil {
 		return nil, err
 	}
@@ -196,7 +196,7 @@ func (c *Client) Controller() kmsg.Requestor {
 	if len(c.Absent()) == 0 {
 		return c
 	}
-	return c.kgo.SeedBrokers()[0]
+	return kgoOf(c.kgo).SeedBrokers()[0]
 }
 
 // IsOutage reports whether a request has failed only because a broker or a partition is unavailable.

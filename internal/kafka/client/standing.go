@@ -43,7 +43,7 @@ func (c *Client) standingOnce(ctx context.Context, group string, names []string,
 	asked := kmsg.NewOffsetFetchRequestGroup()
 	asked.Group = group
 	req.Groups = append(req.Groups, asked)
-	answer := c.kgo.RequestSharded(ctx, req)[0] // one group, so exactly one shard
+	answer := kgoOf(c.kgo).RequestSharded(ctx, req)[0] // one group, so exactly one shard
 	if answer.Err != nil {
 		return s, answer.Err
 	}

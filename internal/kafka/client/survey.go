@@ -155,7 +155,7 @@ func (c *Client) fetchOnce(ctx context.Context, p Peek) (*kmsg.FetchResponseTopi
 	}
 	for {
 		// All readers share one connection, which is closed if any of them cancels a request. The others must then retry.
-		answer, err := c.kgo.Broker(int(leader)).RetriableRequest(ctx, req)
+		answer, err := kgoOf(c.kgo).Broker(int(leader)).RetriableRequest(ctx, req)
 		if err != nil {
 			return nil, c.closedOr(err)
 		}

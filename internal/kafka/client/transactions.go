@@ -68,7 +68,7 @@ func (c *Client) TransactionVersion(ctx context.Context) (int16, error) {
 // transactional returns the kgo client to use for transactions, and the protocol version. Version 1 needs a separate
 // client with capped request versions: brokers infer the protocol from the request version, and kgo always picks the
 // highest.
-func (c *Client) transactional(ctx context.Context) (*kgo.Client, int16, error) {
+func (c *Client) transactional(ctx context.Context) (kgoClient, int16, error) {
 	version, err := c.TransactionVersion(ctx)
 	if err != nil {
 		return nil, 0, err
@@ -85,7 +85,7 @@ func (c *Client) transactional(ctx context.Context) (*kgo.Client, int16, error) 
 	versions.SetMaxKeyVersion(produceKey, produceBeforeV2)
 	versions.SetMaxKeyVersion(endTransactionKey, endBeforeV2)
 	versions.SetMaxKeyVersion(transactionOffsets, offsetsBeforeV2)
-	k, err := kgo.NewClient(append(c.options(), kgo.MaxVersions(versions))...)
+	k, err := kgo.NewClient(append(kgoOptions(c), kgo.MaxVersions(versions))...)
 	if err != nil {
 		return nil, 0, fmt.Errorf("client: %w", err)
 	}

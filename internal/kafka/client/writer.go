@@ -28,7 +28,7 @@ var ErrUnacknowledged = errors.New("the cluster has not acknowledged the write, 
 type Writer struct {
 	client *Client
 	topic  string
-	kgo    *kgo.Client
+	kgo    kgoClient
 	// room limits the unacknowledged bytes, including bytes from calls that have already returned.
 	room *semaphore.Weighted
 	// limits is nil until the topic has been looked up.
@@ -49,7 +49,7 @@ const (
 func (c *Client) NewWriter(topic string, codec record.Codec) (*Writer, error) {
 	w := &Writer{client: c, topic: topic, room: semaphore.NewWeighted(writerRoom)}
 	codecs := []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()}
-	k, err := kgo.NewClient(append(c.options(),
+	k, err := kgo.NewClient(append(kgoOptions(c),
 		kgo.ProducerBatchCompression(codecs[codec]),
 		kgo.ProducerLinger(0), // no need to linger: records accumulate while a request is in flight
 		kgo.ProducerBatchMaxBytesFn(func(string) int32 { return int32(w.batchBytes()) }),
@@ -102,12 +102,12 @@ func (w *Writer) Partitions(ctx context.Context) (int, error) {
 // because the first write looks it up.
 func (w *Writer) awaitPartitions(ctx context.Context, count int32) error {
 	knows := func(partition int32) bool {
-		leader, _, err := w.kgo.PartitionLeader(w.topic, partition)
+		leader, _, err := kgoOf(w.kgo).PartitionLeader(w.topic, partition)
 		return leader >= 0 || err != nil
 	}
 	// The wait needs a deadline, because kgo doesn't notice that a topic was re-created until a write fails.
 	for deadline := time.Now().Add(writerRefresh); knows(0) && !knows(count-1) && time.Now().Before(deadline); {
-		w.kgo.ForceMetadataRefresh()
+		kgoOf(w.kgo).ForceMetadataRefresh()
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -137,7 +137,7 @@ func (w *Writer) write(ctx context.Context, records []record.Record, partition f
 		}
 		// Detach the context. If the first buffered record's context is canceled, kgo fails all of the partition's buffered
 		// records, including other callers' records.
-		w.kgo.Produce(context.WithoutCancel(ctx), w.record(&records[i], partition(i)), func(_ *kgo.Record, err error) {
+		kgoOf(w.kgo).Produce(context.WithoutCancel(ctx), w.record(&records[i], partition(i)), func(_ *kgo.Record, err error) {
 			w.room.Release(sizes[i])
 			results <- err
 		})
@@ -190,7 +190,7 @@ func (w *Writer) forget(found *limits) {
 	w.forgetting.Lock()
 	defer w.forgetting.Unlock()
 	if w.limits.Load() == found { // otherwise a concurrent call has already purged the topic
-		w.kgo.PurgeTopicsFromProducing(w.topic)
+		kgoOf(w.kgo).PurgeTopicsFromProducing(w.topic)
 		w.limits.Store(nil)
 	}
 }

@@ -94,7 +94,7 @@ func (r *rescale) checkPermission(ctx context.Context) error {
 	if err != nil || len(small) == 0 {
 		return err
 	}
-	responses, err := r.Client.Admin().ValidateUpdatePartitions(ctx, int(r.work.To), small...)
+	responses, err := client.Admin(r.Client).ValidateUpdatePartitions(ctx, int(r.work.To), small...)
 	if err == nil {
 		err = responses.Error()
 	}

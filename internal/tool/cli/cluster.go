@@ -174,7 +174,7 @@ func (s *session) cordon(ctx context.Context, id int32, on bool) error {
 
 // cordoned returns the brokers that are up and cordoned.
 func (s *session) cordoned(ctx context.Context) (map[int32]bool, error) {
-	dirs, err := s.Admin().DescribeAllLogDirs(ctx, nil)
+	dirs, err := client.Admin(s.Client).DescribeAllLogDirs(ctx, nil)
 	if err != nil {
 		return nil, fmt.Errorf("ask for cordoned brokers: %w", err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -56,7 +57,7 @@ type feature struct {
 
 // features returns the features that the most up-to-date broker reports.
 func (s *session) features(ctx context.Context) ([]feature, error) {
-	brokers, err := s.Admin().ApiVersions(ctx)
+	brokers, err := client.Admin(s.Client).ApiVersions(ctx)
 	if err != nil {
 		return nil, err
 	}

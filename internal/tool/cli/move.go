@@ -131,7 +131,7 @@ func (m *mover) plan(ctx context.Context) (*placement, movePlan, error) {
 				move.Topic, move.Partition, obstacle)
 		}
 	}
-	dirs, err := m.s.Admin().DescribeAllLogDirs(ctx, nil)
+	dirs, err := client.Admin(m.s.Client).DescribeAllLogDirs(ctx, nil)
 	if err != nil {
 		return nil, movePlan{}, fmt.Errorf("ask the brokers about their disks: %w", err)
 	}
@@ -277,7 +277,7 @@ func (m *mover) finish(ctx context.Context, moves []balance.Move, progress *move
 	for _, move := range moves {
 		moved.Add(move.Topic, move.Partition)
 	}
-	if _, err := m.s.Admin().ElectLeaders(ctx, kadm.ElectPreferredReplica, moved); err != nil {
+	if _, err := client.Admin(m.s.Client).ElectLeaders(ctx, kadm.ElectPreferredReplica, moved); err != nil {
 		return fmt.Errorf("elect leaders: %w", err)
 	}
 	return nil

@@ -55,7 +55,7 @@ and you can recover them with "leat log repair".`,
 			if unclean {
 				how = kadm.ElectLiveReplica
 			}
-			results, err := s.Admin().ElectLeaders(ctx, how, kadm.TopicsSet{p.Topic: {p.Partition: {}}})
+			results, err := client.Admin(s.Client).ElectLeaders(ctx, how, kadm.TopicsSet{p.Topic: {p.Partition: {}}})
 			if err == nil {
 				err = results[p.Topic][p.Partition].Err
 			}

@@ -119,7 +119,7 @@ func checkNeighbours(t *testing.T, address, mechanism string) {
 			t.Errorf("the user of shop uses %s: %v", what, err)
 		}
 	}
-	listed, err := connect("eu").Admin().ListTransactions(t.Context(), nil, nil)
+	listed, err := client.Admin(connect("eu")).ListTransactions(t.Context(), nil, nil)
 	must(err)
 	if len(listed) < 2 {
 		t.Fatalf("the transactional ids of shop-eu are %v", listed)

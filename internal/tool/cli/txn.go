@@ -51,7 +51,7 @@ func txnList(c *connection) *cobra.Command {
 				}
 			}
 			return c.run(cmd, func(ctx context.Context, s *session) error {
-				listed, err := s.Admin().ListTransactions(ctx, producers, states)
+				listed, err := client.Admin(s.Client).ListTransactions(ctx, producers, states)
 				err = s.checkListing(ctx, err, "transactional ids", metadata.TransactionsTopic)
 				if err == nil && openFor > 0 && len(listed) > 0 {
 					var described kadm.DescribedTransactions
@@ -135,7 +135,9 @@ transactions start. You need these values for "leat txn abort --topic".`,
 }
 
 func (s *session) describeTransactions(ctx context.Context, ids ...string) (kadm.DescribedTransactions, error) {
-	return client.PastAbsent(func() (kadm.DescribedTransactions, error) { return s.Admin().DescribeTransactions(ctx, ids...) })
+	return client.PastAbsent(func() (kadm.DescribedTransactions, error) {
+		return client.Admin(s.Client).DescribeTransactions(ctx, ids...)
+	})
 }
 
 // transaction describes a transactional ID.
@@ -192,7 +194,7 @@ func (s *session) producers(ctx context.Context, partitions []client.Partition) 
 	for _, p := range partitions {
 		wanted.Add(p.Topic, p.Partition)
 	}
-	described, err := s.Admin().DescribeProducers(ctx, wanted)
+	described, err := client.Admin(s.Client).DescribeProducers(ctx, wanted)
 	views := []producerJSON{}
 	for _, p := range described.SortedPartitions() {
 		if p.Err != nil {
@@ -399,7 +401,7 @@ func (s *session) commitInPartition(ctx context.Context, a *hangingFlags) error 
 func (s *session) endTransaction(ctx context.Context, p producerJSON, commit bool) error {
 	var topics kadm.TopicsSet
 	topics.Add(p.Topic, p.Partition)
-	written, err := s.Admin().WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: p.ProducerID, ProducerEpoch: p.Epoch, Commit: commit,
+	written, err := client.Admin(s.Client).WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: p.ProducerID, ProducerEpoch: p.Epoch, Commit: commit,
 		CoordinatorEpoch: max(0, p.CoordinatorEpoch), Topics: topics}) // use 0 instead of -1, which means no marker has been written yet
 	if err == nil {
 		result, ok := written[p.ProducerID].Topics[p.Topic].Partitions[p.Partition]
@@ -439,11 +441,11 @@ func (s *session) findProducer(ctx context.Context, a *hangingFlags) (p producer
 // ownerOf returns the coordinator's description of p's open transaction. It returns nil if no coordinator knows about
 // the transaction in p's partition, which means that the transaction is hanging.
 func (s *session) ownerOf(ctx context.Context, p producerJSON) (*kadm.DescribedTransaction, error) {
-	listed, err := s.Admin().ListTransactions(ctx, []int64{p.ProducerID}, nil)
+	listed, err := client.Admin(s.Client).ListTransactions(ctx, []int64{p.ProducerID}, nil)
 	if err != nil || len(listed) == 0 {
 		return nil, err
 	}
-	described, err := s.Admin().DescribeTransactions(ctx, listed.TransactionalIDs()...)
+	described, err := client.Admin(s.Client).DescribeTransactions(ctx, listed.TransactionalIDs()...)
 	for _, d := range described {
 		if d.Err == nil && d.ProducerID == p.ProducerID && d.Topics.Lookup(p.Topic, p.Partition) {
 			return &d, nil

@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/engine/rollupinfo"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream/metrics"
@@ -110,7 +111,7 @@ func TestRollupShowsWhatToCut(t *testing.T) {
 	f.until("/apps/metrics/results?match="+url.QueryEscape(`{status="500"}`), "<polyline")
 	f.until("/apps/metrics/results?match=a+b", "is not a selector")
 
-	_, err := f.client.Admin().CreateACLs(t.Context(), kadm.NewACLs().Allow("User:*").Topics("results").
+	_, err := client.Admin(f.client).CreateACLs(t.Context(), kadm.NewACLs().Allow("User:*").Topics("results").
 		ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpWrite, kadm.OpDescribeConfigs))
 	must(t, err)
 	f.until("/api/apps/metrics", `"access": "figures"`)

@@ -55,7 +55,7 @@ func TestACLsGuardTheRecordsOfApps(t *testing.T) {
 	}
 	a.until("/apps/revenue/operators/convert", "RecordsEvery(1h0m0s)")
 	a.until("/apps/revenue/operators/convert", "Pass rate")
-	_, err := a.client.Admin().CreateACLs(t.Context(), kadm.NewACLs().Allow("User:*").Topics("payouts").
+	_, err := client.Admin(a.client).CreateACLs(t.Context(), kadm.NewACLs().Allow("User:*").Topics("payouts").
 		ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpWrite, kadm.OpDescribeConfigs))
 	must(t, err)
 	a.until("/api/apps/revenue", `"access": "figures"`)
@@ -63,14 +63,14 @@ func TestACLsGuardTheRecordsOfApps(t *testing.T) {
 	a.hides("Atlantis")
 
 	stop()
-	_, err = a.client.Admin().CreateACLs(t.Context(), kadm.NewACLs().Deny("User:*").Topics("payouts").
+	_, err = client.Admin(a.client).CreateACLs(t.Context(), kadm.NewACLs().Deny("User:*").Topics("payouts").
 		ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpAll))
 	must(t, err)
 	a.until("/api/apps/revenue", `"access": "tasks"`)
 	a.hides("payouts")
 
 	// A user who may not even read the plan must not get more access than before.
-	_, err = a.client.Admin().CreateACLs(t.Context(), kadm.NewACLs().Deny("User:*").Topics("revenue-plan").
+	_, err = client.Admin(a.client).CreateACLs(t.Context(), kadm.NewACLs().Deny("User:*").Topics("revenue-plan").
 		ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpAll))
 	must(t, err)
 	a.until("/api/topics/revenue-plan", "not authorized")

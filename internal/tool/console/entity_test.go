@@ -260,7 +260,7 @@ func TestACLsGuardTheKeysOfEntities(t *testing.T) {
 	s.until("/apps/shop/entities/seats", "the seat is held for Atlantis")
 	discard := link("apps", "shop", "entities", "orders", "discard", "Atlantis", get[keyData](s.fixture, keyLink("shop", "orders", "Atlantis")).Parked.First[0].Message.ID)
 	allowOnly := func(topic string, operations ...kadm.ACLOperation) {
-		_, err := s.client.Admin().CreateACLs(t.Context(), kadm.NewACLs().Allow("User:*").Topics(topic).ResourcePatternType(kadm.ACLPatternLiteral).Operations(operations...))
+		_, err := client.Admin(s.client).CreateACLs(t.Context(), kadm.NewACLs().Allow("User:*").Topics(topic).ResourcePatternType(kadm.ACLPatternLiteral).Operations(operations...))
 		must(t, err)
 	}
 	// The app has the same user as the console and must be able to write its commands, so another one stands in for it.

@@ -45,7 +45,7 @@ func TestLoginAndACLsApplyOnAllBrokers(t *testing.T) {
 	}
 	admin, alice := as("admin:admin-password@"), as("alice:alice-password@")
 	for topic, operation := range map[string]kadm.ACLOperation{"readable": kadm.OpRead, "listed": kadm.OpDescribe} {
-		_, err := cl.Admin().CreateACLs(t.Context(), kadm.NewACLs().Topics(topic).ResourcePatternType(kadm.ACLPatternLiteral).
+		_, err := client.Admin(cl).CreateACLs(t.Context(), kadm.NewACLs().Topics(topic).ResourcePatternType(kadm.ACLPatternLiteral).
 			Allow("User:alice").AllowHosts("127.0.0.1").Operations(operation))
 		must(t, err)
 	}

@@ -35,7 +35,7 @@ func TestOverviewReportsAFailedBroker(t *testing.T) {
 	topics, err := f.client.Topics(t.Context(), "single")
 	must(t, err)
 	moving := slices.IndexFunc(topics["single"].Partitions, func(p client.PartitionState) bool { return p.Replicas[0] != id })
-	moved, err := f.client.Admin().AlterPartitionAssignments(t.Context(), kadm.AlterPartitionAssignmentsReq{"single": {int32(moving): {topics["single"].Partitions[moving].Leader, id}}})
+	moved, err := client.Admin(f.client).AlterPartitionAssignments(t.Context(), kadm.AlterPartitionAssignmentsReq{"single": {int32(moving): {topics["single"].Partitions[moving].Leader, id}}})
 	must(t, cmp.Or(err, moved.Error()))
 	f.until("/cluster", fmt.Sprint("single-", moving))
 }

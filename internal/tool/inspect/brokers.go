@@ -149,7 +149,7 @@ func LogDirs(ctx context.Context, c *client.Client, partitions []client.Partitio
 	for _, p := range partitions {
 		wanted.Add(p.Topic, p.Partition)
 	}
-	dirs, _ := c.Admin().DescribeAllLogDirs(ctx, wanted) // sizes are optional
+	dirs, _ := client.Admin(c).DescribeAllLogDirs(ctx, wanted) // sizes are optional
 	return dirs.Sorted()
 }
 

@@ -159,7 +159,7 @@ func rescale(t *testing.T, bootstrap string, processes []*server) {
 	c, err := client.New(client.Config{Bootstrap: []string{bootstrap}})
 	must(t, err)
 	defer c.Close()
-	_, err = c.Admin().UpdatePartitions(t.Context(), 6, "rollup-samples", "rollup-pass")
+	_, err = client.Admin(c).UpdatePartitions(t.Context(), 6, "rollup-samples", "rollup-pass")
 	must(t, err)
 	for _, p := range processes {
 		usual := p.Command

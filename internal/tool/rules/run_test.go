@@ -259,7 +259,7 @@ rules: {name: r, match: x, by: [group], every: [1m, 2m], outputs: [total, count,
 	c, err := client.New(client.Config{Bootstrap: []string{cluster}})
 	must(t, err)
 	defer c.Close()
-	_, err = c.Admin().UpdatePartitions(t.Context(), 6, "rollup-samples")
+	_, err = client.Admin(c).UpdatePartitions(t.Context(), 6, "rollup-samples")
 	must(t, err)
 	run(160, 270, "--rescale", "6")
 	results := resultsOf(t, cluster)

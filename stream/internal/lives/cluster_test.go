@@ -160,7 +160,7 @@ func (l *life) expire() {
 
 // openTransactions returns the states of the transactions that are not complete, by their ids.
 func (l *life) openTransactions() map[string]string {
-	listed, err := l.client.Admin().ListTransactions(l.t.Context(), nil, []string{"Ongoing", "PrepareCommit", "PrepareAbort"})
+	listed, err := client.Admin(l.client).ListTransactions(l.t.Context(), nil, []string{"Ongoing", "PrepareCommit", "PrepareAbort"})
 	l.must(err)
 	states := map[string]string{}
 	for id, txn := range listed {

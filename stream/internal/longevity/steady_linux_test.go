@@ -197,7 +197,7 @@ func (s *steady) shortenRetention(t *testing.T) {
 	c, err := client.New(client.Config{Bootstrap: s.config.Bootstrap})
 	must(t, err)
 	defer c.Close()
-	topics, err := c.Admin().ListTopicsWithInternal(t.Context())
+	topics, err := client.Admin(c).ListTopicsWithInternal(t.Context())
 	must(t, err)
 	for name := range topics {
 		settings := map[string]string{"segment.ms": "60000", "delete.retention.ms": "60000", "min.compaction.lag.ms": "0"}
