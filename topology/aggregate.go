@@ -99,7 +99,7 @@ type aggregator[K, V, A any] struct {
 	stepIn func(*run.Instance) aggregate.Step[K, V, A]
 	// merge combines two sessions. For built-in aggregations, it also combines partial aggregates. It is nil if the user
 	// must provide a Merger.
-	merge aggregate.Merger[K, V, A]
+	merge aggregate.Merger[A]
 }
 
 // traits is the part of an [aggregator] that does not depend on its types.
@@ -119,7 +119,7 @@ func counting[K, V any]() aggregator[K, V, int64] {
 	return aggregator[K, V, int64]{
 		traits: traits{kind: graph.Count, given: true, ready: true}, serde: serde.Int64,
 		step:  func(n int64, _ bool, _ *run.Record[K, V]) (int64, error) { return n + 1, nil },
-		merge: func(a, b int64, _ *run.Record[K, V]) (int64, error) { return a + b, nil },
+		merge: func(a, b int64) (int64, error) { return a + b, nil },
 	}
 }
 
@@ -131,7 +131,7 @@ func reducing[K, V any](s flow, f func(V, V) V) aggregator[K, V, V] {
 		}
 		return f(v, r.Value), nil
 	}
-	merge := func(a, b V, _ *run.Record[K, V]) (V, error) { return f(a, b), nil }
+	merge := func(a, b V) (V, error) { return f(a, b), nil }
 	return aggregator[K, V, V]{traits: traits{kind: "reduce", given: f != nil}, serde: s.value.(Serde[V]), step: step, merge: merge}
 }
 
@@ -149,11 +149,11 @@ func aggregating[K, V, A any](s flow, f func(A, *Record[K, V]) (A, error)) aggre
 //
 //go:noinline
 func aggregateByKey[K, V, A any](s flow, name string, a aggregator[K, V, A], o *options) table {
-	merge := mergerOf(s.t, name, a, Windows{}, o)
+	merge := mergerOf(s.t, name, a.traits, a.merge, Windows{}, o)
 	op, rows := s.aggregation(name, a.traits, a.serde, o)
-	spec := &aggregate.Aggregation[K, K, V, A]{
+	spec := &aggregate.Aggregation[K, V, A]{
 		Input: inputOf[K, V](s, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, StepIn: a.stepIn, Mutable: a.kind == "aggregate",
-		ResultKey: func(key K, _ Window) K { return key }, Merge: merge,
+		Merge: merge,
 	}
 	op.node.ReadsTurns = a.stepIn != nil
 	rows.node = op.addCode(run.Code{
@@ -213,12 +213,11 @@ func inWindows[K, V, A any](a aggregator[K, V, A]) windowedAggregation {
 //
 //go:noinline
 func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K, V, A], o *options) table {
-	merge := mergerOf(g.out.t, name, a, g.windows, o)
+	merge := mergerOf(g.out.t, name, a.traits, a.merge, g.windows, o)
 	op, rows, timing := g.aggregation(name, a.traits, a.serde, o)
-	spec := &aggregate.Aggregation[WindowedKey[K], K, V, A]{
+	spec := &aggregate.Aggregation[K, V, A]{
 		Input: inputOf[K, V](g.out, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, StepIn: a.stepIn, Mutable: a.kind == "aggregate",
-		ResultKey: func(key K, w Window) WindowedKey[K] { return WindowedKey[K]{Key: key, Window: w} },
-		Merge:     merge, Windows: timing, OnClose: o.onClose,
+		Merge: merge, Windows: timing, OnClose: o.onClose,
 	}
 	rows.key = windowedSerde(spec.Key, g.windows)
 	op.node.ReadsTurns = a.stepIn != nil
@@ -238,13 +237,13 @@ func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K
 // mergerOf returns the function that combines two aggregates. It returns nil if the aggregation has none.
 //
 //go:noinline
-func mergerOf[K, V, A any](t *Topology, name string, a aggregator[K, V, A], w Windows, o *options) aggregate.Merger[K, V, A] {
+func mergerOf[A any](t *Topology, name string, a traits, builtIn aggregate.Merger[A], w Windows, o *options) aggregate.Merger[A] {
 	merge, _ := o.merger.(func(A, A) A)
-	t.checkMerger(name, a.traits, w, o, merge != nil, reflect.TypeFor[A]())
+	t.checkMerger(name, a, w, o, merge != nil, reflect.TypeFor[A]())
 	if merge == nil {
-		return a.merge
+		return builtIn
 	}
-	return func(a, b A, _ *run.Record[K, V]) (A, error) { return merge(a, b), nil }
+	return func(a, b A) (A, error) { return merge(a, b), nil }
 }
 
 // checkMerger reports a [Merger] that is missing, useless or has the wrong type.

@@ -130,14 +130,14 @@ func BenchmarkStateless(b *testing.B) {
 	b.Run("json", func(b *testing.B) {
 		top := topology.New()
 		s := top.From(parcelTopic).Filter(func(p parcel) bool { return p.Weight > 0 })
-		s.MapValues(func(p parcel) parcel { p.Weight++; return p }).To(parcelTopic)
+		s.MapValues(func(p parcel) parcel { p.Weight++; return p }).To(topology.NewTopic("out", parcelTopic.Key, parcelTopic.Value))
 		benchmark(b, top, func(i int) plan.Record { return rec("user", reencoded, int64(i)) })
 	})
 	b.Run("int64", func(b *testing.B) {
 		top := topology.New()
 		numbers := topology.NewTopic("numbers", serde.Int64, serde.Int64)
 		s := top.From(numbers).Filter(func(v int64) bool { return v >= 0 })
-		s.MapValues(func(v int64) int64 { return v + 1 }).To(numbers)
+		s.MapValues(func(v int64) int64 { return v + 1 }).To(topology.NewTopic("out", serde.Int64, serde.Int64))
 		benchmark(b, top, func(i int) plan.Record {
 			return rec("\x00\x00\x00\x00\x00\x00\x00\x05", "\x00\x00\x00\x00\x00\x00\x00\x05", int64(i))
 		})
@@ -155,7 +155,7 @@ func BenchmarkCount(b *testing.B) {
 	b.Run("int64-keys=1000", func(b *testing.B) {
 		top := topology.New()
 		numbers := topology.NewTopic("numbers", serde.Int64, serde.Int64)
-		top.From(numbers).GroupByKey().Count("n").To(numbers)
+		top.From(numbers).GroupByKey().Count("n").To(topology.NewTopic("out", serde.Int64, serde.Int64))
 		benchmark(b, top, func(i int) plan.Record {
 			key, _ := serde.Int64.Append(nil, int64(i*7919%1000))
 			return plan.Record{Key: key, Value: key, Timestamp: int64(i)}

@@ -27,7 +27,7 @@ func (g *Grouped[K, V]) Cogroup[A any](f func(A, V) A) *Cogrouped[K, A] {
 
 // Cogroup adds g as another input. f adds one of g's values to the aggregate.
 func (c *Cogrouped[K, A]) Cogroup[V any](g *Grouped[K, V], f func(A, V) A) *Cogrouped[K, A] {
-	op := g.out.stateless(pureStep("into", prop.ByKey, prop.OneEach), f != nil, nil)
+	op := g.out.pure("into", prop.ByKey, prop.OneEach, f != nil, nil)
 	encodable[K, V](g.out)
 	node := op.add(stateless.Into(inputOf[K, V](g.out, run.Policy{}), func(current **run.Record[K, V]) update[A] {
 		return update[A]{func(a A) A { return f(a, (*current).Value) }}

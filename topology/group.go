@@ -43,11 +43,12 @@ func (s flow) regroup(n graph.Node, o *options) (*operator, flow) {
 //
 //go:noinline
 func addRegroup[K, V any](op *operator, out flow, compile run.Compile) flow {
-	return out.at(op.addWithTopic(compile, anyInputOf[K, V](&out, &op.policy)))
+	return out.at(op.addWithTopic(compile, anyInputOf[K, V](&out)))
 }
 
 // addWithTopic adds an operator whose results go through an internal topic, and returns its node.
 func (op *operator) addWithTopic(compile run.Compile, records *run.AnyInput) int {
+	records.Policy = op.policy
 	node := op.addCode(run.Code{Compile: compile, Topic: run.NewTopic(records)})
 	op.t.keyTypes[node], _ = records.Types()
 	return node

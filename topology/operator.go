@@ -60,11 +60,11 @@ func inputOf[K, V any](s flow, policy run.Policy) run.Input[K, V] {
 	return run.Input[K, V]{Policy: policy, Key: s.key.(Serde[K]), Value: value}
 }
 
-// anyInputOf is [inputOf] for code without type parameters.
+// anyInputOf is [inputOf] for code without type parameters. The caller sets the policy.
 //
 //go:noinline
-func anyInputOf[K, V any](s *flow, policy *run.Policy) *run.AnyInput {
-	return run.Erase(inputOf[K, V](*s, *policy))
+func anyInputOf[K, V any](s *flow) *run.AnyInput {
+	return run.Erase(inputOf[K, V](*s, run.Policy{}))
 }
 
 // stored returns a copy of s with the serdes that the operator uses for its store or internal topic.
@@ -176,6 +176,13 @@ func (s flow) stateless(n graph.Node, given bool, opts []Option) *operator {
 	op := s.withoutStore(n, given, o)
 	s.t.refuseAnyOrder(op.node.Name, o)
 	return op
+}
+
+// pure returns a stateless operator that reads s, and whose results depend only on the current record.
+//
+//go:noinline
+func (s *flow) pure(kind graph.Kind, keys prop.Keys, emits prop.Emits, given bool, opts []Option) *operator {
+	return s.stateless(pureStep(kind, keys, emits), given, opts)
 }
 
 // withoutStore returns an operator that reads s and has no store of its own. The caller must apply or reject

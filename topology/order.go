@@ -1,8 +1,6 @@
 package topology
 
 import (
-	"reflect"
-
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/tables"
@@ -61,9 +59,15 @@ func (t *Topology) refuseAnyOrder(operator string, o *options) {
 //go:noinline
 func encodable[K, V any](s flow) {
 	if s, needed := s.forTopic(); needed {
-		s.t.code[s.node].Topic = run.NewTopic(anyInputOf[K, V](&s, &s.t.policy.policy))
-		s.t.keyTypes[s.node] = reflect.TypeFor[K]()
+		s.t.allowTopic(s.node, anyInputOf[K, V](&s))
 	}
+}
+
+// allowTopic is the part of [encodable] that isn't generic.
+func (t *Topology) allowTopic(node int, records *run.AnyInput) {
+	records.Policy = t.policy.policy
+	t.code[node].Topic = run.NewTopic(records)
+	t.keyTypes[node], _ = records.Types()
 }
 
 // forTopic returns a copy of s with the serdes for an internal topic. It returns false if those serdes would lose

@@ -121,7 +121,7 @@ func combining[K, V, N any](kind graph.Kind, f func(V) N, combine func(a, b N) (
 			}
 			return combine(a, n)
 		},
-		merge: func(a, b N, _ *run.Record[K, V]) (N, error) { return combine(a, b) },
+		merge: func(a, b N) (N, error) { return combine(a, b) },
 	}
 }
 
@@ -177,7 +177,7 @@ func totalling[K, V any, N Number](kind graph.Kind, f func(V) N) aggregator[K, V
 			}
 			return t, nil
 		},
-		merge: func(a, b aggregate.Total, _ *run.Record[K, V]) (aggregate.Total, error) { return a.Plus(b), nil },
+		merge: func(a, b aggregate.Total) (aggregate.Total, error) { return a.Plus(b), nil },
 	}
 }
 

@@ -78,8 +78,13 @@ func (s *Stream[K, V]) PeekRecord[_ onUse](f func(*Record[K, V]) error, opts ...
 
 //go:noinline
 func filterStream[K, V any](s *Stream[K, V], n *graph.Node, given bool, f func(*Record[K, V]) (bool, error), opts []Option) *Stream[K, V] {
-	op := s.out.stateless(*n, given, opts)
-	return &Stream[K, V]{s.out.at(op.add(stateless.Filter(anyInputOf[K, V](&s.out, &op.policy), erasedFunc(f))))}
+	return &Stream[K, V]{s.out.filter(n, anyInputOf[K, V](&s.out), given, erasedFunc(f), opts)}
+}
+
+func (s *flow) filter(n *graph.Node, records *run.AnyInput, given bool, f func(run.AnyRecord) (bool, error), opts []Option) flow {
+	op := s.stateless(*n, given, opts)
+	records.Policy = op.policy
+	return s.at(op.add(stateless.Filter(records, f)))
 }
 
 // InOrder delivers records in time order to operators that don't normally require it, such as [Stream.To] and

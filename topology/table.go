@@ -173,7 +173,7 @@ func transformTable[K, V, V2 any](from table, kind graph.Kind, given bool, f fun
 
 // transformation returns an operator that computes a table's rows from those of t.
 func (t *table) transformation(kind graph.Kind, given bool, opts []Option) *operator {
-	op := t.out.stateless(pureStep(kind, prop.SameKeys, prop.MappedRows), given, opts)
+	op := t.out.pure(kind, prop.SameKeys, prop.MappedRows, given, opts)
 	op.node.Tables = []int{t.out.node}
 	op.node.Optional = t.whyNotQueryable() == nil // the table may exist only to be queried, so it needs no readers
 	return op

@@ -27,7 +27,7 @@ func (s *Stream[K, V]) LeftJoinTable[T, R any](table *Table[K, T], f func(value 
 }
 
 func (s *Stream[K, V]) joinTable[T, R any](table *Table[K, T], kind graph.Kind, given bool, f func(V, T, bool) R, opts []Option) *Stream[K, R] {
-	op := s.out.stateless(pureStep(kind, prop.ByKey, prop.Records), given, opts)
+	op := s.out.pure(kind, prop.ByKey, prop.Records, given, opts)
 	op.node.Order = prop.TimeOrder // each record must see the table as of its own time
 	if s.out.joins(table.table, &op.node) {
 		op.node.Lookups = 1
@@ -77,7 +77,7 @@ func (t *Table[K, V]) OuterJoin[B, R any](other *Table[K, B], f func(v V, hasV b
 
 func (t *Table[K, V]) join[B, R any](other *Table[K, B], kind graph.Kind, given bool, f func(V, bool, B, bool) R, opts []Option) *Table[K, R] {
 	s := t.table.out
-	op := s.stateless(pureStep(kind, prop.ByKey, prop.Rows), given, opts)
+	op := s.pure(kind, prop.ByKey, prop.Rows, given, opts)
 	t.table.mustBeJoinable(s.t, op.node.Name)
 	op.node.Tables = []int{s.node}
 	s.joins(other.table, &op.node)
@@ -126,7 +126,7 @@ func (s *Stream[K, V]) LeftJoinGlobal[G, T, R any](table *GlobalTable[G, T], key
 
 func (s *Stream[K, V]) joinGlobal[G, T, R any](table *GlobalTable[G, T], kind graph.Kind, key func(V) G, given bool, f func(V, T, bool) R, opts []Option) *Stream[K, R] {
 	topic := table.topic
-	op := s.out.stateless(pureStep(kind, prop.SameKeys, prop.Records), given && key != nil, opts)
+	op := s.out.pure(kind, prop.SameKeys, prop.Records, given && key != nil, opts)
 	op.node.Calls = prop.GlobalLookup
 	op.node.Detail = "global table of " + topic.Name
 	if table.t != s.out.t {

@@ -70,7 +70,7 @@ func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group 
 	ranked := aggregateByWindow(starts, name, aggregator[G, KeyValue[K, V], []KeyValue[K, V]]{traits: traits{kind: "top", given: true}, serde: ranking.Serde(), step: step}, o).out
 	s.t.graph.Nodes[ranked.node].Layout = "" // the rows hold rankings rather than plain values
 
-	op = ranked.stateless(pureStep("map", prop.NewKeys, prop.Updates), true, nil)
+	op = ranked.pure("map", prop.NewKeys, prop.Updates, true, nil)
 	op.node.Optional = true // a stateful operator's results may go unused
 	node := op.add(stateless.Map(inputOf[WindowedKey[G], R](ranked, op.policy), func(r *run.Record[WindowedKey[G], R]) (W, R, error) {
 		return resultKey(WindowedKey[G]{Key: r.Key.Key, Window: windows.latestAt(r.Key.Start)}), r.Value, nil

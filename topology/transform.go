@@ -17,7 +17,7 @@ func (s *Stream[K, V]) MapValuesRecord[V2 any](f func(*Record[K, V]) (V2, error)
 }
 
 func (s *Stream[K, V]) mapValues[V2 any](given bool, f func(*Record[K, V]) (V2, error), opts []Option) *Stream[K, V2] {
-	op := s.out.stateless(pureStep("map-values", prop.SameKeys, prop.OneEach), given, opts)
+	op := s.out.pure("map-values", prop.SameKeys, prop.OneEach, given, opts)
 	return &Stream[K, V2]{results[K, V2](s.out, op.add(stateless.MapValues(inputOf[K, V](s.out, op.policy), innerFunc(f))))}
 }
 
@@ -25,7 +25,7 @@ func (s *Stream[K, V]) mapValues[V2 any](given bool, f func(*Record[K, V]) (V2, 
 //
 //	words := lines.FlatMapValues(strings.Fields)
 func (s *Stream[K, V]) FlatMapValues[V2 any](f func(V) []V2, opts ...Option) *Stream[K, V2] {
-	op := s.out.stateless(pureStep("flat-map-values", prop.SameKeys, prop.Records), f != nil, opts)
+	op := s.out.pure("flat-map-values", prop.SameKeys, prop.Records, f != nil, opts)
 	return &Stream[K, V2]{results[K, V2](s.out, op.add(stateless.FlatMapValues(inputOf[K, V](s.out, op.policy), f)))}
 }
 
@@ -50,13 +50,13 @@ func (s *Stream[K, V]) MapRecord[K2, V2 any](f func(*Record[K, V]) (K2, V2, erro
 }
 
 func (s *Stream[K, V]) mapRecord[K2, V2 any](kind graph.Kind, given bool, f func(*Record[K, V]) (K2, V2, error), opts []Option) *Stream[K2, V2] {
-	op := s.out.stateless(pureStep(kind, prop.NewKeys, prop.OneEach), given, opts)
+	op := s.out.pure(kind, prop.NewKeys, prop.OneEach, given, opts)
 	return &Stream[K2, V2]{results[K2, V2](s.out, op.add(stateless.Map(inputOf[K, V](s.out, op.policy), innerMap(f))))}
 }
 
 // FlatMap emits one record for each key-value pair that f returns. Records stay in their current partitions until you
 // call [Stream.Repartition].
 func (s *Stream[K, V]) FlatMap[K2, V2 any](f func(K, V) []KeyValue[K2, V2], opts ...Option) *Stream[K2, V2] {
-	op := s.out.stateless(pureStep("flat-map", prop.NewKeys, prop.Records), f != nil, opts)
+	op := s.out.pure("flat-map", prop.NewKeys, prop.Records, f != nil, opts)
 	return &Stream[K2, V2]{results[K2, V2](s.out, op.add(stateless.FlatMap[K, V, K2, V2](inputOf[K, V](s.out, op.policy), f)))}
 }

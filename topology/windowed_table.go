@@ -70,7 +70,7 @@ func (t *WindowedTable[K, V]) MapRows[V2 any](f func(WindowedKey[K], V) (value V
 // be counted several times.
 func (t *WindowedTable[K, V]) DropWindow[_ onUse]() *Stream[K, V] {
 	s := t.table.out
-	op := s.stateless(pureStep("drop-window", prop.SameKeys, prop.WindowUpdates), true, nil)
+	op := s.pure("drop-window", prop.SameKeys, prop.WindowUpdates, true, nil)
 	node := op.add(stateless.DropWindow(inputOf[WindowedKey[K], V](s, op.policy)))
 	return &Stream[K, V]{flow{s.t, node, t.table.windows.key, s.value}}
 }

@@ -14,22 +14,21 @@ import (
 // the zero value.
 type Step[K, V, A any] func(aggregate A, found bool, r *run.Record[K, V]) (A, error)
 
-// Merger combines two aggregates. It is used to merge two sessions that record r bridges (a is the earlier session),
+// Merger combines two aggregates. It is used to merge two sessions that a record bridges (a is the earlier session),
 // to add a partial aggregate to a total, and to combine the slices of a window.
-type Merger[K, V, A any] func(a, b A, r *run.Record[K, V]) (A, error)
+type Merger[A any] func(a, b A) (A, error)
 
 // ErrUnchanged is returned by a [Step] to leave the aggregate unchanged.
 var ErrUnchanged = errors.New("the aggregate stays as it is")
 
-// Aggregation describes an aggregation. R is the key type of its results.
-type Aggregation[R, K, V, A any] struct {
+// Aggregation describes an aggregation.
+type Aggregation[K, V, A any] struct {
 	run.Input[K, V]
 	Step Step[K, V, A]
 	// StepIn, if not nil, creates the Step for a task. It is for steps that need to read the current record's turn.
 	StepIn    func(*run.Instance) Step[K, V, A]
-	Merge     Merger[K, V, A]
+	Merge     Merger[A]
 	Aggregate run.Serde[A]
-	ResultKey func(K, run.Window) R
 	// OnClose delays results until their windows are closed.
 	OnClose bool
 	// Mutable is set if Step may change an aggregate in place.
@@ -90,9 +89,9 @@ func FirstWindow(timestamp, size, advance int64) int64 {
 }
 
 // Keyed aggregates by key.
-func Keyed[R, K, V, A any](spec *Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) any {
+func Keyed[K, V, A any](spec *Aggregation[K, V, A], i *run.Instance, n *graph.Node) any {
 	spec = ForTask(spec, i, n)
-	t := stores.NewKeyedTable(i, n, spec.Key, spec.Aggregate, stores.NewEmitter(run.Next[R, A](i, n), spec.ResultKey))
+	t := stores.NewKeyedTable(i, n, spec.Key, spec.Aggregate, stores.NewEmitter(run.Next[K, A](i, n), stores.SameKey[K]))
 	in := run.NewInlet(i, n, run.Erase(spec.Input))
 	return run.Sink[K, V](func(r *run.Record[K, V]) error {
 		e, err := t.Entry(r.Key)
@@ -117,7 +116,7 @@ func Keyed[R, K, V, A any](spec *Aggregation[R, K, V, A], i *run.Instance, n *gr
 //
 // While the task is reprocessing records to find the one that failed (see plan.Context.Isolating), the Step is
 // stricter: it fails if its result can't be stored, and a failure leaves the aggregate unchanged.
-func ForTask[R, K, V, A any](shared *Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) *Aggregation[R, K, V, A] {
+func ForTask[K, V, A any](shared *Aggregation[K, V, A], i *run.Instance, n *graph.Node) *Aggregation[K, V, A] {
 	spec := new(*shared)
 	if spec.StepIn != nil {
 		spec.Step = spec.StepIn(i)
@@ -143,9 +142,9 @@ func ForTask[R, K, V, A any](shared *Aggregation[R, K, V, A], i *run.Instance, n
 		return result, err
 	}
 	if merge != nil {
-		spec.Merge = func(a, b A, r *run.Record[K, V]) (result A, err error) {
+		spec.Merge = func(a, b A) (result A, err error) {
 			defer run.RecoverTo(&err)
-			return merge(a, b, r)
+			return merge(a, b)
 		}
 	}
 	return spec
@@ -154,7 +153,7 @@ func ForTask[R, K, V, A any](shared *Aggregation[R, K, V, A], i *run.Instance, n
 // MergeEncoded adapts merge to work on encoded aggregates, for use as plan.RowFormat.Merge.
 //
 //go:noinline
-func MergeEncoded[K, V, A any](values run.Serde[A], merge Merger[K, V, A]) func(a, b []byte) ([]byte, error) {
+func MergeEncoded[A any](values run.Serde[A], merge Merger[A]) func(a, b []byte) ([]byte, error) {
 	null := run.NullCheck[A]()
 	return func(a, b []byte) (_ []byte, err error) {
 		defer run.RecoverTo(&err)
@@ -163,7 +162,7 @@ func MergeEncoded[K, V, A any](values run.Serde[A], merge Merger[K, V, A]) func(
 		if err = cmp.Or(xErr, yErr); err != nil {
 			return nil, err
 		}
-		if x, err = merge(x, y, nil); err != nil || run.IsNull(null, x) {
+		if x, err = merge(x, y); err != nil || run.IsNull(null, x) {
 			return nil, err
 		}
 		return values.Append([]byte{}, x)

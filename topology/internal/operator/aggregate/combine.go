@@ -41,7 +41,7 @@ import (
 // repartition topic, and wraps it in a sink that combines records.
 //
 //go:noinline
-func Combine[R, K, V, A any](spec *Aggregation[R, K, V, A]) func(*run.Instance, *graph.Node, run.AnySink) any {
+func Combine[K, V, A any](spec *Aggregation[K, V, A]) func(*run.Instance, *graph.Node, run.AnySink) any {
 	return func(i *run.Instance, n *graph.Node, write run.AnySink) any {
 		step := spec.Step
 		if spec.StepIn != nil {
@@ -248,7 +248,7 @@ func emptied[T any](s []T, release bool) []T {
 // an aggregate in place.
 //
 //go:noinline
-func merging[K, V, A any](i *run.Instance, values run.Serde[A], step Step[K, V, A], merge Merger[K, V, A]) Step[K, V, A] {
+func merging[K, V, A any](i *run.Instance, values run.Serde[A], step Step[K, V, A], merge Merger[A]) Step[K, V, A] {
 	return func(a A, found bool, r *run.Record[K, V]) (A, error) {
 		if i.Partial.Records == 0 {
 			return step(a, found, r)
@@ -260,6 +260,6 @@ func merging[K, V, A any](i *run.Instance, values run.Serde[A], step Step[K, V, 
 		case !found:
 			return b, nil
 		}
-		return merge(a, b, r)
+		return merge(a, b)
 	}
 }

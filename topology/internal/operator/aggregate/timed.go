@@ -61,7 +61,7 @@ func (p position) keep() position {
 // Pick returns the functions of an aggregation that keeps the first or the last value by event time.
 //
 //go:noinline
-func Pick[K, V any](last bool) (func(*run.Instance) Step[K, V, Timed[V]], Merger[K, V, Timed[V]]) {
+func Pick[K, V any](last bool) (func(*run.Instance) Step[K, V, Timed[V]], Merger[Timed[V]]) {
 	stepIn := func(i *run.Instance) Step[K, V, Timed[V]] {
 		return func(a Timed[V], found bool, r *run.Record[K, V]) (Timed[V], error) {
 			if at := (position{r.Time.UnixMilli(), i.Stamp.Turn, i.NextStep()}); !found || at.replaces(&a.at, last) {
@@ -70,7 +70,7 @@ func Pick[K, V any](last bool) (func(*run.Instance) Step[K, V, Timed[V]], Merger
 			return a, nil
 		}
 	}
-	return stepIn, func(a, b Timed[V], _ *run.Record[K, V]) (Timed[V], error) {
+	return stepIn, func(a, b Timed[V]) (Timed[V], error) {
 		if b.at.replaces(&a.at, last) {
 			return b, nil
 		}

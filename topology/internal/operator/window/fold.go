@@ -6,6 +6,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/operator/aggregate"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // fold hides the user's types from the windowing code. Its functions operate on the record that is currently being
@@ -80,7 +81,7 @@ func (f *fold) fail(err error) error {
 }
 
 // Windowed aggregates by key and window.
-func Windowed[R, K, V, A any](spec *aggregate.Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) any {
+func Windowed[K, V, A any](spec *aggregate.Aggregation[K, V, A], i *run.Instance, n *graph.Node) any {
 	spec = aggregate.ForTask(spec, i, n)
 	in := run.NewInlet(i, n, run.Erase(spec.Input))
 	late := run.TypedSink[K, V](run.LateSink(in))
@@ -91,7 +92,7 @@ func Windowed[R, K, V, A any](spec *aggregate.Aggregation[R, K, V, A], i *run.In
 	var r *run.Record[K, V]
 	var key stores.Cell[K, A]
 	var clock *stores.EventClock
-	emit := stores.WithoutPartial(i, n, stores.NewEmitter(run.Next[R, A](i, n), spec.ResultKey))
+	emit := stores.WithoutPartial(i, n, stores.NewEmitter(run.Next[serde.WindowedKey[K], A](i, n), windowedKey[K]))
 	cells := stores.NewCellType(spec.Key, spec.Aggregate)
 	if !spec.OnClose {
 		registerStoredWindows(i, n, spec.Windows, cells, emit)
@@ -122,7 +123,7 @@ func Windowed[R, K, V, A any](spec *aggregate.Aggregation[R, K, V, A], i *run.In
 		},
 		merge: func(to, earlier, later stores.AnyCell) (present bool, err error) {
 			target := to.(*stores.Cell[K, A])
-			target.Value, err = merge(earlier.(*stores.Cell[K, A]).Value, later.(*stores.Cell[K, A]).Value, r)
+			target.Value, err = merge(earlier.(*stores.Cell[K, A]).Value, later.(*stores.Cell[K, A]).Value)
 			return !run.IsNull(null, target.Value), err
 		},
 		copy: func(to, from stores.AnyCell) (err error) {
@@ -151,6 +152,10 @@ func Windowed[R, K, V, A any](spec *aggregate.Aggregation[R, K, V, A], i *run.In
 		}
 		return process(raw, r.Time.UnixMilli())
 	})
+}
+
+func windowedKey[K any](key K, w run.Window) serde.WindowedKey[K] {
+	return serde.WindowedKey[K]{Key: key, Window: w}
 }
 
 // newWindowAggregation creates the operator that suits the kind of windows. It returns the operator's clock, and a

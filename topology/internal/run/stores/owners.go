@@ -22,6 +22,8 @@ func SizedKey(key, _ []byte) (plan.Owner, error) {
 }
 
 // TableOwner returns the plan.RowOwner for a store that uses the key layouts in package statekey.
+//
+//go:noinline
 func TableOwner(kind state.Kind) plan.RowOwner {
 	return func(key, _ []byte) (plan.Owner, error) {
 		start, _, _ := statekey.SplitWindowKey(key)
