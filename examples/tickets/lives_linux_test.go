@@ -32,7 +32,7 @@ import (
 )
 
 // A life cycle test runs these steps in random order while customers keep using the shop. They mirror the steps in
-// stream/internal/lives, but use real processes, so that calls, clients and the vault die with their process.
+// stream/internal/systemtest/longevity, but use real processes, so that calls, clients and the vault die with their process.
 var steps = []step{
 	{"kill", func(l *life) { p := l.processes[l.IntN(len(l.processes))]; l.kill(p); l.start(p.dir) }},
 	{"restart", func(l *life) { l.startAll(l.stopAll()) }},

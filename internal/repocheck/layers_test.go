@@ -246,8 +246,7 @@ var layers = []layer{
 		{"examples/...", impure},
 		{"internal/tool/cli", impure},
 		{"internal/tool/rules", impure},
-		{"stream/internal/lives", impure},
-		{"stream/internal/longevity", impure},
+		{"stream/internal/systemtest/...", impure},
 		{"stream/internal/tally", impure},
 	}},
 }

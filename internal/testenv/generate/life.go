@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/topology/sink/sinktest"
 )
 
-// This file and feed.go support life cycle tests, in which an app outlives a single run. See stream/internal/lives.
+// This file and feed.go support life cycle tests, in which an app outlives a single run. See stream/internal/systemtest/longevity.
 
 // Life holds the parts of a [Case] that only life cycle tests use.
 type Life struct {

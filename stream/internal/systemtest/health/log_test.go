@@ -36,7 +36,7 @@ func TestStackOfAHungFlushIsLoggedOnce(t *testing.T) {
 			return ""
 		}).To(out)
 	})
-	for _, once := range []string{"the app has a problem", "stuck on a timer or a buffered result", "monitor/log_test.go"} {
+	for _, once := range []string{"the app has a problem", "stuck on a timer or a buffered result", "health/log_test.go"} {
 		if strings.Count(log, once) != 1 {
 			t.Errorf("want %q once:\n%s", once, log)
 		}

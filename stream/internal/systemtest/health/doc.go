@@ -1,0 +1,5 @@
+// Package health tests what whole apps report about their health. A broken app must report the right problem, an unusual
+// but healthy app must report none, and the tools and alerts must agree with the app.
+//
+// The apps and their broker run in virtual time, so a scenario can last minutes and still use the default settings.
+package health

@@ -1,0 +1,127 @@
+package lifecycle_test
+
+import (
+	"errors"
+	"maps"
+	"reflect"
+	"testing"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+func table(events, _ func() *text) *text { return events().ToTable("table").Stream() }
+
+// misplaced returns a round whose keys are in the wrong partitions.
+func misplaced() []event {
+	events := round("events", "a", 1, before)
+	for i := range events {
+		events[i].Partition = (events[i].Partition + 1) % before
+	}
+	return events
+}
+
+// refusals have an app that has processed a round. prepare runs before its input gets more partitions.
+var refusals = []struct {
+	want      string
+	operators func(r *rescaleRig) func(events, rows func() *text) *text
+	prepare   func(r *rescaleRig)
+	to        int32
+}{
+	{want: "rescale to a multiple of 2, such as 6", to: 5},
+	{want: "has rows that are not in the partitions of their keys", prepare: func(r *rescaleRig) { r.write(misplaced()...); r.runInput(0) }},
+	{want: "is not where Kafka's partitioner puts its key", prepare: func(r *rescaleRig) { r.write(misplaced()...) }},
+	{want: "has no committed offsets", prepare: func(r *rescaleRig) { r.must(r.client.DeleteGroups(r.Context(), r.config.AppID)) }},
+	{want: "is not the one that ran last", prepare: func(r *rescaleRig) {
+		r.build(func(events, _ func() *text) *text { return events().ToTable("other").Stream() })
+	}},
+	{want: "rows has only 2 partitions: run `leat topic add-partitions", operators: func(*rescaleRig) func(_, _ func() *text) *text {
+		return func(events, rows func() *text) *text { return events().JoinTable(rows().ToTable("table"), join) }
+	}},
+	{want: `store "own" cannot be redistributed, because a processor can write any key`, operators: func(*rescaleRig) func(_, _ func() *text) *text {
+		return func(events, _ func() *text) *text {
+			return events().ProcessValues(topology.ValuesProcessor[string, string, string]{
+				Stores:  []topology.ProcessorStore{topology.NewKeyValueStore("own", serde.String, serde.String)},
+				Process: func(*topology.ProcessorContext, *record, func(string) error) error { return nil },
+			})
+		}
+	}},
+	{want: "dead letters wait in topic", operators: func(r *rescaleRig) func(_, _ func() *text) *text {
+		return func(events, _ func() *text) *text {
+			letters := topology.OnError(topology.DeadLetter(r.prefix + "rows"))
+			return events().FilterRecord(func(r *record) (bool, error) {
+				return true, map[bool]error{true: errInterrupted}[r.Key == "k0"]
+			}, letters).ToTable("table").Stream()
+		}
+	}},
+}
+
+func TestRefusalsChangeNothing(t *testing.T) {
+	for _, test := range refusals {
+		t.Run(test.want, func(t *testing.T) {
+			r := newRescaleRig(t)
+			r.build(table)
+			if test.operators != nil {
+				r.build(test.operators(r))
+			}
+			r.write(round("events", "a", 1, before)...)
+			r.runInput(0)
+			if test.prepare != nil {
+				test.prepare(r)
+			}
+			if test.to == 0 {
+				test.to = after
+			}
+			r.grow(int(test.to), "events")
+			ends := r.ends()
+			committed := r.committed()
+			_, err := r.tryRescale(test.to)
+			r.wantError(err, test.want)
+			if !maps.Equal(ends, r.ends()) || !reflect.DeepEqual(committed, r.committed()) {
+				t.Error("the rescale has changed topics or offsets")
+			}
+		})
+	}
+}
+
+func TestOnlyOneAtATime(t *testing.T) {
+	r := newRescaleRig(t)
+	r.build(func(events, _ func() *text) *text {
+		return events().Repartition("again").GroupByKey().Reduce("all", join).Stream()
+	})
+	if _, err := r.tryRescale(after); !errors.Is(err, stream.ErrNoApp) {
+		t.Errorf("before the app has run: %v", err)
+	}
+	r.write(round("events", "a", 1, before)...)
+	app, stop := r.start()
+	await.True(t, "the app runs", func() bool { return app.State() == stream.Running && len(r.committed()) == 2*before })
+	if _, err := r.tryRescale(after); !errors.Is(err, client.ErrGroupNotEmpty) {
+		t.Errorf("while the app runs: %v", err)
+	}
+	stop()
+
+	// The first rescale is suspended in the middle, and wakes up after the app has continued.
+	failpoints := 0
+	err := r.rescaleWith(func() error {
+		failpoints++
+		if failpoints == 8 {
+			_, err := r.tryRescale(2 * after)
+			r.wantError(err, "a rescale to 6 partitions is not complete")
+			r.rescale(after)
+			r.write(round("events", "b", 2, before)...)
+			_, stop := r.start()
+			r.awaitRows(func(string) string { return "ab" })
+			stop()
+		}
+		return nil
+	})
+	if !errors.Is(err, client.ErrTimedOut) {
+		t.Errorf("the suspended rescale has ended with %v", err)
+	}
+	r.write(round("events", "c", 3, before)...)
+	r.start()
+	r.awaitRows(func(string) string { return "abc" })
+}

@@ -1,0 +1,200 @@
+package longevity
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/generate"
+	"github.com/leatlog/leat/internal/testenv/model"
+)
+
+// cluster is the cluster that currently hosts the app.
+type cluster struct {
+	address string
+	client  *client.Client
+	// broker is nil for Apache Kafka, which all lives share. data is its directory, or "" if it is in memory.
+	broker *brokertest.Broker
+	data   string
+}
+
+// hostile has defaults that would break an app if they applied to its internal topics.
+var hostile = []brokertest.Option{
+	brokertest.Set("log.message.timestamp.type", "LogAppendTime"), brokertest.Set("log.retention.ms", "100"),
+	brokertest.Set("log.retention.bytes", "1024"), brokertest.Set("log.retention.check.interval.ms", "500"),
+	brokertest.Set("auto.create.topics.enable", "false"), brokertest.Set("log.cleaner.backoff.ms", "200"),
+}
+
+// keepsAll has the settings of the topics of the user.
+var keepsAll = map[string]string{"message.timestamp.type": "CreateTime", "retention.ms": "-1", "retention.bytes": "-1", "segment.ms": "604800000"}
+
+// newCluster starts a broker, unless kafka has an address.
+func (l *life) newCluster(kafka string) cluster {
+	c := cluster{address: kafka}
+	disk := brokertest.InMemoryDisk()
+	if kafka == "" {
+		if l.onDisk {
+			c.data = l.newPath("broker")
+			disk = brokertest.Dir(c.data)
+		}
+		c.broker = brokertest.Start(l.t, append([]brokertest.Option{disk, brokertest.Set("flush", "os")}, hostile...)...)
+		c.address = c.broker.Addr()
+	}
+	var err error
+	c.client, err = client.New(client.Config{Bootstrap: []string{c.address}})
+	l.must(err)
+	c.client.ExpectTopics()
+	l.t.Cleanup(c.client.Close)
+	return c
+}
+
+func (l *life) topic(step int) string { return l.prefix + l.whole.Topic(step) }
+
+// createTopics creates the topics of the user that do not exist.
+func (l *life) createTopics() {
+	existing := l.ends()
+	for id, s := range l.whole.Program {
+		_, exists := existing[client.Partition{Topic: l.topic(id)}]
+		readsTopic := s.Op == model.From || s.Op == model.Global
+		writesTopic := (s.Op == model.To && !s.How.Sink) || s.Fails
+		if !exists && (readsTopic || writesTopic) {
+			l.must(l.client.CreateTopics(l.t.Context(), client.NewTopic{Name: l.topic(id), Partitions: l.whole.PartitionsOf(id), Replication: -1, Config: keepsAll}))
+		}
+	}
+}
+
+// produce writes each record after the one before it is acknowledged. The pauses spread the records over several commits.
+func (l *life) produce(writes []generate.Write) {
+	if len(writes) == 0 {
+		return
+	}
+	l.say("%d records are written, up to the time %d", len(writes), writes[len(writes)-1].Reached)
+	producer, err := l.client.NewProducer(l.t.Context(), client.ProducerConfig{})
+	l.must(err)
+	defer producer.Close()
+	for i, w := range writes {
+		to, err := producer.Topic(l.t.Context(), l.topic(w.Step))
+		l.must(err)
+		l.must(to.Append(w.Partition, w.Timestamp, w.Key, w.Value, nil))
+		l.must(producer.Flush(l.t.Context()))
+		if len(l.processes) > 0 && i%3 == 0 {
+			time.Sleep(5 * time.Millisecond)
+		}
+	}
+}
+
+// ends returns the ends of the partitions of some topics, or of all topics of the life.
+func (l *life) ends(names ...string) map[client.Partition]int64 {
+	topics, err := l.client.Topics(l.t.Context(), names...)
+	l.must(err)
+	var partitions []client.Partition
+	for name, t := range topics {
+		if strings.HasPrefix(name, l.prefix) {
+			partitions = append(partitions, t.All()...)
+		}
+	}
+	ends, err := l.client.ListOffsets(l.t.Context(), partitions, client.LatestOffset, false)
+	l.must(err)
+	return ends
+}
+
+// read returns the committed records of a topic from some offsets on.
+func (l *life) read(topic string, from map[client.Partition]int64) (records []generate.Stored) {
+	partitions, err := l.client.Partitions(l.t.Context(), topic)
+	l.must(err)
+	ends, err := l.client.ListOffsets(l.t.Context(), partitions, client.LatestOffset, true)
+	l.must(err)
+	for _, p := range partitions {
+		l.must(l.client.ReadRange(l.t.Context(), p, from[p], ends[p], true, func(r *plan.Record) error {
+			kept := plan.Record{Key: slices.Clone(r.Key), Value: slices.Clone(r.Value), Timestamp: r.Timestamp, Offset: r.Offset}
+			records = append(records, generate.Stored{Record: kept, Partition: p.Partition})
+			return nil
+		}))
+	}
+	return records
+}
+
+func (l *life) committed() map[client.Partition]client.Offset {
+	committed, err := l.client.CommittedSoFar(l.t.Context(), l.app, nil)
+	l.must(err)
+	return committed
+}
+
+// expire does at once what the cluster would do after some seconds: it ends the sessions and the transactions of killed processes. No
+// process may run.
+func (l *life) expire() {
+	ctx := l.t.Context()
+	l.await("the cluster has no member and no transaction of the app", func() bool {
+		done := true
+		groups, err := l.client.Groups(ctx)
+		l.must(err)
+		for _, listed := range groups {
+			if !strings.HasPrefix(listed.Group, l.app) { // its rebuilds have groups too
+				continue
+			}
+			group, err := l.client.DescribeGroup(ctx, listed.Group)
+			if err != nil {
+				continue
+			}
+			done = done && group.State != "PreparingRebalance" // it waits for a process that was killed while it joined
+			for _, m := range group.Members {
+				_, err := l.client.RemoveMember(ctx, listed.Group, m.ID, "its session has ended")
+				l.must(err)
+				done = false
+			}
+		}
+		for id, state := range l.openTransactions() {
+			done = false
+			if state == "Ongoing" {
+				l.must(l.client.Fence(ctx, id, timeout))
+			}
+		}
+		return done
+	})
+}
+
+// openTransactions returns the states of the transactions that are not complete, by their ids.
+func (l *life) openTransactions() map[string]string {
+	listed, err := client.Admin(l.client).ListTransactions(l.t.Context(), nil, []string{"Ongoing", "PrepareCommit", "PrepareAbort"})
+	l.must(err)
+	states := map[string]string{}
+	for id, txn := range listed {
+		if strings.Contains(id, l.prefix) {
+			states[id] = txn.State
+		}
+	}
+	return states
+}
+
+// unchanged returns a function which checks that the topics, their records and the offsets of the stopped app are still as now.
+func (l *life) unchanged() (check func()) {
+	describe := func() map[string]string {
+		all := map[string]string{}
+		for p, end := range l.ends() {
+			if p.Topic != plan.ProgressTopic(l.app) { // it has only hints, which a killed process may still have under way
+				all["the end of "+p.String()] = fmt.Sprint(end)
+			}
+		}
+		for p, o := range l.committed() {
+			all["the offset in "+p.String()] = fmt.Sprint(o.Offset, " ", o.Metadata)
+		}
+		return all
+	}
+	l.expire()
+	before := describe()
+	return func() {
+		l.t.Helper()
+		l.expire()
+		after := describe()
+		for _, what := range slices.Concat(slices.Sorted(maps.Keys(before)), slices.Sorted(maps.Keys(after))) {
+			if before[what] != after[what] {
+				l.t.Fatalf("nothing should have changed, but %s was %q and is %q", what, before[what], after[what])
+			}
+		}
+	}
+}

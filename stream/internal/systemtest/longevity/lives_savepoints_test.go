@@ -1,0 +1,272 @@
+package longevity
+
+import (
+	"archive/tar"
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/generate"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/report"
+)
+
+// This file contains the steps that restore or move an app or its broker.
+
+// save writes a savepoint of the stopped app, and returns its directory. Unless it retires the app, that changes nothing.
+func (l *life) save(options admin.SaveOptions) string {
+	dir := l.newPath("savepoint")
+	unchanged := l.unchanged()
+	l.say("the options of the save are %+v", options)
+	saved := false
+	l.must(l.command("save", 60, func(ctx context.Context, cfg stream.Config) (err error) {
+		if !saved { // a kill can come when the command has nothing more to do
+			_, err = admin.Save(ctx, cfg, dir, options)
+			saved = err == nil
+		}
+		return err
+	}))
+	if !options.Retire {
+		unchanged()
+	}
+	return dir
+}
+
+// restore restores a savepoint, and returns what a dry run has announced.
+func (l *life) restore(dir string) *admin.RestoreReport {
+	unchanged := l.unchanged()
+	announced, err := admin.Restore(l.t.Context(), l.config("dry-run", newLine(0)), dir, admin.RestoreOptions{DryRun: true})
+	l.must(err)
+	unchanged()
+	l.say("announced: %+v", *announced)
+	l.must(l.command("restore", 30, func(ctx context.Context, cfg stream.Config) error {
+		_, err := admin.Restore(ctx, cfg, dir, admin.RestoreOptions{})
+		return err
+	}))
+	return announced
+}
+
+// undoWithSavepoint saves the app, runs another step, and restores the savepoint. Apart from output written in
+// between, the results must match the model.
+func undoWithSavepoint(l *life) {
+	l.stopAll()
+	dir := l.save(admin.SaveOptions{WholeTopics: l.oneIn(4)})
+	kept := l.allStored()
+	ends := l.ends()
+	program := l.program
+	mark := l.feed.Mark()
+	resets := l.resets
+	partitions := l.partitions
+	l.countFromNow(kept)
+	atSave, offsets := l.since, l.committed()
+
+	l.startAll()
+	l.write()
+	before := l.step
+	[]func(*life){restart, migrate, rescale, reset, change}[l.IntN(5)](l)
+	l.step = before
+	l.say("the step is undone")
+	l.stopAll()
+	l.produce(l.feed.Ties())
+	l.expire()
+	l.checkSoFar()
+
+	// A target that was behind at the save has caught up since, and must not get those records again. But a reset deletes the proof that
+	// the position of the target counts these very records. Then only those count that its writer had announced at the save.
+	for id, target := range l.whole.Sinks {
+		stored := target.Stored()
+		if l.resets > resets {
+			stored = stored[:l.since.stored[id]]
+		}
+		for _, r := range stored[atSave.stored[id]:] {
+			p := client.Partition{Topic: plan.SinkTopic(l.app, l.topic(id)), Partition: r.Partition}
+			known := checkpoint.Sink{Limit: ends[p]}
+			if l.resets > resets {
+				var err error
+				known, err = checkpoint.DecodeSink(offsets[p].Metadata)
+				l.must(err)
+			}
+			if r.Offset < known.Limit {
+				kept[id] = append(kept[id], r)
+			}
+		}
+	}
+	announced := l.restore(dir)
+	l.program = program
+	if l.resets == resets {
+		l.checkAnnounced(announced.Outputs, kept)
+	}
+	l.countFromNow(kept)
+	l.feed.Return(mark, false)
+	l.mixed = true
+	l.write()
+	if l.partitions == partitions {
+		l.startAll()
+	} else {
+		l.startWithPartitions(l.partitions)
+	}
+}
+
+// move moves the app to a new cluster. The results on both clusters together are those of the model.
+func move(l *life) {
+	l.stopAll()
+	whole := l.oneIn(2) || l.feed.Compacted() != nil
+	dir := l.save(admin.SaveOptions{Retire: true, WholeTopics: whole})
+	results := l.allStored()
+	if err := l.tryStartAll(l.program); !errors.As(err, new(*report.HistoryError)) {
+		l.t.Fatalf("the start of the retired app has ended with %v", err)
+	}
+	l.step.refused--
+	outputs := map[string]int{}
+	for id := range results {
+		if l.program.Has(id) && !l.whole.Program[id].How.Sink && whole {
+			outputs[l.topic(id)] = len(l.read(l.topic(id), nil))
+		}
+	}
+	l.cluster = l.newCluster(l.kafka)
+	l.kafka = ""
+	l.restore(dir)
+	l.expire()
+	for topic, want := range outputs {
+		if got := len(l.read(topic, nil)); got != want {
+			l.t.Fatalf("topic %s had %d records, and has %d after the move", topic, want, got)
+		}
+	}
+	l.createTopics() // those that only another version of the program uses
+	l.countFromNow(results)
+	l.mixed = l.mixed || !whole
+	l.truncated = l.truncated || !whole
+	l.write()
+	l.startAll()
+}
+
+// restoreBroker replaces the broker by a backup, while the app runs or is stopped. The input since the backup is lost, and the results are
+// those of the model without it. Only the targets of sinks keep later results. The app then stops, and continues with AcceptLostRecords.
+func restoreBroker(l *life) {
+	if l.broker == nil {
+		l.leaveOut("the cluster is not Leat")
+		return
+	}
+	keepsRunning := l.oneIn(2)
+	if keepsRunning {
+		l.settle() // a process that continues must be able to finish its input
+	}
+	var backup bytes.Buffer
+	l.must(l.broker.Running().Backup(&backup))
+	l.say("the broker has written a backup")
+	mark := l.feed.Mark()
+	l.write()
+	if l.oneIn(2) {
+		l.settle()
+	}
+	if !keepsRunning {
+		l.stopAll()
+	}
+	l.produce(l.feed.Ties())
+	l.broker.Kill()
+	l.extract(&backup)
+	running := l.processes
+	l.processes = nil // they may end
+	l.broker.Restart()
+	l.say("the broker is back at the backup")
+	l.feed.Return(mark, true)
+	l.meetRestoredBroker(running)
+	l.continueAfterLoss()
+}
+
+// meetRestoredBroker waits until each process that was running during the restore has ended, or has processed further input. Then it kills them.
+func (l *life) meetRestoredBroker(running []*process) {
+	if len(running) == 0 {
+		return
+	}
+	l.write()
+	l.dirs = nil
+	for _, p := range running {
+		l.await(p.name+" has ended or continues", func() bool { return p.ended() || l.hasProcessed(p) })
+		if p.ended() {
+			l.refused(p.err)
+			if !errors.As(p.err, new(*report.HistoryError)) {
+				l.t.Fatal(p.err)
+			}
+		}
+		l.dirs = append(l.dirs, p.dir)
+	}
+	for _, p := range running {
+		l.kill(p)
+	}
+}
+
+// continueAfterLoss starts the stopped app on the restored broker.
+func (l *life) continueAfterLoss() {
+	atLoss := map[int]int{}
+	for id, target := range l.whole.Sinks {
+		atLoss[id] = len(target.Stored())
+	}
+	l.expire()
+	l.write()
+	l.settings.IdleTimeout = shortIdleTime
+	p := l.launch(l.program, l.dirs[0], 0)
+	l.await(p.name+" has ended or continues", func() bool { return p.ended() || l.hasProcessed(p) })
+	if p.ended() {
+		l.refused(p.err)
+		if !says(p.err, "--accept-lost-records") {
+			l.t.Fatal(p.err)
+		}
+	}
+	l.kill(p)
+	l.settings.AcceptLostRecords = l.step.refused > 0 || len(l.whole.Sinks) > 0 // a sink can notice the loss later
+	l.startAll()
+	l.settle()
+	l.stopAllBy(func(p *process) { // a kill could come before the sinks have accepted their loss
+		l.forget(p)
+		l.askToStop(p)
+	})
+	l.expire()
+	l.settings.AcceptLostRecords = false
+
+	// Of its earlier records, those count which the topic of the sink still has, and which the target has not got again.
+	results := l.allStored()
+	for id, target := range l.whole.Sinks {
+		if !l.program.Has(id) {
+			continue
+		}
+		inTopic, stored := l.read(plan.SinkTopic(l.app, l.topic(id)), nil), target.Stored()
+		earlier, later := stored[l.since.stored[id]:atLoss[id]], stored[atLoss[id]:]
+		results[id] = slices.Concat(l.past[id], slices.DeleteFunc(earlier, func(r generate.Stored) bool {
+			same := func(other generate.Stored) bool {
+				return other.Partition == r.Partition && other.Offset == r.Offset && other.Timestamp == r.Timestamp && bytes.Equal(other.Value, r.Value)
+			}
+			return !slices.ContainsFunc(inTopic, same) || slices.ContainsFunc(later, same)
+		}), later)
+	}
+	l.countFromNow(results)
+	l.startAll()
+}
+
+// extract replaces the directory of the broker by a backup.
+func (l *life) extract(backup io.Reader) {
+	l.must(os.RemoveAll(l.data))
+	for archive := tar.NewReader(backup); ; {
+		header, err := archive.Next()
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		l.must(err)
+		path := filepath.Join(l.data, header.Name)
+		if header.Typeflag == tar.TypeDir {
+			l.must(os.MkdirAll(path, 0o700))
+			continue
+		}
+		content, err := io.ReadAll(archive)
+		l.must(errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o700)))
+		l.must(os.WriteFile(path, content, 0o600))
+	}
+}

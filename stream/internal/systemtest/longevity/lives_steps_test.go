@@ -1,0 +1,369 @@
+package longevity
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/generate"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/replay"
+)
+
+// step is something that happens to an app. It finds the app running, and leaves it so. It need not kill anything or write input, because
+// the methods that start and stop processes and run commands do that.
+type step struct {
+	name  string
+	run   func(*life)
+	needs generate.Needs
+}
+
+// Add new steps at the end, so that the seeds in TestFoundLives keep their meaning.
+var steps = []step{
+	{name: "restart", run: restart},
+	{name: "restart-without-state", run: restartWithoutState},
+	{name: "more-or-fewer-processes", run: moreOrFewerProcesses},
+	{name: "rolling-deploy", run: func(l *life) { l.must(l.roll(l.program)) }},
+	{name: "migration", run: migrate},
+	{name: "rescale", run: rescale, needs: generate.Growth},
+	{name: "added-partitions", run: addPartitions, needs: generate.Growth},
+	{name: "reset", run: reset},
+	{name: "replay", run: replayAndDiff},
+	{name: "drain", run: func(l *life) { l.stopAll(); l.drain(); l.startAll() }},
+	{name: "changed-grace", run: changeGrace, needs: generate.Grace},
+	{name: "change", run: change, needs: generate.Changes},
+	{name: "rollback", run: rollBack, needs: generate.Changes},
+	{name: "canary", run: canary, needs: generate.Changes},
+	{name: "change-after-loss", run: changeAfterLoss, needs: generate.Changes},
+	{name: "savepoint", run: undoWithSavepoint, needs: generate.Growth | generate.Changes},
+	{name: "move", run: move},
+	{name: "broker-from-backup", run: restoreBroker},
+	{name: "stall", run: stall},
+	{name: "new-version", run: newVersion, needs: generate.Changes},
+	{name: "change-after-retention", run: changeAfterRetention, needs: generate.Changes | generate.ShortWindows},
+}
+
+func says(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }
+
+func restart(l *life) {
+	l.stopAll()
+	if slices.Contains(l.dirs, "") { // otherwise a process finds its former session and transactions by itself
+		l.expire()
+	}
+	for _, dir := range l.dirs {
+		l.start(dir)
+	}
+}
+
+func restartWithoutState(l *life) {
+	l.stopAll()
+	for i := range l.dirs {
+		l.dirs[i] = l.newDir()
+	}
+	l.startAll()
+}
+
+func moreOrFewerProcesses(l *life) {
+	if n := len(l.processes); n == 1 || (n == 2 && l.oneIn(2)) {
+		l.start(l.newDir())
+	} else {
+		l.stop(l.processes[l.IntN(n)])
+	}
+}
+
+// mostPartitions keeps a life cheap.
+const mostPartitions = 8
+
+// morePartitions returns a multiple of the present number. If there is none, it leaves the step out and returns 0.
+func (l *life) morePartitions() int32 {
+	if l.hasCompactedInput() {
+		return 0
+	}
+	for factor := 2 + l.Int32N(3)/2; factor >= 2; factor-- {
+		if factor*l.partitions <= mostPartitions {
+			return factor * l.partitions
+		}
+	}
+	l.leaveOut("the app has enough partitions")
+	return 0
+}
+
+// followInputs makes the producer use the partitions that the inputs have now. It must have written the result of Feed.Ties before.
+func (l *life) followInputs() {
+	topics, err := l.client.Topics(l.t.Context(), l.inputs()...)
+	l.must(err)
+	for _, id := range l.sources() {
+		if n := int32(len(topics[l.topic(id)].Partitions)); n > l.feed.Partitions(id) {
+			l.say("topic %s has %d partitions now", l.topic(id), n)
+			l.feed.Grow(id, n)
+		}
+	}
+}
+
+// tryRescale rescales the stopped app, and follows the advice for dead letters.
+func (l *life) tryRescale(next generate.Case, options admin.RescaleOptions) error {
+	unchanged := l.unchanged()
+	var report *admin.RescaleReport
+	err := l.command(fmt.Sprintf("rescale %+v", options), 40, func(ctx context.Context, cfg stream.Config) (err error) {
+		report, err = admin.Rescale(ctx, l.build(next), cfg, options)
+		return err
+	})
+	if err == nil {
+		l.say("rescaled: %+v", *report)
+		l.program = next
+		l.partitions = options.Partitions
+		return nil
+	}
+	l.refused(err)
+	unchanged()
+	if !says(err, "nothing was changed") && !errors.Is(err, stream.ErrNoApp) {
+		l.t.Fatal(err)
+	}
+	if !says(err, "redrive or discard them") {
+		return err
+	}
+	l.discardDeadLetters()
+	if err = l.tryRescale(next, options); says(err, "redrive or discard them") {
+		l.t.Fatal(err)
+	}
+	return err
+}
+
+func rescale(l *life) {
+	to := l.morePartitions()
+	if to == 0 {
+		return
+	}
+	l.stopAll()
+	l.produce(l.feed.Ties())
+	next, options := l.program, admin.RescaleOptions{Partitions: to, AddToInputs: !l.oneIn(4)}
+	if options.AddToInputs {
+		next.Partitions = options.Partitions // for the repartitions with the option Partitions
+	}
+	if l.tryRescale(next, options) == nil {
+		l.followInputs()
+		l.write()
+	}
+	l.startAll()
+}
+
+// addPartitions adds partitions to all inputs, while the app runs or is stopped.
+func addPartitions(l *life) {
+	to := l.morePartitions()
+	if to == 0 {
+		return
+	}
+	running := l.oneIn(2)
+	if !running {
+		l.stopAll()
+	}
+	l.produce(l.feed.Ties())
+	l.must(l.client.AddPartitions(l.t.Context(), int(to), l.inputs()...))
+	l.await("the cluster has the partitions", func() bool { return len(l.ends(l.inputs()...)) == int(to)*len(l.inputs()) })
+	l.partitions = to
+	l.followInputs()
+	if running && l.awaitDiscovery() {
+		l.program.Overtakes = true
+		return
+	}
+	l.write()
+	l.startWithPartitions(to)
+}
+
+// startWithPartitions starts an app whose inputs have got more partitions. If that is refused, it follows the advice.
+func (l *life) startWithPartitions(to int32) {
+	if l.tryStartAll(l.program) == nil {
+		l.program.Overtakes = true
+		return
+	}
+	next := l.program
+	next.Partitions = to
+	if l.tryRescale(next, admin.RescaleOptions{Partitions: to}) == nil {
+		l.startAll()
+		return
+	}
+	l.say("the sources get a Repartition")
+	l.program.Spread = true
+	l.program.Overtakes = true
+	if l.tryStartAll(l.program) != nil {
+		l.startOver(0) // the compiler had put repartitions of its own there
+	}
+}
+
+// awaitDiscovery waits until the running app reads all partitions of its inputs, or else has stopped for them.
+func (l *life) awaitDiscovery() (continues bool) {
+	processes, partitions := l.processes, l.ends(l.inputs()...)
+	l.processes = nil // they may end
+	l.await("the app has found the partitions", func() bool {
+		committed := l.committed()
+		for p := range partitions {
+			if _, found := committed[p]; !found {
+				return !slices.ContainsFunc(processes, func(p *process) bool { return !p.ended() })
+			}
+		}
+		l.processes = processes
+		return true
+	})
+	if l.processes != nil {
+		return true
+	}
+	l.dirs = nil
+	for _, p := range processes {
+		l.say("%s has ended: %v", p.name, p.err)
+		l.dirs = append(l.dirs, p.dir)
+	}
+	return false
+}
+
+// hasCompactedInput reports whether an input is compacted, and if so skips the step. The model can only skip records
+// at the start of a partition.
+func (l *life) hasCompactedInput() bool {
+	if l.feed.Compacted() != nil {
+		l.leaveOut("an input is compacted")
+	}
+	return l.feed.Compacted() != nil
+}
+
+func reset(l *life) {
+	if l.hasCompactedInput() {
+		return
+	}
+	l.stopAll()
+	l.startOver(int64(l.IntN(2) * l.IntN(6)))
+}
+
+// startsWithWrongDate reports whether the first record from an offset on has a wrong date in any input partition. No guard
+// can detect that, because there is no earlier time to compare with.
+func (l *life) startsWithWrongDate(offset int64) bool {
+	for _, id := range l.sources() {
+		started := map[int32]bool{}
+		for _, r := range l.read(l.topic(id), nil) {
+			if r.Offset < offset || started[r.Partition] {
+				continue
+			}
+			if generate.HasWrongDate(string(r.Value)) {
+				return true
+			}
+			started[r.Partition] = true
+		}
+	}
+	return false
+}
+
+// startOver resets the stopped app to an offset, and starts it. The results from then on are those of the model over the input that it reads.
+func (l *life) startOver(offset int64) {
+	l.produce(l.feed.Ties())
+	l.expire()
+	l.checkSoFar()
+	for l.startsWithWrongDate(offset) {
+		offset++
+	}
+	options := admin.ResetOptions{Offset: offset, DryRun: true}
+	unchanged := l.unchanged()
+	dryRun := l.config("dry-run", newLine(0))
+	announced, err := admin.Reset(l.t.Context(), dryRun, options)
+	if l.truncated && err != nil && says(err, "has lost its oldest records") {
+		l.refused(err)
+		dryRun.AcceptLostRecords = true
+		announced, err = admin.Reset(l.t.Context(), dryRun, options)
+	}
+	l.must(err)
+	unchanged()
+	l.say("announced: %+v", *announced)
+	if announced.ReadsAgain() {
+		l.checkAnnounced(announced.Outputs, nil)
+	}
+
+	options.DryRun = false
+	l.must(l.command("reset", 8, func(ctx context.Context, cfg stream.Config) error {
+		cfg.AcceptLostRecords = dryRun.AcceptLostRecords
+		_, err := admin.Reset(ctx, cfg, options)
+		return err
+	}))
+	l.countFromNow(map[int][]generate.Stored{})
+	l.resets++
+	l.mixed = true
+	l.program = l.program.WithoutHistory()
+	last := map[generate.Place]int{}
+	from := map[client.Partition]int64{}
+	for _, in := range announced.Inputs {
+		from[client.Partition{Topic: in.Topic, Partition: in.Partition}] = in.To
+	}
+	for _, id := range l.sources() {
+		for p := range l.feed.Partitions(id) {
+			last[generate.Place{Step: id, Partition: p}] = 0
+		}
+		for _, r := range l.read(l.topic(id), from) {
+			last[generate.Place{Step: id, Partition: r.Partition}]++
+		}
+	}
+	l.feed.Skip(last)
+	if l.inputsHaveGrown() { // a key can then be in two partitions, see "Reading the input again" in docs/guides/rescale.md
+		l.program.Spread = true
+		l.program.Overtakes = true
+	}
+	l.write()
+	l.startAll()
+	if manifest := l.manifest(); l.truncated && manifest != nil {
+		l.program = l.program.AfterReset(manifest)
+	}
+}
+
+func (l *life) inputsHaveGrown() bool {
+	return slices.ContainsFunc(l.sources(), func(id int) bool { return l.feed.Partitions(id) > l.whole.PartitionsOf(id) })
+}
+
+// checkAnnounced checks that a command listed every output that will receive duplicates. The results in kept won't be
+// written again.
+func (l *life) checkAnnounced(announced []string, kept map[int][]generate.Stored) {
+	for id, results := range l.allStored() {
+		if len(results) <= len(kept[id]) || !l.program.Has(id) {
+			continue
+		}
+		if !slices.ContainsFunc(announced, func(o string) bool { return strings.HasSuffix(o, " "+l.topic(id)) || strings.HasPrefix(o, "all ") }) {
+			l.t.Fatalf("%s gets results again, but only these outputs are announced: %q", l.topic(id), announced)
+		}
+	}
+}
+
+// replayAndDiff compares the results of the app with those of the same program, which must change nothing and find no difference.
+func replayAndDiff(l *life) {
+	if l.mixed {
+		l.leaveOut("the outputs have results of other runs")
+		return
+	}
+	if !l.oneIn(3) { // otherwise many results are not processed yet
+		l.settle()
+	}
+	stopped := l.oneIn(3)
+	unchanged := func() {}
+	if stopped {
+		l.stopAll()
+		unchanged = l.unchanged()
+	}
+	all, err := replay.ParseRange("start..end", time.Now())
+	l.must(err)
+	report, err := replay.Run(l.t.Context(), replay.Config{
+		App: l.app, Plan: plan.Open(l.build(l.program)), Client: l.client, Range: all,
+		Diff: true, Examples: 3, Tolerance: 1e-9, Dir: l.dir, MemoryBytes: 64 << 20, Timeout: await.Timeout, Log: l.log,
+	})
+	l.must(err)
+	unchanged()
+	differs, unknown := report.Verdict()
+	if differs && !strings.Contains(report.String(), "The same program can give different results") {
+		l.t.Fatalf("the same program differs:\n%v", report)
+	}
+	if differs || unknown != "" {
+		l.refused(fmt.Errorf("the replay could not tell:\n%v", report))
+	}
+	if stopped {
+		l.startAll()
+	}
+}
