@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/rebuild"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/query"
+	"github.com/leatlog/leat/stream/internal/runner"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
@@ -53,7 +54,7 @@ type App struct {
 func New(compiled *topology.Plan, cfg Config) (*App, error) {
 	p := plan.Open(compiled).For(cfg.AppID)
 	if cfg.RestartTask == nil {
-		cfg.RestartTask = defaultRestart(p)
+		cfg.RestartTask = runner.DefaultRestart(p)
 	}
 	if err := cfg.complete(); err != nil {
 		return nil, err

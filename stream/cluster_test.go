@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -164,6 +165,7 @@ func (r *reader) until(what string, see func(plan.Record) bool) {
 // running is an App that runs in a test.
 type running struct {
 	*stream.App
+	testhook.Controls
 	t      *testing.T
 	stop   context.CancelFunc
 	done   chan error
@@ -196,6 +198,7 @@ func (c *cluster) start(p *topology.Plan, change func(*stream.Config)) *running 
 	if err != nil {
 		c.t.Fatal(err)
 	}
+	r.Controls = testhook.Of(r.App)
 	r.SetFormerTimeout(10 * time.Second)
 	if c.watched {
 		r.SetWatchInterval(250 * time.Millisecond)

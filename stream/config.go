@@ -27,6 +27,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/budget"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/query"
+	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -200,7 +201,7 @@ type Config struct {
 	// Default: none.
 	ExpectedProblems []string
 
-	tuning tuning
+	tuning testhook.Tuning
 }
 
 // QueryPort configures a process's query port. Other processes discover the address through the consumer group.
@@ -229,26 +230,7 @@ type QueryPort struct {
 	TrustStore string
 }
 
-// tuning holds settings that only tests change, mostly to shorten timeouts.
-type tuning struct {
-	Now func() time.Time
-	// DiskTimeout is the time that tasks wait for free space, and StopTimeout limits the last commit.
-	DiskTimeout, StopTimeout time.Duration
-	// DrainPatience is how long the shutdown drain may go without progress. The whole drain is limited to half of
-	// StopTimeout.
-	DrainPatience time.Duration
-	// AcceptableLag is how many changelog records a standby may be behind and still count as caught up. A task moves
-	// immediately to a process that is caught up. Any other process must restore the state first.
-	AcceptableLag int64
-	// WarmUps limits how many standbys, across the whole app, may be restoring at once for tasks that are about to move.
-	WarmUps int
-	// Patience is how long work may stall before it is reported as a problem.
-	Patience time.Duration
-	// QueryListener replaces the query port's socket, unless it is nil.
-	QueryListener net.Listener
-}
-
-var defaultTuning = tuning{
+var defaultTuning = testhook.Tuning{
 	Now: time.Now, DiskTimeout: 10 * time.Minute, StopTimeout: 30 * time.Second, AcceptableLag: 10_000, WarmUps: 2, Patience: symptom.DefaultPatience,
 	DrainPatience: 3 * time.Second,
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink"
@@ -105,7 +106,7 @@ func TestDeployKeepsUnfinishedRecords(t *testing.T) {
 	after := planOf(t, func(from func(string) texts) { from(in).To(textTopic(out)) })
 	all := []string{"call", "db", "spread"}
 
-	app := c.start(before, func(cfg *stream.Config) { stream.Tune(cfg).DrainPatience = 200 * time.Millisecond })
+	app := c.start(before, func(cfg *stream.Config) { testhook.Tune(cfg).DrainPatience = 200 * time.Millisecond })
 	app.reach(stream.Running)
 	compared := must(admin.ComparePlan(t.Context(), after, c.appConfig()))(t)
 	if !compared.Compatible() || strings.Count(compared.String(), "have drained and stopped") != len(all) {

@@ -3,7 +3,6 @@ package stream
 import (
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/lifecycle/startup"
 	"github.com/leatlog/leat/stream/internal/included"
@@ -15,17 +14,6 @@ import (
 // the first failure stops the App.
 func RestartFor(d time.Duration) func(report.TaskFailure) bool {
 	return func(f report.TaskFailure) bool { return f.For < d }
-}
-
-// defaultRestart returns the default of Config.RestartTask.
-func defaultRestart(p *plan.Physical) func(report.TaskFailure) bool {
-	hasEntities := false
-	for i := range p.SubTopologies {
-		hasEntities = hasEntities || p.SubTopologies[i].Answers()
-	}
-	return func(f report.TaskFailure) bool {
-		return f.For < time.Minute || (hasEntities && !p.Of(f.Task).Answers())
-	}
 }
 
 var (

@@ -30,6 +30,7 @@ import (
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/badger"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -98,7 +99,7 @@ func TestVictim(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	app.Failpoint(a.at)
+	testhook.Of(app).Failpoint(a.at)
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
 		_, _ = io.Copy(io.Discard, os.Stdin)

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -40,8 +41,8 @@ func TestWaitingIsNoProblemInARebuild(t *testing.T) {
 
 	var overdue time.Time
 	app := r.start(program(2), func(cfg *stream.Config) {
-		stream.Tune(cfg).Patience = 3 * time.Second
-		overdue = time.Now().Add(2*stream.Tune(cfg).Patience + cfg.SessionTimeout)
+		testhook.Tune(cfg).Patience = 3 * time.Second
+		overdue = time.Now().Add(2*testhook.Tune(cfg).Patience + cfg.SessionTimeout)
 	})
 	var kinds []string
 	await.True(t, "there is an estimate, and any wait would have become a problem", func() bool {

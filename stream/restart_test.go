@@ -1,4 +1,4 @@
-package stream
+package stream_test
 
 import (
 	"testing"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/runner"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -14,7 +15,7 @@ func TestFailingStreamDoesNotEndEntities(t *testing.T) {
 	alone := &plan.Physical{SubTopologies: []plan.SubTopology{{}}}
 	both := &plan.Physical{SubTopologies: []plan.SubTopology{{}, entity}}
 	restarts := func(p *plan.Physical, sub int, after time.Duration) bool {
-		return defaultRestart(p)(report.TaskFailure{Task: plan.TaskID{SubTopology: sub}, For: after})
+		return runner.DefaultRestart(p)(report.TaskFailure{Task: plan.TaskID{SubTopology: sub}, For: after})
 	}
 	if !restarts(both, 0, time.Hour) {
 		t.Error("a stream ends the app of an entity")

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -24,8 +25,8 @@ func (r *running) stoppedWithoutDrain() {
 
 // drainsPatiently keeps a slow machine from ending the drain at a stop.
 func drainsPatiently(cfg *stream.Config) {
-	stream.Tune(cfg).DrainPatience = await.Timeout
-	stream.Tune(cfg).StopTimeout = 2 * await.Timeout
+	testhook.Tune(cfg).DrainPatience = await.Timeout
+	testhook.Tune(cfg).StopTimeout = 2 * await.Timeout
 }
 
 func awaitSharing(t *testing.T, apps ...*running) {

@@ -42,7 +42,7 @@ func (c *cluster) startTopology(top *topology.Topology) (*stream.App, func()) {
 	config.RestartTask = func(report.TaskFailure) bool { return false }
 	app, err := stream.New(built, config)
 	c.must(err)
-	testhook.SetPatience(app, 3*time.Second)
+	testhook.Of(app).SetPatience(3 * time.Second)
 	_, stop := c.startApp(plainWallets(), app)
 	return app, stop
 }

@@ -114,7 +114,7 @@ func (r *rig) start() *stream.App {
 	r.must(err)
 	r.apps = append(r.apps, app)
 	port := broker.NewMemoryListener(fmt.Sprint("127.0.0.2:", len(r.apps)))
-	testhook.SetQueryListener(app, port)
+	testhook.Of(app).SetQueryListener(port)
 	r.ports = append(r.ports, port)
 	next := prometheus.NewRegistry()
 	r.laterMetrics = append(r.laterMetrics, next)

@@ -82,8 +82,8 @@ func (l *life) launch(c generate.Case, dir string, fuse int, changes ...func(*st
 	var err error
 	p.App, err = stream.New(l.build(c), cfg)
 	l.must(err)
-	testhook.SetWatchInterval(p.App, 250*time.Millisecond)
-	testhook.SetPatience(p.App, patience)
+	testhook.Of(p.App).SetWatchInterval(250 * time.Millisecond)
+	testhook.Of(p.App).SetPatience(patience)
 	ctx, stop := context.WithCancel(p.dead)
 	go func() {
 		defer close(p.done)
@@ -91,7 +91,7 @@ func (l *life) launch(c generate.Case, dir string, fuse int, changes ...func(*st
 	}()
 	context.AfterFunc(p.dead, func() {
 		for !p.ended() { // a process that is still connecting has not got all parts that must be killed
-			testhook.Kill(p.App, func() {})
+			testhook.Of(p.App).Kill(func() {})
 			select {
 			case <-p.done:
 			case <-time.After(50 * time.Millisecond):
