@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
@@ -22,7 +23,10 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	slow.CollectLessOften()
+	goleak.VerifyTestMain(m)
+}
 
 // cluster is a broker with the topics of the accounts.
 type cluster struct {

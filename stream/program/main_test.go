@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // child replaces the tests in a process that a test has started.
@@ -15,5 +16,6 @@ func TestMain(m *testing.M) {
 		return
 	}
 	await.Together()
+	slow.CollectLessOften()
 	m.Run()
 }

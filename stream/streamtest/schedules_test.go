@@ -14,6 +14,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
+func init() { slow.CollectLessOften() }
+
 // fatalLog notes a fatal error instead of ending the test.
 type fatalLog struct {
 	testing.TB

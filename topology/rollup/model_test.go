@@ -18,6 +18,8 @@ import (
 	"github.com/leatlog/leat/topology/rollup"
 )
 
+func init() { slow.CollectLessOften() }
+
 const (
 	second = int64(1000)
 	minute = 60 * second

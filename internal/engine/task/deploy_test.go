@@ -19,6 +19,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
+func init() { slow.CollectLessOften() }
+
 // deploy replaces all tasks by those of another program, which continue at the last commits.
 func (w *world) deploy(top *topology.Topology) {
 	next := newWorld(w.t, top, w.Rand)

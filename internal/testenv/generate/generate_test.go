@@ -15,6 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
+func init() { slow.CollectLessOften() }
+
 var (
 	seeds    = flag.String("seeds", "", "Run the programs of these seeds, such as 17 or 0-100000. By default, each test runs its first seeds, and more with LEAT_TEST_SLOW.")
 	shrinks  = flag.Int("shrink", 20, "Shrink at most this many failures. The others are only listed.")

@@ -15,6 +15,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
+func init() { slow.CollectLessOften() }
+
 func topic(name string) topology.Topic[string, string] {
 	return topology.NewTopic(name, serde.String, serde.String)
 }

@@ -26,6 +26,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
+func init() { slow.CollectLessOften() }
+
 // rig runs a whole app and its broker with their default settings, but in virtual time. So minutes take a moment, and what the app
 // reports does not depend on the load of the machine.
 type rig struct {

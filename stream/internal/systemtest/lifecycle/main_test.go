@@ -9,6 +9,7 @@ import (
 
 func TestMain(m *testing.M) {
 	await.Together()
+	slow.CollectLessOften()
 	m.Run()
 }
 
