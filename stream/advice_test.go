@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
@@ -327,6 +328,7 @@ var remedies = map[string]func(a *advised){
 // The tests of deploys, resets and recreated topics follow further advice: Formerly, Migrate, --drain, FromNow, Dropped, and
 // repeating an interrupted reset or rescale.
 func TestAdviceWorks(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	for name, follow := range remedies {
 		t.Run(name, func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
@@ -77,6 +78,7 @@ func inRegions(customers, regions textTable, name string) textTable {
 
 // Each of these deploys has to give the second topic the counts of all customers.
 func TestDerivedStoresBeginTogether(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	byCity := map[string]string{"oslo": "2", "rome": "1"}
 	byRegion := map[string]string{"north": "2", "south": "1"}
@@ -153,6 +155,7 @@ func TestOutputGetsAnotherTable(t *testing.T) {
 
 // A rollback removes a join, its left input and its output. The next deploy adds them back.
 func TestJoinInputAndOutputComeBack(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	s := newCities(t)
 	joined := s.version(func(customers, regions textTable) {

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
@@ -244,6 +245,7 @@ func TestResizedFinalWindowsNeedKeysWithAnEnd(t *testing.T) {
 
 // Windows close all the time, and a second aggregate needs each of them exactly once and in order.
 func TestRollingRebuildOfFinalWindows(t *testing.T) {
+	slow.Test(t)
 	r := newRebuilding(t)
 	program := func(version int) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
@@ -391,6 +393,7 @@ func TestFromRetainedJoinsAgainstCurrentRows(t *testing.T) {
 
 // Compaction has removed the customer's first row, and the app hasn't read the second one.
 func TestFromRetainedWithAnUnreadUpdate(t *testing.T) {
+	slow.Test(t)
 	for _, test := range []struct {
 		name         string
 		tableVersion int

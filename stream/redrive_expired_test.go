@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 )
@@ -23,6 +24,7 @@ import (
 // Records of the seconds 1 and 101 fail, and are redriven at 103. The first one comes too late for the operator "old", and must stay a dead
 // letter. Another output must get both once. With slow, the command runs at 103, but the app gets the letters only at 200.
 func TestRedriveOfExpiredRecords(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	const ten = 10 * time.Second
 	same := func(v string) string { return v[:1] }

@@ -24,6 +24,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/browser"
 	"github.com/leatlog/leat/internal/testenv/procs"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -32,6 +33,7 @@ import (
 // TestLife changes the app partway through the week of data, killing the process during each change. The final rows
 // must still match the batch query.
 func TestLife(t *testing.T) {
+	slow.Test(t)
 	l := newLife(t)
 
 	// The first release stores a weather report's time in the field "observed". Stop it between two reports, so that the

@@ -19,6 +19,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -159,6 +160,7 @@ func affected(t *testing.T) (lines []string) {
 }
 
 func TestReplay(t *testing.T) {
+	slow.Test(t)
 	d := deploy(t)
 	before := d.state()
 	for user, times := range map[string]string{"reader": "start..end", "admin": "2013-01-03..2013-01-05T12:00"} {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
@@ -312,6 +313,7 @@ func (h *history) checkRead() {
 }
 
 func TestReadersKeepEventsInOrderAcrossRescales(t *testing.T) {
+	slow.Test(t)
 	c := newCluster(t)
 	quickBroker := func() []string {
 		return []string{brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("group.initial.rebalance.delay.ms", "0")).Addr()}

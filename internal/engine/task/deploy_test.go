@@ -117,7 +117,7 @@ func TestUnreadUpdatesStayInFrontWhenSortingBegins(t *testing.T) {
 		}
 		return top
 	}
-	for seed := range uint64(40) {
+	for seed := range slow.Size[uint64](8, 40) {
 		w := newWorld(t, program(false), rand.New(rand.NewPCG(seed, 3)))
 		for version := range 2 {
 			if version > 0 {

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/testenv/model"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // exempt has what the generator does not use, by the reason. A type stands for all its methods.
@@ -110,6 +111,7 @@ func usesOfDSL(t *testing.T) (dsl *types.Package, used map[*types.Func]bool) {
 
 // A rule in shape.go that is too strict could keep an operator out of all programs.
 func TestEachOperatorHasResults(t *testing.T) {
+	slow.Test(t)
 	seen := map[string]bool{}
 	for seed := range uint64(1000) {
 		c := New(seed)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/testenv/schedule"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -154,7 +155,7 @@ func TestRebuildKeepsOrderWhileThePreviousProgramLags(t *testing.T) {
 		partitions[i%3] = append(partitions[i%3], at(int64(1+i), fmt.Sprint(i%3), string(letter)))
 	}
 	options := schedule.Options{Former: former, CatchesUp: true, Pace: schedule.Backlog, Stores: true}
-	for seed := range uint64(100) {
+	for seed := range slow.Size[uint64](20, 100) {
 		o, err := schedule.Run(next, schedule.Input{Records: map[string][][]plan.Record{"in": partitions}}, seed, options)
 		if err != nil {
 			t.Fatal(err)

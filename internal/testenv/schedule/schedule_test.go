@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/testenv/schedule"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -71,6 +72,7 @@ func run(t testing.TB, p *plan.Physical, seed uint64, opts schedule.Options) *sc
 }
 
 func TestOnlyPausedProducersChangeResults(t *testing.T) {
+	slow.Test(t)
 	p := build(t, pricesPerWindow)
 	calm := run(t, p, 0, schedule.Options{Calm: true, Stores: true})
 	if want := values(calm); len(want) < 10 || string(calm.Stores["prices"]["a"]) != "a2" {

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/health/apphealth"
 	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/tool/cli"
 	"github.com/leatlog/leat/internal/tool/console"
 	"github.com/leatlog/leat/stream/report"
@@ -176,6 +177,7 @@ func TestHintLeavesAnAppHealthy(t *testing.T) {
 }
 
 func TestToolsShowAForgottenPauseAndAStuckDeploy(t *testing.T) {
+	slow.Test(t)
 	inVirtualTime(t, func(r *rig) {
 		source := r.From(in)
 		source.To(out)

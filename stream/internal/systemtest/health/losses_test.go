@@ -148,6 +148,9 @@ func TestDeletionsThatCompactionMayHaveRemoved(t *testing.T) {
 		{"nothing was compacted", "60000", "86400000", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			if !c.reported {
+				slow.Test(t)
+			}
 			inVirtualTime(t, func(r *rig) {
 				r.must(r.client.AlterConfigs(r.ctx, client.TopicResource("in"), map[string]string{
 					"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": c.retention, "segment.ms": c.segments,

@@ -19,7 +19,7 @@ import (
 )
 
 // LEAT_TEST_LIVES is the number of lives, LEAT_SEED the seed of the first one, and LEAT_TEST_STEPS limits the steps to a list of names.
-func TestLives(t *testing.T) { runLives(t, seeds(t, slow.Size(4, len(steps))), steps, "") }
+func TestLives(t *testing.T) { runLives(t, seeds(t, slow.Size(2, len(steps))), steps, "") }
 
 // Each of these seeds has failed once, with the steps that existed then. The last four predate the edits, and now give other lives.
 func TestFoundLives(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
 )
 
@@ -25,6 +26,7 @@ func TestOlderCheckpointsNeedAReset(t *testing.T) {
 
 // Only the rollup's state has an older format in this data. The other apps must continue as they are.
 func TestOlderRollupNeedsAReset(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	s := newSite(t, extract(t, "testdata/refused/rollup-format-2.zip"))
 	if err := s.command(t.Context(), "rollup"); err == nil || !strings.Contains(err.Error(), "rollup-2") {
