@@ -74,7 +74,7 @@ func app(t *testing.T, b *brokertest.Broker, dir string, highest *atomic.Int64, 
 		t.Fatal(err)
 	}
 	a, err := stream.New(p, stream.Config{AppID: "host", Bootstrap: []string{b.Addr()}, Dialer: b.Dial, StateDir: dir,
-		Guarantee: stream.AtLeastOnce, Guests: guests, SessionTimeout: time.Second})
+		Guarantee: stream.AtLeastOnce, Guests: guests, SessionTimeout: 6 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}

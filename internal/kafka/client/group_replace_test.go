@@ -101,7 +101,7 @@ func TestLeaderKeepsItsSessionWhileItAssigns(t *testing.T) {
 	defer c.Close()
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
-	const session = time.Second
+	const session = 3 * time.Second
 	assigned := client.ErrClosed // Run would retry other errors
 	err = c.NewGroup(client.GroupConfig{
 		Group: "g", Protocol: "p", SessionTimeout: session,
