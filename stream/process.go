@@ -49,8 +49,8 @@ const (
 	formerTimeout = 200 * time.Millisecond
 )
 
-// process holds the components of a running App. This file wires them together, and is the only place that knows
-// about all of them. A component may use those listed below it, but reaches those above it only through callbacks:
+// process holds the components of a running App. This file and process_topics.go wire them together, and no other code
+// knows about all of them. A component may use those listed below it, but reaches those above it only through callbacks:
 //
 //	query      answers queries and serves the query port
 //	included   waits until the results reflect an input position

@@ -9,6 +9,6 @@ package topology
 // contrast, a method with its own type parameter is compiled only where it is called.
 //
 // Add "[_ onUse]" to any otherwise non-generic method that adds a stateful operator, or that turns a stream into a
-// group, a windowed group or a table. Stream.Branch and Table.Filter have it too, because they are large and rarely
-// used. TestExamplesCompileFewFunctions catches omissions.
+// group, a windowed group or a table. Also add it to a method that a typical program calls for few of its record
+// types, such as Stream.Peek or Topic.Decode. TestExamplesCompileFewFunctions catches omissions.
 type onUse interface{ struct{} }

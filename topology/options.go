@@ -114,7 +114,6 @@ type options struct {
 // collect applies opts and returns the resulting settings.
 //
 //go:noinline
-//go:noinline
 func collect[O any](opts []O) *options {
 	o := new(options)
 	for _, opt := range opts {

@@ -63,8 +63,8 @@ func (t *Topology) from(topic *anyTopic, records *run.AnyInput, o *options) flow
 	op.node.Types = s.types() // for the repartition that PartitionedBy inserts
 	records.Policy = op.policy
 	code := run.NewTopic(records)
-	code.EventTime = o.eventTime.Call
-	code.MovesTime = o.movesTime.Call
+	code.EventTime = run.FuncFor(o.eventTime, valueType)
+	code.MovesTime = run.FuncFor(o.movesTime, valueType)
 	if o.ahead != nil {
 		code.Ahead = &run.Ahead{Limit: o.ahead.limit, Policy: o.ahead.policy.policy}
 	}
@@ -73,17 +73,16 @@ func (t *Topology) from(topic *anyTopic, records *run.AnyInput, o *options) flow
 	return s
 }
 
-// checkTimeFuncs reports a function for [EventTime] or [MovesTime] that is nil, or doesn't take the topic's values. The
-// runtime relies on this check, because it calls the functions without their types.
+// checkTimeFuncs reports a function for [EventTime] or [MovesTime] that is nil, or doesn't take the topic's values.
 func (t *Topology) checkTimeFuncs(source, topic string, values reflect.Type, o *options) {
 	switch f := o.eventTime; {
 	case f.Given == nil:
 	case f.Takes != values:
 		t.mistake(source, "EventTime was given a %T, but the values of topic %q are %s: pass a func(%[3]s) time.Time", f.Given, topic, values)
-	case f.Call == nil:
+	case run.FuncFor(f, values) == nil:
 		t.mistake(source, "the function passed to EventTime is nil")
 	}
-	if f := o.movesTime; f.Given != nil && (f.Takes != values || f.Call == nil) {
+	if f := o.movesTime; f.Given != nil && run.FuncFor(f, values) == nil {
 		t.mistake(source, "MovesTime was given a %T, but the values of topic %q are %s: pass a non-nil func(%[3]s) bool", f.Given, topic, values)
 	}
 }

@@ -87,7 +87,7 @@ func (r *Result) IsRenewed(topic string) bool {
 	return r.lastSettled().renewed.Contains(topic)
 }
 
-// PlanID implements worker.Topics. The ID changes after a reset or a savepoint restore, even though a restore keeps
+// PlanID serves worker.Topics.PlanID. The ID changes after a reset or a savepoint restore, even though a restore keeps
 // the plan topic.
 func (r *Result) PlanID() state.LogID {
 	id := r.ids.LastID(plan.ManifestTopicName(r.app))

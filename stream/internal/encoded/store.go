@@ -20,6 +20,7 @@ type Store struct {
 
 // NewStore returns a store. Its row keys must follow the layout that spec.Kind requires.
 func NewStore(spec state.Spec) *Store {
+	// Entities declare their stores before there is a topology. Any builder will do, because a store isn't tied to it.
 	declared, inner := bridge.Open(topology.New()).NewEncodedStore(spec)
 	return &Store{ProcessorStore: declared, Queryable: inner, inner: inner}
 }

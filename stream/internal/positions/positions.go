@@ -98,7 +98,7 @@ func (f *Finder) beginAt(ctx context.Context, p client.Partition, start plan.Off
 	return max(offset, f.cfg.Startup.FirstOffset(p, start)), err
 }
 
-// Positions implements worker.Topics. If an entity has been rescaled, it may have to wait for another task.
+// Positions returns where a task resumes. If an entity has been rescaled, it may have to wait for another task.
 func (f *Finder) Positions(ctx context.Context, id plan.TaskID, partitions []client.Partition) (map[client.Partition]worker.Position, error) {
 	var reported time.Time
 	for wait := firstDivisionPause; ; wait = min(2*wait, longestDivisionPause) {
@@ -173,7 +173,7 @@ func (f *Finder) committedPositions(ctx context.Context, id plan.TaskID, partiti
 	return at, err
 }
 
-// Bounds implements worker.Topics.
+// Bounds returns the range of a changelog partition that a restore can read.
 func (f *Finder) Bounds(ctx context.Context, p client.Partition) (b changelog.Bounds, err error) {
 	b.TombstoneRetention = f.cfg.TombstoneRetention(p.Topic)
 	done := f.admit(ctx)

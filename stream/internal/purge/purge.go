@@ -28,14 +28,14 @@ func New(c *client.Client, set *topics.Set, log zerolog.Logger) *Purger {
 	return &Purger{client: c, topics: set, log: log, due: make(map[client.Partition]int64), done: make(map[client.Partition]int64)}
 }
 
-// Processed implements worker.Topics.
+// Processed notes that a task has committed its input up to an offset.
 func (pg *Purger) Processed(p client.Partition, before int64) {
 	if pg.topics.Internal(p.Topic) {
 		pg.Expired(p, before)
 	}
 }
 
-// Expired implements worker.Topics.
+// Expired notes that a changelog's records before an offset have expired.
 func (pg *Purger) Expired(p client.Partition, before int64) {
 	pg.mu.Lock()
 	defer pg.mu.Unlock()

@@ -16,8 +16,11 @@ import (
 // policies. That code is compiled once, and sees a *Record[K, V] as an [AnyRecord], which is the bare pointer.
 //
 // An interface would be safer than a bare pointer, but would cost two extra calls per record wherever typed and erased
-// code meet. Instead, every erased sink and outlet carries its [RecordType], and the types are compared once, when a
-// task connects its operators. A mismatch is a bug in package topology, and panics before any record is processed.
+// code meet. Instead, every erased sink, inlet and outlet carries its [RecordType], and a task compares these types
+// when it connects its operators. A mismatch is a bug in package topology, and panics.
+//
+// That leaves one duty to each operator: it must pass an [Inlet] only records of that inlet's type. [Inlet.Handle] checks
+// this, but the methods that run for every record don't.
 
 // AnyRecord is a *Record[K, V] whose types are given by a [RecordType].
 type AnyRecord unsafe.Pointer
@@ -31,7 +34,7 @@ type Envelope struct {
 
 // RecordType describes one Record[K, V], so that code without type parameters can find its fields.
 type RecordType struct {
-	// prototype is a nil *Record[K, V]. Two RecordTypes describe the same type if their prototypes are equal.
+	// prototype is a nil *Record[K, V].
 	prototype      any
 	key, value     fieldType
 	envelopeOffset uintptr
@@ -68,8 +71,6 @@ func (t *RecordType) copy(to, from AnyRecord) {
 	t.value.reflect(to).Set(t.value.reflect(from))
 	*t.Envelope(to) = *t.Envelope(from)
 }
-
-func (t *RecordType) equals(other *RecordType) bool { return t.prototype == other.prototype }
 
 // mustDescribe panics unless record is a *Record[K, V] with the right types. The pointer itself can be nil.
 func (t *RecordType) mustDescribe(record any) {

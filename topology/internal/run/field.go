@@ -27,7 +27,7 @@ type anySerde struct {
 	sharingDecoder func(newString func([]byte) string) fieldDecoder
 	// unpack and unpacked are nil unless the serde is a [plan.Unpacker]. unpack returns a []T.
 	unpack   func(src []byte) (any, error)
-	unpacked Format
+	unpacked func() Format
 }
 
 // sharesStrings is a serde that lets its caller allocate the strings within a value, as the JSON serdes do.
@@ -58,7 +58,7 @@ func eraseSerde[T any](s Serde[T]) *anySerde {
 	}
 	if unpacker, ok := s.(plan.Unpacker[T]); ok {
 		erased.unpack = func(src []byte) (any, error) { return unpacker.Unpack(src) }
-		erased.unpacked = unpacker.Unpacked()
+		erased.unpacked = func() Format { return unpacker.Unpacked() }
 	}
 	return erased
 }
@@ -68,8 +68,15 @@ type ValueFunc[R any] struct {
 	// Given is the user's function, for error messages. Takes is V.
 	Given any
 	Takes reflect.Type
-	// Call is nil if the user's function is nil.
-	Call func(value AnyField) R
+	call  func(value AnyField) R
+}
+
+// FuncFor returns f for use on values of the given type. It returns nil if f is missing, nil or takes another type.
+func FuncFor[R any](f ValueFunc[R], values reflect.Type) func(AnyField) R {
+	if f.Takes != values {
+		return nil
+	}
+	return f.call
 }
 
 // EraseFunc converts a function that takes a record's value.
@@ -78,7 +85,7 @@ type ValueFunc[R any] struct {
 func EraseFunc[V, R any](f func(V) R) ValueFunc[R] {
 	erased := ValueFunc[R]{Given: f, Takes: reflect.TypeFor[V]()}
 	if f != nil {
-		erased.Call = func(value AnyField) R { return f(*(*V)(value)) }
+		erased.call = func(value AnyField) R { return f(*(*V)(value)) }
 	}
 	return erased
 }

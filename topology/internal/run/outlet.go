@@ -114,8 +114,11 @@ func newOutlet(i *Instance, n *graph.Node, records *RecordType) *AnyOutlet {
 // connect returns the function that passes an outlet's records to one reader. It panics if their types differ.
 func (i *Instance) connect(reader reader, records *RecordType) func(AnyRecord) error {
 	reader.sink.Records.mustDescribe(records.prototype)
+	if reader.inlet != nil {
+		reader.inlet.records.mustDescribe(records.prototype)
+	}
 	to := reader.sink.Process
-	if reader.inlet != nil && reader.inlet.records.equals(records) && i.Ctx.Isolating() {
+	if reader.inlet != nil && i.Ctx.Isolating() {
 		to = reader.inlet.guarded(to)
 	}
 	skips := i.skipRule(reader.node)
@@ -215,7 +218,8 @@ func LateSink(in *Inlet) AnySink {
 	i := in.I
 	var readers []*AnyOutlet
 	for _, id := range i.Graph.Readers(in.node) {
-		if reader := i.nodes.byID[id]; reader.Role == prop.LateOutput && reader.outlet.records.equals(in.records) {
+		if reader := i.nodes.byID[id]; reader.Role == prop.LateOutput {
+			reader.outlet.records.mustDescribe(in.records.prototype)
 			readers = append(readers, reader.outlet)
 		}
 	}

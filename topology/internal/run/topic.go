@@ -48,7 +48,7 @@ func NewTopic(input *AnyInput) *Topic {
 func (spec *AnyInput) InternalSerdes() (key, value Format) {
 	key = spec.key.bind(serde.Place{}).format
 	if spec.Unpacks() {
-		return key, spec.value.unpacked
+		return key, spec.value.unpacked()
 	}
 	return key, spec.value.bind(serde.Place{}).format
 }
