@@ -36,7 +36,7 @@ var optionalPackages = []string{
 	module + "/stream/personal", module + "/stream/tracing",
 	module + "/topology/serde/schema", module + "/internal/kafka/schemas",
 	module + "/topology/sketch", module + "/topology/sink/postgres", "text/template", "testing",
-	module + "/topology/rollup", module + "/stream/metrics", module + "/internal/metric", module + "/internal/health/apphealth",
+	module + "/topology/rollup", module + "/stream/metrics", module + "/internal/rollup/metric", module + "/internal/health/apphealth",
 }
 
 // TestTheConsoleLinksNoSchemaLibraries checks a program with a broker and a console, which TestWhatAMinimalAppLinks leaves out.

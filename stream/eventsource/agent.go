@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/encoded"
 	"github.com/leatlog/leat/topology"

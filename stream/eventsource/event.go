@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 // Event records something that happened to one key of an entity. In the events topic, the record key is the entity

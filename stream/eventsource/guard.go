@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/shape"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 // planned describes the entity for the app's plan. Package catalog checks this description against the stored catalog.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 // AfterNamed is like [Decision.After], but lets a key have several timeouts of the same type, such as one per item in

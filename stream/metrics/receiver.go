@@ -22,8 +22,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/rollup/metric"
 	budgets "github.com/leatlog/leat/stream/internal/budget"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 // Unique is a sealed value that can be compared between people, for example to keep email addresses unique with eventsource.NewClaims.

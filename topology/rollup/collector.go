@@ -13,8 +13,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/rollupinfo"
-	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"

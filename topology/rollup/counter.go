@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"math"
 
-	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/internal/rollup/metric"
 )
 
 // This file determines how much a counter has grown.

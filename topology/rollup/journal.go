@@ -11,7 +11,7 @@ import (
 	"github.com/golang/snappy"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/internal/rollup/metric"
 )
 
 // This file persists the state of the collector and the merger.

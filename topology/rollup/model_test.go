@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/internal/rollup/metric"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology/rollup"

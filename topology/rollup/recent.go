@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/rollupinfo"
-	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 )
 
 // recent keeps a merger's latest results for the console's charts. It is safe for concurrent use.

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/rollupinfo"
-	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 )
 
 // series is a collector's in-memory state for one series. It takes 72 bytes; the labels are kept only in the store.

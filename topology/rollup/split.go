@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/internal/rollup/metric"
 )
 
 // This file adapts the state after a rescale.

@@ -10,7 +10,7 @@
 // It needs Linux, root, the command ip, and the right to mount. A failure prints the seed and the command that repeats it.
 // The seed determines the faults and their order, but not their exact timing.
 //
-// The checkers share no code with the broker: segments.go reads segment files, and stream/internal/tally is the app.
+// The checkers share no code with the broker: segments.go reads segment files, and internal/testenv/tally is the app.
 package main
 
 import (
@@ -48,7 +48,7 @@ func runHarness(args []string) error {
 	nodes := flags.Int("nodes", 3, "number of nodes in the cluster, from 3 to 5")
 	only := flags.String("fault", "", "inject only faults whose name contains this string")
 	binary := flags.String("leat", "", "the leat command (default: built from this module)")
-	app := flags.String("app", "", "the stream app, stream/internal/tally (default: built from this module)")
+	app := flags.String("app", "", "the stream app, internal/testenv/tally (default: built from this module)")
 	keep := flags.String("keep", "", "directory for histories and logs of failed rounds (default: a temporary one)")
 	check := flags.Bool("check", false, "only check whether this machine allows the networks and disks that the test needs")
 	if err := flags.Parse(args); err != nil {
@@ -70,7 +70,7 @@ func runHarness(args []string) error {
 	for _, program := range []struct {
 		file        *string
 		name, built string
-	}{{binary, "leat", "github.com/leatlog/leat"}, {app, "tally", "github.com/leatlog/leat/stream/internal/tally"}} {
+	}{{binary, "leat", "github.com/leatlog/leat"}, {app, "tally", "github.com/leatlog/leat/internal/testenv/tally"}} {
 		if *program.file != "" {
 			continue
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/procs"
 )
 
-// Names that stream/internal/tally also uses.
+// Names that internal/testenv/tally also uses.
 const (
 	appName      = "tally"
 	inputTopic   = "input"

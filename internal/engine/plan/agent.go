@@ -1,6 +1,6 @@
 package plan
 
-import "github.com/leatlog/leat/internal/engine/entityinfo"
+import "github.com/leatlog/leat/internal/entity/entityinfo"
 
 // An Agent is the part of a library's processor that acts without an input record. For example, the agent in package
 // eventsource fires timeouts, retries parked messages and makes calls. An agent keeps its pending work in one store,

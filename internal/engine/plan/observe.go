@@ -3,8 +3,8 @@ package plan
 import (
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
-	"github.com/leatlog/leat/internal/engine/rollupinfo"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 )
 
 // Observable is a [Processor] that reports what its operators are doing. Only the task's goroutine may use it, between

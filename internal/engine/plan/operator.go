@@ -2,7 +2,7 @@ package plan
 
 import (
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/engine/rollupinfo"
+	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 )
 
 // Operator describes one node of the topology. It is only a description: the running code is inside the [Processor].

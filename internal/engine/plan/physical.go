@@ -3,8 +3,8 @@ package plan
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/shape"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/serde"
 )

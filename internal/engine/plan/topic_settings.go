@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 // TopicSettings say how to create a topic. Zero fields take the cluster's defaults.

@@ -3,7 +3,7 @@ package monitor
 import (
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/health/status"
 )
 

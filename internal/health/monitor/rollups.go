@@ -8,8 +8,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/health/status"
+	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 )
 
 // Rollups returns each rollup operator's latest figures, one entry per task in partition order.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 // The console shows event-sourced entities without the Go types of their program. This file reads their JSON, which

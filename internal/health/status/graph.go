@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/engine/rollupinfo"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 )
 
 // NewGraph returns a plan's graph, without statistics. A repartition's writer and reader appear as one operator.

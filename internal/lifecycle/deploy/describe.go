@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 // stores explains each store's decision, and adds the differences that follow from it.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
-	"github.com/leatlog/leat/internal/engine/rollupinfo"
+	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 )
 
 // rollupRules compares the rules of the rollups that both plans have.

@@ -3,9 +3,9 @@ package startup
 import (
 	"context"
 
-	"github.com/leatlog/leat/internal/engine/catalog"
-	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/topics"
+	"github.com/leatlog/leat/internal/entity/catalog"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 )
 

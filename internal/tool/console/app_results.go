@@ -11,8 +11,8 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/health/status"
+	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 )
 
 type resultsData struct {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/health/status"
+	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 )
 
 type rollupsData struct {

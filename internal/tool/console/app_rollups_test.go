@@ -16,9 +16,9 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream/metrics"
 	"github.com/leatlog/leat/topology"

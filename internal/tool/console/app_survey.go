@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/leatlog/leat/internal/engine/rollupinfo"
 	"github.com/leatlog/leat/internal/health/status"
+	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 )
 
 // surveyData holds the parts of the Rollups page that reveal sample contents: the metrics and their senders.

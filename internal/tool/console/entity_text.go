@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 // field is a JSON leaf value and its path, such as "items.0.sku". The path is empty for a top-level scalar.

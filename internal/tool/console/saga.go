@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )

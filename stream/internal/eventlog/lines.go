@@ -10,7 +10,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 // maxLineBytes leaves room for spaces and escapes in the largest event.

@@ -11,11 +11,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/catalog"
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/engine/worker"
+	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"

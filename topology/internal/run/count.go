@@ -3,9 +3,9 @@ package run
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/entityinfo"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 // Count implements plan.Counter. It reads the counters that all outlets keep anyway, so an expectation costs nothing per record.

@@ -2,7 +2,7 @@ package run
 
 import (
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/engine/rollupinfo"
+	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/engine/rollupinfo"
+	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 )
 
 // Each observation measures a limited number of results per operator, and can keep the first few as samples.

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/rollup/rules"
 	"github.com/leatlog/leat/internal/testenv/await"
-	"github.com/leatlog/leat/internal/tool/rules"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/metrics"

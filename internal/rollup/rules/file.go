@@ -15,7 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/rollupinfo"
+	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 	"github.com/leatlog/leat/stream/metrics"
 	"github.com/leatlog/leat/topology/rollup"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/internal/rollup/metric"
 	"github.com/leatlog/leat/topology/rollup"
 )
 
