@@ -138,7 +138,7 @@ func (j *randomJob) results(read func(topology.Topic[string, int64], func(key st
 // TestStreamtestEqualsAnApp runs the same random topologies, input and failing functions in streamtest and in an app.
 func TestStreamtestEqualsAnApp(t *testing.T) {
 	t.Parallel()
-	for seed := range slow.Size[uint64](2, 12) {
+	for seed := range slow.Rounds[uint64](2, 12) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t)

@@ -84,7 +84,7 @@ func letters(w topology.Windows, sliced bool, opts ...topology.WindowOption) *to
 
 // With late records, restarts, small caches and commits between any two results, slices give the output of whole windows.
 func TestSlicesAgainstWholeWindows(t *testing.T) {
-	for seed := range slow.Size[uint64](20, 150) {
+	for seed := range slow.Rounds[uint64](20, 150) {
 		random := rand.New(rand.NewPCG(seed, 7))
 		size := time.Duration(5+random.IntN(60)) * ms
 		w := []topology.Windows{topology.Hopping(size, ms), topology.Hopping(size, 4*ms), topology.Sliding(size)}[seed%3].Grace(time.Duration(random.IntN(20)) * ms)

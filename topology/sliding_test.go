@@ -204,7 +204,7 @@ func slidingModel(records []plan.Record, difference int64) []string {
 // With random records, commits, restarts and small caches, the windows are those of the model, on
 // update and on close.
 func TestSlidingAgainstModel(t *testing.T) {
-	for seed := range slow.Size[uint64](10, 40) {
+	for seed := range slow.Rounds[uint64](10, 40) {
 		random := rand.New(rand.NewPCG(seed, 5))
 		windows := topology.Sliding(10 * ms).Grace(40 * ms)
 		onUpdate := newDriver(t, texts(windows))

@@ -251,7 +251,7 @@ func (m *joinModel) end() []string {
 
 // The results depend only on the records and their order, not on cache sizes, restarts and commits.
 func TestStreamStreamJoinsAgainstModel(t *testing.T) {
-	for seed := range slow.Size[uint64](12, 60) {
+	for seed := range slow.Rounds[uint64](12, 60) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		m := &joinModel{before: random.Int64N(40), after: random.Int64N(40), grace: random.Int64N(30)}
 		d := newDriver(t, streamsTopology(topology.Within(time.Duration(m.before)*ms).After(time.Duration(m.after)*ms).Grace(time.Duration(m.grace)*ms)))

@@ -129,7 +129,9 @@ type origin struct {
 	dialed    atomic.Int32
 }
 
-// eachOrigin runs a workload from one address. With LEAT_TEST_SLOW, it also runs it from eight, and repeats both after a restart.
+// eachOrigin runs a workload from one address. With LEAT_TEST_SLOW, it also runs it from eight, and repeats that after a
+// restart. A nightly run restarts with one address too.
+//
 // prepare returns the function for a round, which must kill the broker of the previous one.
 func eachOrigin(t *testing.T, prepare func(t *testing.T, addresses int) func(round int)) {
 	if !slow.Enabled() || testing.Short() {
@@ -143,7 +145,8 @@ func eachOrigin(t *testing.T, prepare func(t *testing.T, addresses int) func(rou
 			}
 			run := prepare(t, addresses)
 			run(0)
-			if !t.Failed() {
+			restarts := addresses > 1 || slow.Nightly()
+			if restarts && !t.Failed() {
 				t.Log("after a kill and a restart:")
 				run(1)
 			}

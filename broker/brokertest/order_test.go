@@ -132,7 +132,7 @@ func TestAcknowledgedRecordsAreVisible(t *testing.T) {
 	for i, produce := range []string{"produce", "produce acks=all"} {
 		name := fmt.Sprint("visible-", i)
 		producer.pipeline(name, "create topic")
-		for n := 1; n <= slow.Size(40, 200); n++ {
+		for n := 1; n <= slow.Rounds(40, 200); n++ {
 			producer.pipeline(name, produce)
 			if got, want := reader.pipeline(name, "latest offset"), fmt.Sprintf(`"Offset":%d,`, n); !strings.Contains(got, want) {
 				t.Fatalf("%s: ListOffsets answers %s, want %s", produce, got, want)
@@ -148,7 +148,7 @@ func TestAcknowledgedRecordsAreVisible(t *testing.T) {
 func (p *pipeline) test(t *testing.T, c *wireConn, prefix string) {
 	c.t = t
 	words := strings.NewReplacer(", ", "-", " ", "-", "=", "-").Replace(p.requests)
-	for try := range slow.Size(2, 30) {
+	for try := range slow.Rounds(2, 30) {
 		name := fmt.Sprintf("%s-%s-%d.", prefix, words, try)
 		if !strings.Contains(p.requests, "create topic") {
 			c.pipeline(name, "create topic")

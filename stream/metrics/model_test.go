@@ -229,7 +229,7 @@ func TestReceiversAndRollupAgree(t *testing.T) {
 	seeds, err := strconv.Atoi(os.Getenv("LEAT_SEEDS"))
 	if err != nil {
 		slow.Test(t)
-		seeds = 3
+		seeds = slow.Rounds(1, 3)
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -125,5 +125,5 @@ func TestResultsOfAnUnorderedProcessorKeepTheirOrder(t *testing.T) {
 	if all := d.Output(rows).Read(); all[len(all)-1].Value != 10 {
 		t.Errorf("the last row is %v, want 10", all[len(all)-1])
 	}
-	d.CheckSchedules(slow.Size(30, 300))
+	d.CheckSchedules(slow.Rounds(30, 300))
 }

@@ -83,7 +83,7 @@ func (m *timerModel) fireBefore(limit int64) {
 
 // TestTimersAgainstAModel sets, replaces and cancels timers, with crashes, live and as a backlog.
 func TestTimersAgainstAModel(t *testing.T) {
-	for seed := range slow.Size[uint64](6, 60) {
+	for seed := range slow.Rounds[uint64](6, 60) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		wall := seed%3 == 0
 		backlog := seed%3 == 1

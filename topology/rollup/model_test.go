@@ -299,5 +299,5 @@ func seeds(t *testing.T, ifSlow int) int {
 	if n, err := strconv.Atoi(os.Getenv("LEAT_SEEDS")); err == nil {
 		return n
 	}
-	return slow.Size(1, ifSlow)
+	return slow.Rounds(1, ifSlow)
 }

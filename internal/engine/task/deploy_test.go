@@ -70,7 +70,7 @@ func TestDeploysThatBeginAndEndSorting(t *testing.T) {
 		return top
 	}
 	const keys = 2 * partitions
-	for seed := range slow.Size[uint64](18, 120) {
+	for seed := range slow.Rounds[uint64](18, 120) {
 		w := newWorld(t, program(false, seed%3), rand.New(rand.NewPCG(seed, 2)))
 		for n := range keys {
 			key := fmt.Append(nil, n)
@@ -117,7 +117,7 @@ func TestUnreadUpdatesStayInFrontWhenSortingBegins(t *testing.T) {
 		}
 		return top
 	}
-	for seed := range slow.Size[uint64](8, 40) {
+	for seed := range slow.Rounds[uint64](8, 40) {
 		w := newWorld(t, program(false), rand.New(rand.NewPCG(seed, 3)))
 		for version := range 2 {
 			if version > 0 {

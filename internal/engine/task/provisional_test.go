@@ -106,7 +106,7 @@ var provisionalCases = map[string]func(events, rows func() *stream) *stream{
 // middle ends with the same rows.
 func TestRunsOverPartsOfTheInput(t *testing.T) {
 	for name, build := range provisionalCases {
-		for seed := range slow.Size[uint64](1, 5) {
+		for seed := range slow.Rounds[uint64](1, 5) {
 			input := randomInput(seed, partitions)
 			open := slices.DeleteFunc(slices.Clone(input), func(e event) bool { return e.Value == "end" })
 			run := func(parts ...[]event) map[string]string {

@@ -154,7 +154,7 @@ func (w *world) rows(store string) (count int) {
 
 // Whenever a task crashes, each waiting record leaves once, and each row expires.
 func TestWaitingRecordsOverCrashes(t *testing.T) {
-	for seed := range slow.Size[uint64](2, 8) {
+	for seed := range slow.Rounds[uint64](2, 8) {
 		random := rand.New(rand.NewPCG(seed, 7))
 		w := newWorld(t, byKey(func(events, rows func() *stream) *stream {
 			table := rows().ToTable("table", topology.TTL(10*ms))

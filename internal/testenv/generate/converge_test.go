@@ -42,7 +42,7 @@ func TestJoinsOfTablesEndRightAfterRecordsOutOfOrder(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			counted := 0
-			for seed := range slow.Size[uint64](10, 300) {
+			for seed := range slow.Rounds[uint64](10, 300) {
 				c := Case{Partitions: 3, Pace: schedule.Paused, Schedule: 1 + seed, Program: append(tables[:4:4], steps...)}
 				random := rand.New(rand.NewPCG(seed, 0))
 				for n := range int64(12) {

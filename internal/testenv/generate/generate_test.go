@@ -35,9 +35,9 @@ func check(t *testing.T, c Case) {
 	}
 }
 
-func TestPrograms(t *testing.T) { checkSeeds(t, ForMemory, slow.Size[uint64](30, 400)) }
+func TestPrograms(t *testing.T) { checkSeeds(t, ForMemory, slow.Rounds[uint64](30, 400)) }
 
-func TestSourcePrograms(t *testing.T) { checkSeeds(t, WithSources, slow.Size[uint64](10, 100)) }
+func TestSourcePrograms(t *testing.T) { checkSeeds(t, WithSources, slow.Rounds[uint64](10, 100)) }
 
 func TestRollUpPrograms(t *testing.T) {
 	withRollUp := func(seed uint64) Case {
@@ -48,7 +48,7 @@ func TestRollUpPrograms(t *testing.T) {
 			}
 		}
 	}
-	checkSeeds(t, withRollUp, slow.Size[uint64](5, 30))
+	checkSeeds(t, withRollUp, slow.Rounds[uint64](5, 30))
 }
 
 // checkSeeds checks the cases of the seeds from 0 up to a limit, unless -seeds names others.

@@ -10,7 +10,7 @@ import (
 )
 
 // Few arbitrary programs give a rebuild a head start, so these cases aim at one.
-func TestHeadStartPrograms(t *testing.T) { checkSeeds(t, withHeadStart, slow.Size[uint64](8, 100)) }
+func TestHeadStartPrograms(t *testing.T) { checkSeeds(t, withHeadStart, slow.Rounds[uint64](8, 100)) }
 
 // withHeadStart returns a case that adds or rebuilds an order-dependent aggregation in the middle of a backlog.
 func withHeadStart(seed uint64) Case {

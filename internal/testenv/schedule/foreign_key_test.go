@@ -29,7 +29,7 @@ func TestRowsWithoutForeignKeyEndRight(t *testing.T) {
 			LeftJoinForeign("joined", customers, customerOf, func(order, _ string, _ bool) string { return order }).To(topic("out"))
 	})
 	outOfOrder := 0
-	for seed := range slow.Size[uint64](15, 100) {
+	for seed := range slow.Rounds[uint64](15, 100) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		want := map[string]string{}
 		in := schedule.Input{Records: map[string][][]plan.Record{"orders": make([][]plan.Record, 3), "customers": make([][]plan.Record, 3)}}

@@ -155,7 +155,7 @@ func TestRebuildKeepsOrderWhileThePreviousProgramLags(t *testing.T) {
 		partitions[i%3] = append(partitions[i%3], at(int64(1+i), fmt.Sprint(i%3), string(letter)))
 	}
 	options := schedule.Options{Former: former, CatchesUp: true, Pace: schedule.Backlog, Stores: true}
-	for seed := range slow.Size[uint64](20, 100) {
+	for seed := range slow.Rounds[uint64](20, 100) {
 		o, err := schedule.Run(next, schedule.Input{Records: map[string][][]plan.Record{"in": partitions}}, seed, options)
 		if err != nil {
 			t.Fatal(err)

@@ -130,7 +130,7 @@ func TestSortingSurvivesCrashes(t *testing.T) {
 	for n := range int64(64) {
 		records, want = append(records, at(n^7, "k", fmt.Sprint(n^7))), append(want, fmt.Sprint(n))
 	}
-	for seed := range slow.Size[uint64](20, 100) {
+	for seed := range slow.Rounds[uint64](20, 100) {
 		o, err := schedule.Run(p, schedule.Input{Records: map[string][][]plan.Record{"in": {records}}}, seed, schedule.Options{Pace: schedule.Pace(seed % 2)})
 		if err != nil {
 			t.Fatal(err)

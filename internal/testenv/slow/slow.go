@@ -1,5 +1,8 @@
-// Package slow keeps "go test ./..." quick. Slow tests and most rounds of random tests run only if the environment
-// variable LEAT_TEST_SLOW is set. CI runs the tests with and without it.
+// Package slow keeps "go test ./..." and CI quick. The environment variable LEAT_TEST_SLOW chooses how much is tested:
+//
+//	unset     the quick tests
+//	1         all tests, as in .ci/run
+//	nightly   all tests, and all rounds of the expensive ones, as in .ci/proof
 package slow
 
 import (
@@ -14,6 +17,9 @@ import (
 // Call it in a test, not in the initializer of a variable. Otherwise "go test" does not notice that the result of the
 // test depends on the variable, and reuses the result of a quick run.
 func Enabled() bool { return os.Getenv("LEAT_TEST_SLOW") != "" }
+
+// Nightly reports whether LEAT_TEST_SLOW is "nightly". Use it to repeat a check, and never to skip one entirely.
+func Nightly() bool { return os.Getenv("LEAT_TEST_SLOW") == "nightly" }
 
 // Test skips a test unless slow tests are enabled. Use it if the test must wait or compute for seconds.
 func Test(t testing.TB) {
@@ -31,15 +37,24 @@ func Size[T any](quick, full T) T {
 	return quick
 }
 
-// Checks sets how many cases rapid.Check tries: full if slow tests are enabled, and otherwise quick. An explicit
-// -rapid.checks flag takes precedence. The setting is global to the package, so call Checks before t.Parallel.
+// Rounds is like [Size], for a random test whose rounds add up to many seconds. It returns full only in a [Nightly] run.
+// Other runs of the slow tests get a quarter of that, but no fewer than quick.
+func Rounds[T int | uint64](quick, full T) T {
+	if Nightly() {
+		return full
+	}
+	return Size(quick, max(quick, full/4))
+}
+
+// Checks sets how many cases rapid.Check tries, see [Rounds]. An explicit -rapid.checks flag takes precedence. The
+// setting is global to the package, so call Checks before t.Parallel.
 func Checks(t testing.TB, quick, full int) {
 	t.Helper()
 	checks := flag.Lookup("rapid.checks")
 	if checks.Value.String() != checks.DefValue {
 		return
 	}
-	if err := checks.Value.Set(strconv.Itoa(Size(quick, full))); err != nil {
+	if err := checks.Value.Set(strconv.Itoa(Rounds(quick, full))); err != nil {
 		t.Fatal(err)
 	}
 }

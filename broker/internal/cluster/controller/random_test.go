@@ -18,7 +18,7 @@ import (
 // the leadership. It checks the invariants after every entry.
 func TestRandomEvents(t *testing.T) {
 	var total sightings
-	runs := slow.Size(15, 60)
+	runs := slow.Rounds(15, 60)
 	if testing.Short() {
 		runs = 15
 	}

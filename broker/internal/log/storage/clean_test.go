@@ -402,7 +402,7 @@ func readUpTo(l *Log, end int64, visit func(record.Batch) error) error {
 // restarts from what is left, with all, nothing and parts of it lost.
 func TestCrashWhileCompacting(t *testing.T) {
 	clones := 0
-	for seed := range slow.Size[uint64](1, 2) {
+	for seed := range slow.Rounds[uint64](1, 2) {
 		r := newCleanRun(t, seed, CleanerConfig{DedupeBytes: 30 * offsetSlotBytes})
 		var before func(vfs.Operation) error
 		r.log = r.openLog(vfs.NewFaulty(r.mem, func(o vfs.Operation) error {

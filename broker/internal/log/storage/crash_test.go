@@ -357,7 +357,7 @@ func (r *crashRun) run(steps int) {
 // changes the disk, clones of what a crash then would leave: everything unsynced
 // lost, nothing lost, and random subsets. LEAT_CRASH_SEEDS runs more workloads.
 func TestCrashAtEveryOperation(t *testing.T) {
-	seeds := slow.Size[uint64](1, 3)
+	seeds := slow.Rounds[uint64](1, 3)
 	steps := slow.Size(80, 150)
 	if testing.Short() {
 		seeds = min(seeds, 2)
@@ -380,7 +380,7 @@ func newAll() *rand.Rand { return rand.New(all{}) }
 // A new log must open after any number of power failures before its first sync, and keep everything once synced. It
 // used to fail to open if its topic ID was lost while its empty sync point survived.
 func TestNewLogOutlivesPowerCuts(t *testing.T) {
-	for seed := range slow.Size[uint64](300, 3000) {
+	for seed := range slow.Rounds[uint64](300, 3000) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		disk := vfs.NewMem()
 		synced := int64(0)

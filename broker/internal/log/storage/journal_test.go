@@ -225,7 +225,7 @@ func (r *journalRun) runBackground() {
 }
 
 func TestJournalSurvivesCrashes(t *testing.T) {
-	for seed := range slow.Size[uint64](1, 6) {
+	for seed := range slow.Rounds[uint64](1, 6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			r := &journalRun{t: t, random: rand.New(rand.NewPCG(seed, 0)), disk: vfs.NewMem()}

@@ -20,7 +20,7 @@ import (
 // These lives consist only of edits, and have no broker, kills or lost records. So they can try many more programs.
 func TestEditsInMemory(t *testing.T) {
 	counts := &counts{notes: map[string]int{}}
-	for _, seed := range seeds(t, slow.Size(5, 100)) {
+	for _, seed := range seeds(t, slow.Rounds(5, 100)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			l := &life{t: t, Rand: rand.New(rand.NewPCG(seed, 4)), began: time.Now(), note: counts.note}
 			l.whole = generate.ForLife(seed, generate.Changes)
