@@ -140,6 +140,7 @@ var layers = []layer{
 		{"internal/engine/redrive", impure},
 		{"internal/engine/worker", pure},
 		{"internal/entity/catalog", impure},
+		{"internal/health/appmetrics", impure},
 		{"internal/lifecycle/cut", pure},
 		{"internal/lifecycle/offline", impure},
 		{"internal/tool/inspect", impure},

@@ -20,7 +20,7 @@ type crashes struct {
 // StartedAfterCrash notes that the previous inRow processes failed or were killed. lived is how long the last of them
 // ran.
 func (m *Monitor) StartedAfterCrash(inRow int, lived time.Duration) {
-	m.Metrics.afterCrash.WithLabelValues().SetToCurrentTime()
+	m.Metrics.AfterCrash.WithLabelValues().SetToCurrentTime()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.crashes = crashes{inRow, lived, time.Now()}

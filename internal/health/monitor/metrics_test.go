@@ -15,7 +15,7 @@ func TestMetricsOfDocsAreRegistered(t *testing.T) {
 		t.Fatal(err)
 	}
 	descriptions := make(chan *prometheus.Desc, 100)
-	m.registry.Describe(descriptions)
+	m.Registry.Describe(descriptions)
 	close(descriptions)
 	registered := make(map[string]bool)
 	named := regexp.MustCompile(`fqName: "([a-z_]+)"`)

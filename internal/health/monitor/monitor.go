@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/health/appmetrics"
 	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/health/symptom"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -41,7 +42,7 @@ type Config struct {
 // Monitor collects what a process reports about itself. It is safe for concurrent use.
 type Monitor struct {
 	Log     zerolog.Logger
-	Metrics *Metrics
+	Metrics *appmetrics.Metrics
 	// Seen returns the end offset that the tasks' fetcher last saw in a partition, and when. Set it before the first task
 	// starts.
 	Seen func(client.Partition) (end int64, at time.Time, known bool)
@@ -101,7 +102,7 @@ func New(cfg Config) (*Monitor, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.flow.decided = m.Metrics.decided
+	m.flow.decided = m.Metrics.Decided
 	return m, nil
 }
 
@@ -109,7 +110,7 @@ func New(cfg Config) (*Monitor, error) {
 func (m *Monitor) Close() {
 	m.logSummaries(time.Now(), true)
 	if m.cfg.Metrics != nil {
-		m.cfg.Metrics.Unregister(m.Metrics.registry)
+		m.cfg.Metrics.Unregister(m.Metrics.Registry)
 	}
 }
 
@@ -139,7 +140,7 @@ func (m *Monitor) Report(err error) {
 
 // Dropped counts a record that an operator has dropped.
 func (m *Monitor) Dropped(operator string, reason plan.DropReason, err error) {
-	m.Metrics.dropped.WithLabelValues(operator, string(reason)).Inc()
+	m.Metrics.Dropped.WithLabelValues(operator, string(reason)).Inc()
 	if reason == plan.DropUnmatched && err == nil {
 		return // an inner join is meant to drop some records; only too high a share is a problem
 	}
@@ -188,7 +189,7 @@ func (m *Monitor) Seldom(what string, tell func(times int)) {
 func (m *Monitor) Unreadable(topic string, first, last int64, err error) {
 	var where *client.UnreadableError
 	if errors.As(err, &where) {
-		m.Metrics.lost.WithLabelValues(topic, strconv.Itoa(int(where.Partition))).Add(float64(last - first + 1))
+		m.Metrics.Lost.WithLabelValues(topic, strconv.Itoa(int(where.Partition))).Add(float64(last - first + 1))
 	}
 	m.incidents.note(time.Now(), status.LostRecords, topic, last-first+1, err)
 	m.Log.Error().Err(err).Str("topic", topic).Int64("first", first).Int64("last", last).Msg("skipped records that cannot be read, as `leat app skip` has allowed")
@@ -202,7 +203,7 @@ func (m *Monitor) Warn(operator string, err error) {
 		return
 	}
 	if _, counts := errors.AsType[*plan.DisorderError](err); counts {
-		m.Metrics.disordered.WithLabelValues(operator).Inc()
+		m.Metrics.Disordered.WithLabelValues(operator).Inc()
 		m.incidents.note(time.Now(), status.Disorder, operator, 1, err)
 		return
 	}
@@ -214,7 +215,7 @@ func (m *Monitor) Warn(operator string, err error) {
 
 // Lost reports that the cluster has lost records and the app is continuing without them.
 func (m *Monitor) Lost(p client.Partition, from, to int64) {
-	m.Metrics.lost.WithLabelValues(p.Topic, strconv.Itoa(int(p.Partition))).Add(float64(max(to-from, from-to)))
+	m.Metrics.Lost.WithLabelValues(p.Topic, strconv.Itoa(int(p.Partition))).Add(float64(max(to-from, from-to)))
 	err := &report.LostRecordsError{Topic: p.Topic, Partition: p.Partition, From: from, To: to}
 	m.incidents.note(time.Now(), status.LostRecords, p.Topic, max(to-from, from-to), err)
 	m.Log.Warn().Err(err).Str("topic", p.Topic).Int32("partition", p.Partition).Int64("from", from).Int64("to", to).Msg("the cluster has lost records; continuing without them")
@@ -238,7 +239,7 @@ func (m *Monitor) Expired(topic string, records, newest int64, retention time.Du
 
 // Reset reports that offsets or state are not used, because they belong to a deleted topic with the same name.
 func (m *Monitor) Reset(topic string, err error) {
-	m.Metrics.resets.WithLabelValues(topic).Inc()
+	m.Metrics.Resets.WithLabelValues(topic).Inc()
 	m.Log.Warn().Err(err).Str("topic", topic).Msg("ignoring offsets or state of a deleted topic with the same name")
 	m.Report(err)
 }

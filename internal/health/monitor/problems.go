@@ -298,7 +298,7 @@ func (m *Monitor) noteAgents(task string, agents []plan.AgentFigures) (waiting i
 	var problems []status.Problem
 	for _, f := range agents {
 		waiting += f.Waiting
-		m.Metrics.parked.WithLabelValues(task, f.Operator).Set(float64(f.Parked))
+		m.Metrics.Parked.WithLabelValues(task, f.Operator).Set(float64(f.Parked))
 		if f.Parked > 0 {
 			problems = append(problems, status.Problem{Kind: status.ParkedMessages, Subject: f.Operator, Count: int64(f.Parked), Detail: f.WhyParked})
 		}

@@ -98,7 +98,7 @@ func TestHealthAndMetricsHaveTheSameProblems(t *testing.T) {
 	if !slices.Equal(titles, want) {
 		t.Errorf("got\n%s", strings.Join(titles, "\n"))
 	}
-	families, err := m.Metrics.registry.Gather()
+	families, err := m.Metrics.Registry.Gather()
 	for _, family := range families {
 		for _, metric := range family.GetMetric() {
 			l := metric.GetLabel()

@@ -64,7 +64,7 @@ func (m *Monitor) SetOutOfSpace(full bool) { m.update(func() { m.full = full }) 
 
 // SetOwned sets the tasks of this process, in order. The monitor keeps the slice.
 func (m *Monitor) SetOwned(tasks []plan.TaskID) {
-	m.Metrics.tasks.Set(float64(len(tasks)))
+	m.Metrics.Tasks.Set(float64(len(tasks)))
 	m.update(func() { m.owned = tasks })
 }
 

@@ -111,9 +111,9 @@ func (w *watch) work(now time.Time) *symptom.Process {
 		t := &work.Tasks[i]
 		if r := w.Task(t.ID); r != nil {
 			t.Standing, t.Standings = r.lastStanding()
-			w.Metrics.behind.WithLabelValues(t.ID.String()).Set(max(0, now.Sub(cmp.Or(r.AsOf(), r.since)).Seconds()))
+			w.Metrics.Behind.WithLabelValues(t.ID.String()).Set(max(0, now.Sub(cmp.Or(r.AsOf(), r.since)).Seconds()))
 			if w.Task(t.ID) == nil { // the task was closed in the meantime
-				w.Metrics.behind.DeleteLabelValues(t.ID.String())
+				w.Metrics.Behind.DeleteLabelValues(t.ID.String())
 			}
 		}
 	}

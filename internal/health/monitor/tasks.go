@@ -65,7 +65,7 @@ func (m *Monitor) Task(id plan.TaskID) *RunningTask {
 
 // Restoring implements worker.Observer, as do the other methods in this file.
 func (m *Monitor) Restoring(id plan.TaskID, store string, restored, total int64) {
-	m.Metrics.restoreLeft.WithLabelValues(id.String(), store).Set(float64(total - restored))
+	m.Metrics.RestoreLeft.WithLabelValues(id.String(), store).Set(float64(total - restored))
 	m.mu.Lock()
 	if m.restores[id] == nil {
 		m.restores[id] = make(map[string]report.RestoreProgress)
@@ -119,9 +119,9 @@ func (m *Monitor) Measure(t *worker.Task) {
 	r := m.Task(t.ID)
 	ops := t.Operators
 	name := t.ID.String()
-	x.records.WithLabelValues(name).Add(float64(ops.Records() - r.records))
-	x.emitted.WithLabelValues(name).Add(float64(ops.Emitted() - r.emitted))
-	x.busy.WithLabelValues(name).Add(max(0, t.Busy-r.busy).Seconds())
+	x.Records.WithLabelValues(name).Add(float64(ops.Records() - r.records))
+	x.Emitted.WithLabelValues(name).Add(float64(ops.Emitted() - r.emitted))
+	x.Busy.WithLabelValues(name).Add(max(0, t.Busy-r.busy).Seconds())
 	r.records = ops.Records()
 	r.emitted = ops.Emitted()
 	r.busy = t.Busy
@@ -129,30 +129,30 @@ func (m *Monitor) Measure(t *worker.Task) {
 	m.SetStreaks(name, ops.Streaks()...)
 	m.logSummaries(time.Now(), false)
 	r.noteWatermarks(t)
-	x.calls.WithLabelValues(name).Set(float64(ops.PendingCalls() + m.noteAgents(name, ops.Agents())))
+	x.Calls.WithLabelValues(name).Set(float64(ops.PendingCalls() + m.noteAgents(name, ops.Agents())))
 	for i, p := range t.Sources {
 		if at := ops.Watermark(i); at >= 0 {
 			if r.isIdle(t.Sub.Sources[i].Operator) { // an idle input holds nothing back, so don't show its watermark as lagging
 				at = max(at, ops.StreamTime())
 			}
-			x.watermark.WithLabelValues(name, p.Topic).Set(float64(at) / 1000)
+			x.Watermark.WithLabelValues(name, p.Topic).Set(float64(at) / 1000)
 		}
 	}
 	if at := ops.StreamTime(); at >= 0 {
-		x.streamTime.WithLabelValues(name).Set(float64(at) / 1000)
+		x.StreamTime.WithLabelValues(name).Set(float64(at) / 1000)
 	}
 	ops.Caches(func(now plan.CacheFigures) {
 		before := r.caches[now.Store]
-		x.hits.WithLabelValues(name, now.Store).Add(float64(now.Hits - before.Hits))
-		x.misses.WithLabelValues(name, now.Store).Add(float64(now.Misses - before.Misses))
-		x.writes.WithLabelValues(name, now.Store).Add(float64(now.Writes - before.Writes))
-		x.cacheBytes.WithLabelValues(name, now.Store).Set(float64(now.Bytes))
+		x.Hits.WithLabelValues(name, now.Store).Add(float64(now.Hits - before.Hits))
+		x.Misses.WithLabelValues(name, now.Store).Add(float64(now.Misses - before.Misses))
+		x.Writes.WithLabelValues(name, now.Store).Add(float64(now.Writes - before.Writes))
+		x.CacheBytes.WithLabelValues(name, now.Store).Set(float64(now.Bytes))
 		r.caches[now.Store] = now
 	})
 	if now := time.Now(); now.Sub(r.sizedAt) >= sizesInterval {
 		r.sizedAt = now
 		for i, s := range t.Stores {
-			x.storeBytes.WithLabelValues(name, t.Sub.Stores[i].Name).Set(float64(s.Size()))
+			x.StoreBytes.WithLabelValues(name, t.Sub.Stores[i].Name).Set(float64(s.Size()))
 		}
 	}
 }
@@ -161,11 +161,11 @@ func (m *Monitor) Committed(tasks []*worker.Task, offsets map[client.Partition]c
 	for _, t := range tasks {
 		m.Task(t.ID).commit(offsets)
 	}
-	m.Metrics.commits.Observe(took.Seconds())
+	m.Metrics.Commits.Observe(took.Seconds())
 }
 
 func (m *Monitor) Failed(id plan.TaskID, err error, attempts int, retryAt time.Time) {
-	m.Metrics.failures.WithLabelValues(id.String()).Inc()
+	m.Metrics.Failures.WithLabelValues(id.String()).Inc()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.failures[id] = &report.FailureHealth{Error: err.Error(), Attempts: attempts, RetryAt: retryAt}
@@ -185,7 +185,7 @@ func (m *Monitor) Closed(id plan.TaskID) {
 		delete(m.running, id)
 		delete(m.restores, id)
 	})
-	m.Metrics.forget(id)
+	m.Metrics.Forget(id)
 	m.flow.forget(id)
 	m.SetStreaks(id.String())
 	m.noteAgents(id.String(), nil)

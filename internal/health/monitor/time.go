@@ -14,7 +14,7 @@ const behindAfter = 5 * time.Second
 
 // OutOfOrder counts a record that reached an ordered task too late to be processed in order.
 func (m *Monitor) OutOfOrder(topic string) {
-	m.Metrics.outOfOrder.WithLabelValues(topic).Inc()
+	m.Metrics.OutOfOrder.WithLabelValues(topic).Inc()
 	m.incidents.note(time.Now(), status.OutOfOrder, topic, 1, nil)
 }
 
