@@ -118,7 +118,7 @@ func TestDecodeGoesOnBehindWhatIsUnreadable(t *testing.T) {
 // Damaged old messages cause only errors.
 func TestDamagedOldMessagesAreErrors(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	for range 20_000 {
+	for range slow.Size(2_000, 20_000) {
 		inner := oldMessage(0, 0, []byte("key"), []byte("value"))
 		for range random.IntN(4) {
 			inner[random.IntN(len(inner))] ^= byte(1 << random.IntN(8))
