@@ -20,8 +20,8 @@ func TestExamplesCompileFewFunctions(t *testing.T) {
 		}
 		return strings.TrimSpace(string(out))
 	}
-	// They have about 1,110 and 1,770, of which 130 belong to their file source. Without onUse, they have over 2,000 and 4,100.
-	for example, budget := range map[string]int{"wordcount": 1200, "orders": 1830} {
+	// They have about 780 and 1,180, of which 130 belong to their file source.
+	for example, budget := range map[string]int{"wordcount": 850, "orders": 1260} {
 		symbols := run("tool", "nm", run("list", "-export", "-f", "{{.Export}}", "../examples/"+example))
 		if functions := strings.Count(symbols, " T "); functions > budget {
 			t.Errorf("examples/%s compiles %d functions, and its budget is %d: if it does not use them, a method needs onUse", example, functions, budget)
