@@ -1,4 +1,4 @@
-# Runs the checks of this repository. They take about 35 minutes on two cores.
+# Runs the checks of this repository. They take about 38 minutes on two cores.
 # Scripts define the checks, so that they are the same here and on your machine.
 name: ci
 
