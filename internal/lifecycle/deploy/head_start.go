@@ -154,9 +154,13 @@ func (c *comparison) isReadOutOfOffsetOrder(topic string) bool {
 
 // isFedByKeptStore reports whether an operator receives the results of a store that isn't rebuilt. Such a result can
 // combine records from the head start with later ones, so the app could neither skip it nor apply it.
+//
+// A store that only decides whether the current record passes, as in Distinct, doesn't count. The record keeps its
+// stamp, so the app still knows whether it belongs to the head start.
 func (m *Manifest) isFedByKeptStore(o *ManifestOperator) bool {
 	return slices.ContainsFunc(m.walk([]string{o.Name}, m.feeders), func(from *ManifestOperator) bool {
-		return from.Store != "" && !m.isRebuilt(from.Store)
+		onlyFilters := from.Past == prop.OwnResults && from.Emits == prop.Records && from.Holds == prop.HoldsNothing
+		return from.Store != "" && !m.isRebuilt(from.Store) && !onlyFilters
 	})
 }
 

@@ -623,3 +623,25 @@ func TestLookupInADownstreamAppDoesNotReorderTies(t *testing.T) {
 		},
 	})
 }
+
+// A kept Distinct stopped the rebuild from reading ahead, so a lagging partition's record reached the new window too late.
+func TestRebuildReadsAheadThroughDistinct(t *testing.T) {
+	check(t, Case{
+		Partitions: 3, Tail: 30, Uneven: false, Pace: 0, Schedule: 311185, Drains: false, Raises: 0,
+		Program: model.Program{
+			0: {Op: "From", Salt: 481},
+			1: {Op: "Distinct", In: []int{0}, Salt: 746, Span: 1},
+			2: {Op: "GroupBy", In: []int{1}, Salt: 358, How: model.How{Added: true}},
+			3: {Op: "Aggregate", In: []int{2}, Salt: 445, Fold: "Chain", Windows: model.Windows{Kind: "Hopping", Size: 10, Advance: 10, OnClose: true}},
+			4: {Op: "To", In: []int{0}, Salt: 158},
+			5: {Op: "To", In: []int{1}, Salt: 763},
+			6: {Op: "To", In: []int{3}, Salt: 623},
+		},
+		Input: []model.Event{
+			{Partition: 1, Key: "a", Value: "v17", Time: 1130},
+			{Partition: 2, Key: "b", Value: "v18", Time: 1134},
+			{Partition: 1, Key: "a", Value: "v20", Time: 1149},
+			{Partition: 1, Key: "a", Value: "v21", Time: 1150},
+		},
+	})
+}
