@@ -397,6 +397,9 @@ func (c *Config) complete() error {
 			mistakes = append(mistakes, s.complete())
 		}
 	}
+	if _, ok := c.Topics.Defaults[metadata.ProtectedKey]; ok {
+		mistakes = append(mistakes, fmt.Errorf("%w: %s can't be a default: set it on each topic", ErrConfig, metadata.ProtectedKey))
+	}
 	defaults, err := metadata.NormalizeTopicConfig(c.Topics.Defaults)
 	if err == nil {
 		c.Topics.Defaults = defaults

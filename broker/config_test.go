@@ -36,6 +36,7 @@ func TestErrorsNameTheSetting(t *testing.T) {
 		"max.connections=-5: must be":                 func(c *Config) { c.tuning.Limits.Connections = new(int32(-5)) },
 		"flush.interval.ms=0: must be":                func(c *Config) { c.FlushInterval = time.Microsecond },
 		"rebalance.delay.ms=-1: must be":              func(c *Config) { c.tuning.Groups.InitialRebalanceDelay = new(time.Duration(-1)) },
+		"set it on each topic":                        func(c *Config) { c.Topics.Defaults = map[string]string{"leat.protected": "true"} },
 		"Invalid value x for configuration":           func(c *Config) { c.Topics.Defaults = map[string]string{"retention.ms": "x"} },
 		"group.min.session.timeout.ms=1h0m0s: must n": func(c *Config) { c.tuning.Groups.MinSession = new(time.Hour) },
 	} {

@@ -76,10 +76,14 @@ func (h *Handler) deleteBefore(image *metadata.Image, topic string, p *kmsg.Dele
 }
 
 // mayDelete returns an error if clients may not delete records from the topic. As in Kafka, deletion is refused for
-// internal topics and compact-only topics, but allowed if cleanup.policy is empty.
+// internal topics and compact-only topics, but allowed if cleanup.policy is empty. Leat also refuses it for protected
+// topics.
 func (h *Handler) mayDelete(image *metadata.Image, name string) *kerr.Error {
 	if metadata.IsInternal(name) {
 		return kerr.InvalidTopicException
+	}
+	if metadata.IsProtected(image.TopicConfig(name)) {
+		return kerr.PolicyViolation // the response has no field for a message
 	}
 	config, err := metadata.ParseTopicConfig(image.TopicConfigDefaults(h.NodeID, h.Config.TopicDefaults), image.TopicConfig(name))
 	if err != nil || (config.Compact && !config.Delete) {

@@ -378,6 +378,13 @@ func TestOtherOffsetAPIs(t *testing.T) {
 			t.Errorf("delete with cleanup.policy=%q: %v, want %v", policy, err, want)
 		}
 	}
+	for protected, want := range map[string]error{"true": kerr.PolicyViolation, "false": nil} {
+		b.apply(&metadata.ConfigChange{Resource: metadata.TopicResource, Name: "orders", Key: "cleanup.policy"},
+			&metadata.ConfigChange{Resource: metadata.TopicResource, Name: "orders", Key: metadata.ProtectedKey, Value: &protected})
+		if _, err := remove("orders", 1); !errors.Is(err, want) {
+			t.Errorf("delete with leat.protected=%s: %v, want %v", protected, err, want)
+		}
+	}
 	if _, err := remove(metadata.OffsetsTopic, 1); err == nil {
 		t.Error("delete from an internal topic succeeded")
 	}

@@ -141,10 +141,12 @@ func (c *Client) unfinishedOnSome(ctx context.Context, brokers map[int32]string,
 // DeleteTopics deletes topics. It joins the per-topic errors.
 func (c *Client) DeleteTopics(ctx context.Context, names ...string) error {
 	responses, err := Admin(c).DeleteTopics(ctx, names...)
-	return joined(c, "delete topic", err, responses.Sorted(), func(r kadm.DeleteTopicResponse) (string, error) { return r.Topic, r.Err })
+	return joined(c, "delete topic", err, responses.Sorted(), func(r kadm.DeleteTopicResponse) (string, error) {
+		return r.Topic, withMessage(known(r.Err), r.ErrMessage)
+	})
 }
 
-// joined combines the per-item errors of a batch request.
+// joined combines the per-item errors of a batch request. errorOf must pass them through [known].
 func joined[R any](c *Client, action string, err error, responses []R, errorOf func(R) (name string, err error)) error {
 	if err != nil && len(responses) == 0 {
 		return fmt.Errorf("client: %s: %w", action, c.closedOr(known(err)))
@@ -152,7 +154,7 @@ func joined[R any](c *Client, action string, err error, responses []R, errorOf f
 	var failed []error
 	for _, r := range responses {
 		if name, err := errorOf(r); err != nil {
-			failed = append(failed, fmt.Errorf("client: %s %q: %w", action, name, known(err)))
+			failed = append(failed, fmt.Errorf("client: %s %q: %w", action, name, err))
 		}
 	}
 	return errors.Join(failed...)

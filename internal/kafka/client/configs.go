@@ -61,7 +61,8 @@ type ConfigEntry struct {
 	Default bool
 	// Source is the origin of the value: "topic", "group", "broker", "all brokers", "broker's start" or "default".
 	Source string
-	// ReadOnly settings can only be changed by restarting the broker.
+	// ReadOnly settings can only be changed by restarting the broker. A topic's protection is the exception: it
+	// is marked so that mirrors don't copy it.
 	ReadOnly, Sensitive bool
 }
 

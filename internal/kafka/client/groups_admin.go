@@ -108,7 +108,7 @@ func (c *Client) describeConsumerGroup(ctx context.Context, group string) (*Grou
 // group that still has members.
 func (c *Client) DeleteGroups(ctx context.Context, groups ...string) error {
 	responses, err := Admin(c).DeleteGroups(ctx, groups...)
-	return joined(c, "delete group", err, responses.Sorted(), func(r kadm.DeleteGroupResponse) (string, error) { return r.Group, r.Err })
+	return joined(c, "delete group", err, responses.Sorted(), func(r kadm.DeleteGroupResponse) (string, error) { return r.Group, known(r.Err) })
 }
 
 // CommitOffsets commits offsets for a group without members, and creates the group if necessary. It returns

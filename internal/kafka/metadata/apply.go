@@ -22,6 +22,9 @@ func (i *Image) Apply(offset int64, epoch int32, changes []Change) (*Image, *Del
 			return nil, nil, fmt.Errorf("entry at offset %d: change %d of %d, %s: %w", offset, n+1, len(changes), c.kind(), err)
 		}
 	}
+	if err := a.applyProtections(); err != nil {
+		return nil, nil, fmt.Errorf("entry at offset %d: %w", offset, err)
+	}
 	return a.finish()
 }
 
@@ -40,6 +43,7 @@ type applier struct {
 	quotas      *edit[QuotaEntity, Rates]
 	credentials *edit[credentialKey, scram.Credential]
 	groups      *edit[string, map[string]string]
+	protections []*ConfigChange // see [TopicConfigChange]
 }
 
 func newApplier(i *Image, offset int64, epoch int32) *applier {
@@ -258,7 +262,11 @@ func (c *ConfigChange) apply(a *applier) error {
 		}
 		t.Config = setConfig(t.Config, c)
 	case GroupResource:
-		a.setGroupConfig(c)
+		if c.Key == ProtectedKey {
+			a.protections = append(a.protections, c)
+		} else {
+			a.setGroupConfig(c)
+		}
 	case BrokerResource:
 		id := int64(-1)
 		if c.Name != "" {

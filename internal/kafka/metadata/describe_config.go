@@ -60,7 +60,10 @@ func (i *Image) DescribeTopicConfigs(set map[string]string, replicationFactor in
 			standard = DefaultMinInSync(replicationFactor)
 		}
 		add(standard, true, kmsg.ConfigSourceDefaultConfig)
-		configs = append(configs, k.Describe(values))
+		described := k.Describe(values)
+		// MirrorMaker doesn't copy read-only settings. If it copied this one, Kafka would reject all of the topic's settings.
+		described.ReadOnly = k.Name == ProtectedKey
+		configs = append(configs, described)
 	}
 	return configs
 }

@@ -254,7 +254,9 @@ func (i *Image) changes() []Change {
 		for n := range t.Partitions {
 			cs = append(cs, t.Partitions[n].Change(t.ID))
 		}
-		cs = appendConfig(cs, TopicResource, t.Name, t.Config)
+		for _, key := range ConfigNames(t.Config) {
+			cs = append(cs, TopicConfigChange(t.Name, t.ID, key, new(t.Config[key])))
+		}
 	}
 	for _, acl := range i.acls.all {
 		cs = append(cs, &ACLChange{ACL: *acl})

@@ -22,6 +22,15 @@ type configTarget struct {
 	resource metadata.Resource
 	name     string
 	was      map[string]string
+	topicID  metadata.UUID // zero for other resources
+}
+
+// change returns the change that sets one of the target's settings, or removes it if value is nil.
+func (t *configTarget) change(key string, value *string) *metadata.ConfigChange {
+	if t.resource == metadata.TopicResource {
+		return metadata.TopicConfigChange(t.name, t.topicID, key, value)
+	}
+	return &metadata.ConfigChange{Resource: t.resource, Name: t.name, Key: key, Value: value}
 }
 
 // target looks up a resource and its current configuration. An empty broker name means all brokers.
@@ -35,7 +44,7 @@ func (c *Controller) target(kind kmsg.ConfigResourceType, name string, count int
 		if err != nil {
 			return configTarget{}, err
 		}
-		return configTarget{metadata.TopicResource, name, t.Config}, nil
+		return configTarget{resource: metadata.TopicResource, name: name, was: t.Config, topicID: t.ID}, nil
 	case kmsg.ConfigResourceTypeGroupConfig:
 		switch {
 		case name == "":
@@ -43,10 +52,10 @@ func (c *Controller) target(kind kmsg.ConfigResourceType, name string, count int
 		case len(name) > maxConfiguredGroupID:
 			return configTarget{}, wire.Errorf(kerr.InvalidRequest, "Only groups whose ID is at most %d bytes long can be configured.", maxConfiguredGroupID)
 		}
-		return configTarget{metadata.GroupResource, name, c.image.GroupConfig(name)}, nil
+		return configTarget{resource: metadata.GroupResource, name: name, was: c.image.GroupConfig(name)}, nil
 	case kmsg.ConfigResourceTypeBroker:
 		if name == "" {
-			return configTarget{metadata.BrokerResource, "", c.image.BrokerConfig(-1)}, nil
+			return configTarget{resource: metadata.BrokerResource, name: "", was: c.image.BrokerConfig(-1)}, nil
 		}
 		id, err := strconv.ParseInt(name, 10, 32)
 		if err != nil || id < 0 {
@@ -55,7 +64,7 @@ func (c *Controller) target(kind kmsg.ConfigResourceType, name string, count int
 		if _, ok := c.image.Broker(int32(id)); !ok {
 			return configTarget{}, wire.Errorf(kerr.BrokerIDNotRegistered, "No broker with id %d found.", id)
 		}
-		return configTarget{metadata.BrokerResource, strconv.Itoa(int(id)), c.image.BrokerConfig(int32(id))}, nil
+		return configTarget{resource: metadata.BrokerResource, name: strconv.Itoa(int(id)), was: c.image.BrokerConfig(int32(id))}, nil
 	case kmsg.ConfigResourceTypeBrokerLogger:
 		return configTarget{}, wire.Errorf(kerr.InvalidRequest, "AlterConfigs cannot change the level of a logger. Use IncrementalAlterConfigs.")
 	}
@@ -86,7 +95,14 @@ func (t *configTarget) key(name string) (list bool, otherwise string, err *kerr.
 func (c *Controller) normalizeTargetConfig(t *configTarget, next map[string]string) (map[string]string, *kerr.Error) {
 	switch t.resource {
 	case metadata.TopicResource:
-		return c.normalizeConfig(next)
+		normal, err := c.normalizeConfig(next)
+		if err != nil {
+			return nil, err
+		}
+		if err := c.checkProtection(t, normal); err != nil {
+			return nil, err
+		}
+		return c.pinIfProtected(normal), nil
 	case metadata.GroupResource:
 		normal, err := c.cfg.Groups.Normalize(next)
 		return normal, invalidConfig(err)

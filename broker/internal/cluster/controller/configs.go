@@ -85,13 +85,13 @@ func (e *configEdit) change(r configResource, next func(*configTarget) (map[stri
 	var changes []metadata.Change
 	for _, key := range metadata.ConfigNames(t.was) {
 		if _, ok := config[key]; !ok {
-			changes = append(changes, &metadata.ConfigChange{Resource: t.resource, Name: t.name, Key: key})
+			changes = append(changes, t.change(key, nil))
 		}
 	}
 	for _, key := range metadata.ConfigNames(config) {
 		value := config[key]
 		if old, ok := t.was[key]; !ok || old != value {
-			changes = append(changes, &metadata.ConfigChange{Resource: t.resource, Name: t.name, Key: key, Value: &value})
+			changes = append(changes, t.change(key, &value))
 		}
 	}
 	newGroup := t.resource == metadata.GroupResource && len(t.was) == 0 && len(config) > 0
@@ -124,15 +124,19 @@ func (c *Controller) incrementalAlterConfigs(request *kmsg.IncrementalAlterConfi
 	return nil
 }
 
-// alterConfigs replaces the whole configuration of each resource.
+// alterConfigs replaces the whole configuration of each resource. A topic stays protected if the request omits that
+// setting.
 func (c *Controller) alterConfigs(request *kmsg.AlterConfigsRequest, response *kmsg.AlterConfigsResponse) *kerr.Error {
 	edit := configEdit{c: c, left: newBudget(), counts: countBy(request.Resources, func(r *kmsg.AlterConfigsRequestResource) configResource {
 		return configResource{r.ResourceType, r.ResourceName}
 	})}
 	for _, r := range request.Resources {
 		result := kmsg.AlterConfigsResponseResource{ResourceType: r.ResourceType, ResourceName: r.ResourceName}
-		err := edit.change(configResource{r.ResourceType, r.ResourceName}, func(*configTarget) (map[string]string, *kerr.Error) {
+		err := edit.change(configResource{r.ResourceType, r.ResourceName}, func(t *configTarget) (map[string]string, *kerr.Error) {
 			next := map[string]string{}
+			if metadata.IsProtected(t.was) {
+				next[metadata.ProtectedKey] = "true"
+			}
 			for _, kv := range r.Configs {
 				if kv.Value == nil {
 					return nil, wire.Errorf(kerr.InvalidRequest, "Null value not supported for : %.100s", kv.Name)

@@ -70,7 +70,7 @@ func (c *Controller) rules(t *metadata.Topic) partitionRules {
 		active:    c.image.Active,
 		elr:       c.image.FeatureLevel(metadata.ELRFeature) >= 1,
 		minInSync: minInSync,
-		unclean:   value("unclean.leader.election.enable") == "true",
+		unclean:   value(uncleanEnable) == "true",
 	}
 }
 

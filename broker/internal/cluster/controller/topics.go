@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -96,6 +97,7 @@ func (c *Controller) createTopic(t *kmsg.CreateTopicsRequestTopic, repeated bool
 	if err != nil {
 		return nil, err
 	}
+	normal = c.pinIfProtected(normal)
 	partitions, err := c.assign(t)
 	if err != nil {
 		return nil, err
@@ -104,21 +106,23 @@ func (c *Controller) createTopic(t *kmsg.CreateTopicsRequestTopic, repeated bool
 	if failed != nil {
 		return nil, wire.Errorf(kerr.UnknownServerError, "Cannot generate a topic ID: %v", failed)
 	}
-	changes := make([]metadata.Change, 0, 1+len(partitions)+len(config))
+	changes := make([]metadata.Change, 0, 1+len(partitions)+len(normal))
 	changes = append(changes, &metadata.TopicChange{Name: t.Topic, ID: id})
 	rules := c.rules(&metadata.Topic{Config: normal})
 	for n, replicas := range partitions {
 		changes = append(changes, c.newPartition(id, n, replicas, rules))
 	}
-	for _, key := range metadata.ConfigNames(config) {
+	for _, key := range metadata.ConfigNames(normal) {
 		value := normal[key]
-		changes = append(changes, &metadata.ConfigChange{Resource: metadata.TopicResource, Name: t.Topic, Key: key, Value: &value})
+		changes = append(changes, metadata.TopicConfigChange(t.Topic, id, key, &value))
 	}
 	result.TopicID = id
 	result.NumPartitions = int32(len(partitions))
 	result.ReplicationFactor = int16(len(partitions[0]))
 	// As in Kafka, the response echoes the request's values without normalizing them.
-	for _, c := range c.image.DescribeTopicConfigs(config, len(partitions[0]), -1, c.cfg.TopicDefaults) {
+	echoed := maps.Clone(normal)
+	maps.Copy(echoed, config)
+	for _, c := range c.image.DescribeTopicConfigs(echoed, len(partitions[0]), -1, c.cfg.TopicDefaults) {
 		result.Configs = append(result.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: c.Name, Value: c.Value, Source: int8(c.Source)})
 	}
 	return changes, nil
@@ -209,6 +213,8 @@ func (c *Controller) deleteTopics(request *kmsg.DeleteTopicsRequest, response *k
 		case err != nil:
 		case metadata.IsInternal(topic.Name):
 			err = wire.Errorf(kerr.InvalidTopicException, "Topic '%s' is internal and cannot be deleted.", topic.Name)
+		case metadata.IsProtected(topic.Config):
+			err = refuseProtected(topic.Name, "it cannot be deleted")
 		default:
 			gone[topic.ID] = true
 			result.Topic = &topic.Name

@@ -38,3 +38,11 @@ func TestDefaultsSetAtRunTime(t *testing.T) {
 	}
 	w.close()
 }
+
+func TestDefaultThatConflictsWithATopicDeletesNothing(t *testing.T) {
+	m := &Manager{defaults: map[string]string{"min.compaction.lag.ms": "2000", "cleanup.policy": "compact,delete"}}
+	config, _ := m.config(&metadata.Topic{Config: map[string]string{"max.compaction.lag.ms": "1000", "retention.ms": "-1"}})
+	if config.Delete || config.Compact {
+		t.Errorf("the log's configuration is %+v", config)
+	}
+}

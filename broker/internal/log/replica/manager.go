@@ -393,11 +393,14 @@ func (m *Manager) open(t *metadata.Topic, partition int32) *Replica {
 func (m *Manager) config(t *metadata.Topic) (storage.Config, metadata.TopicConfig) {
 	c, err := metadata.ParseTopicConfig(m.defaults, t.Config)
 	if err != nil {
-		// The controller validates configurations, so an invalid one must have been written by a newer version of Leat.
-		m.logger.Error().Err(err).Str("topic", t.Name).Msg("invalid topic configuration: using the broker's defaults")
+		// The controller validates configurations, so an invalid one was written by a newer version of Leat, or
+		// conflicts with a default that has changed since. The default retention could delete records that must be kept.
+		m.logger.Error().Err(err).Str("topic", t.Name).Msg("invalid topic configuration: using the broker's defaults, without retention or compaction, until it is corrected")
 		if c, err = metadata.ParseTopicConfig(m.defaults); err != nil {
 			c, _ = metadata.ParseTopicConfig()
 		}
+		c.Delete = false
+		c.Compact = false
 	}
 	out := storage.DefaultConfig()
 	out.SegmentBytes = int64(c.SegmentBytes)
