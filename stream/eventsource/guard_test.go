@@ -114,6 +114,7 @@ func TestProgramThatWouldMisreadEventsDoesNotStart(t *testing.T) {
 	c.config.AppID = "other"
 	c.config.StateDir = t.TempDir()
 	c.expectRefusal(wallets(cents, eventsource.FormerApp("bank")), `field "Amount" was removed or renamed`)
+	c.liftProtection("accounts-catalog")
 	c.must(c.admin.DeleteTopics(c.ctx, "accounts-catalog"))
 	c.expectRefusal(wallets(cents), `unknown field`)
 

@@ -29,6 +29,7 @@ import (
 
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/coalesce"
@@ -87,6 +88,8 @@ type Vault struct {
 //
 // OpenVault uses config's connection settings, StartTimeout, ReplicationFactor and Logger. If config.AppID is set,
 // that app's savepoints will include the vault.
+//
+// On a Leat cluster, OpenVault protects the topic against deletion, or logs a warning if it may not.
 func OpenVault(ctx context.Context, config stream.Config, topic string, options ...Option) (*Vault, error) {
 	v := &Vault{name: topic, app: config.AppID, schedule: defaultSchedule, lease: leaseTime, log: config.Logger.With().Str("vault", topic).Logger(), keys: newKeys()}
 	for _, option := range options {
@@ -103,6 +106,7 @@ func OpenVault(ctx context.Context, config stream.Config, topic string, options 
 	if err != nil {
 		return nil, fmt.Errorf("personal: open the vault: %w", err)
 	}
+	plantopic.Protect(ctx, v.topic.Client, v.log, topic)
 	v.heartbeats = coalesce.New(0, v.heartbeat)
 	background, stop := context.WithCancel(context.Background())
 	v.stop = stop

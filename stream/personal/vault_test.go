@@ -249,8 +249,14 @@ func TestTopicIsChecked(t *testing.T) {
 		}
 	}
 	open(t, config, EraseWithin(48*time.Hour))
+	must(t, c.AlterConfigs(t.Context(), client.TopicResource("people"), map[string]string{"max.compaction.lag.ms": "900000", "segment.ms": "900000"}))
+	open(t, config, EraseWithin(time.Hour))
 
 	seal(t, v, "ada", "Ada")
+	if err := c.DeleteTopics(t.Context(), "people"); !strings.Contains(fmt.Sprint(err), "is protected") {
+		t.Fatalf("delete the vault: got %v", err)
+	}
+	must(t, c.AlterConfigs(t.Context(), client.TopicResource("people"), map[string]string{"leat.protected": "false"}))
 	must(t, c.DeleteTopics(t.Context(), "people"))
 	open(t, config)
 	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)

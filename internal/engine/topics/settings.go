@@ -54,8 +54,8 @@ func refuseDeletion(topic string, found map[string]client.ConfigEntry, required 
 		topic, valuesOf(found, deleting), alterCommand(topic, deleting))
 }
 
-// settleConfigs corrects the settings of internal topics. It returns an error if records are at risk and the app may not
-// change the setting.
+// settleConfigs corrects the settings of internal topics, and then protects the entities' topics. It returns an error
+// if records are at risk and the app may not change the setting.
 func (c *Creator) settleConfigs(ctx context.Context, wanted []client.NewTopic) error {
 	names := make([]string, len(wanted))
 	for i, t := range wanted {
@@ -102,7 +102,19 @@ func (c *Creator) settleConfigs(ctx context.Context, wanted []client.NewTopic) e
 			c.tombstonesMu.Unlock()
 		}
 	}
+	c.protectEntities(ctx, names)
 	return nil
+}
+
+// protectEntities protects those of the topics that an entity can't recompute.
+func (c *Creator) protectEntities(ctx context.Context, topics []string) {
+	var protected []string
+	for _, topic := range topics {
+		if slices.ContainsFunc(c.topics.Plan().Entities, func(e entityinfo.Entity) bool { return e.Protects(topic) }) {
+			protected = append(protected, topic)
+		}
+	}
+	plantopic.Protect(ctx, c.client, c.log, protected...)
 }
 
 func valuesOf(found map[string]client.ConfigEntry, of map[string]string) map[string]string {

@@ -44,19 +44,39 @@ func AbortFeed(ctx context.Context, c *client.Client, app, name string) error {
 	return c.Fence(ctx, plan.FeedTransactionalID(app, name), time.Minute)
 }
 
-// CheckDeletable returns an error unless the client is authorized to delete all of the topics. An app's own
-// credentials cover only some of its topics. Without this check, a reset or a restore could stop halfway and leave an
-// app that can't start.
+// CheckDeletable returns an error unless the client may delete all of the topics. An app's own credentials cover only
+// some of its topics, and an operator may have protected one. Without this check, a reset or a restore could stop
+// halfway and leave an app that can't start.
 func CheckDeletable(ctx context.Context, c *client.Client, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
 	denied, err := c.Undeletable(ctx, names)
-	if err != nil || len(denied) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(denied) == 0 {
+		return checkUnprotected(ctx, c, names)
 	}
 	return fmt.Errorf("%w to delete the topics %s: use a user with the permissions of `leat topology acls --admin`",
 		client.ErrNotAuthorized, strings.Join(denied, ", "))
+}
+
+// checkUnprotected returns an error for each protected topic. It skips topics whose settings the client may not read,
+// because deleting a topic doesn't require that permission.
+func checkUnprotected(ctx context.Context, c *client.Client, names []string) error {
+	var refusals []error
+	for _, name := range names {
+		settings, err := c.TopicConfigs(ctx, name)
+		switch {
+		case errors.Is(err, client.ErrUnknownTopic), errors.Is(err, client.ErrNotAuthorized):
+		case err != nil:
+			return err
+		case settings[name][plantopic.ProtectedSetting].Value == "true":
+			refusals = append(refusals, fmt.Errorf("topic %s must be deleted, but it is protected: first run `%s`", name, plantopic.ProtectCommand(name, false)))
+		}
+	}
+	return errors.Join(refusals...)
 }
 
 // poll is how often to check whether a topic has appeared or disappeared.

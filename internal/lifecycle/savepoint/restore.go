@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
@@ -211,21 +212,40 @@ func (r *restore) applySettings(ctx context.Context) error {
 				remove = append(remove, setting)
 			}
 		}
-		if err = r.Client.AlterConfigs(ctx, resource, t.Settings, remove...); !errors.Is(err, client.ErrInvalidConfig) {
+		settings := maps.Clone(t.Settings)
+		delete(settings, plantopic.ProtectedSetting) // only some clusters know it
+		if err = r.Client.AlterConfigs(ctx, resource, settings, remove...); !errors.Is(err, client.ErrInvalidConfig) {
 			if err != nil {
 				return err
 			}
 			continue
 		}
-		for _, setting := range slices.Sorted(maps.Keys(t.Settings)) {
-			if err := r.Client.AlterConfigs(ctx, resource, map[string]string{setting: t.Settings[setting]}); errors.Is(err, client.ErrInvalidConfig) {
-				r.warn("the cluster does not accept %s=%s, which topic %s had", setting, t.Settings[setting], name)
+		for _, setting := range slices.Sorted(maps.Keys(settings)) {
+			if err := r.Client.AlterConfigs(ctx, resource, map[string]string{setting: settings[setting]}); errors.Is(err, client.ErrInvalidConfig) {
+				r.warn("the cluster does not accept %s=%s, which topic %s had", setting, settings[setting], name)
 			} else if err != nil {
 				return err
 			}
 		}
 	}
+	r.protect(ctx)
 	return nil
+}
+
+// protect protects the restored vaults and entities, and the inputs and outputs that were protected at the save.
+func (r *restore) protect(ctx context.Context) {
+	var entities []entityinfo.Entity
+	for _, a := range r.apps {
+		entities = append(entities, a.plan().Entities...)
+	}
+	var protected []string
+	for _, t := range r.filled {
+		isOfEntity := slices.ContainsFunc(entities, func(e entityinfo.Entity) bool { return e.Protects(t.Name) })
+		if isOfEntity || t.Kind == vault || t.Settings[plantopic.ProtectedSetting] == "true" {
+			protected = append(protected, t.Name)
+		}
+	}
+	plantopic.Protect(ctx, r.Client, r.Log, protected...)
 }
 
 func (r *restore) copies(to func(client.Partition, int64) int64) copies {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
 // settingJSON is a setting in JSON output.
@@ -26,7 +27,8 @@ type settingJSON struct {
 func settingViews(entries []client.ConfigEntry) []settingJSON {
 	views := []settingJSON{}
 	for _, e := range entries {
-		views = append(views, settingJSON{e.Name, e.Value, e.Default, e.Source, e.ReadOnly, e.Sensitive})
+		readOnly := e.ReadOnly && e.Name != plantopic.ProtectedSetting
+		views = append(views, settingJSON{e.Name, e.Value, e.Default, e.Source, readOnly, e.Sensitive})
 	}
 	return views
 }
@@ -135,8 +137,11 @@ func (c *connection) alter(cmd *cobra.Command, resource client.Resource, pairs, 
 	return c.run(cmd, func(ctx context.Context, s *session) error {
 		if topic := resource.Topic(); topic != "" {
 			for _, d := range s.findDatabases(ctx, topic) {
-				if d.isEndangeredBy(set, remove) {
-					return d.refusal("leave its retention, cleanup policy and timestamp type unchanged")
+				if !d.isEndangeredBy(set, remove) {
+					continue
+				}
+				if err := s.guard(ctx, d, "leave its retention, cleanup policy and timestamp type unchanged"); err != nil {
+					return err
 				}
 			}
 		}

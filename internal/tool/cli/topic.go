@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -61,6 +62,7 @@ type topicJSON struct {
 	Name       string          `json:"name"`
 	ID         string          `json:"id,omitempty"`
 	Internal   bool            `json:"internal,omitempty"`
+	Protected  bool            `json:"protected,omitempty"`  // only in a description
 	Size       *int64          `json:"size_bytes,omitempty"` // counting one replica per partition
 	Partitions []partitionJSON `json:"partitions"`
 	Config     []settingJSON   `json:"config,omitempty"`
@@ -164,6 +166,7 @@ func (s *session) describeTopic(ctx context.Context, name string) (*topicJSON, e
 	}
 	config, err := s.TopicConfig(ctx, name)
 	view.Config = settingViews(config)
+	view.Protected = slices.ContainsFunc(config, plantopic.IsProtection)
 	return &view, err
 }
 
@@ -174,6 +177,9 @@ func printTopic(w io.Writer, view *topicJSON) {
 	}
 	if view.Size != nil {
 		fmt.Fprintf(w, ", %s", sizeText(view.Size))
+	}
+	if view.Protected {
+		fmt.Fprint(w, ", protected")
 	}
 	fmt.Fprint(w, "\n\n")
 	row(w, "PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "START", "END", "SIZE")
@@ -237,8 +243,10 @@ func topicDelete(c *connection) *cobra.Command {
 		Args:  cobra.MinimumNArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, names []string) error {
 			if !yes {
-				if found := s.findDatabases(ctx, names...); len(found) > 0 {
-					return found[0].refusal("use --yes to delete it anyway")
+				for _, d := range s.findDatabases(ctx, names...) {
+					if err := s.guard(ctx, d, "use --yes to delete it anyway"); err != nil {
+						return err
+					}
 				}
 			}
 			if err := s.DeleteTopics(ctx, names...); err != nil {
@@ -247,6 +255,6 @@ func topicDelete(c *connection) *cobra.Command {
 			return s.reportEach("deleted", "topic", names)
 		}),
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "delete topics even if they hold an app's events or a vault's keys")
+	cmd.Flags().BoolVar(&yes, "yes", false, "delete unprotected topics even if they hold an app's events or a vault's keys")
 	return cmd
 }

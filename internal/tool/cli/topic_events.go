@@ -41,6 +41,20 @@ func (d database) isEndangeredBy(set map[string]string, remove []string) bool {
 	return false
 }
 
+// guard returns the error for a command that would lose a database's records, or nil if an operator has lifted the
+// topic's protection. Brokers that can protect topics make the final decision. On other clusters, this check is the
+// only safeguard, and its error gives the advice in otherwise.
+func (s *session) guard(ctx context.Context, d database, otherwise string) error {
+	settings, _ := s.TopicConfigs(ctx, d.topic) // if the settings can't be read, the command is refused
+	switch settings[d.topic][plantopic.ProtectedSetting].Value {
+	case "false":
+		return nil
+	case "true":
+		return d.refusal(fmt.Sprintf("if you can afford to lose its records, first lift its protection with `%s`", plantopic.ProtectCommand(d.topic, false)))
+	}
+	return d.refusal(otherwise)
+}
+
 // findDatabases reports which of the named topics hold irreplaceable data: an entity's events, timeouts, calls or
 // command IDs, or a vault's keys. Programs validate these topics only at startup, which is too late to prevent
 // damage. Topics that the user isn't allowed to read may be missed.

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -60,4 +61,25 @@ func TestCommandsProtectVaultsAndEntitiesWithoutAPlan(t *testing.T) {
 	l.run("", "topic", "alter", vault, "--config", "segment.ms=600000")
 	l.run("", "topic", "delete", table)
 	l.run("", "topic", "delete", vault, "--yes")
+}
+
+func TestProtectionMustBeLifted(t *testing.T) {
+	if os.Getenv("LEAT_TEST_KAFKA") != "" {
+		t.Skip("only Leat brokers protect topics")
+	}
+	l := newLeat(t)
+	vault := name("people")
+	l.run("", "topic", "create", vault, "--partitions", "1", "--config", "leat.protected=true",
+		"--config", "cleanup.policy=compact", "--config", "message.timestamp.type=LogAppendTime")
+	l.run(entityinfo.VaultHeartbeat+"bank=true\n", "produce", vault, "--key-separator", "=")
+	if out := l.run("", "topic", "describe", vault); !strings.Contains(out, ", protected\n") {
+		t.Errorf("the description is %s", out)
+	}
+	lift := "topic alter " + vault + " --config leat.protected=false"
+	l.refused(lift, "topic", "delete", vault)
+	l.refused(lift, "topic", "delete", vault, "--yes")
+	l.refused(lift, "topic", "alter", vault, "--config", "cleanup.policy=delete")
+	l.refused(lift, "topic", "alter", vault, "--unset", "leat.protected")
+	l.run("", strings.Fields(lift)...)
+	l.run("", "topic", "delete", vault)
 }

@@ -167,6 +167,16 @@ func TestExcludedTopics(t *testing.T) {
 	}
 }
 
+func TestConfigShowsProtection(t *testing.T) {
+	f := fixtureOn(t, brokertest.Start(t, brokertest.InMemoryDisk()).Addr())
+	for topic, protected := range map[string]bool{"ledger": true, "clicks": false} {
+		f.topic(topic, 1, fmt.Sprint("leat.protected=", protected))
+		if page := f.text(link("topics", topic, "config")); strings.Contains(page, "Lift the protection") != protected {
+			t.Errorf("topic %s: %s", topic, page)
+		}
+	}
+}
+
 // countedConn is a connection that is counted while it is open.
 type countedConn struct {
 	net.Conn

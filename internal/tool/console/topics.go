@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -144,8 +145,9 @@ func partitionsPage(ctx context.Context, r *request) (any, error) {
 }
 
 type configData struct {
-	Topic    string       `json:"topic"`
-	Settings []settingRow `json:"settings"`
+	Topic     string       `json:"topic"`
+	Protected bool         `json:"protected"`
+	Settings  []settingRow `json:"settings"`
 }
 
 type settingRow struct {
@@ -176,7 +178,7 @@ func configPage(ctx context.Context, r *request) (any, error) {
 		return nil, err
 	}
 	entries, err := r.client.TopicConfig(ctx, t.Name)
-	d := configData{Topic: t.Name}
+	d := configData{Topic: t.Name, Protected: slices.ContainsFunc(entries, plantopic.IsProtection)}
 	for _, changed := range []bool{true, false} {
 		for _, e := range entries {
 			if e.Default != changed {

@@ -272,8 +272,12 @@ func (l *Log) createTopics(ctx context.Context) (int32, error) {
 		return 0, fmt.Errorf("nothing was imported, because topic %q has %d partitions and topic %q has %d: "+
 			"finish the rescale if one was interrupted, or import under a new entity name", l.decidedTopic(), len(decided.Partitions), t.Name, len(events.Partitions))
 	}
-	_, err = offline.CreateTopic(ctx, l.Client, catalog.Topic(l.Entity.Name, t.Replication))
-	return int32(len(events.Partitions)), err
+	entries, err := offline.CreateTopic(ctx, l.Client, catalog.Topic(l.Entity.Name, t.Replication))
+	if err != nil {
+		return 0, err
+	}
+	plantopic.Protect(ctx, l.Client, l.Logger, events.Name, decided.Name, entries.Name)
+	return int32(len(events.Partitions)), nil
 }
 
 // write writes the file's new events and their commands' outcomes. [importing.check] must have validated the file.

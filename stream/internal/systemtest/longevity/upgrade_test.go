@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/rollup/rules"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
@@ -61,6 +62,7 @@ func TestUpgrade(t *testing.T) {
 			for _, app := range apps {
 				must(t, s.command(t.Context(), app, "--restore", filepath.Join(dir, "savepoints", app), "--yes"))
 			}
+			s.expectProtectedEvents()
 			s.finish()
 		})
 	}
@@ -171,9 +173,19 @@ func (s *site) finish() {
 	s.awaitReports("2 paid 20", "ann spent 4103", "ann visit 3", "bob visit 1", "Oslo minute 4103", "Rome minute 20", "1 reminded 100", "3 reminded 3")
 
 	s.finishDeposits()
+	s.expectProtectedEvents()
 
 	s.awaitResults(100, 130, `job:requests_total:total1m{job="api"} 120: 220`, `job:requests_total:total2m{job="api"} 120: 220`,
 		`gauges:queue_length:max1m{job="api"} 120: 930`)
+}
+
+func (s *site) expectProtectedEvents() {
+	c, err := client.New(client.Config{Bootstrap: s.config.Bootstrap})
+	must(s.t, err)
+	defer c.Close()
+	if err := c.DeleteTopics(s.t.Context(), "accounts-events"); !strings.Contains(fmt.Sprint(err), "is protected") {
+		s.t.Fatalf("delete the events: got %v", err)
+	}
 }
 
 func (s *site) finishDeposits() {
