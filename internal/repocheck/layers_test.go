@@ -12,6 +12,7 @@ package repocheck
 // and everything below it.
 var layers = []layer{
 	{"reflection", []entry{
+		{"internal/entity/deep", pure},
 		{"internal/jsonfield", pure},
 	}},
 	{"the fast path for JSON", []entry{
