@@ -61,6 +61,10 @@ type agent struct {
 	// deployed.
 	unloadable map[string]error
 	decisions  entityinfo.Decisions
+
+	audit audit
+	// whyRefolds is the latest reason for folding a key's events again, or "".
+	whyRefolds string
 }
 
 // pendingRow is a timeout, a parked message or a call.
@@ -100,6 +104,10 @@ func (op *operator) pendingStore() *encoded.Store {
 
 func (op *operator) newAgent(c *topology.ProcessorContext, ctx plan.AgentContext) (_ plan.Agent, err error) {
 	a := &agent{operator: op, c: c, ctx: ctx, tracer: plan.TracerOf(ctx), due: newIndex("due"), unloadable: map[string]error{}}
+	a.audit.budget = &rateBudget{now: ctx.WallTime}
+	if ctx.Testing() {
+		a.audit.budget = testBudget{}
+	}
 	a.store, err = op.pending.In(c)
 	if err != nil {
 		return nil, err
@@ -170,8 +178,8 @@ func (a *agent) Approach(timestamp int64) (worked bool, err error) {
 	return a.retryParked(timestamp)
 }
 
-// Punctuate starts and finishes calls, and sends a tick if one is needed. It does nothing during a replay, because
-// the recorded input already contains the call results and ticks.
+// Punctuate starts and finishes calls, continues the audit, and sends a tick if one is needed. It does nothing during
+// a replay, because the recorded input already contains the call results and ticks.
 func (a *agent) Punctuate() (worked bool, err error) {
 	if a.ctx.Replaying() {
 		return false, nil
@@ -183,6 +191,7 @@ func (a *agent) Punctuate() (worked bool, err error) {
 		return worked, err
 	}
 	a.checkOverdue()
+	a.continueAudit()
 	return false, cmp.Or(a.tickForSlowCalls(), a.tick())
 }
 
@@ -237,6 +246,8 @@ func (a *agent) Flush() (holds bool, err error) {
 // Figures implements [plan.Agent].
 func (a *agent) Figures() plan.AgentFigures {
 	f := plan.AgentFigures{Operator: a.def.name, Parked: a.parkedMessages, Waiting: a.calls, Failing: a.failingCalls, WhyFailing: a.whyFailing}
+	f.Drift = a.audit.drift
+	f.WhyRefolds = a.whyRefolds
 	for _, l := range a.lanes {
 		f.Waiting -= l.running
 	}

@@ -12,21 +12,32 @@ import (
 //
 //	order, _, err := orders.Await(ctx, "order-7", func(o Order) bool { return o.Status == "sold" || o.Status == "refunded" })
 //
-// reached is called with the current state and again after each new event, so it never misses a short-lived state. It
-// must not modify or retain the state. Await does not poll, and keeps waiting if the app restarts.
+// reached is called with the current state and again after each new event, so it never misses a short-lived state. Later
+// events may update the state in place, so copy anything that you want to keep. Await does not poll, and keeps waiting
+// if the app restarts.
 //
 // If ctx is done first, Await returns the last state it saw and an error that wraps ctx.Err().
 func (c *Client[S]) Await(ctx context.Context, key string, reached func(S) bool) (state S, version int64, err error) {
 	return c.await(ctx, ctx, key, reached)
 }
 
-// await takes two contexts: ctx limits the initial read of the state, and patience limits the wait for new events.
+// await takes two contexts: ctx limits the reads of the state, and patience limits the wait for new events.
 func (c *Client[S]) await(ctx, patience context.Context, key string, reached func(S) bool) (state S, version int64, err error) {
-	if state, version, err = c.State(ctx, key); err != nil || reached(state) {
+	if state, version, err = c.State(ctx, key); err != nil {
 		return state, version, err
 	}
 	s := snapshot{Version: version, State: state}
-	err = c.conn.await(patience, key, &s, func() bool { return reached(as[S](s.State)) })
+	isReached := func() (done bool, err error) {
+		s.lend(func(state any) { done = reached(as[S](state)) })
+		if s.stale {
+			s, err = c.conn.fold(ctx, key, func(e Event) bool { return e.Version <= s.Version })
+		}
+		return done, err
+	}
+	done, err := isReached()
+	if !done && err == nil {
+		err = c.conn.await(patience, key, &s, isReached)
+	}
 	return as[S](s.State), s.Version, err
 }
 
@@ -34,7 +45,7 @@ func (c *Client[S]) await(ctx, patience context.Context, key string, reached fun
 var errNotReached = errors.New("the state was not reached")
 
 // await applies the key's new events to s until reached returns true.
-func (c *connection) await(ctx context.Context, key string, s *snapshot, reached func() bool) error {
+func (c *connection) await(ctx context.Context, key string, s *snapshot, reached func() (bool, error)) error {
 	for e, err := range c.events(ctx, key, s.Version, (*reading).follow) {
 		if err == nil {
 			err = s.apply(c.def, e)
@@ -43,8 +54,11 @@ func (c *connection) await(ctx context.Context, key string, s *snapshot, reached
 			*s = snapshot{}
 			return err
 		}
-		if e.Part == e.Parts && reached() { // skip the intermediate states within a split event
-			return nil
+		if e.Part != e.Parts { // skip the intermediate states within a split event
+			continue
+		}
+		if done, err := reached(); done || err != nil {
+			return err
 		}
 	}
 	return fmt.Errorf("eventsource: %s, key %q: %w by version %d: %w", c.def.name, key, errNotReached, s.Version, ctx.Err())

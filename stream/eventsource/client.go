@@ -125,7 +125,7 @@ func (c *connection) send(ctx context.Context, key string, data any, options []S
 
 // State returns a key's current state and version. For a key without events, it returns the zero value and version 0.
 // If the process that owns the key uses a state type with different fields, as can happen during a deploy, the client
-// computes the state from the events.
+// computes the state from the events. It also does so if the state doesn't survive JSON.
 func (c *Client[S]) State(ctx context.Context, key string) (state S, version int64, err error) {
 	s, version, err := c.conn.stateOf(ctx, key)
 	return as[S](s), version, err

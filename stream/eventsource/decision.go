@@ -45,7 +45,7 @@ type Decision struct {
 
 // effect is one action that a [Decision] requests, such as recording an event or setting a timeout.
 type effect struct {
-	// value describes the effect, for example as an [Event], a [Sent] or a [Timer].
+	// value describes the effect, for example as an [Event], a [Sent] or a [Timer]. An Event's Data is still JSON.
 	value any
 	// encoded is the JSON of a recorded event. For any other effect, message holds the message to send or store.
 	encoded []byte
@@ -92,10 +92,7 @@ func (d *Decision) Record(events ...any) error {
 		e.Metadata = d.metadata
 		e.Replaces = d.def.predecessorsOf(t.name)
 		encoded, encodeErr := json.Marshal((*eventFields)(&e))
-		// Round-trip the event through JSON before applying it, so that a rebuild will compute the same state.
-		var decodeErr error
-		e.Data, decodeErr = t.decode(raw)
-		d.add(effect{value: e, encoded: encoded}, cmp.Or(err, encodeErr, decodeErr))
+		d.add(effect{value: e, encoded: encoded}, cmp.Or(err, encodeErr))
 	}
 	return d.mistake
 }
@@ -219,27 +216,35 @@ func (d *definition) input(m *message) (h *handler, input any, err error) {
 	return h, h.outcome(Outcome[any]{m.Key, input, m.Outcome.Version, events, m.Outcome.Error.err()}), err
 }
 
-// decide runs invocations until one is rejected or fails. Each invocation sees the state after the previous one.
-func (d *Decision) decide(s *snapshot, invocations ...invocation) (rejection, failure error) {
+// decide runs invocations until one is rejected or fails, and applies their events to s. Each invocation sees the
+// state after the previous one. If the decision doesn't succeed but s.Version has advanced, the caller must roll s back.
+//
+// If a handler modifies the state, decide calls undo, which must return s to where it was before the decision.
+func (d *Decision) decide(s *snapshot, undo func() error, invocations ...invocation) (rejection, failure error) {
 	for _, next := range invocations {
-		if rejection, failure = d.invoke(next, s); rejection != nil || failure != nil {
-			break
+		d.Version = s.Version
+		d.version = s.Version
+		if d.Time.Before(s.Time) {
+			d.Time = s.Time
+		}
+		s.lend(func(state any) { rejection, failure = d.invoke(next, state) })
+		if s.stale {
+			failure = errors.Join(failure, undo())
+		}
+		if rejection != nil || failure != nil {
+			return rejection, failure
+		}
+		if err := d.applyEvents(s); err != nil {
+			return nil, err
 		}
 	}
-	return rejection, failure
+	return nil, nil
 }
 
-// invoke runs a handler, and applies the events it records to s. A rejection leaves s unchanged. After a failure, s
-// may be corrupt and must not be used.
-func (d *Decision) invoke(next invocation, s *snapshot) (rejection, failure error) {
-	d.Version = s.Version
-	d.version = s.Version
-	if d.Time.Before(s.Time) {
-		d.Time = s.Time
-	}
+// invoke runs a handler.
+func (d *Decision) invoke(next invocation, state any) (rejection, failure error) {
 	defer recoverTo(&failure)
-	earlier := len(d.effects)
-	if rejection = next.run(s.State, d, next.input); errors.Is(rejection, plan.ErrTemporary) {
+	if rejection = next.run(state, d, next.input); errors.Is(rejection, plan.ErrTemporary) {
 		return nil, rejection
 	}
 	if d.mistake != nil {
@@ -247,14 +252,18 @@ func (d *Decision) invoke(next invocation, s *snapshot) (rejection, failure erro
 	}
 	if rejection != nil {
 		d.refusal = reject(rejection) // the error's methods may panic, so call them while we can recover
-		return rejection, nil
 	}
-	for _, effect := range d.effects[earlier:] {
-		if e, ok := effect.value.(Event); ok {
-			if err := s.apply(d.def, e); err != nil {
-				return nil, err
+	return rejection, nil
+}
+
+// applyEvents applies the recorded events that s doesn't include yet.
+func (d *Decision) applyEvents(s *snapshot) error {
+	for _, effect := range d.effects {
+		if e, ok := effect.value.(Event); ok && e.Version > s.Version {
+			if err := s.applyStored(d.def, effect.encoded); err != nil {
+				return err
 			}
 		}
 	}
-	return nil, nil
+	return nil
 }

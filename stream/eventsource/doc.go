@@ -41,7 +41,8 @@
 // The events topic doubles as the changelog of a store that indexes the events by key and version. Each event is
 // therefore written to the cluster only once, and the index can't disagree with the topic.
 //
-// A key's stored state is only a cache. It is used if it matches the events and was computed by the same version of
-// the entity. Otherwise the task recomputes the state on demand, so there is no separate rebuild step for a crash to
-// interrupt.
+// A key's stored state is only a cache. It is used if it survives JSON and was computed by the same version of the
+// entity. Otherwise the task recomputes the state on demand, so there is no separate rebuild step for a crash to
+// interrupt. Each task also compares a sample of its states with a fresh fold of their events, to detect event handlers
+// that are impure or were changed without a new [Version].
 package eventsource

@@ -105,7 +105,8 @@ type Option func(*definition)
 // no events are written.
 //
 // You don't need to raise the version when you change the state's fields, add an upgrade, or remove a field from an
-// event. Leat detects those changes itself.
+// event. Leat detects those changes itself. If you forget to raise it, the app reports the problem "drifted-state" once
+// it samples an affected key.
 func Version(n int) Option { return func(d *definition) { d.version = n } }
 
 // Remember sets how long commands are deduplicated by ID. The default is 24 hours. Within this period, a retry
@@ -167,8 +168,9 @@ func (d *definition) mistake(format string, arguments ...any) {
 	d.mistakes = append(d.mistakes, fmt.Sprintf(format, arguments...))
 }
 
-// Command registers the handler for commands of type C. The handler receives the key's current state, which it must
-// not modify, and calls [Decision.Record] to record events.
+// Command registers the handler for commands of type C. The handler receives the key's current state, and calls
+// [Decision.Record] to record events. Only events change the state: if the handler modifies it through a map, slice or
+// pointer, Leat undoes the modification and shows a hint.
 //
 // To reject the command, return an error. The whole decision is then discarded, and the caller receives a
 // [*Rejection].

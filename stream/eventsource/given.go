@@ -1,7 +1,6 @@
 package eventsource
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -26,6 +25,8 @@ type Scenario[S any] struct {
 	time     time.Time
 	metadata Metadata
 	snapshot snapshot
+	// history holds the encoded events that the snapshot includes.
+	history [][]byte
 	// effects and rejection are the result of the last When.
 	effects   []any
 	rejection error
@@ -56,8 +57,11 @@ func Given[S any](t T, entity *Entity[S], events ...any) *Scenario[S] {
 		}
 		if err != nil {
 			t.Fatalf("given %s: %v", describe(data), err)
+			return s
 		}
+		s.history = append(s.history, encoded)
 	}
+	s.checkPurity()
 	return s
 }
 
@@ -98,7 +102,7 @@ func (s *Scenario[S]) At(at time.Time) *Scenario[S] {
 
 // When runs the handler for input, which can be a command, a timeout, an [Outcome], a [Result], or an event that the
 // entity reacts to. An event may be wrapped in a [Recorded]. The test fails if the handler modifies the state
-// directly.
+// directly, or if folding the events a second time gives a different state.
 func (s *Scenario[S]) When(input any) *Scenario[S] {
 	s.t.Helper()
 	h, k := s.def.handlerOf(input)
@@ -107,7 +111,7 @@ func (s *Scenario[S]) When(input any) *Scenario[S] {
 		return s
 	}
 	d := &Decision{Key: s.key, Time: s.time, CommandID: "command", def: s.def, metadata: s.metadata}
-	only := invocation{h.watched().run, input}
+	only := invocation{h.run, input}
 	if k == kindEvent {
 		e := s.eventOf(input, s.time)
 		only.input = e
@@ -116,9 +120,10 @@ func (s *Scenario[S]) When(input any) *Scenario[S] {
 		}
 		d.metadata = e.Metadata
 	}
-	rejection, failure := d.decide(&s.snapshot, only)
+	rejection, failure := d.decide(&s.snapshot, s.refuseModification, only)
 	if failure != nil {
 		s.t.Fatalf("when %s: %v", describe(input), failure)
+		return s
 	}
 	s.effects = nil
 	s.rejection = rejection
@@ -127,28 +132,51 @@ func (s *Scenario[S]) When(input any) *Scenario[S] {
 	}
 	for _, effect := range d.effects {
 		if _, ok := effect.value.(Event); ok {
-			copies, _ := s.def.decodeEvent(effect.encoded) // decode a fresh copy, since an event handler may have modified the first
+			copies, _ := s.def.decodeEvent(effect.encoded) // the decision has already decoded the same bytes
 			effect.value = copies[0].Data
+			s.history = append(s.history, effect.encoded)
 		}
 		s.effects = append(s.effects, effect.value)
 	}
+	s.checkPurity()
 	return s
 }
 
-// watched wraps h so that the decision fails if the handler modifies the state. Only tests check this, because it
-// means encoding the state twice per command. In a running app, the modification would persist until the state was
-// next recomputed from the events.
-func (h handler) watched() *handler {
-	run := h.run
-	h.run = func(state any, d *Decision, input any) error {
-		before, _ := marshal(state) // a state that can't be encoded counts as unchanged
-		err := run(state, d, input)
-		if after, _ := marshal(state); d.mistake == nil && !bytes.Equal(before, after) {
-			d.mistake = fmt.Errorf("the function has changed the state from %s to %s: record an event instead, and change the state in the event's handler", before, after)
+// refuseModification fails the test of a handler that has modified the state. An app would undo the modification, but
+// its author probably expects it to last.
+func (s *Scenario[S]) refuseModification() error {
+	modified := s.snapshot.State
+	s.snapshot = s.fold()
+	return fmt.Errorf("the function has changed the state from %s to %s: record an event instead, and change the state in the event's handler",
+		describe(s.snapshot.State), describe(modified))
+}
+
+// fold computes the state from all events so far.
+func (s *Scenario[S]) fold() (fresh snapshot) {
+	s.t.Helper()
+	for _, encoded := range s.history {
+		if err := fresh.applyStored(s.def, encoded); err != nil {
+			s.t.Fatalf("apply %s again: %v", encoded, err)
+			break
 		}
-		return err
 	}
-	return &h
+	return fresh
+}
+
+// checkPurity fails the test if a fresh fold differs from the scenario's state.
+func (s *Scenario[S]) checkPurity() {
+	s.t.Helper()
+	cached, err := s.snapshot.encode(s.def)
+	if err != nil { // a valid history can pass through a state that can't be encoded
+		return
+	}
+	if err := s.def.checkDrift(cached.json, s.fold().State); err != nil {
+		s.t.Fatalf("entity %s, key %q: %v: event handlers must not depend on the clock, random numbers, global variables or the order of a map",
+			s.def.name, s.key, err)
+	}
+	if s.snapshot.stale {
+		s.snapshot = s.fold()
+	}
 }
 
 // handlerOf returns the handler that accepts input's type, or nil. If several handlers match, the command handler
@@ -196,7 +224,7 @@ func (s *Scenario[S]) ThenRejected(want error) *Scenario[S] {
 }
 
 // State returns the state after all events so far.
-func (s *Scenario[S]) State() S { return as[S](s.snapshot.State) }
+func (s *Scenario[S]) State() S { return as[S](s.fold().State) }
 
 // describe formats values, including their type names, for comparisons and failure messages.
 func describe(values ...any) string {

@@ -107,7 +107,8 @@ type reply struct {
 	Withheld bool `json:"withheld,omitempty"`
 	// Value is the result of a call.
 	Value json.RawMessage `json:"value,omitempty"`
-	// Shape is a checksum of the state type's fields. See shapeOf.
+	// Shape is a checksum of the state type's fields. See shapeOf. It is omitted if the state doesn't survive JSON,
+	// which makes the client fold the events instead.
 	Shape uint32 `json:"shape,omitempty"`
 }
 

@@ -309,12 +309,20 @@ func (h *handling) attempt() (failure, err error) {
 		h.message.Metadata = arrived // undo the span's trace context, in case the message is parked and retried
 		end(cmp.Or(failure, err))
 	}()
-	r, effects, failure := h.decide()
+	s, failure := h.loadOnce()
+	if failure != nil {
+		return failure, nil
+	}
+	r, effects, failure := h.decide(s)
 	h.version = r.Version
 	if failure != nil {
 		return failure, nil
 	}
-	return nil, h.conclude(r, effects)
+	if err := h.conclude(r, effects); err != nil {
+		return nil, err
+	}
+	h.offerToAudit(s)
+	return nil, nil
 }
 
 // conclude writes a decision's effects, stores the outcome, and sends the outcome to the message's sender.
@@ -364,12 +372,8 @@ func (h *handling) rememberOutcome(id string, r reply) error {
 }
 
 // decide runs the user's handlers and updates the snapshot. The reply's Events are filled in later, by write.
-func (h *handling) decide() (r reply, effects []effect, err error) {
+func (h *handling) decide(s *snapshot) (r reply, effects []effect, err error) {
 	m := h.message
-	s, err := h.loadOnce()
-	if err != nil {
-		return r, nil, err
-	}
 	r.Version = s.Version
 	invocations, err := h.def.invocations(h.key, m)
 	if err != nil {
@@ -379,9 +383,13 @@ func (h *handling) decide() (r reply, effects []effect, err error) {
 		r.Error = refuse(codeConflict, "the command expects version %d, but key %q has version %d", *m.Expect, h.key, s.Version)
 		return r, nil, nil
 	}
-	h.backUp(s)
+	before := *s
+	undoModification := func() error {
+		h.noteRefold(fmt.Sprintf("the handler for %s modifies the state, which Leat has to undo: change the state only in event handlers", m.Type))
+		return h.rollBack(s, before)
+	}
 	d := &Decision{Key: h.key, Time: h.now, CommandID: m.ID, Sender: m.Key, def: h.def, cause: m.Cause, metadata: m.Metadata}
-	rejection, err := d.decide(s, invocations...)
+	rejection, err := d.decide(s, undoModification, invocations...)
 	if err == nil && rejection != nil && m.Kind == kindCommand {
 		r.Error = d.refusal
 		return r, nil, nil
@@ -392,8 +400,11 @@ func (h *handling) decide() (r reply, effects []effect, err error) {
 	if err == nil && s.Version > r.Version {
 		err = h.snapshots.Put(h.c, h.key, s)
 	}
-	if err != nil { // the failed handler may have corrupted the state in place
-		return r, nil, errors.Join(err, h.restore(s))
+	if err != nil && s.Version != before.Version {
+		err = errors.Join(err, h.rollBack(s, before))
+	}
+	if err != nil {
+		return r, nil, err
 	}
 	if d.refused != nil {
 		h.report(d.refused)
@@ -415,7 +426,7 @@ func (h *handling) addReactions(d *Decision) (err error) {
 				if !ok || reaction.source != h.def || reaction.name != e.Type {
 					continue
 				}
-				copies, err := h.def.decodeEvent(recorded.encoded) // decode a fresh copy, since an event handler may have modified the first
+				copies, err := h.def.decodeEvent(recorded.encoded)
 				if err != nil {
 					return err
 				}
@@ -463,26 +474,6 @@ func (h *handling) write(e effect, r *reply) error {
 	return h.cancelTimeout(e.message.Name)
 }
 
-// load returns the state of the key after all its events.
-func (h *handling) load() (*snapshot, error) {
-	s, found, err := h.snapshots.Get(h.c, h.key)
-	if err != nil || (found && s.current) {
-		return s, err
-	}
-	if !found || s.epoch != h.epoch {
-		s = &snapshot{epoch: h.epoch}
-	}
-	stored := *s
-	if err = s.catchUp(h.def, h.history, h.key); err == nil && s.Version > stored.Version {
-		err = h.snapshots.Put(h.c, h.key, s)
-	}
-	if err != nil && s.Version > stored.Version { // delete a half-updated snapshot; an untouched one stays as evidence of missing events
-		err = errors.Join(err, h.snapshots.Delete(h.c, h.key))
-	}
-	s.current = err == nil
-	return s, err
-}
-
 // pageBytes is a soft limit on the size of the events in one reply to a read.
 const pageBytes = 128 << 10
 
@@ -495,11 +486,7 @@ func (h *handling) read() error {
 	r := reply{Version: s.Version}
 	switch m := h.message; {
 	case m.State && s.Version > 0:
-		r.Shape = h.def.stateShape
-		r.State, err = marshal(s.State)
-		if len(r.State) > maxDecisionBytes {
-			err = fmt.Errorf("the state has %d bytes, but replies are limited to %d: use StateAt or a projection", len(r.State), maxDecisionBytes)
-		}
+		err = h.addState(&r, s)
 	case m.From > 0:
 		r.Events, err = h.events(m.From, s.Version, pageBytes)
 		if err == nil {
@@ -509,7 +496,23 @@ func (h *handling) read() error {
 	if err != nil {
 		return h.dismiss(codeFailed, err)
 	}
+	h.offerToAudit(s)
 	return h.answerCaller(r)
+}
+
+func (h *handling) addState(r *reply, s *snapshot) error {
+	encoded, err := h.encode(s)
+	if err != nil {
+		return err
+	}
+	if size := len(encoded.json); size > maxDecisionBytes {
+		return fmt.Errorf("the state has %d bytes, but replies are limited to %d: use StateAt or a projection", size, maxDecisionBytes)
+	}
+	r.State = encoded.json
+	if encoded.loss == "" {
+		r.Shape = h.def.stateShape
+	}
+	return nil
 }
 
 // checkPage returns an error if events do not fit into a reply, which would stop the task. Imported events can have any size, and grow

@@ -9,10 +9,21 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/entity/deep"
 	"github.com/leatlog/leat/state"
 )
 
 // snapshot is the state of a key after its first Version events.
+//
+// A snapshot saves us from folding all events for each decision, but it must never change a decision. Three rules
+// make sure of that, as long as the event handlers are pure:
+//
+//  1. Events are applied as they are stored, and not as the command handler has passed them.
+//  2. A state's JSON is used only if decoding it is known to give back the same state. See [snapshot.encode].
+//  3. If any other user code modifies the state, or a decision fails after applying an event, the state is folded
+//     again, starting from the backup. See [snapshot.lend].
+//
+// Nothing can keep an impure event handler from drifting, but the [audit] detects it.
 type snapshot struct {
 	// Model identifies the code that computed the state. It combines the entity's Version option, the state type's fields
 	// and the event upgrades.
@@ -24,19 +35,28 @@ type snapshot struct {
 
 	// epoch tells two deploys of the same model apart, see epoch.go.
 	epoch int64
-	// current is set once the snapshot is known to match the key's history. It isn't stored, so it resets when the
-	// snapshot is evicted from the cache.
-	current bool
-	// backup is the encoded snapshot as of backupVersion, or nil. See [backupEvents].
-	backup        []byte
-	backupVersion int64
+	// stale is set if State is only good for display, and [snapshot.refresh] must run before any other use. A snapshot is
+	// stale when it comes from the store, and after user code has modified its state.
+	stale  bool
+	backup backup
 }
 
-// storedSnapshot adds the epoch to a snapshot's JSON. It is a separate type because the deploy check would refuse a
-// new exported field in snapshot. Old snapshots without an epoch are simply recomputed.
+// backup is the latest state of a snapshot that is known to survive JSON. The zero backup is the state before the
+// first event.
+type backup struct {
+	version int64
+	time    time.Time
+	state   json.RawMessage
+}
+
+// storedSnapshot is a snapshot's JSON. It is a separate type because the deploy check would refuse a new exported
+// field in snapshot.
 type storedSnapshot struct {
 	snapshot
 	Epoch int64 `json:"epoch"`
+	// Exact is set if the state survives JSON. Otherwise the state is stored only for the console. Leat 0.1 didn't check
+	// its states, so they are all folded again on first use.
+	Exact bool `json:"exact,omitzero"`
 }
 
 // snapshotSerde encodes snapshots. A snapshot with a different Model decodes as empty, which causes the state to be
@@ -64,26 +84,89 @@ func newSnapshotSerde(d *definition) snapshotSerde {
 func (snapshotSerde) Name() string { return "json(snapshot)" }
 
 func (s snapshotSerde) Append(dst []byte, v *snapshot) ([]byte, error) {
-	state, err := marshal(v.State)
+	encoded, err := v.encode(s.def)
 	if err != nil {
 		return dst, err
 	}
-	encoded := snapshot{Model: s.model, Version: v.Version, Time: v.Time, State: json.RawMessage(state)}
-	return appendJSON(dst, &storedSnapshot{snapshot: encoded, Epoch: v.epoch})
+	fields := snapshot{Model: s.model, Version: v.Version, Time: v.Time, State: encoded.json}
+	return appendJSON(dst, &storedSnapshot{snapshot: fields, Epoch: v.epoch, Exact: encoded.loss == ""})
 }
 
-func (s snapshotSerde) Decode(src []byte) (v *snapshot, err error) {
-	var data json.RawMessage
+func (s snapshotSerde) Decode(src []byte) (*snapshot, error) {
+	data := json.RawMessage("null") // the decoder leaves data alone if the state is null
 	stored := &storedSnapshot{snapshot: snapshot{State: &data}}
-	v = &stored.snapshot
-	if err = json.Unmarshal(src, stored); err == nil && v.Model == s.model {
-		v.State, err = s.def.decodeState(data)
+	if err := json.Unmarshal(src, stored); err != nil || stored.Model != s.model {
+		return &snapshot{stale: true}, nil
 	}
-	if err != nil || v.Model != s.model {
-		return &snapshot{}, nil
-	}
+	v := &stored.snapshot
 	v.epoch = stored.Epoch
+	v.stale = true
+	if stored.Exact {
+		v.backup = backup{v.Version, v.Time, data}
+	}
 	return v, nil
+}
+
+// lend passes the state to user code that should only read it, and marks the snapshot as stale if the code modifies
+// the state.
+//
+// Passing a deep copy would be simpler, but would break types that compare pointers, such as netip.Addr.
+func (s *snapshot) lend(use func(state any)) {
+	before := deep.Fingerprint(s.State)
+	use(s.State)
+	if deep.Fingerprint(s.State) != before {
+		s.stale = true
+	}
+}
+
+// encode returns the state as JSON. If the state survives JSON, it becomes the backup.
+func (s *snapshot) encode(d *definition) (encoded encodedState, err error) {
+	if s.backup.state != nil && s.backup.version == s.Version {
+		return encodedState{json: s.backup.state}, nil
+	}
+	if deep.IsPlain(d.state, s.State) {
+		encoded.json, err = marshal(s.State)
+	} else {
+		s.lend(func(state any) { encoded, err = d.encodeState(state) })
+	}
+	if s.stale {
+		encoded.loss = "a marshal method modifies the state: let it work on a copy"
+	}
+	if err == nil && encoded.loss == "" {
+		s.backup = backup{s.Version, s.Time, encoded.json}
+	}
+	return encoded, err
+}
+
+// refresh recomputes a stale state from the backup and all later events. After an error, the snapshot is unchanged, so
+// its Version remains as evidence if events are missing.
+func (s *snapshot) refresh(d *definition, history state.Reader, key string) error {
+	if !s.stale {
+		return nil
+	}
+	fresh := s.backup.restore(d)
+	fresh.epoch = s.epoch
+	if err := fresh.catchUp(d, history, key); err != nil {
+		return err
+	}
+	if fresh.Version < s.Version {
+		return d.missing(key, fresh.Version+1)
+	}
+	*s = fresh
+	return nil
+}
+
+// restore returns the backup as a snapshot. If a deploy has changed an unmarshal method so that it rejects the backup,
+// restore returns the snapshot before the first event.
+func (b backup) restore(d *definition) snapshot {
+	if b.version == 0 {
+		return snapshot{}
+	}
+	state, err := d.decodeState(b.state)
+	if err != nil {
+		return snapshot{}
+	}
+	return snapshot{Version: b.version, Time: b.time, State: state, backup: b}
 }
 
 // apply advances the snapshot by one event, or by one part of a split event.

@@ -3,10 +3,10 @@ package eventsource
 import (
 	"encoding/json"
 	"fmt"
-	"reflect"
 	"slices"
 	"strconv"
 
+	"github.com/leatlog/leat/internal/entity/deep"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -21,12 +21,15 @@ import (
 // the store's name. events must be the unfiltered [Entity.Events] topic, read from the beginning. A missing event
 // stops the task, regardless of the error policy.
 //
+// While a key's state doesn't survive JSON, for example because it has a time zone, its row also holds the events that
+// are needed to compute the state. The task stops with advice if they exceed 4 MiB.
+//
 // If you raise [Version] or change the state's fields, the next deploy will rebuild the table and the stores
 // downstream of it, while the previous program keeps running. See [topology.Version].
 func (e *Entity[S]) States(name string, events *topology.Stream[string, Event]) *topology.Table[string, S] {
 	return e.def.states(name, events).MapValues(func(row stateRow) S {
-		state, err := e.def.decodeState(row.State)
-		if err != nil { // can't happen: advance has already decoded the same bytes
+		state, err := e.def.visibleState(row)
+		if err != nil { // can't happen: advance has already applied the same events
 			panic(err)
 		}
 		return as[S](state)
@@ -38,15 +41,16 @@ func (e *Entity[S]) States(name string, events *topology.Stream[string, Event]) 
 type stateRow struct {
 	// Version is the last event that was applied completely. Parts counts the applied parts of the next event, if that
 	// event is split.
-	Version int64           `json:"version"`
-	Parts   int             `json:"parts,omitzero"`
-	State   json.RawMessage `json:"state"`
-	// Later holds events that aren't reflected in State yet, because the resulting state can't be encoded as JSON (it may
-	// contain NaN, for example). The entity itself doesn't encode its state after every event, so a valid history can
-	// pass through such states.
+	Version int64 `json:"version"`
+	Parts   int   `json:"parts,omitzero"`
+	// State is the key's last state that survived JSON, and Later holds the events since then. Usually there are none.
+	State json.RawMessage   `json:"state"`
 	Later []json.RawMessage `json:"later,omitempty"`
 	// Last is a hash that identifies the last event. It detects a different event with the same version.
 	Last string `json:"last"`
+
+	// Folded caches the state after the Later events while the row is in memory. Only advance may use it.
+	Folded any `json:"-"`
 }
 
 func (d *definition) states(name string, events *topology.Stream[string, Event]) *topology.Table[string, stateRow] {
@@ -74,48 +78,109 @@ func (d *definition) advance(row stateRow, r *topology.Record[string, Event]) (s
 		return row, fmt.Errorf("event %d of key %q has not reached the table: pass all events of %s to States, from their start and without a filter, "+
 			"and reset the app", row.Version+1, e.Key, d.name)
 	}
-	var err error
-	if reached == (place{}) {
-		row.State, err = marshal(reflect.Zero(d.state).Interface())
-		if err != nil {
-			return row, err
-		}
-	}
-	encoded, err := json.Marshal(e) // encode first, because the event handler may modify the data
+	next, err := d.rowAfter(row, e)
 	if err != nil {
 		return row, err
 	}
-	state, err := d.stateAfter(row, e)
-	if err != nil {
-		return row, err
-	}
-	next := stateRow{Version: after.complete, Parts: after.parts, Last: last}
-	next.State, err = marshal(state)
-	if err == nil {
-		_, err = d.decodeState(next.State)
-	}
-	if err != nil && len(row.Later) < maxLater {
-		next.State = row.State
-		next.Later = append(slices.Clip(row.Later), encoded)
-		err = nil
-	}
-	return next, err
+	next.Version = after.complete
+	next.Parts = after.parts
+	next.Last = last
+	return next, nil
 }
 
-// maxLater is the maximum number of unapplied events in stateRow.Later.
-const maxLater = 1000
+// maxLaterBytes limits the size of stateRow.Later, so that a row fits into its changelog.
+const maxLaterBytes = 4 << 20
 
-// stateAfter returns the state of a row after one more event.
-func (d *definition) stateAfter(row stateRow, e Event) (state any, err error) {
-	events, err := d.decodeEvents(row.Later)
-	events = append(events, e)
-	if err == nil && placeBefore(events[0]) != (place{}) {
-		state, err = d.decodeState(row.State)
-	}
-	for _, e := range events {
-		if err == nil {
-			state, err = d.evolve(state, e)
+// rowAfter returns a row with the state after one more event. The caller sets its position.
+func (d *definition) rowAfter(row stateRow, e Event) (next stateRow, err error) {
+	s := snapshot{State: row.Folded}
+	if s.State == nil {
+		s.State, err = d.foldRow(row)
+		if err != nil {
+			return next, err
 		}
 	}
-	return state, err
+	event, err := json.Marshal(e)
+	if err != nil {
+		return next, err
+	}
+	// Prefer a copy, because other operators see the same event, and the state may keep or modify the event's data. Only
+	// the result of an upgrade is likely to differ from its copy.
+	copies, err := d.decodeEvent(event)
+	eventSurvives := err == nil && deep.Compare(e.Data, copies[0].Data) == nil
+	if eventSurvives {
+		e = copies[0]
+	}
+	s.State, err = d.evolve(s.State, e)
+	if err != nil {
+		return next, err
+	}
+
+	encoded, err := s.encode(d)
+	if err != nil {
+		encoded.loss = "the state can't be encoded: " + err.Error()
+	}
+	if encoded.loss == "" {
+		return stateRow{State: encoded.json}, nil
+	}
+	next = stateRow{State: row.State, Later: append(slices.Clip(row.Later), event)}
+	if !s.stale {
+		next.Folded = s.State
+	}
+	switch {
+	case !eventSurvives:
+		return next, e.explain(fmt.Errorf("the table can store neither the state nor the event, because both change in JSON: %s", encoded.loss))
+	case next.laterBytes() > maxLaterBytes:
+		return next, e.explain(fmt.Errorf("the table has stored %d events instead of the state, and has no room for more: %s", len(row.Later), encoded.loss))
+	}
+	return next, nil
+}
+
+func (r stateRow) laterBytes() (size int) {
+	for _, event := range r.Later {
+		size += len(event)
+	}
+	return size
+}
+
+// foldRow returns the state after all of a row's events. It is nil if there are none.
+func (d *definition) foldRow(row stateRow) (state any, err error) {
+	events, err := d.decodeEvents(row.Later)
+	if err != nil {
+		return nil, err
+	}
+	startsAtFirstEvent := len(events) > 0 && placeBefore(events[0]) == (place{})
+	if row.State != nil && !startsAtFirstEvent {
+		if state, err = d.decodeState(row.State); err != nil {
+			return nil, err
+		}
+	}
+	for _, e := range events {
+		if state, err = d.evolve(state, e); err != nil {
+			return nil, err
+		}
+	}
+	return state, nil
+}
+
+// visibleState returns the table's value for a row: the key's latest state that can be encoded.
+//
+// A decision with several events can pass through a state that can't be encoded, such as a mean of 0/0. The entity
+// never stores that state, and downstream operators couldn't store it either.
+func (d *definition) visibleState(row stateRow) (any, error) {
+	for {
+		state, err := d.foldRow(row)
+		if err != nil || len(row.Later) == 0 {
+			return state, err
+		}
+		s := snapshot{State: state}
+		switch _, err := s.encode(d); {
+		case err != nil:
+			row.Later = row.Later[:len(row.Later)-1]
+		case s.stale:
+			return d.foldRow(row)
+		default:
+			return state, nil
+		}
+	}
 }

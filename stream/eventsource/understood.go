@@ -268,11 +268,3 @@ func (c *connection) stateOf(ctx context.Context, key string) (state any, versio
 	}
 	return state, r.Version, err
 }
-
-// decodeState decodes a state that a program with the same type has encoded.
-func (d *definition) decodeState(data []byte) (_ any, err error) {
-	defer recoverTo(&err)
-	value := reflect.New(d.state)
-	err = json.Unmarshal(data, value.Interface())
-	return value.Elem().Interface(), err
-}

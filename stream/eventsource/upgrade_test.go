@@ -217,5 +217,5 @@ func TestWithdrawnVersionLeavesNoStates(t *testing.T) {
 	folds = 0
 	d.Restart()
 	expectSum("restarted", 100)
-	expectText(t, "folds after a restart", folds, "0")
+	expectText(t, "folds after a restart", folds, "2") // only the audits before and after the decision
 }

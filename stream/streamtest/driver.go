@@ -26,6 +26,9 @@
 // Each commit encodes and decodes the changed state. If a serde drops part of a value, the test sees the same results
 // that a real app would produce after a restart.
 //
+// An event-sourced entity compares the state of every key that the test uses with a fresh fold of its events. A
+// difference fails the test.
+//
 // [Driver.CheckSchedules] reruns the test's input with random delays, crashes and commits, and checks that the
 // results don't change.
 package streamtest
@@ -153,7 +156,7 @@ func New(t testing.TB, top *topology.Topology, options ...Option) *Driver {
 	d.cluster.Poll(d.now) // starts the idle timeout for empty partitions
 	d.start()
 	t.Cleanup(d.close)
-	t.Cleanup(d.logParked)
+	t.Cleanup(d.logEntities)
 	return d
 }
 
@@ -201,6 +204,7 @@ func (d *Driver) start() {
 	cfg := d.cluster.Configure(&worker.Config{
 		ExactlyOnce: !d.atLeastOnce, Now: d.Now, Topics: d.cluster, Observer: &d.observer, Globals: d.globals.Readers,
 		CommitInterval: never, TransactionTimeout: never, CheckpointInterval: never, SortBytes: func() int { return max(d.cacheBytes, 16<<10) },
+		Testing:     true,
 		RestartTask: func(report.TaskFailure) bool { return false },
 		Backend:     func(state.Spec) state.Backend { return d.backend },
 		CacheBytes:  func() int { return d.cacheBytes },
@@ -220,6 +224,7 @@ func (d *Driver) start() {
 const never = 200 * 365 * 24 * time.Hour
 
 func (d *Driver) close() {
+	d.checkDrift()
 	d.observer.reported = nil
 	for _, h := range d.hosts {
 		h.Lose()
@@ -303,11 +308,23 @@ func (d *Driver) Parked(entity string) (messages int, reason string) {
 	return messages, reason
 }
 
-// logParked logs parked messages, which may explain why a test is missing results.
-func (d *Driver) logParked() {
+// logEntities logs parked messages, which may explain why a test is missing results, and hints about slow states.
+func (d *Driver) logEntities() {
 	for _, f := range d.agents() {
 		if f.Parked > 0 {
 			d.t.Logf("streamtest: %s has parked messages: %s", f.Operator, f.WhyParked)
+		}
+		if f.WhyRefolds != "" {
+			d.t.Logf("streamtest: %s has to fold events again, which is slow for long histories: %s", f.Operator, f.WhyRefolds)
+		}
+	}
+}
+
+// checkDrift fails the test if an entity has used a state that differs from its events.
+func (d *Driver) checkDrift() {
+	for _, f := range d.agents() {
+		if f.Drift != "" {
+			d.t.Errorf("streamtest: entity %s, %s: keep its event handlers pure, and raise its Version when you change them", f.Operator, f.Drift)
 		}
 	}
 }

@@ -26,6 +26,8 @@ type AgentContext interface {
 	CallContext
 	// Replaying reports whether the task runs over recorded input. If so, the agent must have no side effects.
 	Replaying() bool
+	// Testing reports whether the task runs in package streamtest, where the agent can afford thorough checks.
+	Testing() bool
 }
 
 // AgentFigures describes the work of an [Agent] for the monitor.
@@ -37,4 +39,8 @@ type AgentFigures struct {
 	Waiting, Failing int
 	// WhyParked and WhyFailing each hold one example error.
 	WhyParked, WhyFailing string
+	// Drift names a key and a field whose cached state differs from a fresh fold of the events, or is "".
+	Drift string
+	// WhyRefolds is an example of why the entity had to fold events again instead of using a cached state, or is "".
+	WhyRefolds string
 }

@@ -49,6 +49,9 @@ func (c *calls) finish(work plan.Work, err error) {
 // Replaying implements plan.AgentContext.
 func (c taskContext) Replaying() bool { return c.t.cfg.Replay }
 
+// Testing implements plan.AgentContext.
+func (c taskContext) Testing() bool { return c.t.cfg.Testing }
+
 // Agents returns the statistics of each [plan.Agent] in the task.
 func (t *Task) Agents() (all []plan.AgentFigures) {
 	if p, ok := t.processor.(interface{ Agents(func(plan.AgentFigures)) }); ok {

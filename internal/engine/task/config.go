@@ -39,6 +39,8 @@ type Config struct {
 	Cut func() *Cut
 	// Replay is set if the input is recorded, see [plan.AgentContext].
 	Replay bool
+	// Testing is set by package streamtest, see [plan.AgentContext].
+	Testing bool
 	// Globals are the global tables by topic.
 	Globals map[string]state.Reader
 	// PartitionOf returns the partition of a key among n.

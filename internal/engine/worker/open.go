@@ -230,7 +230,8 @@ func (t *Task) create() (err error) {
 		App: w.cfg.App, Sub: t.Sub, ID: t.ID, PartitionOf: client.PartitionOf, Outputs: t.connect(), RowSize: t.rowSize,
 		WallTime:   func() int64 { return w.now.UnixMilli() },
 		Progress:   func() plan.Progress { return w.cfg.Topics.Progress(t.Sub.ID) },
-		CacheBytes: w.cfg.CacheBytes(), OutOfOrder: observer.OutOfOrder, Globals: w.cfg.Globals, Replay: w.cfg.Replay, Tracer: w.cfg.Tracer,
+		CacheBytes: w.cfg.CacheBytes(), OutOfOrder: observer.OutOfOrder, Globals: w.cfg.Globals, Tracer: w.cfg.Tracer,
+		Replay: w.cfg.Replay, Testing: w.cfg.Testing,
 		Dropped: observer.Dropped, Warn: observer.Warn, Interrupt: &w.yield, Call: t.queueCall,
 	}
 	if w.cfg.SortBytes != nil {

@@ -305,14 +305,43 @@ func (m *Monitor) noteAgents(task string, agents []plan.AgentFigures) (waiting i
 		if f.Failing > 0 {
 			problems = append(problems, status.Problem{Kind: status.FailingCalls, Subject: f.Operator, Count: int64(f.Failing), Detail: f.WhyFailing})
 		}
+		if f.Drift != "" {
+			problems = append(problems, status.Problem{Kind: status.DriftedState, Subject: f.Operator, Detail: f.Drift})
+		}
+		if f.WhyRefolds != "" {
+			problems = append(problems, status.Problem{Kind: status.RefoldedState, Subject: f.Operator, Detail: f.WhyRefolds})
+		}
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.logStateProblems(problems)
 	delete(m.reported, "agents of "+task)
 	if problems != nil {
 		m.reported["agents of "+task] = problems
 	}
 	return waiting
+}
+
+// logStateProblems logs the details of problems with an entity's states, unless some task has reported the same
+// problem already. The caller must hold m.mu.
+func (m *Monitor) logStateProblems(problems []status.Problem) {
+	for _, p := range problems {
+		switch {
+		case p.Kind == status.DriftedState && !m.isReported(p):
+			m.Log.Warn().Str("entity", p.Subject).Str("detail", p.Detail).Msg("a cached state differs from its events")
+		case p.Kind == status.RefoldedState && !m.isReported(p):
+			m.Log.Info().Str("entity", p.Subject).Str("detail", p.Detail).Msg("folding events again instead of using a cached state, which is slow for long histories")
+		}
+	}
+}
+
+func (m *Monitor) isReported(p status.Problem) bool {
+	for _, problems := range m.reported {
+		if slices.ContainsFunc(problems, incidentKey{p.Kind, p.Subject}.matches) {
+			return true
+		}
+	}
+	return false
 }
 
 // problems returns all of the process's problems. The other fields of h must already be filled in.

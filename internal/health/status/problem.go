@@ -51,6 +51,8 @@ const (
 	PausedAfterFailures  = "paused-after-failures"
 	ParkedMessages       = "parked-messages"
 	FailingCalls         = "failing-calls"
+	DriftedState         = "drifted-state"
+	RefoldedState        = "refolded-state"
 	UnreadableBatch      = "unreadable-batch"
 	MissingTopic         = "missing-topic"
 	OutOfSpace           = "out-of-space"
@@ -155,6 +157,10 @@ var ProblemKinds = []ProblemKind{
 		"Keys that were deleted while the app was stopped may still be in its tables and outputs. Rebuild those tables by raising their `Version`. " +
 			"If the deploy is refused because a downstream store needs the compacted records, follow the advice in the refusal. " +
 			"Then raise the topic's `delete.retention.ms` above your longest outage."},
+	{DriftedState, Warning, "Entity {subject} has a state that differs from its events", "",
+		"An event handler or an upgrade was changed without a new `Version`, or depends on the clock, random numbers, a global variable or the order of a map. " +
+			"Remove any such dependency. Then raise the entity's `Version` and deploy, which recomputes all states. " +
+			"Past decisions stand, so review those that used the named field. Only a sample is checked, so other keys may be affected too."},
 	{ParkedMessages, Warning, "Entity {subject} has {count}", "parked message",
 		"The affected keys won't accept commands until you deploy a fix. `leat entity parked` lists the messages, and `leat entity discard` drops one."},
 	{FailingCalls, Warning, "Entity {subject} has {count}", "failing call",
@@ -199,6 +205,9 @@ var ProblemKinds = []ProblemKind{
 			"To be alerted when the rule has no results, declare a `RecordsEvery` expectation, or use `absent_over_time` in Prometheus."},
 	{DelayedRollup, Hint, "Rollup {subject} is holding back results for a sender that is more than five minutes behind", "",
 		"This is normal while a sender catches up. Otherwise, correct the sender's clock or lower `max_delay`."},
+	{RefoldedState, Hint, "Entity {subject} has to fold events again instead of using a cached state", "",
+		"The results are right, but keys with long histories will be slow. A table of `States` stops if it needs more than 4 MiB of one key's events. " +
+			"The problem's detail names the field or handler, and what to change. If you change an event handler, raise the entity's `Version`."},
 	{HotKeyProblem, Hint, "Operator {subject} has a hot key", "",
 		"One task processes all of a key's records, so more processes won't help. If the app can't keep up, choose a finer key or aggregate in two steps."},
 }
