@@ -74,7 +74,7 @@ func (a *agent) continueAudit() {
 func (c *stateCheck) applyNext(d *definition, budget auditBudget) error {
 	next := c.fresh.Version + 1
 	encoded, found, err := c.history.Get(nil, eventKey(c.key, next))
-	if err != nil {
+	if err != nil { // a store's error stops the task, and the audit with it
 		return err
 	}
 	if !found {

@@ -120,6 +120,9 @@ func (s *snapshot) lend(use func(state any)) {
 }
 
 // encode returns the state as JSON. If the state survives JSON, it becomes the backup.
+//
+// A snapshot from the store must be refreshed first. Afterwards, only a marshal method can leave it stale, since
+// decisions roll back at once.
 func (s *snapshot) encode(d *definition) (encoded encodedState, err error) {
 	if s.backup.state != nil && s.backup.version == s.Version {
 		return encodedState{json: s.backup.state}, nil

@@ -173,6 +173,27 @@ func newCourses(storedIn *time.Location, options ...eventsource.Option) *eventso
 		})
 }
 
+func TestTimesInEventsKeepOnlyTheirOffset(t *testing.T) {
+	type Booked struct{ Start, End time.Time }
+	s := scriptOf(t, eventsource.New[Booked]("accounts").
+		Command(func(_ Booked, d *eventsource.Decision, c Booked) error {
+			if c.Start.Location() == time.Local {
+				t.Errorf("%v is in this machine's zone", c.Start)
+			}
+			return d.Record(c)
+		}).
+		Event(func(_ Booked, e Booked) Booked { return Booked{e.Start, e.Start.Add(time.Hour)} }))
+	local := time.Date(2027, 3, 23, 9, 0, 0, 0, time.Local).Format("-07:00")
+	for _, offset := range []string{local, "+05:30"} {
+		s.sendRaw(offset, `{"id":"1","type":"Booked","data":{"Start":"2027-03-23T09:00:00`+offset+`"}}`)
+		s.expectReplies("1 1")
+		s.sendRaw(offset, `{"kind":"read","state":true}`)
+		if reply := s.replies.ReadStrings()[0]; !strings.Contains(reply, `"shape":`) {
+			t.Errorf("the state doesn't survive JSON: %s", reply)
+		}
+	}
+}
+
 func TestCostOfFoldingAgainIsAHint(t *testing.T) {
 	c := newCluster(t)
 	courses, stop := c.start(newCourses(berlin))

@@ -2,6 +2,7 @@ package eventsource
 
 import (
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"reflect"
 
 	"github.com/leatlog/leat/internal/entity/deep"
@@ -18,7 +19,7 @@ type encodedState struct {
 var lossAdvice = map[deep.Kind]string{
 	deep.Value:     "changes in JSON: keep strings valid UTF-8, and make marshal methods keep the whole value",
 	deep.Zone:      "has a time zone, which JSON doesn't keep: store the time in UTC, and the zone's name in another field",
-	deep.Emptiness: "is empty or nil, and JSON turns one into the other: replace omitempty with omitzero, or fix its marshal methods",
+	deep.Emptiness: "is nil either before or after a trip through JSON: tag it with omitzero instead of omitempty, or fix its marshal methods",
 	deep.Type:      "is an interface, and JSON doesn't keep the type that it holds: use a concrete type",
 	deep.Sharing:   "shares memory with another field, which JSON doesn't keep: store a copy, an index or an ID",
 }
@@ -44,7 +45,7 @@ func (d *definition) encodeState(state any) (encodedState, error) {
 func (d *definition) decodeState(data []byte) (_ any, err error) {
 	defer recoverTo(&err)
 	value := reflect.New(d.state)
-	err = json.Unmarshal(data, value.Interface())
+	err = jsonv2.Unmarshal(data, value.Interface(), leniently)
 	return value.Elem().Interface(), err
 }
 

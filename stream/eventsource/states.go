@@ -149,6 +149,7 @@ func (d *definition) foldRow(row stateRow) (state any, err error) {
 	if err != nil {
 		return nil, err
 	}
+	// If no state has survived yet, State is nil or null, which an unmarshal method might not turn into the zero value.
 	startsAtFirstEvent := len(events) > 0 && placeBefore(events[0]) == (place{})
 	if row.State != nil && !startsAtFirstEvent {
 		if state, err = d.decodeState(row.State); err != nil {

@@ -25,7 +25,7 @@ const (
 	Value Kind = iota
 	// Zone means that two times have different locations.
 	Zone
-	// Emptiness means that one map or slice is nil, and the other is empty.
+	// Emptiness means that one map or slice is nil, and the other isn't.
 	Emptiness
 	// Type means that two interfaces hold different types.
 	Type
@@ -147,11 +147,13 @@ func (c *comparison) equalAt(s step, a, b reflect.Value) bool {
 }
 
 func (c *comparison) equalStructs(a, b reflect.Value) bool {
-	if isNumber(a.Type()) && a.CanInterface() {
-		return numberText(a) == numberText(b)
+	a = addressable(a)
+	b = addressable(b)
+	if isNumber(a.Type()) {
+		return fmt.Sprint(a.Addr().Interface()) == fmt.Sprint(b.Addr().Interface())
 	}
 	for i := range a.NumField() {
-		if !c.equalAt(step{a.Type(), i}, a.Field(i), b.Field(i)) {
+		if !c.equalAt(step{a.Type(), i}, exposed(a.Field(i)), exposed(b.Field(i))) {
 			return false
 		}
 	}
@@ -170,10 +172,10 @@ func (c *comparison) equalElements(a, b reflect.Value) bool {
 func (c *comparison) equalReferences(a, b reflect.Value) bool {
 	both := pair{referenceOf(a), referenceOf(b)}
 	switch {
-	case both.original == both.duplicate, c.visited[both], isProtobufCache(a.Type()):
+	case both.original == both.duplicate: // both are nil, or refer to the same global value
 		return true
-	case both.original.length != both.duplicate.length:
-		return false
+	case c.visited[both], isProtobufCache(a.Type()):
+		return true
 	}
 	c.visit(both, spanOf(a), spanOf(b))
 
@@ -182,7 +184,7 @@ func (c *comparison) equalReferences(a, b reflect.Value) bool {
 		return c.require(equalLocations(a, b), Zone)
 	case a.Kind() == reflect.Pointer:
 		return !a.IsNil() && !b.IsNil() && c.equal(a.Elem(), b.Elem())
-	case !c.require(a.IsNil() == b.IsNil(), Emptiness):
+	case !c.require(a.IsNil() == b.IsNil(), Emptiness), a.Len() != b.Len():
 		return false
 	case a.Kind() == reflect.Slice:
 		return c.equalElements(a, b)
@@ -254,8 +256,20 @@ func isNumber(t reflect.Type) bool {
 	return false
 }
 
-func numberText(v reflect.Value) string {
-	pointer := reflect.New(v.Type())
-	pointer.Elem().Set(v)
-	return fmt.Sprint(pointer.Interface())
+// addressable returns v, or a shallow copy if v has no address.
+func addressable(v reflect.Value) reflect.Value {
+	if v.CanAddr() {
+		return v
+	}
+	duplicate := reflect.New(v.Type()).Elem()
+	duplicate.Set(v)
+	return duplicate
+}
+
+// exposed returns an addressable field as if it were exported, so that a number's methods can be called.
+func exposed(field reflect.Value) reflect.Value {
+	if field.CanInterface() {
+		return field
+	}
+	return reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Elem()
 }

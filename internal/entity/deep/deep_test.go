@@ -58,6 +58,17 @@ func TestCompareWithDecodedCopy(t *testing.T) {
 	}
 }
 
+func TestUnexportedNumbersAreComparedByValue(t *testing.T) {
+	type money struct{ amount big.Rat }
+	prices := func(amount *big.Rat) map[string]money { return map[string]money{"tea": {*amount}} }
+	if d := deep.Compare(prices(new(big.Rat)), prices(big.NewRat(0, 7))); d != nil {
+		t.Errorf("two zeros differ: %+v", d)
+	}
+	if deep.Compare(prices(new(big.Rat)), prices(big.NewRat(1, 7))) == nil {
+		t.Error("0 equals 1/7")
+	}
+}
+
 func TestIsPlain(t *testing.T) {
 	type sparse struct {
 		Items []item     `json:"items,omitempty"`

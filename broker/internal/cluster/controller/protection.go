@@ -12,7 +12,9 @@ import (
 )
 
 // This file has the rule for a protected topic's settings: no change may let the cluster discard records that it would
-// have kept before. Four settings decide that. A protected topic has its own value for each, so that no default can
+// have kept before. Compaction may be sped up, as erasure requires, since it only removes superseded records.
+//
+// Four settings decide what is kept. A protected topic has its own value for each, so that no default can
 // reach it, not even one that a broker reads at startup.
 const (
 	cleanupPolicy  = "cleanup.policy"
