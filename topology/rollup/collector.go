@@ -296,7 +296,7 @@ func (c *collector) missUntil(time int64) {
 func (c *collector) apply(s *series, r *metric.Reading) (reason plan.DropReason) {
 	p := &c.head.eventTime
 	s.hear(r, &p.moment, c.head.Limits)
-	s.countUntil(r.Time - 1)
+	s.countUntil(r.Time-1, r.Time)
 	if r.Time > p.Forgotten {
 		s.kind &^= mayRepeat
 	} else if s.time == 0 || s.kind&mayRepeat != 0 {
@@ -307,6 +307,7 @@ func (c *collector) apply(s *series, r *metric.Reading) (reason plan.DropReason)
 	var v verdict
 	if !hasNoValue(r) {
 		v = s.grow(r, p)
+		s.notePace(r, &v)
 	} else if !metric.IsStale(r.Value) {
 		reason = rollupinfo.DropNaN
 	}
@@ -328,7 +329,7 @@ func (c *collector) apply(s *series, r *metric.Reading) (reason plan.DropReason)
 func (g *group) add(s *series, r *metric.Reading, v *verdict, h *collectorHead) {
 	rule := g.rule
 	for i := range v.mistaken {
-		g.cells.at(rule.windowEnd(v.mistaken[i].time)).takeBack(&v.mistaken[i])
+		g.cells.takeBack(rule.windowEnd(v.mistaken[i].time), &v.mistaken[i])
 	}
 	// If the receiver passed the raw sample on to the server, skip it here. Otherwise queries would count it twice.
 	isLeftOut := rule.replacesInput && r.Passed
@@ -352,6 +353,10 @@ func (g *group) add(s *series, r *metric.Reading, v *verdict, h *collectorHead) 
 	isNew := r.Time > h.Watching+lookback && s.valueTime == 0
 	counts := !v.first || (rule.FromZero && isNew)
 	cell.bounds |= s.kind & bounds
+	if counts {
+		cell.traits |= traitsOf(r, v)
+		cell.prorate(rule.rule, v)
+	}
 	switch {
 	case v.histogram != nil && counts:
 		cell.histogram = metric.Add(cell.histogram, v.histogram)

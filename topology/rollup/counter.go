@@ -56,6 +56,7 @@ type growth struct {
 // verdict describes how a sample affects its counter. series.grow returns it.
 type verdict struct {
 	growth
+	span span
 	// first is set if the growth is the entire first value of a counter whose start time is unknown.
 	first bool
 	// mistaken lists previously counted growth that must be retracted.
@@ -127,7 +128,7 @@ func (s *series) isForeign(r *metric.Reading) bool {
 
 // grow determines how much a sample adds to its series. The sample must have a value.
 func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
-	v := verdict{growth: growth{r.Time, r.Value, r.Histogram}}
+	v := verdict{growth: growth{r.Time, r.Value, r.Histogram}, span: s.spanOf(r)}
 	isRecent := r.Start != 0 && r.Start < r.Time && r.Time-r.Start <= lookback
 	switch {
 	case r.Delta:
@@ -143,6 +144,9 @@ func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
 		v.reset = true // a new start time means a reset, even if the value hasn't fallen
 		s.endDoubt()
 	case r.Time-s.valueTime >= lookback && !s.isColliding(): // after a long pause, a fall or jump isn't suspicious
+		v.growth, v.reset = since(s.last(), r)
+		s.endDoubt()
+	case amountOf(r) < 0 || s.value < 0: // a sum of negative observations falls and rises without a second sender
 		v.growth, v.reset = since(s.last(), r)
 		s.endDoubt()
 	default:
@@ -349,9 +353,7 @@ func (s *series) endDoubt() {
 		return
 	}
 	s.more.doubt = nil
-	if s.more.histogram == nil && s.more.deltas == nil {
-		s.more = nil
-	}
+	s.trimMore()
 }
 
 // doubtedSample returns the time of a sample whose window must stay open, because the next sample may refute its growth.

@@ -65,8 +65,8 @@ func TestLateGrowthGoesIntoOpenWindows(t *testing.T) {
 	r.Restart()
 	r.live(point("x", 420, 420), point("x", 421, stale))
 	r.pass(425, 650)
-	r.want(t, "r:x:increase10m{} 600:419", "r:x:increase2m{} 120:59 240:0 360:stale 480:60 600:stale",
-		"r:x:total10m{} 300:0 600:419", "r:x:total2m{} 0:0 120:59 240:59 360:stale 360:59 480:419 600:stale")
+	r.want(t, "r:x:increase10m{} 600:419", "r:x:increase2m{} 120:59 240:stale 480:60 600:stale",
+		"r:x:total10m{} 300:0 600:419", "r:x:total2m{} 0:0 120:59 360:stale 480:419 600:stale")
 	r.wantDropped(t, "late-sample", 10)
 }
 

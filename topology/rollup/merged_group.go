@@ -3,6 +3,7 @@ package rollup
 import (
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/leatlog/leat/internal/rollup/metric"
 )
@@ -41,8 +42,7 @@ type level struct {
 	// before is the total at the window's start. grown is set if late samples have been added to the total since then.
 	before growth
 	grown  bool
-	// shown is the set of outputs that the previous window emitted. Any that the next window doesn't emit get a stale
-	// marker.
+	// shown is the set of outputs whose series haven't ended, and so need a stale marker when they do.
 	shown outputSet
 }
 
@@ -137,16 +137,31 @@ func (g *mergedGroup) addToTotal(c *cell, end int64) {
 	if bothHistograms && (swallows(total.histogram.Count, h.Count) || swallows(total.histogram.Sum, h.Sum)) {
 		total.histogram = nil
 	}
-	if swallows(total.value, c.increase) {
+	increase := c.increase
+	if g.wouldFall(c) {
+		increase = 0
+	}
+	if swallows(total.value, increase) {
 		total.value = 0
 	}
 	if total.time < end && g.regainsResolution(c, end) {
 		total.histogram = nil
 	}
-	*total = growth{end, total.value + c.increase, metric.Add(total.histogram, c.histogram)}
+	*total = growth{end, total.value + increase, metric.Add(total.histogram, c.histogram)}
 	if h != nil && h.Count > 0 && !isFiner(h, total.histogram) {
 		g.needed = end
 	}
+}
+
+// wouldFall reports whether a cell's increase must be left out of the total because it is negative. If a total fell from
+// 1,000,000 to 999,990, PromQL would see a reset, and a growth of 999,990.
+//
+// The exception is a counter that goes up and down and is sent as deltas, because its total is its present level.
+func (g *mergedGroup) wouldFall(c *cell) bool {
+	if c.increase >= 0 {
+		return false
+	}
+	return c.traits&hasDeltas == 0 || strings.HasSuffix(g.labels.Get(metric.NameLabel), "_sum")
 }
 
 // regainsResolution reports whether the total's histogram should restart at c's finer resolution. Otherwise, one

@@ -129,6 +129,9 @@ type modelWindow struct {
 	values          []float64
 	increase, total float64
 	last            []float64
+	// isMeasured is set if a sample in the window has a predecessor. isProrated is set if a series has missed a sample,
+	// or has less than one per window.
+	isMeasured, isProrated bool
 }
 
 func (w *modelWindow) add(points []metric.Point, start, end int64) {
@@ -138,6 +141,7 @@ func (w *modelWindow) add(points []metric.Point, start, end int64) {
 		if p.Time > end {
 			break
 		}
+		followsMarker := latest != before
 		latest = p
 		if math.IsNaN(p.Value) {
 			continue
@@ -148,6 +152,11 @@ func (w *modelWindow) add(points []metric.Point, start, end int64) {
 			if growth < 0 {
 				growth = p.Value
 			}
+		}
+		if before != nil {
+			isSparse := p.Time-before.Time > end-start && 2*p.Time-before.Time > start
+			w.isMeasured = w.isMeasured || p.Time > start
+			w.isProrated = w.isProrated || isSparse || (followsMarker && p.Time > start)
 		}
 		w.total += growth
 		before = p
@@ -181,9 +190,14 @@ func (w *modelWindow) outputs(seconds float64) map[rollup.Output]float64 {
 		out["series"] = float64(len(w.last))
 	}
 	if len(out) > 0 {
+		out["total"] = w.total
+	}
+	if w.isMeasured {
 		out["increase"] = w.increase
 		out["rate"] = w.increase / seconds
-		out["total"] = w.total
+		if w.isProrated { // any value passes here, and TestSteadyCountersHaveTheTrueRateOrNone checks such rates
+			out["rate"] = math.NaN()
+		}
 	}
 	return out
 }

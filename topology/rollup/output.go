@@ -11,9 +11,7 @@ import (
 // value is undefined, such as the average of no samples. If a group contains both floats and histograms, the
 // histograms take precedence.
 func (r *result) of(c *cell) (s Sample, exists bool) {
-	o := r.output
-	seconds := r.every.Seconds()
-	switch o {
+	switch r.output {
 	case "":
 		return c.quantile(r.quantile)
 	case Sum:
@@ -30,18 +28,57 @@ func (r *result) of(c *cell) (s Sample, exists bool) {
 		return Sample{Value: c.last}, c.series > 0 && c.histogram == nil
 	case Series:
 		return Sample{Value: float64(c.series)}, c.series > 0
+	case Rate:
+		return c.rate(r.every.Milliseconds()), c.hasSeries()
 	}
+	if c.histogram != nil {
+		return Sample{Histogram: (*Histogram)(metric.Gauge(c.histogram, 1))}, c.hasSeries()
+	}
+	return Sample{Value: c.increase}, c.hasSeries()
+}
+
+// lacksSamples reports whether a window's samples don't tell this result's value, although its group has series.
+func (r *result) lacksSamples(l *level) bool {
+	c := &l.cell
+	switch r.output {
+	case Increase:
+		return c.traits&isMeasured == 0
+	case Rate:
+		return c.traits&isMeasured == 0 || c.isCutShort(r.every.Milliseconds())
+	case Total: // repeating the total would claim that the counters stood still
+		return c.silence > 0 && !c.hasSamples() && !l.grown
+	}
+	return false
+}
+
+// staysValid reports whether this result's previous value still applies in a window that lacks samples, so that it needs
+// no stale marker. A total is valid for as long as its counters are, and a rate until their next samples are due.
+func (r *result) staysValid(c *cell) bool {
+	return r.output == Total || (r.output == Rate && c.series > 0 && c.silence == 0)
+}
+
+// leftOutBit returns the bit that records that this result lacked samples.
+func (r *result) leftOutBit() outputSet {
+	if r.output == Total {
+		return totalLeftOut
+	}
+	return growthLeftOut
+}
+
+// needsStart reports whether a total's value at the start of the window must be sent too. former is what the previous
+// window has shown.
+//
+// If a total resumes with growth from its pause, its value at the window's start is unknown. Sending the old value would
+// squeeze all that growth into one window.
+func (l *level) needsStart(total *result, former outputSet, start int64) bool {
+	hadEnded := l.before.time != 0 && l.before.time < start
 	switch {
-	case o == Rate && c.histogram != nil:
-		s.Histogram = (*Histogram)(metric.Gauge(c.histogram, 1/seconds))
-	case o == Rate:
-		s.Value = c.increase / seconds
-	case c.histogram != nil:
-		s.Histogram = (*Histogram)(metric.Gauge(c.histogram, 1))
-	default:
-		s.Value = c.increase
+	case former&total.bit() != 0 && former&totalLeftOut == 0:
+		return false
+	case former&total.bit() != 0, hadEnded:
+		return !l.grown && l.cell.traits&grewInGap == 0
 	}
-	return s, c.hasSeries()
+	return true
 }
 
 // quantile returns a quantile of a cell, or false if it has no observations.
@@ -79,6 +116,10 @@ func (m *merger) emitWindow(r *mergedRule, level int, g *mergedGroup) error {
 		m.warn("rule %s has both numbers and histograms in group %v, and leaves the numbers out of its increase: "+
 			"select one kind, or group by a label that tells them apart", r.Name, g.labels)
 	}
+	if level == 0 && g.wouldFall(c) && r.has(Total) {
+		m.warn("rule %s has a negative increase in group %v, and leaves it out of the total, because PromQL would see a reset: "+
+			"for observations that can be negative, use a native histogram or the output last", r.Name, g.labels)
+	}
 	for i := range r.results[level] {
 		result := &r.results[level][i]
 		var s, first Sample
@@ -94,6 +135,14 @@ func (m *merger) emitWindow(r *mergedRule, level int, g *mergedGroup) error {
 		}
 		wasShown := former&result.bit() != 0
 		exists = exists && isComplete
+		if exists && result.lacksSamples(l) {
+			exists = false
+			l.shown |= result.leftOutBit()
+			if wasShown && result.staysValid(c) {
+				l.shown |= result.bit()
+				continue
+			}
+		}
 		if exists {
 			l.shown |= result.bit()
 			r.written = max(r.written, g.closed)
@@ -109,7 +158,7 @@ func (m *merger) emitWindow(r *mergedRule, level int, g *mergedGroup) error {
 		m.noteSeries(r, labels)
 		// PromQL sees only differences between samples, so send a new total's starting value first. Date it at most lookback
 		// before the result, because a server may refuse older samples.
-		if result.output == Total && !wasShown {
+		if result.output == Total && exists && l.needsStart(result, former, start) {
 			if err := m.send(labels, first, max(m.growthSince(r, level, g), g.closed-lookback)+startOffset, g.closed); err != nil {
 				return err
 			}

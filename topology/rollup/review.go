@@ -85,7 +85,7 @@ func (c *collector) review(full bool, out updateSender) error {
 // countSeries adds each series to the windows that are about to be sent, with its last value.
 func (c *collector) countSeries() {
 	for _, s := range c.all() {
-		s.countUntil(s.closedUntil(c.head.Watermark))
+		s.countUntil(s.closedUntil(c.head.Watermark), never)
 	}
 }
 

@@ -30,12 +30,12 @@ func TestCounters(t *testing.T) {
 		points []metric.Point
 		want   string
 	}{
-		"the first value is no increase": {[]metric.Point{point("x", 10, 5000), point("x", 70, 5003)}, "60:0 120:3"},
+		"the first value is no increase": {[]metric.Point{point("x", 10, 5000), point("x", 70, 5003)}, "120:3"},
 		"unless the counter is new":      {[]metric.Point{started(point("x", 10, 7), 1), started(point("x", 70, 9), 1)}, "60:7 120:2"},
 		"reset":                          {[]metric.Point{point("x", 10, 100), point("x", 60, 110), point("x", 70, 4)}, "60:10 120:4"},
 		"reset that only the start shows": {
-			[]metric.Point{point("x", 10, 3), point("x", 30, stale), started(point("x", 70, 8), 20)}, "60:0 120:8"},
-		"failed scrape": {[]metric.Point{point("x", 10, 100), point("x", 30, stale), point("x", 70, 105)}, "60:0 120:5"},
+			[]metric.Point{point("x", 10, 3), point("x", 30, stale), started(point("x", 70, 8), 20)}, "120:8"},
+		"failed scrape": {[]metric.Point{point("x", 10, 100), point("x", 30, stale), point("x", 70, 105)}, "120:5"},
 		"NaN and infinity": {
 			[]metric.Point{point("x", 10, 1), point("x", 20, math.NaN()), point("x", 30, 2), point("x", 40, math.Inf(1)), point("x", 65, 50), point("x", 70, 53)}, "60:1 120:3"},
 		"overflow":                  {[]metric.Point{point("x", 10, 1), point("x", 20, 1.7e308), point("x", 30, 1.6e308), point("x", 40, 1), point("x", 70, 2)}, "60:0 120:1"},
@@ -138,7 +138,7 @@ func TestDeltasBeyondTheMemoryAreTooOld(t *testing.T) {
 	r.send(noon+3*second, points...)
 	r.send(noon+4*second, points...)
 	r.pass(5, 150)
-	r.want(t, "r:x:increase1m{} 60:2000 120:0")
+	r.want(t, "r:x:increase1m{} 60:2000 120:stale")
 	r.wantDropped(t, "too-old-sample", 2000-1024)
 }
 
@@ -356,7 +356,7 @@ func TestClassicHistogramsKeepTheirBuckets(t *testing.T) {
 		r.live(point("x,i=1,le=1", at, at), point("x,i=2,le=1.0", at, 2*at), point("x,i=1,le=+Inf", at, 5*at))
 	}
 	r.pass(25, 170)
-	r.want(t, `r:x:increase1m{le="+Inf"} 60:50 120:0`, `r:x:increase1m{le="1.0"} 60:30 120:0`)
+	r.want(t, `r:x:increase1m{le="+Inf"} 60:50 120:stale`, `r:x:increase1m{le="1.0"} 60:30 120:stale`)
 }
 
 func TestQuantilesOfGauges(t *testing.T) {

@@ -37,8 +37,8 @@ type series struct {
 	start uint16
 	// groups lists the series' groups, one for each rule that selects it.
 	groups *groupList
-	// more holds the state that most series don't need. It is nil unless the series is a histogram, sends deltas, or may
-	// have two senders.
+	// more holds the state that most series don't need. It is nil unless the series is a histogram, sends deltas, has
+	// less than one sample per window, or may have two senders.
 	more *seriesMore
 }
 
@@ -50,6 +50,14 @@ type seriesMore struct {
 	deltas      []delta
 	deltasSince int64
 	doubt       *doubt
+	pace        *pace
+}
+
+// trimMore frees s.more if it holds nothing.
+func (s *series) trimMore() {
+	if m := s.more; m.histogram == nil && m.deltas == nil && m.doubt == nil && m.pace == nil {
+		s.more = nil
+	}
 }
 
 // delta identifies a sample that reports the increase during a period, rather than a running total. The end alone
@@ -240,8 +248,8 @@ func (s *series) uncounted() int64 { return s.time + int64(s.counted) }
 
 // countUntil adds the series and its last value to the windows that end at or before time, for the Last and Series
 // outputs. It is called by the next sample and by the review that closes the window. Whichever comes first, each
-// window counts the series only once.
-func (s *series) countUntil(time int64) {
+// window counts the series only once. next is the time of the next sample, or the constant [never] in a review.
+func (s *series) countUntil(time, next int64) {
 	from := s.uncounted()
 	time = min(time, s.time+lookback-1)
 	if time < from || !s.existsAt(time) {
@@ -253,7 +261,12 @@ func (s *series) countUntil(time int64) {
 			continue
 		}
 		for end := g.rule.windowEnd(from); end <= time; end += g.rule.every[0] {
-			g.cells.at(end).addSeries(s)
+			c := g.cells.at(end)
+			silence := s.silenceAt(end, next)
+			c.addSeries(s, silence)
+			if g.rule.hasRate && s.hasPace() && silence == 0 {
+				c.addPace(g.rule.rule, s.more.pace)
+			}
 		}
 	}
 }
@@ -270,6 +283,12 @@ func (s *series) expected() metric.Reading {
 	return metric.Reading{Time: s.time + int64(s.step), Value: s.value, Replica: s.replica}
 }
 
+// These flags say which optional parts follow in an encoded series.
+const (
+	doubtFollows = 1 << iota
+	paceFollows
+)
+
 // append encodes the series for a snapshot. It omits the ID and the groups, which are derived from the labels.
 func (s *series) append(dst []byte, p *moment) []byte {
 	dst = metric.AppendInts(dst, p.Newest-s.time, p.Clock-s.heardAt(p), int64(s.lag), int64(s.counted), s.time-s.valueTime)
@@ -282,9 +301,12 @@ func (s *series) append(dst []byte, p *moment) []byte {
 	for _, d := range s.more.deltas {
 		dst = metric.AppendInts(dst, s.time-d.end, d.end-d.start)
 	}
-	dst = metric.AppendInts(dst, flag(s.isInDoubt()))
+	dst = metric.AppendInts(dst, flag(s.isInDoubt())*doubtFollows|flag(s.hasPace())*paceFollows)
 	if s.isInDoubt() {
 		dst = s.more.doubt.append(dst)
+	}
+	if s.hasPace() {
+		dst = metric.AppendInts(s.more.pace.growth.append(dst), s.more.pace.length)
 	}
 	return dst
 }
@@ -307,8 +329,12 @@ func (s *series) read(d *metric.Decoder, p *moment) {
 			end := s.time - d.Int()
 			s.more.deltas = append(s.more.deltas, delta{end, end - d.Int()})
 		}
-		if d.Int() != 0 {
+		parts := d.Int()
+		if parts&doubtFollows != 0 {
 			s.more.doubt = readDoubt(d)
+		}
+		if parts&paceFollows != 0 {
+			s.more.pace = &pace{growth: readGrowth(d), length: d.Int()}
 		}
 	}
 	if s.kind&isHistogram != 0 && (s.more == nil || s.more.histogram == nil) {

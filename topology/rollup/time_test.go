@@ -201,7 +201,7 @@ func TestFirstWindowsAreComplete(t *testing.T) {
 		r.sendAt(now+5, point("x,job=lagging", now-1080, now))
 		r.sendAt(now+10, point("x,job=a,i=2", now+10, now))
 		if now == 130 {
-			r.live(point("x,job=later", now+10, 5), point("x,job=later", now+11, stale))
+			r.live(point("x,job=later", now+10, 5), point("x,job=later", now+11, 5), point("x,job=later", now+12, stale))
 		}
 		if now < 100 {
 			r.Restart()

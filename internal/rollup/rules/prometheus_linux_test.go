@@ -194,12 +194,8 @@ func awaitEqual(t *testing.T, want map[result]value, read func() map[result]valu
 	maps.DeleteFunc(want, isStart)
 	var got map[result]value
 	for deadline := time.Now().Add(await.Timeout); !maps.EqualFunc(got, want, value.equal) && time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
-		// A series can exist in a window without a sample, for example on a slow machine. want lacks its increase, which is 0.
 		got = read()
-		maps.DeleteFunc(got, func(key result, v value) bool {
-			zeroIncrease := strings.Contains(key.series, ":increase") && v[""] == 0 && v["count"] == 0
-			return isStart(key, v) || (want[key] == nil && zeroIncrease)
-		})
+		maps.DeleteFunc(got, isStart)
 	}
 	compare(t, got, want)
 }
@@ -421,7 +417,9 @@ func expectedResults(senders []*server, p pace, end time.Time) map[result]value 
 				for _, v := range slices.Concat(q.Values, q.Histograms) {
 					growth := increase(before, v.value)
 					closes := (v.time + step - 1) / step * step
-					add(key(q, "c", q.Metric["__name__"], "increase", closes), growth, sum)
+					if before != nil {
+						add(key(q, "c", q.Metric["__name__"], "increase", closes), growth, sum)
+					}
 					for ; closes <= end.UnixMilli(); closes += step {
 						add(key(q, "c", q.Metric["__name__"], "total", closes), growth, sum)
 					}
