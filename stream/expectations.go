@@ -23,6 +23,8 @@ import (
 const (
 	// checkTimeout is the deadline for all the requests in one check.
 	checkTimeout = 30 * time.Second
+	// idleCheckInterval is how often an idle app checks its default expectations.
+	idleCheckInterval = time.Minute
 	// fewestSampled and mostSampled bound how many of a topic's active partitions are sampled.
 	fewestSampled, mostSampled = 4, 16
 	// sampleBytes limits how much JSON one sample reads.
@@ -54,7 +56,7 @@ func (a *App) watchRecords(ctx context.Context, p *process) {
 			}
 			continue
 		}
-		if time.Since(judgedAt) >= interval {
+		if age := time.Since(judgedAt); age >= idleCheckInterval || (age >= interval && c.mayHaveNews()) {
 			c.checkExpectations(ctx)
 			judgedAt = time.Now()
 		}
@@ -94,13 +96,15 @@ type recordCheck struct {
 	process *process
 	judge   *expect.Judge
 	unmet   map[string][]string
+	// judged holds the offsets that the app had processed when unmet was determined.
+	judged  []int64
 	samples map[string]*topicSample
 }
 
 // topicSample tracks which fields appear in a JSON input's recent records.
 type topicSample struct {
 	fields  *expect.Fields
-	missing []string
+	missing expect.Findings
 	// ends holds the offset that the app had reached in each partition when it was last sampled.
 	ends   map[int]int64
 	readAt time.Time
@@ -108,10 +112,26 @@ type topicSample struct {
 
 func (a *App) newRecordCheck(p *process) *recordCheck {
 	c := &recordCheck{app: a, process: p, judge: expect.NewJudge(a.plan, a.cfg.AppID), samples: map[string]*topicSample{}}
+	c.judge.WaiveDefaults(func(operator string) bool {
+		return a.monitor.IsSilenced(report.Problem{Kind: status.LateRecords, Subject: operator})
+	})
 	for topic, object := range a.plan.Decoded {
 		c.samples[topic] = &topicSample{fields: expect.NewFields(object), ends: map[int]int64{}}
 	}
 	return c
+}
+
+// mayHaveNews reports whether another check of the expectations is worth its requests.
+func (c *recordCheck) mayHaveNews() bool {
+	return !c.judge.HasOnlyDefaults() || !slices.Equal(c.judged, c.processed())
+}
+
+// processed returns the offsets that the app has reached in all topics on which the expectations depend.
+func (c *recordCheck) processed() (offsets []int64) {
+	for _, topic := range c.judge.Topics() {
+		offsets = append(offsets, c.app.monitor.Processed(topic)...)
+	}
+	return offsets
 }
 
 func (c *recordCheck) checkExpectations(ctx context.Context) {
@@ -121,12 +141,14 @@ func (c *recordCheck) checkExpectations(ctx context.Context) {
 	}
 	limited, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+	processed := c.processed()
 	s, err := c.process.poller.Try(limited, plantopic.Query{Ends: topics, SkipOffline: true})
 	if err != nil {
 		c.logFailure(ctx, err)
 		return
 	}
 	c.unmet = c.judge.Observe(s)
+	c.judged = processed
 }
 
 // checkFields samples the records just before the offsets in ends, preferring the busiest partitions. It makes no
@@ -243,8 +265,11 @@ func (c *recordCheck) problems() (problems []report.Problem) {
 		problems = append(problems, report.Problem{Kind: status.UnmetExpectation, Subject: operator, Detail: strings.Join(unmet, "; ")})
 	}
 	for topic, s := range c.samples {
-		if len(s.missing) > 0 {
-			problems = append(problems, report.Problem{Kind: status.MissingField, Subject: topic, Detail: strings.Join(s.missing, "; ")})
+		if len(s.missing.Certain) > 0 {
+			problems = append(problems, report.Problem{Kind: status.MissingField, Subject: topic, Detail: strings.Join(s.missing.Certain, "; ")})
+		}
+		if len(s.missing.Possible) > 0 {
+			problems = append(problems, report.Problem{Kind: status.UnseenField, Subject: topic, Detail: strings.Join(s.missing.Possible, "; ")})
 		}
 	}
 	return problems

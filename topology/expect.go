@@ -47,9 +47,12 @@ func MatchedAtLeast(share float64) Expectation {
 	return Expectation{measure: plan.MatchedAtLeast, share: share}
 }
 
-// LateAtMost expects at most the given share of records to be late, such as 0.01 for 1%. share must be at least 0 and
-// below 1. Use it after a windowed aggregation, a stream-stream join or a versioned table. Records count as late even
+// LateAtMost expects at most the given share of records to be late, such as 0.01 for 1%. share must be between 0 and
+// 1. Use it after a windowed aggregation, a stream-stream join or a versioned table. Records count as late even
 // if you handle them with [WindowedGroup.Late].
+//
+// A windowed aggregation or stream-stream join that drops its late records expects LateAtMost(0.25) by default. Your own
+// LateAtMost replaces that default, and LateAtMost(1) turns the check off.
 func LateAtMost(share float64) Expectation {
 	return Expectation{measure: plan.LateAtMost, share: share}
 }
@@ -162,11 +165,14 @@ func (e expected) complaint(n *graph.Node) string {
 	default:
 		return "an Expectation is empty: create it with RecordsEvery, PassedAtLeast, MatchedAtLeast or LateAtMost"
 	}
-	if good := e.planned(n).GoodShare(); good > 0 && good <= 1 {
+	if good := e.planned(n).GoodShare(); e.allowsAll() || (good > 0 && good <= 1) {
 		return ""
 	}
 	return fmt.Sprintf("the share for %s is %v: use a number between 0 and 1, such as 0.25 for 25%%", e.measure, e.share)
 }
+
+// allowsAll reports whether the expectation is always met, so that there is nothing to measure.
+func (e expected) allowsAll() bool { return e.measure == plan.LateAtMost && e.share == 1 }
 
 func (e expected) period(n *graph.Node) time.Duration {
 	const usual = 5 * time.Minute
@@ -192,16 +198,42 @@ func (t *Topology) expectationsOf(g *graph.Graph, sub int) (planned []plan.Expec
 	if g.WithoutEffects {
 		return nil
 	}
+	limitsLate := map[int]bool{}
 	for _, e := range t.expected {
 		n := g.Nodes[e.node]
 		if n.MergedInto != graph.None {
 			n = g.Nodes[n.MergedInto]
 		}
-		if n.SubTopology == sub && !slices.Contains(planned, e.planned(n)) {
+		if e.measure == plan.LateAtMost {
+			limitsLate[n.ID] = true
+		}
+		if n.SubTopology == sub && !e.allowsAll() && !slices.Contains(planned, e.planned(n)) {
 			planned = append(planned, e.planned(n))
 		}
 	}
+	for _, id := range g.SubTopologies[sub].Nodes {
+		n := g.Nodes[id]
+		if dropsLateRecords(g, n) && !limitsLate[id] && len(sharesIn(planned)) < mostShares {
+			e := expected{Expectation: LateAtMost(defaultLateShare)}.planned(n)
+			e.IsDefault = true
+			planned = append(planned, e)
+		}
+	}
 	return planned
+}
+
+// defaultLateShare is far more than stragglers account for. It is still low enough that losing half of the input is beyond
+// chance in the smallest sample that is judged.
+const defaultLateShare = 0.25
+
+// dropsLateRecords reports whether a node has windows, and the program doesn't read the records that are late for them.
+func dropsLateRecords(g *graph.Graph, n *graph.Node) bool {
+	isLateOutput := func(reader int) bool { return g.Nodes[reader].Role == prop.LateOutput }
+	return n.Past == prop.InWindows && n.Expires != nil && !slices.ContainsFunc(g.Readers(n.ID), isLateOutput)
+}
+
+func sharesIn(expectations []plan.Expectation) []plan.Expectation {
+	return slices.DeleteFunc(slices.Clone(expectations), func(e plan.Expectation) bool { return !e.IsShare() })
 }
 
 // mostShares limits the number of share-based expectations in a sub-topology, because each adds up to about 180 bytes
@@ -210,7 +242,7 @@ const mostShares = 16
 
 func (t *Topology) checkExpectations(g *graph.Graph) (problems []pass.Problem) {
 	for sub := range g.SubTopologies {
-		shares := slices.DeleteFunc(t.expectationsOf(g, sub), func(e plan.Expectation) bool { return !e.IsShare() })
+		shares := sharesIn(t.expectationsOf(g, sub))
 		if len(shares) > mostShares {
 			problems = append(problems, pass.Problem{Operator: shares[mostShares].Operator,
 				Message: fmt.Sprintf("its sub-topology has %d share-based expectations, but a task can measure only %d: remove some", len(shares), mostShares)})

@@ -53,3 +53,50 @@ func TestExpectationsAreInvisibleToDeploysAndRebuilds(t *testing.T) {
 		t.Error("the app must check the input's expectation, and its rebuild must not")
 	}
 }
+
+func TestWindowsLimitLateRecordsByDefault(t *testing.T) {
+	type stream = topology.Stream[string, string]
+	const byDefault = "LateAtMost(0.25).Over(5m0s) by default"
+	minutes := topology.Tumbling(time.Minute)
+	count := func(w topology.Windows, expected ...topology.Expectation) func(*stream) {
+		return func(s *stream) { s.GroupByKey().Window(w).Count("counts").Expect(expected...) }
+	}
+	for name, c := range map[string]struct {
+		build func(*stream)
+		want  string
+	}{
+		"tumbling": {count(minutes), byDefault},
+		"sessions": {count(topology.Session(time.Minute)), byDefault},
+		"sliding":  {count(topology.Sliding(time.Minute)), byDefault},
+		"tighter":  {count(minutes, topology.LateAtMost(0.01)), "LateAtMost(0.01).Over(5m0s)"},
+		"looser":   {count(minutes, topology.LateAtMost(0.9).Over(time.Hour)), "LateAtMost(0.9).Over(1h0m0s)"},
+		"off":      {count(minutes, topology.LateAtMost(1)), ""},
+		"join": {func(s *stream) {
+			s.Join("pairs", s.MapValues(strings.ToUpper), topology.Within(time.Minute), func(a, _ string) string { return a }).Expect()
+		}, byDefault},
+		"rolled up": {func(s *stream) {
+			s.GroupByKey().Window(minutes).Count("counts").RollUp("hours", topology.Tumbling(time.Hour))
+		}, byDefault + ", " + byDefault},
+		"late records are read": {func(s *stream) {
+			windows := s.GroupByKey().Window(minutes)
+			windows.Count("counts")
+			windows.Late().To(topology.NewTopic("late", serde.String, serde.String))
+		}, ""},
+	} {
+		top := topology.New()
+		c.build(top.From(topology.NewTopic("in", serde.String, serde.String)))
+		built, err := top.Build()
+		if err != nil {
+			t.Fatal(err)
+		}
+		var texts []string
+		for _, sub := range plan.Open(built).SubTopologies {
+			for _, e := range sub.Expectations {
+				texts = append(texts, e.String())
+			}
+		}
+		if got := strings.Join(texts, ", "); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}

@@ -31,6 +31,8 @@ type Expectation struct {
 	Period time.Duration
 	// AtInput makes RecordsEvery count the operator's input instead of its results.
 	AtInput bool
+	// IsDefault is set for the limit on late records that a window has if the user declares none.
+	IsDefault bool
 }
 
 // String returns the expectation roughly as the user wrote it.
@@ -41,6 +43,9 @@ func (e Expectation) String() string {
 	}
 	if e.Message != "" {
 		text += " for " + e.Message
+	}
+	if e.IsDefault {
+		text += " by default"
 	}
 	return text
 }

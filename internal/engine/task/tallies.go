@@ -1,6 +1,9 @@
 package task
 
 import (
+	"errors"
+	"slices"
+
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 )
@@ -47,6 +50,20 @@ func (t *Task) flushTallies() {
 		c.reported = total
 		c.dropped = plan.Count{}
 	}
+}
+
+// DropDefaultTallies stops counting for the expectations that the user hasn't declared, and removes them from a checkpoint
+// that is too large. A check that nobody asked for must not stop the task.
+func (t *Task) DropDefaultTallies(from *checkpoint.Checkpoint) {
+	isDefault := func(c tally) bool { return c.expectation.IsDefault }
+	for _, c := range t.tallies {
+		if isDefault(c) {
+			t.warn(c.expectation.Operator, errors.New("the task's checkpoint has no room to count late records, so their default limit isn't checked: "+
+				"move some of the task's operators to another app"))
+		}
+	}
+	t.tallies = slices.DeleteFunc(t.tallies, isDefault)
+	from.Task.Tallies = t.saveTallies()
 }
 
 func (t *Task) saveTallies() (saved checkpoint.Tallies) {

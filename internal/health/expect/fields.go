@@ -150,29 +150,42 @@ func byStruct(values [][]object) map[*shape.Object][]object {
 	return objects
 }
 
-// Missing describes each field that is misspelled or renamed. A field counts as missing only if all values added
+// Findings describes the fields that a topic's records lack.
+type Findings struct {
+	// Certain has the fields that are misspelled or renamed. Possible has those that may just be optional.
+	Certain, Possible []string
+}
+
+// Missing describes each field that seems misspelled or renamed. A field counts as missing only if all values added
 // since the last call lack it, because those values come from several partitions and we can't tell which is newest.
 //
 // When Missing first suspects a field, it calls lookBack to check older values. Any error comes from that call.
-func (f *Fields) Missing(lookBack LookBack) (found []string, err error) {
+func (f *Fields) Missing(lookBack LookBack) (found Findings, err error) {
 	latest := f.recent[max(0, len(f.recent)-max(f.added, absentFrom)):]
 	f.added = 0
 	recent := byStruct(latest)
 	f.noteReturns(recent)
 	suspects := suspectsIn(recent)
 	if err := f.lookUp(suspects, recent, lookBack); err != nil {
-		return nil, err
+		return Findings{}, err
 	}
 	instead := map[string][]string{}
+	isCertain := map[string]bool{}
 	for _, s := range suspects {
 		if f.histories[s].confirms(s, recent[s.of]) {
 			field := s.of.Prefix + s.of.Members[s.field].Name
 			instead[field] = append(instead[field], fmt.Sprintf("%.100q", s.of.Prefix+s.replacement))
+			isCertain[field] = isCertain[field] || f.histories[s].isCertain(s)
 		}
 	}
 	for _, field := range slices.Sorted(maps.Keys(instead)) {
-		found = append(found, fmt.Sprintf("the program reads the field %q, but none of %d recent records has it; they have %s instead, which the program doesn't read",
-			field, len(latest), strings.Join(instead[field], " and ")))
+		text := fmt.Sprintf("the program reads the field %q, but none of %d recent records has it; they have %s instead, which the program doesn't read",
+			field, len(latest), strings.Join(instead[field], " and "))
+		if isCertain[field] {
+			found.Certain = append(found.Certain, text)
+		} else {
+			found.Possible = append(found.Possible, text)
+		}
 	}
 	return found, nil
 }
@@ -312,6 +325,13 @@ func (o object) hasFieldBeyond(other object) bool {
 var separators = strings.NewReplacer("_", "", "-", "", "@", "", "$", "")
 
 func normalized(name string) string { return strings.ToLower(separators.Replace(name)) }
+
+// isSameWord reports whether two names differ only in their separators or by a doubled letter. Other near misses can be
+// different words, such as "count" and "county", or "trial" and "trail".
+func isSameWord(a, b string) bool {
+	undoubled := func(name string) string { return string(slices.Compact([]rune(normalized(name)))) }
+	return isMisspelling(a, b) && undoubled(a) == undoubled(b)
+}
 
 // isMisspelling reports whether two names differ only in their separators, or by one added letter or two swapped ones. A
 // replaced letter doesn't count, because names such as "line1" and "line2" or "min_x" and "min_y" are meant to differ.

@@ -22,6 +22,7 @@ func TestFields(t *testing.T) {
 		Kind   string `json:"kind,omitempty"`
 	}
 	times := func(n int, values ...string) []string { return slices.Repeat(values, n) }
+	certain := []string{"a typo in a single row", "renamed later", "one of several types", "both names for a while", "nested"}
 	for _, c := range []struct {
 		name           string
 		earlier, later []string
@@ -35,6 +36,8 @@ func TestFields(t *testing.T) {
 		{"a type that is read", times(5, `{"kind":"order","amount":1}`), times(600, `{"kind":"order","cents":1}`), "amount", "cents"},
 		{"one of several types", times(30, `{"kind":"a","amount":1}`, `{"kind":"b","ms":1}`), times(300, `{"kind":"a","cents":1}`, `{"kind":"b","ms":1}`), "amount", "cents"},
 		{"both names for a while", slices.Concat(times(30, `{"amount":1}`), times(30, `{"amount":1,"cents":1}`)), times(600, `{"cents":1}`), "amount", "cents"},
+		{"a similar word", nil, times(20, `{"mount":1}`), "amount", "mount"},
+		{"a common field ends", times(10, `{"amount":1}`, `{"amount":1}`, `{"amount":1}`, `{"amount":1}`, `{}`), times(600, `{"at":1}`), "amount", "at"},
 		{"nested", nil, times(1, `{"buyer":{"user_id":"a"}}`), "Buyer.UserID", "Buyer.user_id"},
 		{"in a list", nil, times(20, `{"items":[{"article":"a"}]}`), "Items.SKU", "Items.article"},
 		{"types with the same fields", nil, times(20, `{"type":"a","cents":1}`, `{"type":"b","cents":1}`), "amount", "cents"},
@@ -60,6 +63,7 @@ func TestFields(t *testing.T) {
 	} {
 		f := NewFields(shape.ObjectOf(reflect.TypeFor[order](), "json(order)"))
 		var got string
+		var isCertain bool
 		var log []string
 		lookBack := func(each func(int, []byte)) error {
 			for _, value := range log {
@@ -76,7 +80,11 @@ func TestFields(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got = strings.Join(missing, "; ")
+			got = strings.Join(slices.Concat(missing.Certain, missing.Possible), "; ")
+			isCertain = len(missing.Certain) > 0
+		}
+		if isCertain != slices.Contains(certain, c.name) {
+			t.Errorf("%s: certain is %t for %q", c.name, isCertain, got)
 		}
 		if _, err := f.Missing(func(func(int, []byte)) error { return errors.New("looked back again") }); err != nil {
 			t.Errorf("%s: %v", c.name, err)

@@ -90,6 +90,16 @@ func (h *history) showsRename() bool {
 	return h.replaced || (isConclusive && h.beginnings.usuallyHasField())
 }
 
+// isCertain reports whether a confirmed suspect has no innocent explanation. Either the replacement is another
+// spelling of the field, or every record had the field until the replacement took over for good.
+func (h *history) isCertain(s suspect) bool {
+	if isSameWord(s.of.Members[s.field].Name, s.replacement) {
+		return true
+	}
+	alwaysHadField := h.beginnings.objects >= plan.FewestRecords && h.beginnings.withField == h.beginnings.objects
+	return alwaysHadField && !h.returned
+}
+
 // confirms reports whether a suspect should be reported, given the recent objects.
 func (h *history) confirms(s suspect, recent []object) bool {
 	switch {

@@ -365,15 +365,15 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	})
 	recent = append(recent, crashes.problems(now)...)
 	present := status.Explain(slices.Concat(symptoms, h.standstills(), unreadable, reported, letters, recent, m.flow.hotKeys(now), m.flow.rollupProblems()))
-	problems := status.Explain(m.steady.hold(now, slices.DeleteFunc(present, m.isSilenced)))
+	problems := status.Explain(m.steady.hold(now, slices.DeleteFunc(present, m.IsSilenced)))
 	for i := range problems {
 		problems[i].Detail = fmt.Sprintf("%.1000s", problems[i].Detail) // truncate, because an error can quote a large record
 	}
 	return problems
 }
 
-// isSilenced reports whether Config.ExpectedProblems lists a problem.
-func (m *Monitor) isSilenced(p status.Problem) bool {
+// IsSilenced reports whether Config.ExpectedProblems lists a problem.
+func (m *Monitor) IsSilenced(p status.Problem) bool {
 	return slices.Contains(m.cfg.ExpectedProblems, p.Kind) || slices.Contains(m.cfg.ExpectedProblems, p.Kind+":"+p.Subject)
 }
 

@@ -23,7 +23,7 @@ var measured = []string{
 	status.FailingTasks, status.StuckProcess, status.StuckTasks, status.StuckCalls, status.StuckInput, status.StuckSink, status.StuckTime,
 	status.FallingBehind, status.ImplausibleTime, status.FailingCalls, status.OutOfSpace,
 	status.DelayedRollup, status.HotKeyProblem, status.LosingOperator,
-	status.MissingField, status.UnmetExpectation,
+	status.MissingField, status.UnseenField, status.UnmetExpectation,
 }
 
 // steady keeps problems from flapping. An alert whose problem vanishes for a moment starts its delay again, and may never fire. It is safe for

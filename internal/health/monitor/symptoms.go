@@ -59,7 +59,7 @@ func (w *watch) look(now time.Time) {
 	found := slices.Concat(w.problemsOf(stalls, work), w.losingOperators(now), implausibleTimes(work), w.misplacedKeys())
 	found = append(found, w.rules.stuckRules(now, &w.flow)...)
 	w.mu.Lock()
-	found = slices.DeleteFunc(append(found, w.findings...), w.isSilenced)
+	found = slices.DeleteFunc(append(found, w.findings...), w.IsSilenced)
 	if stopping { // keep the earlier problems, or the log would claim that they have ended
 		found = withEarlier(found, w.symptoms)
 	}
@@ -135,9 +135,9 @@ func (w *watch) problemsOf(stalls []symptom.Stall, work *symptom.Process) (probl
 		switch {
 		case s.Place == symptom.InTask && s.Stack == "" && w.sharesWorkerWithHang(s.Task, stalls):
 			continue
-		case s.Place == symptom.InPause && w.isSilenced(status.Problem{Kind: status.PausedTasks}):
+		case s.Place == symptom.InPause && w.IsSilenced(status.Problem{Kind: status.PausedTasks}):
 			continue
-		case s.Place == symptom.InDeploy && w.isSilenced(status.Problem{Kind: status.OtherVersion}):
+		case s.Place == symptom.InDeploy && w.IsSilenced(status.Problem{Kind: status.OtherVersion}):
 			continue
 		case slices.ContainsFunc(work.Tasks, func(t symptom.Task) bool { return t.ID == s.Task && paused(t.Failure) }):
 			continue
@@ -173,7 +173,7 @@ func (m *Monitor) sharesWorkerWithHang(id plan.TaskID, stalls []symptom.Stall) b
 
 // isLoss reports whether a dropped record is missing from the results although the program didn't intend that.
 func (m *Monitor) isLoss(drop dropKey) bool {
-	if m.isSilenced(status.Problem{Kind: problemOfDrop[drop.reason], Subject: drop.operator}) {
+	if m.IsSilenced(status.Problem{Kind: problemOfDrop[drop.reason], Subject: drop.operator}) {
 		return false
 	}
 	switch drop.reason {
@@ -295,7 +295,7 @@ func (m *Monitor) LogProblems(problems []status.Problem) {
 	logged := m.symptoms
 	m.mu.RUnlock()
 	for _, p := range status.Explain(problems) {
-		if !m.isSilenced(p) && !slices.ContainsFunc(logged, incidentKey{p.Kind, p.Subject}.matches) {
+		if !m.IsSilenced(p) && !slices.ContainsFunc(logged, incidentKey{p.Kind, p.Subject}.matches) {
 			m.logProblem(p)
 		}
 	}

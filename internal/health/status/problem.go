@@ -38,6 +38,7 @@ const (
 	FallingBehind        = "falling-behind"
 	UnmetExpectation     = "unmet-expectation"
 	MissingField         = "missing-field"
+	UnseenField          = "unseen-field"
 	AppRestarts          = "app-restarts"
 	LosingOperator       = "losing-operator"
 	ExpiredResults       = "expired-results"
@@ -131,9 +132,11 @@ var ProblemKinds = []ProblemKind{
 		"Follow the advice in the source's message. The source keeps reading."},
 	{FallingBehind, Warning, "The lag keeps growing in {count} of {subject}", "partition",
 		"Find the slowest operator in the console and make it faster, or add workers or processes. If a sink is lagging, check its target system."},
-	{UnmetExpectation, Warning, "Operator {subject} does not meet a declared expectation", "",
+	{UnmetExpectation, Warning, "Operator {subject} does not meet an expectation", "",
 		"Check that its producers are running, write to the right topic, and haven't changed their keys or values. " +
-			"If an entity rejects too many commands, its page in the console shows the reasons. If the measured value is normal, change the `Expect` call."},
+			"If an entity rejects too many commands, its page in the console shows the reasons. " +
+			"If too many records are late, check the producers' clocks, increase `Grace`, or handle the records with `Late`. " +
+			"If the measured value is normal, set a different limit with `Expect`."},
 	{MissingField, Warning, "The records of topic {subject} lack a field that the program reads", "",
 		"The app uses the zero value instead. If the field is optional, add `omitempty` to its `json` tag. " +
 			"Otherwise correct the tag or the producer. That won't repair past results. " +
@@ -200,6 +203,9 @@ var ProblemKinds = []ProblemKind{
 	{EarlyLookups, Hint, "Join {subject} has processed {count} before the first row of its table", "record",
 		"The table's rows are newer than these records. If the rows also apply to older records, read them with `LoadFirst` into an unversioned table. " +
 			"Then run `leat app reset`, which will process all input again. `LoadFirst` has no effect on a topic that the app has already read, not even in a rebuild."},
+	{UnseenField, Hint, "Recent records of topic {subject} lack a field, which may be optional or renamed", "",
+		"The app uses the zero value instead. If the field is optional, add `omitempty` to its `json` tag. Otherwise correct the tag or the producer. " +
+			"To be alerted when a field is missing, add a filter that requires it, with a `PassedAtLeast` expectation."},
 	{UnmatchedRule, Hint, "Rollup rule {subject} matches no series", "",
 		"This is normal for a rule about rare events, such as errors. Otherwise, correct the rule or the sender. " +
 			"To be alerted when the rule has no results, declare a `RecordsEvery` expectation, or use `absent_over_time` in Prometheus."},

@@ -185,7 +185,20 @@ var brokenApps = []struct {
 	}},
 	{"a nested field of a global table was renamed", "missing-field rows", `"Buyer.town" instead`, 20 * second, func(r *rig) {
 		r.From(in).JoinGlobal(r.Global(ordersIn("rows")), topology.Identity, func(_ string, o order) string { return o.Buyer.City }).To(out)
-		r.write("rows", 30, always(`{"buyer":{"id":"7","town":"Ulm"}}`))
+		r.write("rows", 30, always(`{"buyer":{"id":"7","city":"Ulm"}}`))
+		r.write("rows", 1000, always(`{"buyer":{"id":"7","town":"Ulm"}}`))
+	}},
+	{"most of a short backlog is late", "unmet-expectation counts", "by default, but 14 of the last 21 records were late", 20 * second, func(r *rig) {
+		r.count(topology.Tumbling(minute))
+		r.write("in", 21, twoInThreeAreLate)
+	}},
+	{"most of a few records are late for their sessions", "unmet-expectation counts", "records were late", 8 * minute, func(r *rig) {
+		r.count(topology.Session(minute))
+		r.feed("in", 1, 20*second, twoInThreeAreLate)
+	}},
+	{"most records are late for a join", "unmet-expectation pairs", "200 of the last 300 records were late", 20 * second, func(r *rig) {
+		r.From(in).Join("pairs", r.From(rows), topology.Within(minute), first).To(out)
+		r.write("in", 300, twoInThreeAreLate)
 	}},
 	{"too many records are late", "unmet-expectation counts", "50 of the last 500 records were late (10%)", 30 * second, func(r *rig) {
 		r.From(in).GroupBy("all", func(string) string { return "all" }).Window(topology.Tumbling(minute)).Count("counts").Expect(topology.LateAtMost(0.01))

@@ -2,6 +2,7 @@ package health_test
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -31,7 +32,7 @@ func TestFindingsSurviveARestartAndEndWithTheirCause(t *testing.T) {
 		r.start()
 		r.within("the new process reports everything", 20*second, func() bool {
 			return r.has("unmet-expectation in", "the last record was 1m") && r.has("unmet-expectation table", "no record since") &&
-				r.has("unmet-expectation join", "0 of the last 100 records matched") && r.has("missing-field in", `"total"`)
+				r.has("unmet-expectation join", "0 of the last 100 records matched") && r.has("unseen-field in", `"total"`)
 		})
 		r.write("rows", 100, plain)
 		r.sleep(second)
@@ -205,4 +206,71 @@ func oneInTenIsLate(i int) plan.Record {
 		next.Timestamp -= time.Hour.Milliseconds()
 	}
 	return next
+}
+
+// twoInThreeAreLate makes records for one key, of which two thirds are an hour old.
+func twoInThreeAreLate(i int) plan.Record {
+	next := plain(0)
+	if i%3 != 0 {
+		next.Timestamp -= time.Hour.Milliseconds()
+	}
+	return next
+}
+
+func TestFindingsThatDoNotAlert(t *testing.T) {
+	slow.Test(t)
+	minutes := topology.Tumbling(minute)
+	for name, c := range map[string]struct {
+		hint    string
+		prepare func(*rig)
+	}{
+		"a handful of late records": {"late-records", func(r *rig) {
+			r.count(minutes)
+			r.write("in", 9, twoInThreeAreLate)
+		}},
+		"a higher limit": {"late-records", func(r *rig) {
+			r.From(in).GroupByKey().Window(minutes).Count("counts").Expect(topology.LateAtMost(0.8))
+			r.write("in", 300, twoInThreeAreLate)
+		}},
+		"more grace": {"", func(r *rig) {
+			r.count(minutes.Grace(2 * time.Hour))
+			r.write("in", 300, twoInThreeAreLate)
+		}},
+		"late records are an expected problem": {"", func(r *rig) {
+			r.cfg.ExpectedProblems = []string{"late-records:counts"}
+			r.count(minutes)
+			r.write("in", 300, twoInThreeAreLate)
+		}},
+		"a field that has never occurred": {"unseen-field in", func(r *rig) {
+			r.orders().To(out)
+			r.write("in", 300, always(`{"amount":1,"at":1}`))
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(r *rig) {
+				c.prepare(r)
+				r.start()
+				r.always("nothing alerts", 40*second, func() bool { return len(r.ownView().alerting()) == 0 })
+				if c.hint != "" && !r.has(c.hint, "") {
+					r.Errorf("got %q, want the hint %s", r.problems(), c.hint)
+				}
+			})
+		})
+	}
+}
+
+func TestDefaultExpectationsMakeRoomInAFullCheckpoint(t *testing.T) {
+	slow.Test(t)
+	inVirtualTime(t, func(r *rig) {
+		log := &lineCounter{text: "no room to count late records"}
+		r.cfg.Logger = zerolog.New(log)
+		groups := r.From(in).GroupByKey()
+		for i := range 135 {
+			groups.Window(topology.Tumbling(minute)).Count(fmt.Sprint("counts-", i))
+		}
+		r.feed("in", 1, minute, func(int) plan.Record { return plain(0) })
+		r.start()
+		r.within("the warning", 20*minute, func() bool { return log.lines.Load() > 0 })
+		r.always("the app has no problem", 20*second, func() bool { return len(r.problems()) == 0 })
+	})
 }
