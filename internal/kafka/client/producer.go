@@ -33,6 +33,9 @@ type ProducerConfig struct {
 	// Expired, if set, is called by Flush for records that are already past their topic's retention time. The cluster
 	// will delete them at its next retention check. newest is their latest timestamp.
 	Expired func(topic string, records, newest int64, retention time.Duration)
+	// Pinned, if not nil, returns the ID that a topic must have. If a batch reaches a recreated topic instead, the
+	// producer fails with [ErrTopicRecreated], so its transaction can't commit.
+	Pinned func(topic string) (id [16]byte, isPinned bool)
 }
 
 // Producer sends record batches in order and idempotently, with acks=all. If a response is lost, the batch is resent

@@ -25,3 +25,15 @@ func (n numbering) encode(batch producerBatch) []byte {
 
 // wasRecreated reports whether the topic has been replaced since the producer last wrote to the partition.
 func (pp *producerPartition) wasRecreated() bool { return pp.id != pp.numbering.topicID }
+
+// missedPinnedTopic reports whether a batch that was stored at an offset has reached the successor of a pinned topic.
+// Older brokers find a topic by its name, so the only sign may be that the offsets have started over.
+func (p *Producer) missedPinnedTopic(pp *producerPartition, offset int64) bool {
+	if p.cfg.Pinned == nil {
+		return false
+	}
+	id, isPinned := p.cfg.Pinned(pp.topic.name)
+	hasOtherID := id != [16]byte{} && pp.id != id
+	startedOver := offset >= 0 && offset < pp.next
+	return isPinned && (hasOtherID || startedOver)
+}

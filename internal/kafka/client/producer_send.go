@@ -158,6 +158,8 @@ func (p *Producer) answerLocked(pp *producerPartition, rp *kmsg.ProduceResponseT
 	err := kerr.ErrorForCode(rp.ErrorCode)
 	batch := pp.queue[0]
 	switch {
+	case err == nil && p.missedPinnedTopic(pp, rp.BaseOffset):
+		p.failLocked(fmt.Errorf("%w: %s: %w", ErrProducerFailed, pp.topic.name, ErrTopicRecreated))
 	case err == nil, errors.Is(err, kerr.DuplicateSequenceNumber):
 		if rp.BaseOffset >= 0 {
 			pp.next = rp.BaseOffset + int64(batch.records)

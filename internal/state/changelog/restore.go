@@ -79,6 +79,7 @@ func newRestorer(spec state.Spec, engine state.Engine, bounds Bounds) (*restorer
 	}
 	r := &restorer{spec: spec, engine: engine, log: bounds.Log, asOf: bounds.Time, end: bounds.End, epoch: -1, newest: -1}
 	position, found := engine.Position()
+	hasTombstones := spec.Kind != state.Events
 	switch {
 	case !found:
 		r.reason = NoCheckpoint
@@ -88,7 +89,7 @@ func newRestorer(spec state.Spec, engine state.Engine, bounds Bounds) (*restorer
 		r.reason = BeforeStart
 	case position.Offset > bounds.End:
 		r.reason = AfterEnd
-	case position.Offset < bounds.End && position.AsOf > 0 && bounds.TombstoneRetention > 0 &&
+	case hasTombstones && position.Offset < bounds.End && position.AsOf > 0 && bounds.TombstoneRetention > 0 &&
 		bounds.Time-position.AsOf >= bounds.TombstoneRetention:
 		r.reason = TooOld
 	default:
