@@ -121,6 +121,8 @@ func (a *App) onState(from, to State) {
 // If this is the app's last running process, Run also finishes the records in flight before it returns. It gives up on
 // them after 3 seconds without progress, or 15 seconds in total. A paused process skips this step.
 //
+// If an events topic or a vault is lost, the App stops processing, but Run doesn't return. See [ErrTopicLost].
+//
 // If one of your functions blocks the shutdown for 40 seconds, Run leaves the group and returns an error that names
 // the operator and the record. You should then exit the process, because the App's stores and ports stay open until
 // the function returns.
@@ -206,6 +208,7 @@ func (a *App) run(ctx context.Context) (err error) {
 		defer start(p.consumed.Run)()
 	}
 	defer p.sinks.Start()()
+	defer start(func(ctx context.Context) { p.guard.Watch(ctx, a.watchInterval) })() // also ends a last commit that waits for a lost topic
 	stopWorkers := p.startWorkers()
 	defer func() { err = errors.Join(err, stopWorkers()) }()
 	defer start(p.whenSettled(p.sources.Run))() // sources run even during a drain, because a join may need the rest of a snapshot
@@ -231,6 +234,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	case <-ctx.Done():
 	case <-drained:
 	case err = <-a.monitor.Fatal():
+		err = p.guard.Outlast(ctx, err)
 	}
 	a.monitor.SetState(Stopping)
 	for _, r := range p.runners {

@@ -4,8 +4,10 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/topics"
+	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/lifecycle/startup"
 	"github.com/leatlog/leat/stream/internal/included"
+	"github.com/leatlog/leat/stream/internal/rescue"
 	"github.com/leatlog/leat/stream/internal/topicwatch"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -20,8 +22,15 @@ var (
 	// ErrNoApp is returned by [Waiter.Await] and by package admin if the cluster holds no data for the app.
 	ErrNoApp = included.ErrNoApp
 	// ErrTopicDeleted means that one of the App's topics was deleted. The App resumes using the topic once it is
-	// recreated.
+	// recreated. For an events topic, see [ErrTopicLost] instead.
 	ErrTopicDeleted = topicwatch.ErrTopicDeleted
+	// ErrTopicLost means that an entity's events topic or a vault's topic was deleted, replaced or truncated. A new App
+	// refuses to start, and a running App stops processing. Don't exit on this error, because the process may hold the
+	// topic's last copy. See docs/operations/lost-topics.md.
+	ErrTopicLost = catalog.ErrLost
+	// ErrIncompleteExport means that the export of a lost topic has written all that it could find, but not everything.
+	// Keep the output, and join it with exports from other machines.
+	ErrIncompleteExport = rescue.ErrIncomplete
 	// ErrPartitionsAdded means that partitions were added to a topic that determines how the App's state is partitioned.
 	// The App fails, because records would no longer reach the task that holds their key's state. Use admin.Rescale to
 	// move the state.

@@ -29,6 +29,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/poller"
 	"github.com/leatlog/leat/stream/internal/query"
+	"github.com/leatlog/leat/stream/internal/rescue"
 	"github.com/leatlog/leat/stream/internal/runner"
 	"github.com/leatlog/leat/stream/internal/sinks"
 	"github.com/leatlog/leat/stream/internal/sources"
@@ -60,13 +61,15 @@ const (
 //	standby    replicates other processes' state
 //	runner     drives a worker, the core engine, on a goroutine
 //	global     keeps the global tables up to date
+//	guard      halts the process if an events topic or a vault is lost
 //	topics     creates, checks and watches the topics, see topicParts
 //	poller     polls offsets to measure the app's progress
 //	monitor    collects state, health, metrics and errors
 //
 // Locks must be acquired in this order:
 //
-//  1. App.pausing, Member.updating, Disk.mu or the topic watcher's lock, but never two of these.
+//  1. App.pausing, Member.updating, Disk.mu or the topic watcher's lock, but never two of these. The guard's lock
+//     for checks belongs here too.
 //  2. Monitor.listen, which is held while the Config callbacks run.
 //  3. A task's freshness lock, which is held while calling the fetcher.
 //  4. Any other lock. These guard a few fields, and are never held while calling another component.
@@ -79,6 +82,8 @@ type process struct {
 	client       *client.Client
 	disk, memory state.Backend // identical if there is no state directory
 	poller       *poller.Poller
+	copies       *rescue.Copies // wraps disk for the stores of events
+	guard        *rescue.Guard
 	runners      []*runner.Runner
 	standbys     *standby.Set
 	member       *member.Member
@@ -158,10 +163,19 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	if err := a.prepareSchemas(ctx, true); err != nil {
 		return err
 	}
+	if err := rescue.CheckStart(ctx, a.rescueProgram(p.client)); err != nil {
+		return err
+	}
 	if err := p.deployer.Prepare(ctx); err != nil {
 		return err
 	}
+	if err := rescue.CheckReader(ctx, a.rescueProgram(p.client)); err != nil {
+		return err
+	}
 	if err := a.openBackends(p); err != nil {
+		return err
+	}
+	if err := a.openGuard(ctx, p); err != nil {
 		return err
 	}
 	if err := a.createParts(ctx, p); err != nil {
@@ -255,7 +269,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	p.atEnd(p.member.Close)
 	p.standbys = standby.New(standby.Config{
 		Worker: engine, Fetcher: p.client.NewFetcher(committed), Damages: damages, Monitor: m,
-		Rejoin: p.member.Group.Rejoin, AcceptableLag: cfg.tuning.AcceptableLag,
+		Rejoin: p.member.Group.Rejoin, AcceptableLag: cfg.tuning.AcceptableLag, IsHalted: p.guard.IsHalted,
 	})
 	p.atEnd(p.standbys.Close)
 	engine.Globals = globals.Readers()
@@ -281,7 +295,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	p.queries, err = query.Start(query.Config{
 		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Topics: p.topics, Monitor: m, Port: cfg.queryPort(), Included: p.included,
 		SecuredCluster: cfg.TLS != nil || cfg.SASL != nil, Rebuild: a.rebuildQueries, Process: p.member.Process, Listener: cfg.tuning.QueryListener,
-		Startup: p.startup, Health: func() monitor.Health { return monitor.Health(a.Health()) },
+		Startup: p.startup, Health: func() monitor.Health { return monitor.Health(a.Health()) }, CopyOf: p.guard.CopyOf,
 	})
 	if err != nil {
 		return err
@@ -291,7 +305,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 
 	shared := &runner.Config{
 		Worker: engine, Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m,
-		Startup: p.startup, Fingerprints: p.fingerprints,
+		Startup: p.startup, Fingerprints: p.fingerprints, IDs: p.topicIDs,
 		Codec: cfg.codec(), StopTimeout: cfg.tuning.StopTimeout, TransactionalID: p.member.TransactionalID, Fenced: p.member.Fenced,
 		Keys: keys.Watches(a.plan, m.FoundPartitioner, m.FoundSplitKeys), ProduceBytes: p.budget.Produce(cfg.Workers), Damages: damages,
 	}
@@ -350,6 +364,9 @@ func (a *App) workerConfig(ctx context.Context, p *process) *worker.Config {
 		Provenance:       p.fingerprints.Provenance,
 		OverlapOffsets:   a.overlapsOffsets(ctx, p.client),
 		Backend: func(spec state.Spec) state.Backend {
+			if spec.Kind == state.Events {
+				return p.copies
+			}
 			if spec.InMemory {
 				return p.memory
 			}
@@ -362,7 +379,7 @@ func (a *App) memberConfig(p *process) member.Config {
 	cfg := &a.cfg
 	return member.Config{
 		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Topics: p.topics, Monitor: a.monitor, Disk: p.disk, FormerTimeout: a.formerTimeout,
-		TopicIDs: p.topicIDs, Watcher: p.watcher, Settle: p.deployer.Settle,
+		TopicIDs: p.topicIDs, Watcher: p.watcher, Settle: p.guard.Settle,
 		Goal:       assign.Goal{Standbys: cfg.StandbyReplicas, AcceptableLag: uint64(cfg.tuning.AcceptableLag), WarmUps: cfg.tuning.WarmUps},
 		InstanceID: cfg.InstanceID, StateDir: cfg.StateDir, LivenessListen: cfg.LivenessListen, Workers: cfg.Workers,
 		SessionTimeout: cfg.SessionTimeout, TransactionTimeout: cfg.TransactionTimeout, ExactlyOnce: cfg.Guarantee == ExactlyOnce,

@@ -94,7 +94,7 @@ func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, 
 		})
 		failed := err != nil && err != errEnough
 		if failed && (ctx.Err() == nil || o.untilEnd) {
-			yield(nil, wrap(howToCreate(err, bridge.Open(&topic).CreateCommand(topic.Name, config.Bootstrap...))))
+			yield(nil, wrap(howToCreate(err, adviceIfMissing(topic.Name, topic.Value.Name(), bridge.Open(&topic).CreateCommand(topic.Name, config.Bootstrap...)))))
 		}
 	}
 }

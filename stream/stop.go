@@ -27,7 +27,7 @@ const stopDrainInterval = 50 * time.Millisecond
 // drainAtStop finishes the records in flight if this is the app's last process. It returns an error only if the app
 // fails meanwhile.
 func (a *App) drainAtStop(p *process) error {
-	if !p.startup.IsSettled() || a.cfg.Drain {
+	if !p.startup.IsSettled() || a.cfg.Drain || p.guard.IsHalted() {
 		return nil
 	}
 	ctx, giveUp := context.WithTimeout(context.Background(), a.cfg.tuning.StopTimeout/2)

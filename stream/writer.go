@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/outage"
 	"github.com/leatlog/leat/topology"
@@ -43,7 +44,7 @@ type topicWriter struct {
 	client *client.Client
 	writer *client.Writer
 	tracer plan.Tracer // can be nil
-	create string      // the command that creates the topic
+	create string      // what to do if the topic is missing
 	// failure is set if the writer couldn't be created, or if its app has stopped.
 	failure atomic.Pointer[error]
 }
@@ -66,7 +67,9 @@ func (a *App) Writer[K, V any](topic topology.Topic[K, V]) *Writer[K, V] {
 	if err := checkTopic(topic); err != nil {
 		return &Writer[K, V]{topic: topic, to: failedWriter(err)}
 	}
-	create := func(bootstrap ...string) string { return bridge.Open(&topic).CreateCommand(topic.Name, bootstrap...) }
+	create := func(bootstrap ...string) string {
+		return adviceIfMissing(topic.Name, topic.Value.Name(), bridge.Open(&topic).CreateCommand(topic.Name, bootstrap...))
+	}
 	return &Writer[K, V]{topic: topic.Using(a.cfg.SchemaRegistry), to: a.writers.get(&a.cfg, topic.Name, create)}
 }
 
@@ -107,7 +110,7 @@ func NewWriter[K, V any](config Config, topic topology.Topic[K, V]) (*Writer[K, 
 	if err := cmp.Or(checkTopic(topic), config.completeOthers()); err != nil {
 		return nil, err
 	}
-	to, err := newTopicWriter(&config, topic.Name, bridge.Open(&topic).CreateCommand(topic.Name, config.Bootstrap...))
+	to, err := newTopicWriter(&config, topic.Name, adviceIfMissing(topic.Name, topic.Value.Name(), bridge.Open(&topic).CreateCommand(topic.Name, config.Bootstrap...)))
 	if err != nil {
 		return nil, err
 	}
@@ -242,12 +245,20 @@ func (w *Writer[K, V]) explain(err error) error {
 	return fmt.Errorf("stream: write to topic %q: %w", w.topic.Name, howToCreate(err, w.to.create))
 }
 
-// howToCreate appends the topic creation command to an unknown-topic error. It returns other errors unchanged.
-func howToCreate(err error, command string) error {
+// howToCreate appends advice to an unknown-topic error. It returns other errors unchanged.
+func howToCreate(err error, advice string) error {
 	if errors.Is(err, client.ErrUnknownTopic) {
-		return fmt.Errorf("%w: create it with: %s", err, command)
+		return fmt.Errorf("%w: %s", err, advice)
 	}
 	return err
+}
+
+// adviceIfMissing says what to do if a topic doesn't exist. command would create it.
+func adviceIfMissing(topic, valueFormat, command string) string {
+	if entityinfo.IsEventTopic(topic, valueFormat) {
+		return "if its entity is new, start the entity's app; otherwise recover the events as docs/operations/lost-topics.md describes"
+	}
+	return "create it with: " + command
 }
 
 // Close closes the connections, and pending writes return [ErrUnacknowledged]. It does nothing for a Writer obtained

@@ -195,6 +195,7 @@ var layers = []layer{
 	{"the start of a process", []entry{
 		{"internal/lifecycle/startup", impure},
 		{"stream/internal/progressmeter", impure},
+		{"stream/internal/rescue", impure},
 	}},
 	{"the positions of tasks", []entry{
 		{"stream/internal/positions", impure},
@@ -229,9 +230,11 @@ var layers = []layer{
 		{"stream/metrics", impure},
 		{"stream/streamtest", impure},
 	}},
+	{"vaults", []entry{
+		{"stream/personal", impure},
+	}},
 	{"complete programs", []entry{
 		{"internal/testenv/bankcase", impure},
-		{"stream/personal", impure},
 		{"stream/program", impure},
 	}},
 	{"the simulator", []entry{

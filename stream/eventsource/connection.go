@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/coalesce"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/replies"
 	"github.com/leatlog/leat/topology"
@@ -47,6 +48,12 @@ type connection struct {
 	warnOfEvents sync.Once
 	// shutdowns tells the HTTP handlers when their server shuts down.
 	shutdowns shutdowns
+	// lossChecks asks whether the events topic is lost, see [connection.untilLost].
+	lossChecks interface { // an interface, because the generic type would slow down every user's build
+		Fresh(context.Context) (struct{}, error)
+		Closed() bool
+		Close()
+	}
 }
 
 func newConnection(d *definition, config stream.Config, app *stream.App) *connection {
@@ -69,9 +76,8 @@ func newConnection(d *definition, config stream.Config, app *stream.App) *connec
 		c.writer.Close()
 		return c
 	}
-	files := certs.Files{KeyStore: config.Query.KeyStore, TrustStore: config.Query.TrustStore}
 	c.owners, c.err = replies.NewClient(replies.Config{
-		Credentials: status.Credentials{Token: config.Query.Token, Files: files}, NeedsTLS: config.TLS != nil, NeedsLogin: config.SASL != nil,
+		Credentials: queryCredentials(config), NeedsTLS: config.TLS != nil, NeedsLogin: config.SASL != nil,
 		Take: c.takeDirectReply, Log: config.Logger.With().Str("entity", d.name).Logger(),
 	})
 	if c.err != nil {
@@ -85,7 +91,14 @@ func newConnection(d *definition, config stream.Config, app *stream.App) *connec
 	c.replies.choose = c.chooseReplyPartitions
 	c.live = newHub[[]byte](c, d.name+"-events", followBuffer, c.takeEvents)
 	c.live.stopsIdle = true
+	c.lossChecks = coalesce.New(lossInterval, func(ctx context.Context) (struct{}, error) {
+		return struct{}{}, c.checkLoss(ctx, config.AppID)
+	})
 	return c
+}
+
+func queryCredentials(config stream.Config) status.Credentials {
+	return status.Credentials{Token: config.Query.Token, Files: certs.Files{KeyStore: config.Query.KeyStore, TrustStore: config.Query.TrustStore}}
 }
 
 func (c *connection) close() {
@@ -95,6 +108,7 @@ func (c *connection) close() {
 	c.cancel(errClosed)
 	c.replies.close()
 	c.live.close()
+	c.lossChecks.Close()
 	c.running.Wait()
 	c.owners.Close()
 	c.writer.Close()

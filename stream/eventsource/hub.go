@@ -95,7 +95,7 @@ func (h *hub[T]) close() {
 func (h *hub[T]) read(run *hubRun) error {
 	t, err := h.open(run)
 	if errors.Is(err, client.ErrUnknownTopic) {
-		return fmt.Errorf("topic %q: %w: start the app that runs the entity", h.topic, err)
+		return fmt.Errorf("topic %q: %w: start the app that runs the entity, or check its problems if it is running", h.topic, err)
 	}
 	if err == nil {
 		defer t.Close()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/worker"
+	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
@@ -52,6 +53,8 @@ func (a answer) isFinal() bool {
 
 // call sends a message and waits for its reply. Set decided if the message's ID is known to have an outcome.
 func (c *connection) call(ctx context.Context, key string, m message, decided bool) (answer, error) {
+	ctx, stop := c.untilLost(ctx)
+	defer stop()
 	var direct replies.Stream
 	var headers []topology.Header
 	if decided {
@@ -66,12 +69,16 @@ func (c *connection) call(ctx context.Context, key string, m message, decided bo
 	if errors.Is(err, errReplyLost) {
 		a, err = original.askAgain(ctx)
 	}
+	isLost := err != nil && errors.Is(context.Cause(ctx), catalog.ErrLost)
+	if isLost {
+		err = context.Cause(ctx)
+	}
 	switch sent := original.sent || decided; {
 	case err == nil:
 		return a, nil
 	case sent && m.Kind == kindCommand:
 		err = fmt.Errorf("%w: %w: send it again with the id %q", ErrUnknownOutcome, err, m.ID)
-	case sent:
+	case sent && !isLost:
 		err = fmt.Errorf("no answer: %w: check that the app is running", err)
 	}
 	return answer{}, fmt.Errorf("eventsource: %s, key %q: %w", c.def.name, key, err)

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/eventlog"
+	"github.com/leatlog/leat/stream/internal/rescue"
 )
 
 // Export writes all of the entity's events as JSON lines in the [Event] format, and returns the number of events.
@@ -23,8 +24,14 @@ import (
 // preserve them.
 //
 // Stray records that the entity ignores are logged and omitted. config only needs connection settings.
+//
+// If the events topic is lost (see [stream.ErrTopicLost]), Export collects the events from the app's running processes,
+// using the credentials in config.Query, and from config.StateDir unless a process is using it. If events are missing,
+// it writes the others and returns [stream.ErrIncompleteExport]. See docs/operations/lost-topics.md.
 func (e *Entity[S]) Export(ctx context.Context, config stream.Config, to io.Writer) (events int64, err error) {
-	return e.def.withLog(config, func(l *eventlog.Log) (int64, error) { return l.Export(ctx, to) })
+	return e.def.withLog(config, func(l *eventlog.Log) (int64, error) {
+		return rescue.ExportEvents(ctx, l, queryCredentials(config), config.StateDir, to)
+	})
 }
 
 // Import adds events from JSON lines to the entity, and returns the number of new events. Package program offers the
@@ -41,6 +48,9 @@ func (e *Entity[S]) Export(ctx context.Context, config stream.Config, to io.Writ
 //
 // If the exported entity had pending timeouts, calls or parked messages, importing it elsewhere would lose them, so
 // Import fails. Use a savepoint instead, or set config.AcceptLostRecords.
+//
+// If the events topic is lost, Import recreates it. The input may then consist of several overlapping exports. If events
+// are missing, Import names their keys and fails, unless config.AcceptLostRecords is set.
 //
 // The entity's app must be stopped, and won't start until the import is complete. Sagas do not react to imported
 // events. config only needs connection settings, plus ReplicationFactor if the topics don't exist yet.
@@ -62,7 +72,7 @@ func (d *definition) withLog(config stream.Config, f func(*eventlog.Log) (int64,
 	defer c.Close()
 	n, err := f(&eventlog.Log{
 		Client: c, Entity: new(d.planned()), Partitions: d.partitions, Replication: config.ReplicationFactor,
-		Logger: config.Logger, AcceptLoss: config.AcceptLostRecords,
+		App: config.AppID, Logger: config.Logger, AcceptLoss: config.AcceptLostRecords,
 	})
 	if err != nil {
 		err = fmt.Errorf("eventsource: %s: %w", d.name, err)

@@ -37,7 +37,11 @@ const (
 func newKeyRecord(person string) plan.Record {
 	var s secret
 	rand.Read(s[:])
-	return plan.Record{Key: []byte(keyPrefix + rand.Text() + "/" + person), Value: s[:], Headers: []plan.Header{{Key: entityinfo.HeaderSecret}}}
+	return keyRecord(keyPrefix+rand.Text()+"/"+person, s)
+}
+
+func keyRecord(name string, s secret) plan.Record {
+	return plan.Record{Key: []byte(name), Value: s[:], Headers: []plan.Header{{Key: entityinfo.HeaderSecret}}}
 }
 
 // flagRecord returns a marker record with the given key and a placeholder value.

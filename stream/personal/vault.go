@@ -21,12 +21,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
@@ -34,6 +36,7 @@ import (
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/coalesce"
 	"github.com/leatlog/leat/stream/internal/follow"
+	"github.com/leatlog/leat/stream/internal/rescue"
 )
 
 var (
@@ -67,7 +70,8 @@ func EraseWithin(d time.Duration) Option { return func(v *Vault) { v.schedule = 
 // Vault encrypts, decrypts and erases personal data. All processes that open the same topic share its keys. Each
 // Vault caches all keys in memory, at a few hundred bytes per person. A Vault is safe for concurrent use.
 //
-// While the cluster is unreachable, methods block until their context is done.
+// While the cluster is unreachable, methods block until their context is done. If the topic is lost, they return
+// [stream.ErrTopicLost]. Keep the process running in that case, because [Export] needs the keys in its memory.
 type Vault struct {
 	name, app string
 	schedule  schedule
@@ -75,6 +79,8 @@ type Vault struct {
 	log       zerolog.Logger
 	keys      *keys
 	topic     *follow.Topic
+	// listed lets the process's app report the topic's loss, and serve the keys to an export.
+	listed *rescue.Vault
 	// heartbeats coalesces concurrent lease renewals. renewed is when the current lease began.
 	heartbeats *coalesce.Requests[struct{}]
 	renewed    atomic.Pointer[time.Time]
@@ -82,7 +88,7 @@ type Vault struct {
 	done       sync.WaitGroup
 }
 
-// OpenVault opens the vault whose keys are stored in topic, creating the topic if necessary. It fails if the topic's
+// OpenVault opens the vault whose keys are stored in topic, creating the topic if it is new. It fails if the topic's
 // settings could lose keys or retain erased keys for too long. It loads all keys before returning, and ctx only
 // applies to this initial work. Open one vault per process, and close it when you are done.
 //
@@ -107,6 +113,8 @@ func OpenVault(ctx context.Context, config stream.Config, topic string, options 
 		return nil, fmt.Errorf("personal: open the vault: %w", err)
 	}
 	plantopic.Protect(ctx, v.topic.Client, v.log, topic)
+	v.listed = &rescue.Vault{Topic: topic, App: config.AppID, Bootstrap: config.Bootstrap, Check: v.topic.Check, WriteCopy: v.writeCopy}
+	v.listed.Register()
 	v.heartbeats = coalesce.New(0, v.heartbeat)
 	background, stop := context.WithCancel(context.Background())
 	v.stop = stop
@@ -203,7 +211,7 @@ func (v *Vault) Erase(ctx context.Context, person string) error {
 	}
 	err := v.topic.Append(ctx, flagRecord(erasedPrefix+person))
 	if _, seen := v.keys.of(person); err == nil && !errors.Is(seen, ErrErased) {
-		err = fmt.Errorf("topic %q was deleted and created again: restart the program", v.name)
+		err = &catalog.Loss{Original: catalog.VaultIn(v.name), Damage: catalog.Replaced}
 	}
 	if err == nil {
 		err = v.writeTombstones(ctx)
@@ -214,19 +222,32 @@ func (v *Vault) Erase(ctx context.Context, person string) error {
 	return nil
 }
 
-// Close closes the connections and forgets the keys. All methods return an error afterwards.
+// Close closes the connections and forgets the keys. All methods return an error afterwards. If the topic is lost, the
+// keys stay in memory, so that the process's running app can still serve them to an export.
 func (v *Vault) Close() {
 	v.stop()
 	v.done.Wait()
 	v.heartbeats.Close()
 	v.renewed.Store(nil)
 	v.topic.Close()
-	v.keys.forget()
+	isLost := v.topic.Loss() != nil
+	v.listed.Unregister(isLost)
+	if !isLost {
+		v.keys.forget()
+	}
+}
+
+// writeCopy implements [rescue.Vault.WriteCopy].
+func (v *Vault) writeCopy(w io.Writer) error {
+	return v.keys.writeCopy(w, exportLine{Vault: v.name, LostID: v.topic.ID, EraseWithinMS: time.Duration(v.schedule).Milliseconds()})
 }
 
 // secretOf returns a person's secret. It first renews an expired lease, so it never misses an erasure that is older
 // than v.lease.
 func (v *Vault) secretOf(ctx context.Context, person string) (secret, error) {
+	if loss := v.topic.Loss(); loss != nil {
+		return secret{}, fmt.Errorf("personal: %w", loss)
+	}
 	// Treat the lease as expired if either clock says so. The monotonic clock stops while a machine is suspended, and the
 	// wall clock can be set back.
 	if at := v.renewed.Load(); at == nil || time.Since(*at) > v.lease || time.Since(at.Round(0)) > v.lease {

@@ -258,7 +258,7 @@ func TestTopicIsChecked(t *testing.T) {
 	}
 	must(t, c.AlterConfigs(t.Context(), client.TopicResource("people"), map[string]string{"leat.protected": "false"}))
 	must(t, c.DeleteTopics(t.Context(), "people"))
-	open(t, config)
+	must(t, c.CreateTopics(t.Context(), client.NewTopic{Name: "people", Partitions: 1, Replication: -1, Config: defaultSchedule.settings()}))
 	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	defer cancel()
 	if d, err := v.Seal(ctx, "bob", "Bob"); err == nil || ctx.Err() != nil {

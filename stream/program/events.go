@@ -4,12 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/health/status"
+	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/stream/internal/eventlog"
+	"github.com/leatlog/leat/stream/internal/rescue"
 )
 
 // eventFile is the value of --import-events or --export-events.
@@ -26,15 +31,49 @@ func (f *eventFile) set(value string) error {
 	return nil
 }
 
-// copyEvents imports or exports the events of an entity.
-func (r *Running) copyEvents(ctx context.Context, file eventFile, imports bool) error {
-	i := slices.IndexFunc(r.plan.Entities, func(e entityinfo.Entity) bool { return e.Name == file.entity })
+// transfer exports and imports an entity's events or a vault's records.
+type transfer struct {
+	unit       string
+	exportTo   func(io.Writer) (int64, error)
+	importFrom func(io.ReadSeeker) (int64, error)
+}
+
+// transferOf returns the transfer for an entity's name, or for "vault:TOPIC".
+func (r *Running) transferOf(ctx context.Context, name string) (transfer, error) {
+	if topic, isVault := strings.CutPrefix(name, catalog.VaultPrefix); isVault {
+		if rescue.ExportVault == nil {
+			return transfer{}, errors.New("the program has no vault: use the program that calls personal.OpenVault")
+		}
+		return transfer{
+			unit:       "records",
+			exportTo:   func(w io.Writer) (int64, error) { return rescue.ExportVault(ctx, r.Config, topic, w) },
+			importFrom: func(lines io.ReadSeeker) (int64, error) { return rescue.ImportVault(ctx, r.Config, topic, lines) },
+		}, nil
+	}
+	i := slices.IndexFunc(r.plan.Entities, func(e entityinfo.Entity) bool { return e.Name == name })
 	if i < 0 {
-		return fmt.Errorf("the program has no entity %q: use the name that it passes to eventsource.New", file.entity)
+		return transfer{}, fmt.Errorf("the program has no entity %q: use the name that it passes to eventsource.New, or vault:TOPIC for a vault", name)
 	}
 	log := &eventlog.Log{
-		Client: r.client, Entity: &r.plan.Entities[i], Partitions: r.plan.Declared[file.entity+"-commands"].Partitions,
+		Client: r.client, Entity: &r.plan.Entities[i], App: r.Config.AppID, Partitions: r.plan.Declared[name+"-commands"].Partitions,
 		Replication: r.Config.ReplicationFactor, Logger: r.log, AcceptLoss: r.Config.AcceptLostRecords,
+	}
+	port := r.Config.Query
+	credentials := status.Credentials{Token: port.Token, Files: certs.Files{KeyStore: port.KeyStore, TrustStore: port.TrustStore}}
+	return transfer{
+		unit: "events",
+		exportTo: func(w io.Writer) (int64, error) {
+			return rescue.ExportEvents(ctx, log, credentials, r.Config.StateDir, w)
+		},
+		importFrom: func(lines io.ReadSeeker) (int64, error) { return log.Import(ctx, lines) },
+	}, nil
+}
+
+// copyEvents carries out --import-events or --export-events.
+func (r *Running) copyEvents(ctx context.Context, file eventFile, imports bool) error {
+	t, err := r.transferOf(ctx, file.entity)
+	if err != nil {
+		return err
 	}
 	if imports {
 		f, err := os.Open(file.path)
@@ -42,9 +81,9 @@ func (r *Running) copyEvents(ctx context.Context, file eventFile, imports bool) 
 			return err
 		}
 		defer f.Close()
-		added, err := log.Import(ctx, f)
+		added, err := t.importFrom(f)
 		if err == nil {
-			_, err = fmt.Fprintf(r.Stdout, "imported %d new events into %s\n", added, file.entity)
+			_, err = fmt.Fprintf(r.Stdout, "imported %d new %s into %s\n", added, t.unit, file.entity)
 		}
 		return err
 	}
@@ -56,12 +95,17 @@ func (r *Running) copyEvents(ctx context.Context, file eventFile, imports bool) 
 	if err != nil {
 		return err
 	}
-	events, err := log.Export(ctx, f)
+	count, err := t.exportTo(f)
+	var incomplete error
+	if errors.Is(err, rescue.ErrIncomplete) { // keep the file, since it may be all that is left
+		incomplete = err
+		err = nil
+	}
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
 	if err = os.Rename(f.Name(), file.path); err == nil {
-		_, err = fmt.Fprintf(r.Stdout, "exported %d events of %s to %s\n", events, file.entity, file.path)
+		_, err = fmt.Fprintf(r.Stdout, "exported %d %s of %s to %s\n", count, t.unit, file.entity, file.path)
 	}
-	return err
+	return errors.Join(err, incomplete)
 }

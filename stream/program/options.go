@@ -127,8 +127,9 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	f.StringVar(&o.restore, "restore", "", "restore the stopped app from the savepoint in `DIR`, which may be from another cluster, and exit")
 	f.StringVar(&o.restartSource, "restart-source", "", "discard the position of source `NAME` in the stopped app and exit; "+
 		"a table will be reloaded, and a stream may receive duplicates")
-	f.Func("export-events", "export an entity's events to a new JSON Lines file and exit; the value is `ENTITY=FILE`", o.events.set)
-	f.Func("import-events", "validate a JSON Lines file, append its events to an entity in the stopped app, and exit; the value is `ENTITY=FILE`", o.events.set)
+	f.Func("export-events", "export an entity's events or a vault's keys to a new JSON Lines file and exit, even if their topic is lost; "+
+		"the value is `ENTITY=FILE` or vault:TOPIC=FILE", o.events.set)
+	f.Func("import-events", "validate a JSON Lines file, add it to a vault or to an entity in the stopped app, and exit; the value is `ENTITY=FILE` or vault:TOPIC=FILE", o.events.set)
 	f.Func("rescale", "before starting, spread the stopped app's state over `N` partitions, a multiple of the current count", func(value string) error {
 		n, err := strconv.ParseInt(value, 10, 32)
 		o.rescale = int32(n)

@@ -6,6 +6,9 @@ import (
 	"net/http"
 	"sync/atomic"
 	"time"
+
+	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/stream/internal/rescue"
 )
 
 // Serve calls f once to register HTTP handlers on Running.Mux. f may take its time, for example to connect to a database,
@@ -66,13 +69,28 @@ func (p *pending) complete() bool {
 // runPart runs a part that pending.expect has counted.
 func (r *Running) runPart(ctx context.Context, part Part) error {
 	if err := part.run(ctx, r); err != nil {
-		return unlessInterrupted(ctx, err) // the part stays pending, so the program can't become ready while it stops
+		return r.partFailed(ctx, err) // the part stays pending, so the program can't become ready while it stops
 	}
 	switch part.adds {
 	case addsPages:
 		r.pending.serving.Add(-1)
 	case mayAddPages:
 		r.pending.going.Add(-1)
+	}
+	return nil
+}
+
+// partFailed returns the error with which the program must end after a part has returned err. While a topic is lost, it
+// waits, because the process may hold that topic's last copy.
+func (r *Running) partFailed(ctx context.Context, err error) error {
+	if ctx.Err() != nil || errors.Is(err, errProcessed) || !rescue.HasLostTopic(ctx, r.App) {
+		return unlessInterrupted(ctx, err)
+	}
+	r.log.Error().Err(err).Msg("a part of the program has failed, but the process stays alive, because it may hold the last copy of a lost topic")
+	for pause.For(ctx, 5*time.Second) {
+		if !rescue.HasLostTopic(ctx, r.App) {
+			return err
+		}
 	}
 	return nil
 }

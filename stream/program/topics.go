@@ -11,11 +11,15 @@ import (
 
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/rescue"
 )
 
 // prepareTopics creates any missing topics that the topology reads, writes or declares. If create is false, it
-// instead returns an error that lists the commands to create them.
+// instead returns an error that lists the commands to create them. It never recreates a lost events topic.
 func (r *Running) prepareTopics(ctx context.Context, create bool) error {
+	if err := rescue.CheckStart(ctx, rescue.Program{App: r.Config.AppID, Plan: r.plan, Client: r.client, StateDir: r.Config.StateDir}); err != nil {
+		return err
+	}
 	createdByApp := func(topic string) bool { return r.plan.FeedOf(topic) != nil }
 	names := slices.DeleteFunc(r.plan.ExternalTopics(), createdByApp)
 	if len(names) == 0 {

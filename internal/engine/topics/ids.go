@@ -20,10 +20,11 @@ type IDs struct {
 	mu     sync.Mutex
 	first  map[string]state.LogID // results of the first lookups
 	latest map[string]state.LogID
+	pinned map[string][16]byte
 }
 
 // NewIDs returns an IDs that knows no topic yet.
-func NewIDs(c *client.Client) *IDs { return &IDs{client: c} }
+func NewIDs(c *client.Client) *IDs { return &IDs{client: c, pinned: map[string][16]byte{}} }
 
 // LookUpCluster looks up the cluster's ID, which later lookups include in each topic's ID. Call it before the workers start.
 func (t *IDs) LookUpCluster(ctx context.Context) (err error) {
@@ -102,4 +103,19 @@ func (t *IDs) Changed(name string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return !t.first[name].Matches(t.latest[name])
+}
+
+// Pin declares that the process must never use a successor of a topic.
+func (t *IDs) Pin(topic *client.Topic) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.pinned[topic.Name] = topic.ID
+}
+
+// Pinned returns the ID that a topic had when it was passed to [IDs.Pin].
+func (t *IDs) Pinned(name string) (id [16]byte, isPinned bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	id, isPinned = t.pinned[name]
+	return id, isPinned
 }

@@ -15,6 +15,11 @@
 // If one of the owner's processes joins in between, the two race for the same number. The loser rereads the catalog
 // and refuses to continue.
 //
+// # Lost topics
+//
+// The catalog also records the events topic's ID, which tells a lost topic from one that has yet to be created. Only an
+// import changes that ID. A vault has a catalog for this purpose alone. See [Original].
+//
 // # Types
 //
 // If a program can read every type in the catalog, it starts without looking at any event. Otherwise [Guard.Check]
@@ -27,6 +32,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -53,6 +59,8 @@ type Entry struct {
 	Importing bool `json:"importing,omitempty"`
 	// Program is left out of the record if it has not changed.
 	Program *Program `json:"program,omitempty"`
+	// Identity stays in effect until a later entry has another one. Leat 0.1 writes entries without it.
+	Identity Identity `json:"identity,omitzero"`
 }
 
 // Program describes the last program that has run the entity or imported events.
@@ -93,6 +101,7 @@ func read(ctx context.Context, c *client.Client, entity string, each func(Entry)
 			if e.Program == nil {
 				e.Program = last.Program
 			}
+			e.Identity = cmp.Or(e.Identity, last.Identity)
 			last = e
 			each(e)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // Guard decides whether a program may use an entity. It is not safe for concurrent use.
@@ -29,11 +30,17 @@ type Guard struct {
 	passed map[string][]int64
 }
 
-// Compare checks whether the program can run its entities, and adds any objections to compared. It doesn't write to
-// the cluster.
+// Compare checks whether the program can run its entities and continue to read events, and adds any objections to
+// compared. It doesn't write to the cluster.
 func Compare(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
 	for i := range compared.Program.Entities {
 		g := &Guard{Client: c, Entity: &compared.Program.Entities[i], App: compared.App}
+		if err := CheckEvents(ctx, c, g.Entity.Name, g.App); errors.Is(err, ErrLost) {
+			compared.Refuse(err.Error())
+			continue
+		} else if err != nil {
+			return err
+		}
 		found, err := g.Check(ctx)
 		if refused, ok := errors.AsType[refusal](err); ok {
 			compared.Refuse(string(refused))
@@ -41,6 +48,17 @@ func Compare(ctx context.Context, c *client.Client, compared *deploy.Comparison)
 			return err
 		}
 		compared.Amend(found)
+	}
+	for _, t := range compared.Program.Topics {
+		if compared.Refusal != "" || !compared.Program.ReadsEvents(t.Topic) {
+			continue
+		}
+		err := CheckReader(ctx, c, compared.App, t.Topic)
+		if _, isRefused := errors.AsType[*report.HistoryError](err); isRefused {
+			compared.Refuse(err.Error())
+		} else if err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -128,7 +128,14 @@ func (w *watch) problemsOf(stalls []symptom.Stall, work *symptom.Process) (probl
 	w.mu.RLock()
 	unreadable := w.unreadable
 	w.mu.RUnlock()
-	lacksTopic := len(stalls) > 0 && len(w.Health().MissingTopics) > 0
+	if len(stalls) == 0 {
+		return nil
+	}
+	health := w.Health()
+	if slices.ContainsFunc(health.Problems, func(p status.Problem) bool { return p.Kind == status.LostTopic }) {
+		return nil
+	}
+	lacksTopic := len(health.MissingTopics) > 0
 	paused := func(f *report.FailureHealth) bool { return f != nil && f.PausedBy != "" }
 	for _, s := range stalls {
 		p := status.Problem{Kind: problemOfStall[s.Place], Subject: s.Subject, Count: 1, Detail: s.Why, Stack: s.Stack}

@@ -55,6 +55,8 @@ const (
 	DriftedState         = "drifted-state"
 	RefoldedState        = "refolded-state"
 	UnreadableBatch      = "unreadable-batch"
+	LostTopic            = "lost-topic"
+	SetAsideEvents       = "set-aside-events"
 	MissingTopic         = "missing-topic"
 	OutOfSpace           = "out-of-space"
 	PausedTasks          = "paused-tasks"
@@ -88,6 +90,10 @@ type ProblemKind struct {
 
 // ProblemKinds has all kinds, the most urgent first. docs/operations/problems.md is generated from it.
 var ProblemKinds = []ProblemKind{
+	{LostTopic, Critical, "Topic {subject} is lost, and the app's processes may hold its last copy", "",
+		"Don't restart any process, and don't create the topic. Run the program with `--export-events NAME=FILE`, where NAME is the entity or `vault:TOPIC`. " +
+			"For an entity, stop the app and the topic's readers, run `--import-events NAME=FILE`, and reset the apps that read the events. " +
+			"For a vault, import first and then restart. `docs/operations/lost-topics.md` has the details."},
 	{Down, Critical, "The last process has failed, was killed or can't reach the cluster", "",
 		"Look for the reason at the end of the process's log. If there is none, check whether it ran out of memory. " +
 			"If the process is still running, check that it can reach the brokers. Otherwise start it again."},
@@ -154,6 +160,9 @@ var ProblemKinds = []ProblemKind{
 	{StuckTime, Warning, "Event time has stopped advancing for {subject} in {count}", "partition",
 		"No windows are closing. Check `EventTime` and the producer's clock. If a partition receives no records, lower `IdleTimeout`. " +
 			"For a rollup, check that samples are arriving."},
+	{SetAsideEvents, Warning, "Topic {subject} lacks events that a process has set aside in {count}", "file",
+		"Copy the files from `set-aside` in the state directory, stop the app, and pass them to `--import-events`. " +
+			"If their keys have recorded other events since, the import is refused, and you must send the commands again with new IDs. Then remove the files."},
 	{LostRecords, Warning, "The app could not read {count} of topic {subject}", "offset",
 		"Check the topic's retention and the brokers' logs. If you still have the records, produce them again."},
 	{MissedDeletions, Warning, "The app may have missed deletions in topic {subject}", "",

@@ -2,10 +2,12 @@ package plantopic
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 )
 
 func consumedKey(app, topic string) string { return app + "/consumed/" + topic }
@@ -40,4 +42,49 @@ func FirstConsumed(ctx context.Context, c *client.Client, app string, inputs []s
 		}
 	}
 	return "", nil
+}
+
+// ConsumedID returns the ID that an input had when the app last marked it as consumed, or "".
+func ConsumedID(ctx context.Context, c *client.Client, app, topic string) (string, error) {
+	topics, err := c.Topics(ctx, plan.ManifestTopicName(app))
+	if err != nil || len(topics) == 0 {
+		return "", err
+	}
+	marks, _, err := Values(ctx, c, app, consumedKey(app, topic), 0)
+	if err != nil || len(marks) == 0 {
+		return "", err
+	}
+	return string(marks[len(marks)-1]), nil
+}
+
+// HasReadPredecessor reports whether one of an app's inputs has been recreated since the app read it, and the app has no
+// position in the new topic.
+func HasReadPredecessor(ctx context.Context, c *client.Client, app, topic string) (bool, error) {
+	topics, err := c.Topics(ctx, topic)
+	if err != nil || topics[topic] == nil {
+		return false, err
+	}
+	id := topics[topic].ID
+	fetched, err := c.CommittedSoFar(ctx, app, nil)
+	if err != nil {
+		return false, err
+	}
+	for p, o := range SalvageOffsets(fetched) {
+		if p.Topic == topic && o.Checkpoint.TopicID == id {
+			return false, nil
+		}
+	}
+	m, err := ReadManifest(ctx, c, app)
+	if err != nil || m == nil {
+		return false, err
+	}
+	i := slices.IndexFunc(m.Topics, func(t deploy.ManifestTopic) bool { return t.Topic == topic && t.Role == "source" })
+	if i < 0 {
+		return false, nil
+	}
+	if ranWith := m.Topics[i].ID; ranWith != "" {
+		return ranWith != ManifestID(id), nil
+	}
+	consumed, err := ConsumedID(ctx, c, app, topic) // the manifest has no ID for a topic that the app itself has created
+	return consumed != "" && consumed != TopicID(id), err
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
@@ -71,7 +72,11 @@ func (r *reset) checkRisks(ctx context.Context, fetched map[client.Partition]cli
 	if r.manifest == nil || r.manifest.Resetting || r.cfg.AcceptLostRecords {
 		return nil
 	}
-	risks := r.report.lostHistory()
+	risks, err := r.risksOfLostEvents(ctx)
+	if err != nil {
+		return err
+	}
+	risks = append(risks, r.report.lostHistory()...)
 	for _, t := range r.manifest.Topics {
 		if t.Role == "source" && committed.HasForeign(t.Topic) && len(r.manifest.StoresOfKeptInput(t.Topic)) > 0 {
 			risks = append(risks, fmt.Sprintf("another program has set the offsets of topic %s and a reset keeps them, "+
@@ -93,6 +98,30 @@ func (r *reset) checkRisks(ctx context.Context, fetched map[client.Partition]cli
 		return nil
 	}
 	return fmt.Errorf("%s: %s", strings.Join(risks, "; "), remedy(len(unfinished) > 0, committed))
+}
+
+// risksOfLostEvents returns an error while an entity's events topic is lost, because the import needs the snapshots to
+// tell what is missing. After the import, it returns a risk for each Permanent store that would receive the events again.
+func (r *reset) risksOfLostEvents(ctx context.Context) (risks []string, err error) {
+	for _, e := range r.manifest.Entities {
+		if err := catalog.CheckEvents(ctx, r.cfg.Client, e.Name, r.cfg.App); err != nil {
+			return nil, err
+		}
+	}
+	for _, t := range r.manifest.Topics {
+		if !r.hasEvents(t.Topic) || len(r.manifest.StoresOfKeptInput(t.Topic)) == 0 {
+			continue
+		}
+		wasImported, err := plantopic.HasReadPredecessor(ctx, r.cfg.Client, r.cfg.App, t.Topic)
+		if err != nil {
+			return nil, err
+		}
+		if wasImported {
+			risks = append(risks, fmt.Sprintf("topic %s has been recreated, so a Permanent store would count its events twice "+
+				"unless you give the store a new name and topic", t.Topic))
+		}
+	}
+	return risks, nil
 }
 
 // remedy returns the advice for a refused reset. Running the app would finish its unfinished records, but that

@@ -180,8 +180,10 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 		r.offsets[p] = next
 		r.report.Inputs = append(r.report.Inputs, input)
 	}
+	// The offsets in a recovered events topic were deleted along with its predecessor.
+	mayRereadEvents := slices.ContainsFunc(r.report.Inputs, func(in Input) bool { return in.From < 0 && r.hasEvents(in.Topic) })
 	switch {
-	case !r.report.ReadsAgain():
+	case !r.report.ReadsAgain() && !mayRereadEvents:
 	case r.manifest == nil:
 		r.report.Outputs = []string{"all of its outputs"}
 	default:

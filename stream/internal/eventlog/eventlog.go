@@ -3,10 +3,8 @@ package eventlog
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/maphash"
@@ -29,11 +27,14 @@ import (
 type Log struct {
 	Client *client.Client
 	Entity *entityinfo.Entity
+	// App names the entity's app, in case the catalog is gone. It may be "".
+	App string
 	// Partitions and Replication are used when an import has to create topics.
 	Partitions  int32
 	Replication int16
 	Logger      zerolog.Logger
-	// AcceptLoss allows an import although the exported entity had pending work.
+	// AcceptLoss allows an import although the exported entity had pending work, or although events of a lost topic are
+	// missing.
 	AcceptLoss bool
 }
 
@@ -89,16 +90,10 @@ func (l *Log) Export(ctx context.Context, to io.Writer) (events int64, err error
 		return 0, err
 	}
 	w := bufio.NewWriter(to)
-	var line bytes.Buffer
 	for _, p := range partitions {
 		if err := l.Each(ctx, p, func(r *plan.Record) error {
-			line.Reset()
-			if json.Compact(&line, r.Value) != nil { // invalid JSON is exported anyway; an import will report it
-				line.Write(bytes.ReplaceAll(r.Value, []byte("\n"), []byte(" ")))
-			}
 			events++
-			_, err := w.Write(append(line.Bytes(), '\n'))
-			return err
+			return WriteLine(w, r.Value)
 		}); err != nil {
 			return events, err
 		}
@@ -128,18 +123,30 @@ type importing struct {
 	keys map[string]*history
 	// lines locates the file's events and notes, once eachLine has read them.
 	lines []lineRef
+	// recreates is set if the topic is lost, so that the file replaces it.
+	recreates bool
 }
 
-// Import adds the events that are not stored yet, and returns their number.
+// Import adds the events that are not stored yet, and returns their number. If the topic is lost, Import recreates it.
+// The topic counts as lost until the last step, so an interrupted import will start over.
 func (l *Log) Import(ctx context.Context, lines io.ReadSeeker) (added int64, err error) {
 	name := l.Entity.Name
 	last, err := catalog.Read(ctx, l.Client, name)
 	if err != nil {
 		return 0, err
 	}
-	if last.App != "" {
-		if err := offline.CheckStopped(ctx, l.Client, last.App); err != nil {
-			return 0, fmt.Errorf("nothing was imported, because app %q records the events: %w", last.App, err)
+	err = catalog.CheckEvents(ctx, l.Client, name, l.App)
+	isLost := errors.Is(err, catalog.ErrLost)
+	if err != nil && !isLost {
+		return 0, err
+	}
+	app := last.App
+	if isLost {
+		app = cmp.Or(app, l.App)
+	}
+	if app != "" {
+		if err := offline.CheckStopped(ctx, l.Client, app); err != nil {
+			return 0, fmt.Errorf("nothing was imported, because app %q records the events: %w", app, err)
 		}
 	}
 	// Creating the writer fences any earlier import, so the topic won't change while it is read.
@@ -148,16 +155,29 @@ func (l *Log) Import(ctx context.Context, lines io.ReadSeeker) (added int64, err
 		return 0, err
 	}
 	defer w.Close()
-	im := &importing{Log: l, seed: maphash.MakeSeed(), keys: map[string]*history{}}
+	im := &importing{Log: l, seed: maphash.MakeSeed(), keys: map[string]*history{}, recreates: isLost}
 	program, err := im.check(ctx, last, lines)
 	if err != nil {
 		return 0, fmt.Errorf("nothing was imported: %w", err)
+	}
+	if isLost {
+		if err := l.deleteRemainder(ctx); err != nil {
+			return 0, fmt.Errorf("nothing was imported, because the import must replace what is left of the topic: %w", err)
+		}
 	}
 	partitions, err := l.createTopics(ctx)
 	if err != nil {
 		return 0, err
 	}
-	begun, err := catalog.Replace(ctx, l.Client, name, last, catalog.Entry{App: last.App, Importing: true, Program: program})
+	identity, err := catalog.EventsOf(name).Identify(ctx, l.Client)
+	if err != nil {
+		return 0, err
+	}
+	first := catalog.Entry{App: last.App, Importing: true, Program: program}
+	if isLost {
+		first.Identity = catalog.Identity{TopicID: catalog.NoTopic, CatalogID: identity.CatalogID}
+	}
+	begun, err := catalog.Replace(ctx, l.Client, name, last, first)
 	if errors.Is(err, catalog.ErrChanged) {
 		return 0, fmt.Errorf("nothing was imported, because %w: stop it, and run the import again", err)
 	}
@@ -165,12 +185,15 @@ func (l *Log) Import(ctx context.Context, lines io.ReadSeeker) (added int64, err
 		added, err = im.write(ctx, w, lines, partitions)
 	}
 	if err == nil {
-		_, err = catalog.Replace(ctx, l.Client, name, begun, catalog.Entry{App: last.App, Program: program})
+		_, err = catalog.Replace(ctx, l.Client, name, begun, catalog.Entry{App: last.App, Program: program, Identity: identity})
 	}
 	if err != nil {
 		return 0, fmt.Errorf("the import is not complete, and the app won't start until it is: run it again: %w", err)
 	}
-	if added > 0 {
+	plantopic.Protect(ctx, l.Client, l.Logger, l.topic(), l.decidedTopic(), name+entityinfo.CatalogSuffix)
+	if isLost {
+		l.Logger.Info().Str("topic", l.topic()).Msg("the topic is back: run `leat app reset` for each app whose topology reads it, and start the apps")
+	} else if added > 0 {
 		l.warnIfSaga()
 	}
 	return added, nil
@@ -183,6 +206,10 @@ func (im *importing) check(ctx context.Context, last catalog.Entry, lines io.Rea
 		return nil, err
 	} else if len(misread) > 0 {
 		return nil, fmt.Errorf("this program would misread what is stored: %s: %s", misread[0].What, misread[0].Do)
+	}
+	if im.recreates {
+		program.Splits = catalog.Splits{} // all of a key's events will be in its present partition
+		return program, im.checkRescued(ctx, lines)
 	}
 	partitions, err := im.Client.Partitions(ctx, im.topic())
 	if err != nil && !errors.Is(err, client.ErrUnknownTopic) {
@@ -207,26 +234,28 @@ func (im *importing) check(ctx context.Context, last catalog.Entry, lines io.Rea
 			return nil, err
 		}
 	}
-	now := time.Now()
-	return program, im.eachLine(ctx, lines, im.checkNote, func(e entityinfo.EncodedEvent) error {
-		h := im.history(e.Key)
-		sum := maphash.Bytes(im.seed, e.JSON)
-		switch known := int64(len(h.sums)); {
-		case h.problem != nil:
-			return fmt.Errorf("key %q: %w", e.Key, h.problem)
-		case e.Version <= known && h.sums[e.Version-1] != sum:
-			return fmt.Errorf("key %q has another event with version %d already: correct its version, or import the file under a new entity name", e.Key, e.Version)
-		case e.Version <= known:
-			return nil
-		case e.Version > known+1:
-			return fmt.Errorf("key %q has version %d here, but its next one is %d: sort the events of each key, and number them without gaps", e.Key, e.Version, known+1)
-		case e.Time.Before(h.time) || e.Time.After(now):
-			return fmt.Errorf("event %d of key %q is earlier than the one before, or in the future: correct its time", e.Version, e.Key)
-		}
-		h.sums = append(h.sums, sum)
-		h.time = e.Time
-		return im.Entity.Code.CheckEvent(e.JSON)
-	})
+	return program, im.eachLine(ctx, lines, im.checkNote, im.checkEvent)
+}
+
+// checkEvent validates an event from the file, and adds it to its key's history.
+func (im *importing) checkEvent(e entityinfo.EncodedEvent) error {
+	h := im.history(e.Key)
+	sum := maphash.Bytes(im.seed, e.JSON)
+	switch known := int64(len(h.sums)); {
+	case h.problem != nil:
+		return fmt.Errorf("key %q: %w", e.Key, h.problem)
+	case e.Version <= known && h.sums[e.Version-1] != sum:
+		return fmt.Errorf("key %q has another event with version %d already: correct its version, or import the file under a new entity name", e.Key, e.Version)
+	case e.Version <= known:
+		return nil
+	case e.Version > known+1:
+		return fmt.Errorf("key %q has version %d here, but its next one is %d: sort the events of each key, and number them without gaps", e.Key, e.Version, known+1)
+	case e.Time.Before(h.time) || e.Time.After(time.Now()):
+		return fmt.Errorf("event %d of key %q is earlier than the one before, or in the future: correct its time", e.Version, e.Key)
+	}
+	h.sums = append(h.sums, sum)
+	h.time = e.Time
+	return im.Entity.Code.CheckEvent(e.JSON)
 }
 
 func (im *importing) history(key string) *history {
@@ -239,15 +268,11 @@ func (im *importing) history(key string) *history {
 // createTopics creates the event, outcome and catalog topics if necessary. It returns the event topic's partition
 // count.
 func (l *Log) createTopics(ctx context.Context) (int32, error) {
-	commands := l.Entity.Name + "-commands"
-	found, err := l.Client.Topics(ctx, commands, l.topic())
+	partitions, err := l.partitionCount(ctx)
 	if err != nil {
 		return 0, err
 	}
-	t := client.NewTopic{Name: l.topic(), Partitions: l.Partitions, Replication: cmp.Or(l.Replication, -1), Config: plantopic.Config("delete")}
-	if found[commands] != nil {
-		t.Partitions = int32(len(found[commands].Partitions))
-	}
+	t := client.NewTopic{Name: l.topic(), Partitions: partitions, Replication: cmp.Or(l.Replication, -1), Config: plantopic.Config("delete")}
 	events, err := offline.CreateTopic(ctx, l.Client, t)
 	if err != nil {
 		return 0, err
@@ -272,12 +297,8 @@ func (l *Log) createTopics(ctx context.Context) (int32, error) {
 		return 0, fmt.Errorf("nothing was imported, because topic %q has %d partitions and topic %q has %d: "+
 			"finish the rescale if one was interrupted, or import under a new entity name", l.decidedTopic(), len(decided.Partitions), t.Name, len(events.Partitions))
 	}
-	entries, err := offline.CreateTopic(ctx, l.Client, catalog.Topic(l.Entity.Name, t.Replication))
-	if err != nil {
-		return 0, err
-	}
-	plantopic.Protect(ctx, l.Client, l.Logger, events.Name, decided.Name, entries.Name)
-	return int32(len(events.Partitions)), nil
+	_, err = offline.CreateTopic(ctx, l.Client, catalog.Topic(l.Entity.Name, t.Replication))
+	return int32(len(events.Partitions)), err
 }
 
 // write writes the file's new events and their commands' outcomes. [importing.check] must have validated the file.
@@ -295,6 +316,9 @@ func (im *importing) write(ctx context.Context, w *offline.Writer, lines io.Read
 	}
 	if err := im.eachLineByTime(ctx, lines, writeNote, func(e entityinfo.EncodedEvent) error {
 		h := im.history(e.Key)
+		if followsGap := e.Version > int64(len(h.sums)); followsGap && im.recreates {
+			return nil
+		}
 		if e.Version > min(h.stored+1, int64(len(h.sums))) || h.sums[e.Version-1] != maphash.Bytes(im.seed, e.JSON) {
 			return errChanged
 		} else if e.Version <= h.stored {

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"math"
@@ -13,15 +14,22 @@ import (
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
-// maxLineBytes leaves room for spaces and escapes in the largest event.
-const maxLineBytes = 8 << 20
+// MaxLineBytes leaves room for spaces and escapes in the largest event.
+const MaxLineBytes = 8 << 20
 
 // lineRef locates a line in the file that is being imported.
 type lineRef struct {
 	offset int64
 	size   int
-	// timeMS is the sort key: the event's time, or afterAllEvents if the line is a [note].
+	rank
+}
+
+// rank is the key by which lines are sorted.
+type rank struct {
+	// timeMS is the event's time, or afterAllEvents if the line is a [note].
 	timeMS int64
+	// version is only set if the file's lines may be in any order. Otherwise events with the same time keep their order.
+	version int64
 }
 
 const afterAllEvents = math.MaxInt64
@@ -38,7 +46,7 @@ func (im *importing) eachLine(ctx context.Context, file io.ReadSeeker, eachNote 
 	}
 	var start, end int64 // byte offsets of the current line
 	s := bufio.NewScanner(file)
-	s.Buffer(nil, maxLineBytes)
+	s.Buffer(nil, MaxLineBytes)
 	s.Split(func(data []byte, atEOF bool) (int, []byte, error) {
 		advance, line, err := bufio.ScanLines(data, atEOF)
 		start = end
@@ -51,11 +59,11 @@ func (im *importing) eachLine(ctx context.Context, file io.ReadSeeker, eachNote 
 		if len(bytes.TrimSpace(s.Bytes())) == 0 {
 			continue
 		}
-		timeMS, err := im.takeLine(ctx, s.Bytes(), eachNote, each)
+		rank, err := im.takeLine(ctx, s.Bytes(), eachNote, each)
 		if err != nil {
 			return fmt.Errorf("line %d: %w", number, err)
 		}
-		im.lines = append(im.lines, lineRef{offset: start, size: len(s.Bytes()), timeMS: timeMS})
+		im.lines = append(im.lines, lineRef{offset: start, size: len(s.Bytes()), rank: rank})
 	}
 	if s.Err() != nil {
 		return fmt.Errorf("line %d: %w", number, s.Err())
@@ -69,7 +77,7 @@ func (im *importing) eachLine(ctx context.Context, file io.ReadSeeker, eachNote 
 // events would drop January as late. Sorting preserves each key's order, because a key's times never decrease.
 func (im *importing) eachLineByTime(ctx context.Context, file io.ReadSeeker, eachNote noteFunc, each eventFunc) error {
 	slices.SortFunc(im.lines, func(a, b lineRef) int {
-		return cmp.Or(cmp.Compare(a.timeMS, b.timeMS), cmp.Compare(a.offset, b.offset))
+		return cmp.Or(cmp.Compare(a.timeMS, b.timeMS), cmp.Compare(a.version, b.version), cmp.Compare(a.offset, b.offset))
 	})
 	var line []byte
 	for _, ref := range im.lines {
@@ -87,17 +95,31 @@ func (im *importing) eachLineByTime(ctx context.Context, file io.ReadSeeker, eac
 	return nil
 }
 
-// takeLine decodes a line and passes it to eachNote or each. It returns the time by which the line is sorted.
-func (im *importing) takeLine(ctx context.Context, line []byte, eachNote noteFunc, each eventFunc) (timeMS int64, err error) {
+// takeLine decodes a line and passes it to eachNote or each.
+func (im *importing) takeLine(ctx context.Context, line []byte, eachNote noteFunc, each eventFunc) (r rank, err error) {
 	if err := ctx.Err(); err != nil {
-		return 0, err
+		return r, err
 	}
 	e, err := im.Entity.Code.Normalize(line)
 	if err == nil {
-		return e.Time.UnixMilli(), each(e)
+		r.timeMS = e.Time.UnixMilli()
+		if im.recreates {
+			r.version = e.Version
+		}
+		return r, each(e)
 	}
 	if n, ok := parseNote(line); ok {
-		return afterAllEvents, eachNote(ctx, n)
+		return rank{timeMS: afterAllEvents}, eachNote(ctx, n)
 	}
-	return 0, err
+	return r, err
+}
+
+// WriteLine writes an event as a line of an export.
+func WriteLine(to io.Writer, event []byte) error {
+	var line bytes.Buffer
+	if json.Compact(&line, event) != nil { // invalid JSON is exported anyway; an import will report it
+		line.Write(bytes.ReplaceAll(event, []byte("\n"), []byte(" ")))
+	}
+	_, err := to.Write(append(line.Bytes(), '\n'))
+	return err
 }

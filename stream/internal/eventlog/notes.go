@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rs/zerolog"
+
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
@@ -63,6 +65,13 @@ func (l *Log) exportNotes(ctx context.Context, to io.Writer, before pendingWork)
 	}
 	l.Logger.Warn().Str("entity", l.Entity.Name).Msgf("the export leaves out the entity's %v: %s", work, useSavepoint)
 	return json.NewEncoder(to).Encode(note{Pending: &work})
+}
+
+// ExportNotes writes the lines that follow the events, for an app that isn't processing.
+func (l *Log) ExportNotes(ctx context.Context, to io.Writer) error {
+	quiet := *l
+	quiet.Logger = zerolog.Nop() // the pending work stays in its topic, so there is no reason to advise a savepoint
+	return quiet.exportNotes(ctx, to, pendingWork{})
 }
 
 func (l *Log) countPending(ctx context.Context) (pendingWork, error) {

@@ -1,5 +1,7 @@
 // Package follow lets processes agree on a few facts through a compacted topic with one partition. Each process appends to the topic
 // and applies all of its records in order, so all of them come to the same result.
+//
+// The facts can't be recomputed, so a topic that has existed is never created again. See [catalog.Original].
 package follow
 
 import (
@@ -7,11 +9,13 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
@@ -41,8 +45,11 @@ type Config struct {
 type Topic struct {
 	// Client is connected to the cluster until Close.
 	Client *client.Client
+	// ID is the topic's ID, in the format of [plantopic.TopicID].
+	ID string
 
 	cfg       Config
+	original  catalog.Original
 	partition client.Partition
 	log       zerolog.Logger
 	writer    *client.Writer
@@ -54,21 +61,31 @@ type Topic struct {
 	next    int64         // the offset of the first record that is not applied
 	problem error         // why the topic cannot be read at the moment, or nil
 	changed chan struct{} // closed and replaced when next or problem is set
+	// loss is nil unless the topic is lost, and may be read without mu. intact ends when loss is set.
+	loss      atomic.Pointer[catalog.Loss]
+	intact    context.Context
+	endIntact context.CancelFunc
 }
 
-// Open creates the topic unless it exists, and returns when all of its records are applied. Afterwards ctx has no effect.
+// Connect returns a client for work on a topic.
+func Connect(to stream.Config, topic string) (*client.Client, error) {
+	return client.New(client.Config{
+		Bootstrap: to.Bootstrap, Dialer: to.Dialer, TLS: to.TLS, SASL: to.SASL, ClientID: topic, Logger: to.Logger, RetryTimeout: to.StartTimeout,
+	})
+}
+
+// Open creates the topic if it is new, and returns when all of its records are applied. Afterwards ctx has no effect.
 func Open(ctx context.Context, cfg Config) (*Topic, error) {
 	to := cfg.Cluster
-	c, err := client.New(client.Config{
-		Bootstrap: to.Bootstrap, Dialer: to.Dialer, TLS: to.TLS, SASL: to.SASL, ClientID: cfg.Name, Logger: to.Logger, RetryTimeout: to.StartTimeout,
-	})
+	c, err := Connect(to, cfg.Name)
 	if err != nil {
 		return nil, err
 	}
 	t := &Topic{
 		Client: c, cfg: cfg, partition: client.Partition{Topic: cfg.Name}, log: to.Logger.With().Str("topic", cfg.Name).Logger(),
-		stop: func() {}, changed: make(chan struct{}),
+		stop: func() {}, changed: make(chan struct{}), original: catalog.VaultIn(cfg.Name),
 	}
+	t.intact, t.endIntact = context.WithCancel(context.Background())
 	t.syncs = coalesce.New(0, t.readToEnd)
 	if err := t.open(ctx); err != nil {
 		t.Close()
@@ -78,6 +95,10 @@ func Open(ctx context.Context, cfg Config) (*Topic, error) {
 }
 
 func (t *Topic) open(ctx context.Context) error {
+	hasCatalog, err := t.checkCatalog(ctx)
+	if err != nil {
+		return err
+	}
 	found, err := t.findOrCreate(ctx)
 	if err != nil {
 		return t.explain(err)
@@ -102,15 +123,19 @@ func (t *Topic) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.next, err = t.Client.ListOffset(ctx, t.partition, client.EarliestOffset)
-	if err != nil {
-		return t.explain(err)
+	t.ID = plantopic.TopicID(found.ID)
+	if err := t.original.Probe(ctx, t.Client, t.ID); err != nil {
+		return err
 	}
 	t.Client.Outlast()
 	following, stop := context.WithCancel(context.Background())
 	t.stop = stop
 	t.done.Go(func() { t.follow(following, found.ID) })
-	return t.Sync(ctx)
+	t.done.Go(func() { t.watch(following) })
+	if err := t.Sync(ctx); err != nil || !hasCatalog {
+		return err
+	}
+	return t.recordID(ctx)
 }
 
 func (t *Topic) findOrCreate(ctx context.Context) (*client.Topic, error) {
@@ -183,8 +208,10 @@ func (t *Topic) progress() (next int64, changed <-chan struct{}, problem error) 
 // Sync waits until this process has applied every record that was appended before the call. Concurrent calls share
 // their requests.
 func (t *Topic) Sync(ctx context.Context) error {
-	_, err := t.syncs.Fresh(ctx)
-	return t.explain(err)
+	return t.unlessLost(ctx, func(ctx context.Context) error {
+		_, err := t.syncs.Fresh(ctx)
+		return err
+	})
 }
 
 func (t *Topic) readToEnd(ctx context.Context) (none struct{}, err error) {
@@ -214,8 +241,8 @@ func (t *Topic) Append(ctx context.Context, records ...plan.Record) error {
 	for i := range records {
 		records[i].Timestamp = time.Now().UnixMilli()
 	}
-	if err := t.writer.Write(ctx, records...); err != nil {
-		return t.explain(err)
+	if err := t.unlessLost(ctx, func(ctx context.Context) error { return t.writer.Write(ctx, records...) }); err != nil {
+		return err
 	}
 	return t.Sync(ctx)
 }

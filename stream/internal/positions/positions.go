@@ -4,10 +4,12 @@
 package positions
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -16,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/entity/catalog"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
@@ -145,6 +148,9 @@ func (f *Finder) committedPositions(ctx context.Context, id plan.TaskID, partiti
 		if err != nil || !slices.Contains(partitions, p) {
 			continue
 		}
+		if err := f.checkPinned(p.Topic, ids[p.Topic], 0); err != nil {
+			return nil, err
+		}
 		o, ok := committed[p]
 		// Some brokers delete committed offsets together with the topic, others keep them.
 		committedIn := state.LogID{Topic: o.Checkpoint.TopicID}
@@ -188,7 +194,20 @@ func (f *Finder) Bounds(ctx context.Context, p client.Partition) (b changelog.Bo
 	// Look up the ID last. If the topic was recreated in the meantime, the new ID is paired with the old topic's offsets.
 	// That is safe, because the restore will fail and be retried.
 	b.Log, err = f.cfg.IDs.ID(ctx, p.Topic)
-	return b, err
+	return b, cmp.Or(err, f.checkPinned(p.Topic, b.Log, b.Start))
+}
+
+// checkPinned keeps a task or a standby from opening with an events topic that was replaced or truncated.
+func (f *Finder) checkPinned(topic string, id state.LogID, start int64) error {
+	pinned, isPinned := f.cfg.IDs.Pinned(topic)
+	events := catalog.EventsOf(strings.TrimSuffix(topic, entityinfo.EventsSuffix))
+	switch {
+	case isPinned && !id.Matches(state.LogID{Topic: pinned}):
+		return &catalog.Loss{Original: events, Damage: catalog.Replaced}
+	case isPinned && start > 0:
+		return &catalog.Loss{Original: events, Damage: catalog.Truncated}
+	}
+	return nil
 }
 
 // inputTries is how many times a task checks before it concludes that an input has lost records. A broker that has

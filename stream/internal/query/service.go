@@ -23,9 +23,11 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/startup"
+	"github.com/leatlog/leat/internal/security/httpguard"
 	"github.com/leatlog/leat/stream/internal/coalesce"
 	"github.com/leatlog/leat/stream/internal/included"
 	"github.com/leatlog/leat/stream/internal/replies"
+	"github.com/leatlog/leat/stream/internal/rescue"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -78,6 +80,8 @@ type Config struct {
 	// Process returns the id of this process, and Health its complete health.
 	Process func() string
 	Health  func() monitor.Health
+	// CopyOf is [rescue.Guard.CopyOf].
+	CopyOf func(ctx context.Context, topic string) (rescue.Copy, bool)
 }
 
 // Service answers the queries of a running app. It is safe for concurrent use.
@@ -157,6 +161,7 @@ func (q *Service) serve(listener net.Listener) {
 	mux.HandleFunc("GET "+status.SurveyPath, q.survey)
 	mux.HandleFunc("GET "+status.ResultsPath, q.results)
 	mux.HandleFunc("GET "+status.EntityPath, q.entity)
+	mux.HandleFunc("GET "+rescue.CopyPath, q.serveCopy(q.cfg.Port.secured() || httpguard.IsLoopback(listener.Addr().String())))
 	serveProfiles(mux)
 	q.http = http.Server{
 		Handler: q.guard(mux), ErrorLog: log.New(serverLog{q}, "", 0), MaxHeaderBytes: 16 << 10,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,6 +27,8 @@ type cluster struct {
 	index    int
 	intake   *intake.Intake
 	producer atomic.Pointer[client.Producer] // the last one, even if it is closed
+	// committing is held while a transaction is being committed, see [Runner.Halt].
+	committing sync.Mutex
 }
 
 func newCluster(cfg *Config, index int) *cluster {
@@ -96,7 +99,7 @@ func (c *cluster) ReplaceProducer(ctx context.Context) (worker.Producer, error) 
 	w := c.cfg.Worker
 	p, err := c.cfg.Client.NewProducer(ctx, client.ProducerConfig{
 		Codec: c.cfg.Codec, BufferBytes: c.cfg.ProduceBytes, TransactionalID: c.cfg.TransactionalID(c.index), TransactionTimeout: w.TransactionTimeout,
-		Expired: c.cfg.Monitor.Expired,
+		Expired: c.cfg.Monitor.Expired, Pinned: c.cfg.IDs.Pinned,
 	})
 	if err != nil {
 		return nil, err
@@ -111,7 +114,7 @@ func (c *cluster) ReplaceProducer(ctx context.Context) (worker.Producer, error) 
 		return nil, err
 	}
 	c.producer.Store(p)
-	return producer{p, c.cfg}, nil
+	return producer{p, c.cfg, &c.committing}, nil
 }
 
 // lookUpTopics loads the producer's metadata for every topic that the app writes. It does nothing until the deploy
@@ -149,14 +152,19 @@ func (c *cluster) close(log zerolog.Logger) {
 // producer implements [worker.Producer].
 type producer struct {
 	*client.Producer
-	cfg *Config
+	cfg        *Config
+	committing *sync.Mutex
 }
 
 func (p producer) Output(topic string) worker.Output { return p.Known(topic) }
 func (p producer) Defer(on bool)                     { p.SendLate(on) }
 func (p producer) Send()                             { _ = p.Producer.Send() } // the next commit reports the error
 
-func (p producer) CommitTransaction(ctx context.Context) error { return p.EndTransaction(ctx, true) }
+func (p producer) CommitTransaction(ctx context.Context) error {
+	p.committing.Lock()
+	defer p.committing.Unlock()
+	return p.EndTransaction(ctx, true)
+}
 
 func (p producer) CommitOffsets(ctx context.Context, offsets map[client.Partition]client.Offset) error {
 	if !p.cfg.Worker.ExactlyOnce {

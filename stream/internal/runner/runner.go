@@ -35,6 +35,7 @@ type Config struct {
 	Damages *unreadable.Damages
 	Group   *client.Group
 	Topics  *topics.Set
+	IDs     *topics.IDs
 	Startup *startup.Result
 	Monitor *monitor.Monitor
 	// Fingerprints observes the fetched records.
@@ -64,6 +65,7 @@ type Runner struct {
 	worker    *worker.Worker
 	cluster   *cluster
 	stopped   bool
+	halted    bool
 	stopError error
 
 	// goroutine is the stack trace header of Run's goroutine, such as "goroutine 42 ". It is set before the worker runs a
@@ -244,6 +246,36 @@ func (r *Runner) Lose() (wait func()) {
 	r.interrupt()
 	return r.do(func() {
 		r.worker.Lose()
+		if !r.halted {
+			r.renewContext()
+		}
+	})
+}
+
+// Halt makes the worker abort its transaction, close its stores, and do nothing until [Runner.EndHalt]. The worker keeps
+// its tasks. Halt doesn't wait, so repeat it for as long as the worker should be halted.
+//
+// It never interrupts the request that commits a transaction. That commit might succeed without reaching the stores.
+func (r *Runner) Halt() {
+	if r.cluster.committing.TryLock() {
+		r.interrupt()
+		r.cluster.committing.Unlock()
+	}
+	r.do(func() {
+		if r.halted {
+			return
+		}
+		r.halted = true
+		r.interrupt()
+		r.worker.Reopen()
+		r.cluster.close(r.log)
+	})
+}
+
+// EndHalt lets the tasks continue from their last commit.
+func (r *Runner) EndHalt() {
+	r.do(func() {
+		r.halted = false
 		r.renewContext()
 	})
 }

@@ -48,6 +48,8 @@ type Config struct {
 	// Rejoin requests a rebalance. It is called when a warm-up standby is at most AcceptableLag offsets behind.
 	Rejoin        func()
 	AcceptableLag int64
+	// IsHalted reports whether the standbys must keep their stores closed, see package rescue.
+	IsHalted func() bool
 }
 
 // Set manages a process's standbys. Settle, Follow and Close must be called from one goroutine. The other methods are
@@ -179,10 +181,20 @@ func (s *Set) Close() {
 	s.closed = true
 	s.mu.Unlock()
 	s.Settle(nil, nil)
-	for _, stores := range s.handed {
+	s.CloseUnclaimed()
+	s.cfg.Fetcher.Close()
+}
+
+// CloseUnclaimed closes the stores of promoted standbys whose tasks haven't claimed them. Those tasks will open the stores
+// themselves.
+func (s *Set) CloseUnclaimed() {
+	s.mu.Lock()
+	handed := maps.Clone(s.handed)
+	clear(s.handed)
+	s.mu.Unlock()
+	for _, stores := range handed {
 		s.closeStores(stores)
 	}
-	s.cfg.Fetcher.Close()
 }
 
 func (s *Set) closeStores(stores []*changelog.Store) {
@@ -207,6 +219,11 @@ func (b *standby) takeStores() (stores []*changelog.Store) {
 func (b *standby) run(ctx context.Context) {
 	defer close(b.done)
 	for {
+		for b.set.cfg.IsHalted() {
+			if !pause.For(ctx, standbyInterval) {
+				return
+			}
+		}
 		err := b.followOnce(ctx)
 		if ctx.Err() != nil {
 			return
@@ -217,6 +234,9 @@ func (b *standby) run(ctx context.Context) {
 		b.held = 0
 		b.health.Following = false
 		b.mu.Unlock()
+		if err == nil {
+			continue
+		}
 		wait := min(longestStandbyRetry, standbyRetry<<min(b.attempt, 10))
 		b.attempt++
 		b.log.Warn().Err(err).Stringer("again_in", wait.Round(time.Millisecond)).Msg("a standby has failed; its task continues in another process")
@@ -227,7 +247,8 @@ func (b *standby) run(ctx context.Context) {
 	}
 }
 
-// followOnce opens the stores and follows their changelogs until ctx ends or an error occurs.
+// followOnce opens the stores and follows their changelogs until ctx ends or an error occurs. It returns nil if the
+// process is halted.
 func (b *standby) followOnce(ctx context.Context) error {
 	defer b.intake.Close()
 	if err := b.open(ctx); err != nil {
@@ -238,7 +259,7 @@ func (b *standby) followOnce(ctx context.Context) error {
 	if err := b.keepDue(b.set.cfg.Worker.Now()); err != nil {
 		return err
 	}
-	for {
+	for !b.set.cfg.IsHalted() {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -253,6 +274,7 @@ func (b *standby) followOnce(ctx context.Context) error {
 		}
 		b.tell()
 	}
+	return nil
 }
 
 // open opens the stores that have a changelog.

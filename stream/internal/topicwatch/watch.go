@@ -38,6 +38,9 @@ type Watcher struct {
 	// SumChanged is called when [Watcher.Sum] changes. Neither may block. Set both before calling Watch or Refresh.
 	Checked    func(found map[string]*client.Topic, recreated []*client.Topic)
 	SumChanged func()
+	// IsReportedElsewhere, if not nil, selects the topics whose deletion the Watcher doesn't report, because creating them
+	// again would be the wrong remedy. It must not block.
+	IsReportedElsewhere func(topic string) bool
 
 	cfg Config
 
@@ -276,6 +279,8 @@ func (w *Watcher) notePresence(topic string, there bool) (newlyDeleted bool) {
 		if missing[topic] >= deletedAfter {
 			w.cfg.Monitor.Log.Info().Str("topic", topic).Msg("a deleted topic was created again")
 		}
+		delete(missing, topic)
+	case w.IsReportedElsewhere != nil && w.IsReportedElsewhere(topic):
 		delete(missing, topic)
 	case missing[topic] < deletedAfter:
 		missing[topic]++

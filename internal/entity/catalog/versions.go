@@ -1,0 +1,105 @@
+package catalog
+
+import (
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/state"
+)
+
+// StatesTopic returns the changelog in which an app keeps an entity's snapshots.
+func StatesTopic(entity, app string) string {
+	return plan.ChangelogTopic(app, state.Spec{Name: entity + "-states"})
+}
+
+// KnownVersions returns the highest version that each key is known to have reached, without reading any event. It uses
+// the snapshots and the recent commands' outcomes, which are committed together with the events. app may be "".
+func KnownVersions(ctx context.Context, c *client.Client, entity, app string) (map[string]int64, error) {
+	outcomes := entity + "-outcomes"
+	names := []string{outcomes}
+	if app != "" {
+		names = append(names, StatesTopic(entity, app))
+	}
+	topics, err := c.Topics(ctx, names...)
+	if err != nil {
+		return nil, err
+	}
+	known := map[string]int64{}
+	for name, t := range topics {
+		split := splitSnapshot
+		if name == outcomes {
+			split = splitOutcome
+		}
+		for _, p := range t.All() {
+			_, err := ReadCommitted(ctx, c, p, 0, func(r *plan.Record) error {
+				key, value := split(r)
+				if key == "" || len(value) == 0 {
+					return nil
+				}
+				var row struct{ Version int64 }
+				if err := json.Unmarshal(value, &row); err != nil {
+					return fmt.Errorf("offset %d: %w", r.Offset, err)
+				}
+				if row.Version > known[key] {
+					known[key] = row.Version
+				}
+				return nil
+			})
+			if err != nil {
+				return nil, fmt.Errorf("read the versions in %v: %w", p, err)
+			}
+		}
+	}
+	return known, nil
+}
+
+// WrittenPartitions returns the partitions of the recorded events topic that held records at the app's last commits.
+// Unlike the snapshots, this evidence survives a reset. app may be "".
+func WrittenPartitions(ctx context.Context, c *client.Client, entity, app string) (map[int32]bool, error) {
+	written := map[int32]bool{}
+	o := EventsOf(entity)
+	_, id, err := o.Recorded(ctx, c)
+	if err != nil || id == "" || id == NoTopic || app == "" {
+		return written, err
+	}
+	decoded, err := hex.DecodeString(id)
+	if err != nil {
+		return nil, fmt.Errorf("the topic ID in the catalog: %w", err)
+	}
+	var log state.LogID
+	copy(log.Topic[:], decoded)
+	log.Cluster, err = c.ClusterID(ctx)
+	if err != nil {
+		return nil, err
+	}
+	committed, err := c.CommittedSoFar(ctx, app, nil)
+	for p, commit := range plantopic.SalvageOffsets(committed) {
+		if commit.Checkpoint.Changelogs.Of(o.Topic, p.Partition, log) > 0 {
+			written[p.Partition] = true
+		}
+	}
+	return written, err
+}
+
+// splitSnapshot returns a snapshot's entity key and JSON.
+func splitSnapshot(r *plan.Record) (key string, value []byte) {
+	return string(r.Key), r.Value[min(len(r.Value), statekey.TimestampSize):]
+}
+
+// splitOutcome returns an outcome's entity key and JSON. The key is "" for rows that belong to no key.
+func splitOutcome(r *plan.Record) (key string, value []byte) {
+	row, isRow := statekey.StoreKey(nil, state.Window, r.Key)
+	if !isRow {
+		return "", nil
+	}
+	_, keyAndID, _ := statekey.SplitWindowKey(row)
+	key, _, _ = strings.Cut(string(keyAndID), "\t")
+	return key, r.Value
+}

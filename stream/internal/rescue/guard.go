@@ -1,0 +1,243 @@
+package rescue
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/topics"
+	"github.com/leatlog/leat/internal/entity/catalog"
+	"github.com/leatlog/leat/internal/health/monitor"
+	"github.com/leatlog/leat/internal/health/status"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/stream/internal/eventlog"
+)
+
+// checkTimeout limits the check of one topic. A check that gets no answer changes nothing.
+const checkTimeout = 5 * time.Second
+
+// HasLostTopic asks the cluster whether a running *stream.App has lost a topic, in which case its process must not
+// exit. Package stream sets this variable.
+var HasLostTopic func(ctx context.Context, app any) bool
+
+// Config configures a [Guard].
+type Config struct {
+	Program
+	Bootstrap []string
+	IDs       *topics.IDs
+	Monitor   *monitor.Monitor
+	Copies    *Copies
+	// Settle is startup.Deployer.Settle, which creates missing topics.
+	Settle func(ctx context.Context, hasTasks, wasAway bool) error
+	// Halt is called after each check that finds a loss. It must make all workers and standbys close their stores. Resume
+	// is called if the original topics are back, for example because a broker had only been slow to list them.
+	Halt, Resume func()
+}
+
+// Guard watches a running process's events topics and vaults, and halts the process while one is lost. It is safe for
+// concurrent use, except for [Guard.Settle].
+type Guard struct {
+	cfg     Config
+	started time.Time
+	// isPinned and isRecorded belong to Settle.
+	isPinned, isRecorded bool
+
+	// checking is held during a check, so that Halt and Resume are called in order.
+	checking sync.Mutex
+	mu       sync.Mutex
+	losses   map[string]*catalog.Loss // by topic; replaced but never modified
+}
+
+// NewGuard returns a Guard. It does not ask the cluster yet.
+func NewGuard(cfg Config) *Guard { return &Guard{cfg: cfg, started: time.Now()} }
+
+// Settle calls Config.Settle unless a topic is lost. It then pins the events topics' IDs, and records them in the
+// catalogs. A process that has settled before ignores the loss here, because an error would remove it from its group.
+func (g *Guard) Settle(ctx context.Context, hasTasks, wasAway bool) error {
+	mayCreateTopics := wasAway || (hasTasks && !g.isRecorded)
+	if !g.isPinned {
+		// Check again, because the process may have waited long for its group.
+		if err := cmp.Or(g.cfg.checkCluster(ctx), CheckReader(ctx, g.cfg.Program)); err != nil {
+			return err
+		}
+	} else if mayCreateTopics && g.Check(ctx) {
+		return nil
+	}
+	if err := g.cfg.Settle(ctx, hasTasks, wasAway); err != nil {
+		return err
+	}
+	if !g.isPinned {
+		if err := g.pin(ctx); err != nil {
+			return err
+		}
+		g.isPinned = true
+	}
+	if !hasTasks || g.isRecorded {
+		return nil
+	}
+	for _, o := range g.cfg.own() {
+		id, _ := g.cfg.IDs.Pinned(o.Topic)
+		if err := o.Record(ctx, g.cfg.Client, plantopic.TopicID(id)); err != nil {
+			return err
+		}
+	}
+	g.isRecorded = true
+	return nil
+}
+
+func (g *Guard) pin(ctx context.Context) error {
+	for _, o := range g.cfg.used() {
+		found, err := g.cfg.Client.NeededTopics(ctx, o.Topic)
+		if err != nil {
+			return err
+		}
+		if found[o.Topic] == nil {
+			return &catalog.Loss{Original: o, Damage: catalog.Deleted}
+		}
+		g.cfg.IDs.Pin(found[o.Topic])
+	}
+	return nil
+}
+
+// Watch checks the topics at an interval until ctx ends.
+func (g *Guard) Watch(ctx context.Context, interval time.Duration) {
+	for pause.For(ctx, interval) {
+		g.Check(ctx)
+	}
+}
+
+// Check asks the cluster about the topics, halts or resumes the process, and reports whether a topic is lost.
+func (g *Guard) Check(ctx context.Context) bool {
+	g.checking.Lock()
+	defer g.checking.Unlock()
+	before := g.currentLosses()
+	now, isCertain := g.findLosses(ctx, before)
+	g.mu.Lock()
+	g.losses = now
+	g.mu.Unlock()
+
+	m := g.cfg.Monitor
+	switch {
+	case len(now) > 0:
+		g.cfg.Halt()
+	case len(before) > 0:
+		m.Log.Info().Msg("the original topics are back, so the process continues")
+		g.cfg.Resume()
+	case isCertain:
+		g.cfg.Copies.dropClosedBefore(time.Now().Add(-keepInMemory))
+	}
+	for topic, loss := range now {
+		if before[topic] == nil {
+			m.Log.Error().Err(loss).Str("topic", topic).Msg("a topic that can't be recomputed is lost, so processing has stopped: don't restart this process")
+			m.Report(loss)
+		}
+	}
+	return len(now) > 0
+}
+
+// findLosses returns the lost topics. If the cluster doesn't answer for a topic, its previous result stands, and
+// isCertain is false.
+func (g *Guard) findLosses(ctx context.Context, before map[string]*catalog.Loss) (now map[string]*catalog.Loss, isCertain bool) {
+	now = map[string]*catalog.Loss{}
+	isCertain = true
+	for _, o := range g.cfg.used() {
+		err := g.probe(ctx, o)
+		loss, isLost := errors.AsType[*catalog.Loss](err)
+		if err != nil && !isLost {
+			g.cfg.Monitor.Log.Debug().Err(err).Str("topic", o.Topic).Msg("checking an events topic failed; trying again")
+			isCertain = false
+			loss = before[o.Topic]
+		}
+		if loss != nil {
+			now[o.Topic] = loss
+		}
+	}
+	for _, v := range g.vaults() {
+		if loss := v.Check(ctx); loss != nil {
+			now[v.Topic] = loss
+		}
+	}
+	return now, isCertain
+}
+
+func (g *Guard) probe(ctx context.Context, o catalog.Original) error {
+	id, isPinned := g.cfg.IDs.Pinned(o.Topic)
+	if !isPinned {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	if slices.Contains(g.cfg.own(), o) {
+		return o.Probe(ctx, g.cfg.Client, plantopic.TopicID(id))
+	}
+	_, err := o.Find(ctx, g.cfg.Client, plantopic.TopicID(id)) // a reader may use a mirror that expires old events
+	return err
+}
+
+func (g *Guard) vaults() []*Vault { return VaultsOf(g.cfg.App, g.cfg.Bootstrap, g.started) }
+
+func (g *Guard) currentLosses() map[string]*catalog.Loss {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.losses
+}
+
+// IsHalted reports whether the last check has found a loss.
+func (g *Guard) IsHalted() bool { return len(g.currentLosses()) > 0 }
+
+// Outlast postpones a fatal error for as long as a topic is lost. It returns nil if ctx ends first.
+func (g *Guard) Outlast(ctx context.Context, fatal error) error {
+	if !g.Check(ctx) {
+		return fatal
+	}
+	g.cfg.Monitor.Log.Warn().Err(fatal).Msg("the process stays alive despite an error, because it may hold the last copy of a lost topic")
+	for g.IsHalted() {
+		if !pause.For(ctx, time.Second) {
+			return nil
+		}
+	}
+	return fatal
+}
+
+// Problems returns the lost topics, and the events that were set aside.
+func (g *Guard) Problems() []status.Problem {
+	problems := g.cfg.Copies.problems()
+	for topic, loss := range g.currentLosses() {
+		problems = append(problems, status.Problem{Kind: status.LostTopic, Subject: topic, Detail: loss.Error()})
+	}
+	return problems
+}
+
+// Copy is what a process holds of a lost topic.
+type Copy struct {
+	// IsSecret is set if the copy contains encryption keys.
+	IsSecret bool
+	// Write writes the copy in the format of an export.
+	Write func(io.Writer) error
+}
+
+// CopyOf returns the process's copy of a topic. It returns false if the topic isn't lost, or if the process only reads it.
+func (g *Guard) CopyOf(ctx context.Context, topic string) (Copy, bool) {
+	g.Check(ctx)
+	loss := g.currentLosses()[topic]
+	if loss == nil {
+		return Copy{}, false
+	}
+	if slices.Contains(g.cfg.own(), loss.Original) {
+		return Copy{Write: func(w io.Writer) error {
+			return g.cfg.Copies.eachEvent(ctx, loss.Name, func(event []byte) error { return eventlog.WriteLine(w, event) })
+		}}, true
+	}
+	vaults := slices.DeleteFunc(g.vaults(), func(v *Vault) bool { return v.Topic != topic })
+	return Copy{IsSecret: true, Write: func(w io.Writer) (err error) {
+		for _, v := range vaults {
+			err = errors.Join(err, v.WriteCopy(w))
+		}
+		return err
+	}}, len(vaults) > 0
+}

@@ -1,0 +1,56 @@
+package stream
+
+import (
+	"context"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/rescue"
+)
+
+// This file connects a process to package rescue.
+
+func init() {
+	rescue.HasLostTopic = func(ctx context.Context, app any) bool {
+		p := app.(*App).process.Load()
+		return p != nil && p.guard.Check(ctx)
+	}
+}
+
+func (a *App) rescueProgram(c *client.Client) rescue.Program {
+	return rescue.Program{App: a.cfg.AppID, Plan: a.plan, Client: c, StateDir: a.cfg.StateDir}
+}
+
+// openGuard sets p.copies and p.guard. The state backends must be open.
+func (a *App) openGuard(ctx context.Context, p *process) error {
+	program := a.rescueProgram(p.client)
+	p.copies = rescue.NewCopies(program, p.disk, a.monitor.Log)
+	p.closers = append(p.closers, p.copies.Close)
+	p.guard = rescue.NewGuard(rescue.Config{
+		Program: program, Bootstrap: a.cfg.Bootstrap, IDs: p.topicIDs, Monitor: a.monitor, Copies: p.copies,
+		Settle: p.deployer.Settle, Halt: a.halt, Resume: a.endHalt,
+	})
+	a.monitor.AddCheck(p.guard.Problems)
+	p.watcher.IsReportedElsewhere = func(topic string) bool {
+		_, isEvents := p.topicIDs.Pinned(topic)
+		return isEvents || p.guard.IsHalted()
+	}
+	return p.copies.ClearOutdated(ctx, p.topicIDs)
+}
+
+// halt implements [rescue.Config.Halt]. Running standbys notice the halt themselves.
+func (a *App) halt() {
+	if p := a.process.Load(); p != nil {
+		for _, r := range p.runners {
+			r.Halt()
+		}
+		p.standbys.CloseUnclaimed()
+	}
+}
+
+func (a *App) endHalt() {
+	if p := a.process.Load(); p != nil {
+		for _, r := range p.runners {
+			r.EndHalt()
+		}
+	}
+}

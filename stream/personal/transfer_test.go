@@ -1,0 +1,87 @@
+package personal
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/offline"
+	"github.com/leatlog/leat/stream"
+)
+
+func export(t *testing.T, config stream.Config) string {
+	t.Helper()
+	var out strings.Builder
+	_, err := Export(t.Context(), config, "people", &out)
+	must(t, err)
+	return out.String()
+}
+
+func importAll(t *testing.T, config stream.Config, exports ...string) error {
+	_, err := Import(t.Context(), config, "people", strings.NewReader(strings.Join(exports, "")))
+	return err
+}
+
+func deleteTopics(t *testing.T, c *client.Client, topics ...string) {
+	t.Helper()
+	for _, topic := range topics {
+		must(t, c.AlterConfigs(t.Context(), client.TopicResource(topic), map[string]string{"leat.protected": "false"}))
+	}
+	must(t, offline.DeleteTopics(t.Context(), c, topics...))
+}
+
+func TestStaleCopyBringsNobodyBack(t *testing.T) {
+	config := inMemory(t)
+	v := open(t, config, EraseWithin(time.Hour))
+	ada, err := v.SealUnique(t.Context(), "ada", "shared@example.com")
+	must(t, err)
+	stale := export(t, config)
+	must(t, v.Erase(t.Context(), "ada"))
+	bob, err := v.SealUnique(t.Context(), "bob", "shared@example.com")
+	must(t, err)
+
+	deleteTopics(t, v.topic.Client, "people")
+	must(t, v.topic.Client.CreateTopics(t.Context(), client.NewTopic{Name: "people", Partitions: 3, Replication: -1}))
+	if _, err := OpenVault(t.Context(), config, "people"); !errors.Is(err, stream.ErrTopicLost) {
+		t.Fatalf("open the replaced topic: got %v", err)
+	}
+	current := export(t, config)
+	expect(t, v, bob.Data, "", stream.ErrTopicLost)
+	v.Close()
+	if err := importAll(t, config, stale); !strings.Contains(fmt.Sprint(err), "repeat later erasures") {
+		t.Fatalf("import only the stale copy: got %v", err)
+	}
+	must(t, importAll(t, config, stale, current, stale))
+	if added, err := Import(t.Context(), config, "people", strings.NewReader(stale)); added != 0 || err != nil {
+		t.Errorf("the stale copy has added %d records (%v)", added, err)
+	}
+
+	v = open(t, config, EraseWithin(time.Hour))
+	expect(t, v, ada.Data, "", ErrErased)
+	expect(t, v, bob.Data, "shared@example.com", nil)
+	if key, err := v.KeyOf(t.Context(), "shared@example.com"); key != bob.Key || err != nil {
+		t.Errorf("the unique key is %q (%v), want %q", key, err, bob.Key)
+	}
+}
+
+func TestImportIntoAVaultThatHasStartedAfresh(t *testing.T) {
+	config := inMemory(t)
+	old := open(t, config)
+	ada := seal(t, old, "ada", "Ada")
+	seal(t, old, "bob", "Bob")
+	deleteTopics(t, old.topic.Client, "people", "people-vault-catalog")
+	fresh := open(t, config)
+	bob := seal(t, fresh, "bob", "Robert")
+
+	rescued := export(t, config)
+	if err := importAll(t, config, rescued); !strings.Contains(fmt.Sprint(err), `"bob", have two different keys`) {
+		t.Fatalf("got %v", err)
+	}
+	config.AcceptLostRecords = true
+	must(t, importAll(t, config, rescued))
+	expect(t, fresh, ada, "Ada", nil)
+	expect(t, open(t, config), bob, "Robert", nil)
+}
