@@ -18,12 +18,12 @@ type cell struct {
 	// bounds records which spellings of the "le" label the cell's series use, such as "1" or "1.0", so that the results
 	// can use the same one.
 	bounds kind
-	traits traits
-	// increase is the combined increase of the counters.
-	increase float64
-	// prorated has an entry for each window length whose rate can't be computed from the increase. It is usually empty.
-	// See rate.go.
-	prorated []prorated
+	// measured counts the samples that show how much their counter grew, which a first value usually doesn't.
+	measured int64
+	// The counters' combined increase has two parts. Totals include increase, but not withheld. See [series.withhold].
+	increase, withheld float64
+	// reach is how long before end the earliest growth between two samples began, or 0 if there was none.
+	reach int64
 	// count, sum, min, max and quantiles cover the float samples, but not histograms.
 	count         int64
 	sum, min, max float64
@@ -31,59 +31,28 @@ type cell struct {
 	// series is the number of series at the end of the window, and last the sum of their values.
 	series int64
 	last   float64
-	// silence is how long all of those series had been silent at the end of the window. It is 0 unless all were overdue.
-	silence int64
 	// missed counts the samples that aren't reflected in c.last, because their series had already been counted with an
 	// older value.
 	missed int64
 	// histogram is the increase of the histograms, or nil if the group has none.
 	histogram *metric.Histogram
-}
-
-// traits describe the samples in a cell.
-type traits uint8
-
-const (
-	// isMeasured is set if a sample has shown how much its counter grew, even if that was 0. A counter's first value
-	// usually doesn't show that.
-	isMeasured traits = 1 << iota
-	hasDeltas
-	// grewInGap is set if the increase includes growth from a time for which samples are missing.
-	grewInGap
-)
-
-// traitsOf returns the traits of a sample whose growth counts.
-func traitsOf(r *metric.Reading, v *verdict) traits {
-	switch {
-	case v.colliding:
-		return 0
-	case r.Delta:
-		return isMeasured | hasDeltas
-	case v.span.hasGap() && !v.reset && v.amount() > 0:
-		return isMeasured | grewInGap
-	}
-	return isMeasured
-}
-
-// hasSamples reports whether the window received a sample. Version 0.1 didn't add up c.samples when it merged cells.
-func (c *cell) hasSamples() bool {
-	return c.samples > 0 || c.count > 0 || (c.histogram != nil && c.histogram.Count > 0)
+	// rates has an entry for each window length that ends with this cell, if the rule has the output Rate.
+	rates []rateSum
 }
 
 // hasSeries reports whether the window received a sample, or a series was still live when the window ended.
 func (c *cell) hasSeries() bool { return c.count > 0 || c.series > 0 || c.histogram != nil }
 
-// takeBack subtracts growth that was added by mistake to the window that ends at end. Shares of that growth may be in
-// later rates too, so those rates are computed from their increases instead.
-func (cs *cells) takeBack(end int64, g *growth) {
-	for i := len(cs.upTo(end - 1)); i < len(*cs); i++ {
-		(*cs)[i].prorated = nil
-	}
-	c := cs.at(end)
-	c.increase = max(0, c.increase-g.value)
-	if c.histogram != nil && g.histogram != nil && g.histogram.Count > 0 {
-		c.histogram = metric.Increase(g.histogram, c.histogram)
-	}
+func (c *cell) hasGrowth() bool {
+	return c.increase > 0 || (c.histogram != nil && c.histogram.Count > 0)
+}
+
+// takeBack subtracts growth that was added by mistake.
+func (c *cell) takeBack(g *growth) {
+	rest := growth{value: c.increase, histogram: c.histogram}
+	rest.subtract(g)
+	c.increase = rest.value
+	c.histogram = rest.histogram
 }
 
 // noObservations is the increase of a histogram that has not changed.
@@ -105,8 +74,7 @@ func (c *cell) addValue(value float64, quantiles bool) {
 }
 
 // addSeries adds a series that exists at the end of the window.
-func (c *cell) addSeries(s *series, silence int64) {
-	c.noteSilence(silence)
+func (c *cell) addSeries(s *series) {
 	c.bounds |= s.kind & bounds
 	c.series++
 	if s.kind&isHistogram != 0 {
@@ -116,15 +84,8 @@ func (c *cell) addSeries(s *series, silence int64) {
 	}
 }
 
-// noteSilence takes the silence of series that are about to be added to c.series.
-func (c *cell) noteSilence(silence int64) {
-	if c.series == 0 || silence < c.silence {
-		c.silence = silence
-	}
-}
-
-// merge adds another cell's aggregates to c. The series count and last values are added only if both windows end at
-// the same time. The missed counter is skipped, because the merger needs it only when a cell arrives.
+// merge adds another cell's aggregates to c. The series count, last values and rates are added only if both windows end
+// at the same time. The missed counter is skipped, because the merger needs it only when a cell arrives.
 func (c *cell) merge(other *cell) {
 	if c.count == 0 {
 		c.min = other.min
@@ -133,14 +94,19 @@ func (c *cell) merge(other *cell) {
 		c.min = min(c.min, other.min)
 		c.max = max(c.max, other.max)
 	}
-	if c.end == other.end && other.series > 0 {
-		c.noteSilence(other.silence)
+	if c.end == other.end {
 		c.series += other.series
 		c.last += other.last
+		for _, sum := range other.rates {
+			c.addRate(sum)
+		}
 	}
-	c.mergeProrated(other)
+	if other.reach > 0 {
+		c.reach = max(c.reach, other.reach+c.end-other.end)
+	}
 	c.samples += other.samples
-	c.traits |= other.traits
+	c.measured += other.measured
+	c.withheld += other.withheld
 	c.count += other.count
 	c.sum += other.sum
 	c.bounds |= other.bounds
@@ -151,20 +117,11 @@ func (c *cell) merge(other *cell) {
 	}
 }
 
-// An encoded cell packs several fields into one number. Version 0.1 wrote only the lowest byte, which holds the bounds.
-const (
-	traitsAreKnown  = 1 << 8
-	proratedFollows = 1 << 9
-	traitsShift     = 10
-	silenceShift    = 18
-)
+// cellFormat begins an encoded cell. It is negative, because cells from version 0.1 begin with their end.
+const cellFormat = -2
 
 func (c *cell) append(dst []byte) []byte {
-	packed := int64(c.bounds) | traitsAreKnown | int64(c.traits)<<traitsShift | c.silence<<silenceShift
-	if len(c.prorated) > 0 {
-		packed |= proratedFollows
-	}
-	dst = metric.AppendInts(dst, c.end, c.samples, c.missed, c.count, c.series, packed)
+	dst = metric.AppendInts(dst, cellFormat, c.end, c.samples, c.missed, c.count, c.series, int64(c.bounds))
 	for _, f := range [...]float64{c.sum, c.min, c.max, c.last, c.increase} {
 		dst = metric.AppendFloat(dst, f, 0)
 	}
@@ -173,37 +130,47 @@ func (c *cell) append(dst []byte) []byte {
 		quantiles, _ = c.quantiles.MarshalText() // it never fails
 	}
 	dst = appendOptional(metric.AppendText(dst, quantiles), c.histogram)
-	if len(c.prorated) > 0 {
-		dst = metric.AppendInts(dst, int64(len(c.prorated)))
-	}
-	for _, p := range c.prorated {
-		dst = metric.AppendFloat(metric.AppendInts(dst, p.every), p.value, 0)
-		dst = appendOptional(dst, p.histogram)
+	dst = metric.AppendInts(metric.AppendFloat(dst, c.withheld, 0), c.measured, c.reach, int64(len(c.rates)))
+	for i := range c.rates {
+		dst = c.rates[i].append(dst)
 	}
 	return dst
 }
 
 func readCell(d *metric.Decoder) cell {
-	c := cell{end: d.Int(), samples: d.Int(), missed: d.Int(), count: d.Int(), series: d.Int()}
-	packed := d.Int()
-	c.bounds = kind(packed)
-	c.traits = traits(packed >> traitsShift)
-	c.silence = packed >> silenceShift
-	for _, f := range [...]*float64{&c.sum, &c.min, &c.max, &c.last, &c.increase} {
-		*f = d.Float(0)
+	first := d.Int()
+	if first >= 0 {
+		return readOldCell(d, first)
 	}
+	if first != cellFormat {
+		d.Fail()
+	}
+	c := readAggregates(d, d.Int())
+	c.withheld = d.Float(0)
+	c.measured = d.Int()
+	c.reach = d.Int()
+	for range d.Count() {
+		c.rates = append(c.rates, readRateSum(d))
+	}
+	return c
+}
+
+// readOldCell reads the rest of a cell from version 0.1, which didn't add up the samples when it merged cells.
+func readOldCell(d *metric.Decoder, end int64) cell {
+	c := readAggregates(d, end)
+	c.samples = max(c.samples, c.count, flag(c.histogram != nil && c.histogram.Count > 0))
+	c.measured = c.samples
+	return c
+}
+
+// readAggregates reads the fields that both formats have.
+func readAggregates(d *metric.Decoder, end int64) cell {
+	c := cell{end: end, samples: d.Int(), missed: d.Int(), count: d.Int(), series: d.Int(), bounds: kind(d.Int()),
+		sum: d.Float(0), min: d.Float(0), max: d.Float(0), last: d.Float(0), increase: d.Float(0)}
 	if text := d.Text(); len(text) > 0 && c.quantiles.UnmarshalText(text) != nil {
 		d.Fail()
 	}
 	c.histogram = readOptional(d)
-	if packed&traitsAreKnown == 0 && c.hasSamples() {
-		c.traits = isMeasured
-	}
-	if packed&proratedFollows != 0 {
-		for range d.Count() {
-			c.prorated = append(c.prorated, prorated{every: d.Int(), value: d.Float(0), histogram: readOptional(d)})
-		}
-	}
 	return c
 }
 

@@ -134,14 +134,19 @@ func (g *group) hasUnsent() bool { return len(g.cells) > 0 || g.hold != nil || g
 type groupList struct {
 	group *group
 	rest  *groupList
+	// meters measure the series' rate in the group. A list with meters belongs to a single series.
+	meters *meter
 }
 
 // with returns the list with one more group.
 func (l *groupList) with(g *group) *groupList {
+	if g.rule.has(Rate) {
+		return &groupList{group: g, rest: l, meters: newMeters(g.rule.rule)}
+	}
 	if l == nil {
 		return &g.alone
 	}
-	return &groupList{g, l}
+	return &groupList{group: g, rest: l}
 }
 
 func (l *groupList) all(yield func(*group) bool) {
@@ -296,7 +301,7 @@ func (c *collector) missUntil(time int64) {
 func (c *collector) apply(s *series, r *metric.Reading) (reason plan.DropReason) {
 	p := &c.head.eventTime
 	s.hear(r, &p.moment, c.head.Limits)
-	s.countUntil(r.Time-1, r.Time)
+	s.countUntil(r.Time - 1)
 	if r.Time > p.Forgotten {
 		s.kind &^= mayRepeat
 	} else if s.time == 0 || s.kind&mayRepeat != 0 {
@@ -307,12 +312,11 @@ func (c *collector) apply(s *series, r *metric.Reading) (reason plan.DropReason)
 	var v verdict
 	if !hasNoValue(r) {
 		v = s.grow(r, p)
-		s.notePace(r, &v)
 	} else if !metric.IsStale(r.Value) {
 		reason = rollupinfo.DropNaN
 	}
-	for g := range s.groups.all {
-		g.add(s, r, &v, &c.head)
+	for l := s.groups; l != nil; l = l.rest {
+		l.group.add(s, l.meters, r, &v, &c.head)
 	}
 	if v.colliding {
 		reason = rollupinfo.DropCollision
@@ -326,10 +330,18 @@ func (c *collector) apply(s *series, r *metric.Reading) (reason plan.DropReason)
 
 // add adds a sample to its window's cell, even if the sample looks late. Another collector may be holding the window
 // open, and only the merger knows that.
-func (g *group) add(s *series, r *metric.Reading, v *verdict, h *collectorHead) {
+func (g *group) add(s *series, meters *meter, r *metric.Reading, v *verdict, h *collectorHead) {
 	rule := g.rule
+	for m := meters; m != nil; m = m.next {
+		for i := range v.mistaken {
+			m.takeBack(g, &v.mistaken[i])
+		}
+		if m.end < r.Time {
+			m.report(s, g, r.Time-1, s.isContinuedBy(r))
+		}
+	}
 	for i := range v.mistaken {
-		g.cells.takeBack(rule.windowEnd(v.mistaken[i].time), &v.mistaken[i])
+		g.cells.at(rule.windowEnd(v.mistaken[i].time)).takeBack(&v.mistaken[i])
 	}
 	// If the receiver passed the raw sample on to the server, skip it here. Otherwise queries would count it twice.
 	isLeftOut := rule.replacesInput && r.Passed
@@ -353,17 +365,24 @@ func (g *group) add(s *series, r *metric.Reading, v *verdict, h *collectorHead) 
 	isNew := r.Time > h.Watching+lookback && s.valueTime == 0
 	counts := !v.first || (rule.FromZero && isNew)
 	cell.bounds |= s.kind & bounds
-	if counts {
-		cell.traits |= traitsOf(r, v)
-		cell.prorate(rule.rule, v)
+	cell.measured += flag(counts)
+	if end-s.valueTime > cell.reach && v.amount() > 0 && !v.reset && s.isContinuedBy(r) {
+		cell.reach = end - s.valueTime
+	}
+	if counts && meters != nil {
+		from, patience := s.spanOf(r)
+		for m := meters; m != nil; m = m.next {
+			m.add(&v.growth, from, patience)
+		}
 	}
 	switch {
 	case v.histogram != nil && counts:
-		cell.histogram = metric.Add(cell.histogram, v.histogram)
+		cell.histogram = accumulate(cell.histogram, v.histogram)
 	case v.histogram != nil:
 		cell.histogram = metric.Add(cell.histogram, noObservations)
 	case counts:
-		cell.increase += v.value
+		cell.increase += v.value - v.withheld
+		cell.withheld += v.withheld
 		fallthrough
 	default:
 		cell.addValue(r.Value, len(rule.Quantiles) > 0)
@@ -459,6 +478,9 @@ func (c *collector) sweep() error {
 				continue
 			}
 			h.Forgotten = max(h.Forgotten, s.time)
+		}
+		for g, m := range s.meters { // a long window may still be open
+			m.report(s, g, m.end, false)
 		}
 		c.forget(slot)
 	}

@@ -3,6 +3,7 @@ package rollup
 import (
 	"cmp"
 	"math"
+	"strings"
 
 	"github.com/leatlog/leat/internal/rollup/metric"
 )
@@ -53,10 +54,26 @@ type growth struct {
 	histogram *metric.Histogram
 }
 
+func (g *growth) add(other growth) {
+	g.value += other.value
+	if other.histogram != nil {
+		g.histogram = metric.Add(g.histogram, other.histogram)
+	}
+}
+
+// subtract removes growth that was added by mistake.
+func (g *growth) subtract(other *growth) {
+	g.value = max(0, g.value-other.value)
+	if g.histogram != nil && other.histogram != nil && other.histogram.Count > 0 {
+		g.histogram = metric.Increase(other.histogram, g.histogram)
+	}
+}
+
 // verdict describes how a sample affects its counter. series.grow returns it.
 type verdict struct {
 	growth
-	span span
+	// withheld is the part of the growth that totals leave out.
+	withheld float64
 	// first is set if the growth is the entire first value of a counter whose start time is unknown.
 	first bool
 	// mistaken lists previously counted growth that must be retracted.
@@ -128,7 +145,7 @@ func (s *series) isForeign(r *metric.Reading) bool {
 
 // grow determines how much a sample adds to its series. The sample must have a value.
 func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
-	v := verdict{growth: growth{r.Time, r.Value, r.Histogram}, span: s.spanOf(r)}
+	v := verdict{growth: growth{r.Time, r.Value, r.Histogram}}
 	isRecent := r.Start != 0 && r.Start < r.Time && r.Time-r.Start <= lookback
 	switch {
 	case r.Delta:
@@ -165,12 +182,39 @@ func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
 		v.histogram = new(*v.histogram)
 		v.histogram.Sum = 0
 	}
+	if v.value < 0 || r.Delta {
+		v.withheld = s.withhold(r, v.value)
+	}
 	_, exponent := math.Frexp(v.amount())
 	s.grew = uint8(min(max(exponent, 0), 255))
 	if v.first {
 		s.grew = 0
 	}
 	return v
+}
+
+// withhold returns the part of a sample's growth that totals must leave out. If a histogram's negative _sum lowered a
+// total from 1,000,000 to 999,990, PromQL would see a reset, and a growth of 999,990.
+//
+// A negative delta is set off against the series' later deltas, so that +5, -5, +5 adds up to 5. If the series isn't a
+// _sum, it is a counter that goes up and down. Its total is its present level, and may fall.
+func (s *series) withhold(r *metric.Reading, value float64) float64 {
+	if !r.Delta {
+		return min(0, value)
+	}
+	if s.more == nil {
+		s.more = &seriesMore{}
+	}
+	balance := value - s.more.debt
+	if balance < 0 && !s.isSum() {
+		return 0
+	}
+	s.more.debt = max(0, -balance)
+	return value - max(0, balance)
+}
+
+func (s *series) isSum() bool {
+	return s.groups != nil && strings.HasSuffix(s.groups.group.labels.Name(), "_sum")
 }
 
 // isAllNew reports whether a series' first value is entirely new growth, none of which can have been counted before.
@@ -353,7 +397,9 @@ func (s *series) endDoubt() {
 		return
 	}
 	s.more.doubt = nil
-	s.trimMore()
+	if s.more.histogram == nil && s.more.deltas == nil {
+		s.more = nil
+	}
 }
 
 // doubtedSample returns the time of a sample whose window must stay open, because the next sample may refute its growth.

@@ -97,8 +97,10 @@ func (c *collector) edit() error {
 		}
 		s := c.at(slot)
 		before := slices.Collect(s.groups.all)
+		unedited := *s
 		s.leave()
 		c.join(s, labels)
+		s.keepMeters(&unedited)
 		after := slices.Collect(s.groups.all)
 		for _, g := range slices.Concat(before, after) {
 			r := g.rule

@@ -3,7 +3,6 @@ package rollup
 import (
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/rollup/metric"
 )
@@ -44,10 +43,13 @@ type level struct {
 	grown  bool
 	// shown is the set of outputs whose series haven't ended, and so need a stale marker when they do.
 	shown outputSet
+	// skipped is the set of outputs that the previous window left out for lack of samples.
+	skipped outputSet
 }
 
 // isActive reports whether closing the window can emit a result or a stale marker, even without further cells.
-func (l *level) isActive() bool { return l.shown != 0 || l.cell.end != 0 || l.grown }
+// Skipped outputs count too, so that a journal from version 0.1, which skipped nothing, replays with the same steps.
+func (l *level) isActive() bool { return l.shown != 0 || l.skipped != 0 || l.cell.end != 0 || l.grown }
 
 // expectsSamples reports whether the group has unprocessed cells, or a collector is holding it open for more.
 func (g *mergedGroup) expectsSamples() bool { return len(g.cells) > 0 || len(g.holds) > 0 }
@@ -106,10 +108,12 @@ func (g *mergedGroup) nextCellEnd(r *mergedRule, watermark int64) int64 {
 func (g *mergedGroup) takeCells(every []int64, end, totalsSince int64) (used kind) {
 	due := g.cells.upTo(end)
 	for _, c := range due {
-		if c.end > totalsSince {
-			g.addToTotal(&c, end)
+		if c.hasSeries() { // otherwise the cell has only rates
+			if c.end > totalsSince {
+				g.addToTotal(&c, end)
+			}
+			g.total.time = end
 		}
-		g.total.time = end
 		used |= c.bounds
 		for i, length := range every {
 			l := &g.levels[i]
@@ -117,7 +121,7 @@ func (g *mergedGroup) takeCells(every []int64, end, totalsSince int64) (used kin
 			if c.end > windowEnd-length {
 				l.cell.end = windowEnd
 				l.cell.merge(&c)
-			} else if c.increase > 0 || (c.histogram != nil && c.histogram.Count > 0) {
+			} else if c.hasGrowth() {
 				l.grown = true
 			}
 		}
@@ -137,31 +141,16 @@ func (g *mergedGroup) addToTotal(c *cell, end int64) {
 	if bothHistograms && (swallows(total.histogram.Count, h.Count) || swallows(total.histogram.Sum, h.Sum)) {
 		total.histogram = nil
 	}
-	increase := c.increase
-	if g.wouldFall(c) {
-		increase = 0
-	}
-	if swallows(total.value, increase) {
+	if swallows(total.value, c.increase) {
 		total.value = 0
 	}
 	if total.time < end && g.regainsResolution(c, end) {
 		total.histogram = nil
 	}
-	*total = growth{end, total.value + increase, metric.Add(total.histogram, c.histogram)}
+	*total = growth{end, total.value + c.increase, metric.Add(total.histogram, c.histogram)}
 	if h != nil && h.Count > 0 && !isFiner(h, total.histogram) {
 		g.needed = end
 	}
-}
-
-// wouldFall reports whether a cell's increase must be left out of the total because it is negative. If a total fell from
-// 1,000,000 to 999,990, PromQL would see a reset, and a growth of 999,990.
-//
-// The exception is a counter that goes up and down and is sent as deltas, because its total is its present level.
-func (g *mergedGroup) wouldFall(c *cell) bool {
-	if c.increase >= 0 {
-		return false
-	}
-	return c.traits&hasDeltas == 0 || strings.HasSuffix(g.labels.Get(metric.NameLabel), "_sum")
 }
 
 // regainsResolution reports whether the total's histogram should restart at c's finer resolution. Otherwise, one

@@ -393,10 +393,11 @@ func (m *merger) closeGroup(r *mergedRule, g *mergedGroup, end int64) error {
 	for i := 0; i < len(g.levels) && end%r.every[i] == 0; i++ {
 		if rival != nil {
 			g.levels[i].shown = 0 // send no stale marker, because it would end the other rule's series
+			g.levels[i].skipped = 0
 		} else if err := m.emitWindow(r, i, g); err != nil {
 			return err
 		}
-		g.levels[i] = level{before: g.total, shown: g.levels[i].shown}
+		g.levels[i] = level{before: g.total, shown: g.levels[i].shown, skipped: g.levels[i].skipped}
 	}
 	g.regrouped = g.regrouped && !r.isPastEdit(end)
 	return nil

@@ -46,6 +46,9 @@ func (m *merger) appendSnapshot(dst []byte) []byte {
 	return dst
 }
 
+// skippedShift places level.skipped above level.shown in one stored number. Version 0.1 left those bits empty.
+const skippedShift = 16
+
 func (g *mergedGroup) append(dst []byte) []byte {
 	dst = metric.AppendText(metric.AppendText(dst, g.bound), g.otherBound)
 	dst = g.total.append(g.cells.append(dst))
@@ -55,7 +58,7 @@ func (g *mergedGroup) append(dst []byte) []byte {
 	}
 	for i := range g.levels {
 		l := &g.levels[i]
-		dst = metric.AppendInts(l.before.append(l.cell.append(dst)), flag(l.grown), int64(l.shown))
+		dst = metric.AppendInts(l.before.append(l.cell.append(dst)), flag(l.grown), int64(l.shown)|int64(l.skipped)<<skippedShift)
 	}
 	return dst
 }
@@ -73,7 +76,10 @@ func (g *mergedGroup) read(d *metric.Decoder) {
 		g.setHold(d.Int(), d.Int())
 	}
 	for i := range g.levels {
-		g.levels[i] = level{cell: readCell(d), before: readGrowth(d), grown: d.Int() != 0, shown: outputSet(d.Int())}
+		g.levels[i] = level{cell: readCell(d), before: readGrowth(d), grown: d.Int() != 0}
+		outputs := d.Int()
+		g.levels[i].shown = outputSet(outputs)
+		g.levels[i].skipped = outputSet(outputs >> skippedShift)
 	}
 }
 

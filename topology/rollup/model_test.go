@@ -129,19 +129,19 @@ type modelWindow struct {
 	values          []float64
 	increase, total float64
 	last            []float64
-	// isMeasured is set if a sample in the window has a predecessor. isProrated is set if a series has missed a sample,
-	// or has less than one per window.
-	isMeasured, isProrated bool
+	// isMeasured is set if a sample in the window has a predecessor. isUneven is set if some series' growth covers
+	// more or less time than the window's length.
+	isMeasured, isUneven bool
 }
 
 func (w *modelWindow) add(points []metric.Point, start, end int64) {
 	var before, latest *metric.Point
+	var covered int64
 	for i := range points {
 		p := &points[i]
 		if p.Time > end {
 			break
 		}
-		followsMarker := latest != before
 		latest = p
 		if math.IsNaN(p.Value) {
 			continue
@@ -153,10 +153,9 @@ func (w *modelWindow) add(points []metric.Point, start, end int64) {
 				growth = p.Value
 			}
 		}
-		if before != nil {
-			isSparse := p.Time-before.Time > end-start && 2*p.Time-before.Time > start
-			w.isMeasured = w.isMeasured || p.Time > start
-			w.isProrated = w.isProrated || isSparse || (followsMarker && p.Time > start)
+		if before != nil && p.Time > start {
+			w.isMeasured = true
+			covered += p.Time - before.Time
 		}
 		w.total += growth
 		before = p
@@ -164,6 +163,9 @@ func (w *modelWindow) add(points []metric.Point, start, end int64) {
 			w.values = append(w.values, p.Value)
 			w.increase += growth
 		}
+	}
+	if before != nil && before.Time > start-2*minute && covered != end-start {
+		w.isUneven = true
 	}
 	if latest != nil && latest == before && end-latest.Time < 5*minute {
 		w.last = append(w.last, latest.Value)
@@ -195,7 +197,7 @@ func (w *modelWindow) outputs(seconds float64) map[rollup.Output]float64 {
 	if w.isMeasured {
 		out["increase"] = w.increase
 		out["rate"] = w.increase / seconds
-		if w.isProrated { // any value passes here, and TestSteadyCountersHaveTheTrueRateOrNone checks such rates
+		if w.isUneven { // any value passes here, and TestSteadyCountersHaveTheTrueRate checks such rates
 			out["rate"] = math.NaN()
 		}
 	}

@@ -30,14 +30,6 @@ const (
 // outputSet has a bit for each index into allOutputs, and one for the quantiles.
 type outputSet uint16
 
-// These bits in level.shown record that the previous window left out a result for lack of samples. Like the result itself,
-// they keep the level active. A merger's steps therefore don't depend on what is left out, and it can replay a journal
-// from version 0.1, which left out nothing.
-const (
-	totalLeftOut  outputSet = 1 << 14
-	growthLeftOut outputSet = 1 << 15
-)
-
 func (r *result) bit() outputSet { return 1 << (slices.Index(allOutputs, r.output) + 1) }
 
 func (r *result) meaning() string {

@@ -34,19 +34,18 @@ func (r *result) of(c *cell) (s Sample, exists bool) {
 	if c.histogram != nil {
 		return Sample{Histogram: (*Histogram)(metric.Gauge(c.histogram, 1))}, c.hasSeries()
 	}
-	return Sample{Value: c.increase}, c.hasSeries()
+	return Sample{Value: c.increase + c.withheld}, c.hasSeries()
 }
 
 // lacksSamples reports whether a window's samples don't tell this result's value, although its group has series.
 func (r *result) lacksSamples(l *level) bool {
-	c := &l.cell
 	switch r.output {
 	case Increase:
-		return c.traits&isMeasured == 0
+		return l.cell.measured == 0
 	case Rate:
-		return c.traits&isMeasured == 0 || c.isCutShort(r.every.Milliseconds())
+		return !l.cell.hasRate(r.every.Milliseconds())
 	case Total: // repeating the total would claim that the counters stood still
-		return c.silence > 0 && !c.hasSamples() && !l.grown
+		return l.cell.samples == 0 && !l.grown
 	}
 	return false
 }
@@ -54,31 +53,18 @@ func (r *result) lacksSamples(l *level) bool {
 // staysValid reports whether this result's previous value still applies in a window that lacks samples, so that it needs
 // no stale marker. A total is valid for as long as its counters are, and a rate until their next samples are due.
 func (r *result) staysValid(c *cell) bool {
-	return r.output == Total || (r.output == Rate && c.series > 0 && c.silence == 0)
+	return r.output == Total || (r.output == Rate && c.rateSum(r.every.Milliseconds()).isRunning)
 }
 
-// leftOutBit returns the bit that records that this result lacked samples.
-func (r *result) leftOutBit() outputSet {
-	if r.output == Total {
-		return totalLeftOut
+// needsStart reports whether a total's value at the start of the window must be sent too. A new total needs it. So does a
+// total that resumes after a pause, unless it grew during the pause: its old value would squeeze that growth into one window.
+func (l *level) needsStart(start int64, wasShown, wasSkipped bool) bool {
+	grewInPause := l.grown || l.cell.end-l.cell.reach < start
+	if wasShown {
+		return wasSkipped && l.cell.hasGrowth() && !grewInPause
 	}
-	return growthLeftOut
-}
-
-// needsStart reports whether a total's value at the start of the window must be sent too. former is what the previous
-// window has shown.
-//
-// If a total resumes with growth from its pause, its value at the window's start is unknown. Sending the old value would
-// squeeze all that growth into one window.
-func (l *level) needsStart(total *result, former outputSet, start int64) bool {
-	hadEnded := l.before.time != 0 && l.before.time < start
-	switch {
-	case former&total.bit() != 0 && former&totalLeftOut == 0:
-		return false
-	case former&total.bit() != 0, hadEnded:
-		return !l.grown && l.cell.traits&grewInGap == 0
-	}
-	return true
+	isNew := l.before.time == 0 || l.before.time >= start
+	return isNew || !grewInPause
 }
 
 // quantile returns a quantile of a cell, or false if it has no observations.
@@ -106,8 +92,10 @@ func (m *merger) emitWindow(r *mergedRule, level int, g *mergedGroup) error {
 	start := g.closed - r.every[level]
 	c := &l.cell
 	former := l.shown
+	skipped := l.skipped
 	isComplete := start >= since.levels[level]
 	l.shown = 0
+	l.skipped = 0
 	hasResults := isComplete && (c.hasSeries() || l.grown)
 	if former == 0 && !hasResults {
 		return nil
@@ -116,9 +104,9 @@ func (m *merger) emitWindow(r *mergedRule, level int, g *mergedGroup) error {
 		m.warn("rule %s has both numbers and histograms in group %v, and leaves the numbers out of its increase: "+
 			"select one kind, or group by a label that tells them apart", r.Name, g.labels)
 	}
-	if level == 0 && g.wouldFall(c) && r.has(Total) {
+	if level == 0 && c.withheld < 0 && r.has(Total) {
 		m.warn("rule %s has a negative increase in group %v, and leaves it out of the total, because PromQL would see a reset: "+
-			"for observations that can be negative, use a native histogram or the output last", r.Name, g.labels)
+			"for observations that can be negative, use a native histogram", r.Name, g.labels)
 	}
 	for i := range r.results[level] {
 		result := &r.results[level][i]
@@ -137,7 +125,7 @@ func (m *merger) emitWindow(r *mergedRule, level int, g *mergedGroup) error {
 		exists = exists && isComplete
 		if exists && result.lacksSamples(l) {
 			exists = false
-			l.shown |= result.leftOutBit()
+			l.skipped |= result.bit()
 			if wasShown && result.staysValid(c) {
 				l.shown |= result.bit()
 				continue
@@ -158,7 +146,7 @@ func (m *merger) emitWindow(r *mergedRule, level int, g *mergedGroup) error {
 		m.noteSeries(r, labels)
 		// PromQL sees only differences between samples, so send a new total's starting value first. Date it at most lookback
 		// before the result, because a server may refuse older samples.
-		if result.output == Total && exists && l.needsStart(result, former, start) {
+		if result.output == Total && exists && l.needsStart(start, wasShown, skipped&result.bit() != 0) {
 			if err := m.send(labels, first, max(m.growthSince(r, level, g), g.closed-lookback)+startOffset, g.closed); err != nil {
 				return err
 			}
@@ -269,5 +257,6 @@ func (m *merger) respell(r *mergedRule, g *mergedGroup, used kind) {
 	g.bound = bound
 	for i := range g.levels {
 		g.levels[i].shown = 0
+		g.levels[i].skipped = 0
 	}
 }

@@ -82,10 +82,13 @@ func (c *collector) review(full bool, out updateSender) error {
 	return nil
 }
 
-// countSeries adds each series to the windows that are about to be sent, with its last value.
+// countSeries adds each series to the windows that are about to be sent, with its last value and its rate.
 func (c *collector) countSeries() {
 	for _, s := range c.all() {
-		s.countUntil(s.closedUntil(c.head.Watermark), never)
+		s.countUntil(s.closedUntil(c.head.Watermark))
+		for g, m := range s.meters {
+			m.report(s, g, min(g.hold.until(), c.head.Watermark), false)
+		}
 	}
 }
 

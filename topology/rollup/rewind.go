@@ -56,7 +56,7 @@ func (g *mergedGroup) restartTotal(since int64) {
 	g.total = growth{time: g.total.time}
 	for i := range g.levels {
 		g.levels[i].before = growth{}
-		g.levels[i].shown &^= totalLeftOut
+		g.levels[i].skipped &^= (&result{output: Total}).bit()
 		g.levels[i].shown &^= (&result{output: Total}).bit() // send no stale marker, which would interrupt the server's existing samples
 	}
 }

@@ -106,6 +106,12 @@ func point(series string, seconds, value float64) metric.Point {
 	return metric.Point{Labels: metric.Labels(rollup.NewLabels(parts[0], labels)), Reading: metric.Reading{Time: noon + int64(seconds*1000), Value: value}}
 }
 
+// started gives a sample a start time, in seconds after noon.
+func started(p metric.Point, seconds float64) metric.Point {
+	p.Start = noon + int64(seconds*1000)
+	return p
+}
+
 // live sends each point at its own time.
 func (r *rig) live(points ...metric.Point) {
 	for _, p := range points {

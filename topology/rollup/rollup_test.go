@@ -22,10 +22,6 @@ func oneRule(outputs ...rollup.Output) rollup.Config {
 }
 
 func TestCounters(t *testing.T) {
-	started := func(p metric.Point, seconds int64) metric.Point {
-		p.Start = noon + seconds*second
-		return p
-	}
 	for name, c := range map[string]struct {
 		points []metric.Point
 		want   string

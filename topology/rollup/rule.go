@@ -40,14 +40,13 @@ const (
 	// later sample's window. Unlike PromQL's increase, it is not extrapolated, so the increases of all windows add up to
 	// the true growth. A window without samples has no increase.
 	Increase Output = "increase"
-	// Rate is the growth per second, which is normally Increase divided by the window's length. If a series has missed
-	// samples, or has less than one per window, its growth is divided by the time that it took. A window has no rate if it
-	// has no Increase, or if all of the group's series fell silent partway through it.
+	// Rate is the growth per second. Each series' growth is divided by the time that its samples cover, so missing and
+	// irregular samples cause no spikes. A window without samples has no rate.
 	Rate Output = "rate"
 	// Total is the running sum of all increases, including those that arrived too late for their windows. It is a counter
 	// that doesn't drop when an input series restarts or ends. Its first result is preceded by an extra sample with the
-	// starting value, so that PromQL sees the first window's growth. While all of the group's series are overdue, the
-	// total has no samples. A negative increase, which a classic histogram's _sum can have, doesn't lower it.
+	// starting value, so that PromQL sees the first window's growth. It skips windows without samples. A negative
+	// increase, which a classic histogram's _sum can have, doesn't lower it.
 	//
 	// Total restarts from zero if its group has had no series for Config.MaxDelay, or if it grows so large that rounding
 	// would swallow further increases. After you reset the app or restore an earlier savepoint, it skips the windows that
@@ -246,8 +245,6 @@ type rule struct {
 	// switch to new rules at different times, so a receiver may still be passing such a series through. The rule must
 	// then ignore the series, or sums would count it twice.
 	replacesInput bool
-	// hasRate is set if Outputs includes Rate.
-	hasRate bool
 }
 
 // leavesOut reports whether the rule ignores a series' latest sample because it was passed through to the server.
@@ -255,7 +252,6 @@ func (r *rule) leavesOut(s *series) bool { return r.replacesInput && s.kind&hasP
 
 func newRule(r Rule) *rule {
 	c := &rule{Rule: r, id: uint32(xxhash.Sum64String(r.Name)), replacesInput: r.As == metricPlaceholder && len(r.RelabelResults) == 0}
-	c.hasRate = r.has(Rate)
 	c.selector, _ = metric.ParseSelector(r.Match) // Config.Validate reports these errors
 	c.inputs, _ = newRelabeler(r.RelabelInput)
 	c.renaming, _ = newRelabeler(r.RelabelResults)

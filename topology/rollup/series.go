@@ -37,8 +37,8 @@ type series struct {
 	start uint16
 	// groups lists the series' groups, one for each rule that selects it.
 	groups *groupList
-	// more holds the state that most series don't need. It is nil unless the series is a histogram, sends deltas, has
-	// less than one sample per window, or may have two senders.
+	// more holds the state that most series don't need. It is nil unless the series is a histogram, sends deltas, or may
+	// have two senders.
 	more *seriesMore
 }
 
@@ -50,14 +50,8 @@ type seriesMore struct {
 	deltas      []delta
 	deltasSince int64
 	doubt       *doubt
-	pace        *pace
-}
-
-// trimMore frees s.more if it holds nothing.
-func (s *series) trimMore() {
-	if m := s.more; m.histogram == nil && m.deltas == nil && m.doubt == nil && m.pace == nil {
-		s.more = nil
-	}
+	// debt is how far negative deltas have taken the series below its peak. See [series.withhold].
+	debt float64
 }
 
 // delta identifies a sample that reports the increase during a period, rather than a running total. The end alone
@@ -248,8 +242,8 @@ func (s *series) uncounted() int64 { return s.time + int64(s.counted) }
 
 // countUntil adds the series and its last value to the windows that end at or before time, for the Last and Series
 // outputs. It is called by the next sample and by the review that closes the window. Whichever comes first, each
-// window counts the series only once. next is the time of the next sample, or the constant [never] in a review.
-func (s *series) countUntil(time, next int64) {
+// window counts the series only once.
+func (s *series) countUntil(time int64) {
 	from := s.uncounted()
 	time = min(time, s.time+lookback-1)
 	if time < from || !s.existsAt(time) {
@@ -261,12 +255,7 @@ func (s *series) countUntil(time, next int64) {
 			continue
 		}
 		for end := g.rule.windowEnd(from); end <= time; end += g.rule.every[0] {
-			c := g.cells.at(end)
-			silence := s.silenceAt(end, next)
-			c.addSeries(s, silence)
-			if g.rule.hasRate && s.hasPace() && silence == 0 {
-				c.addPace(g.rule.rule, s.more.pace)
-			}
+			g.cells.at(end).addSeries(s)
 		}
 	}
 }
@@ -283,17 +272,32 @@ func (s *series) expected() metric.Reading {
 	return metric.Reading{Time: s.time + int64(s.step), Value: s.value, Replica: s.replica}
 }
 
-// These flags say which optional parts follow in an encoded series.
+// These flags say which optional parts follow in an encoded series. Version 0.1 has only the first.
 const (
-	doubtFollows = 1 << iota
-	paceFollows
+	moreFollows = 1 << iota
+	debtFollows
+	metersFollow
 )
+
+func (s *series) optionalParts() int64 {
+	parts := flag(s.more != nil) * moreFollows
+	if s.more != nil && s.more.debt != 0 {
+		parts |= debtFollows
+	}
+	for range s.meters {
+		parts |= metersFollow
+	}
+	return parts
+}
 
 // append encodes the series for a snapshot. It omits the ID and the groups, which are derived from the labels.
 func (s *series) append(dst []byte, p *moment) []byte {
 	dst = metric.AppendInts(dst, p.Newest-s.time, p.Clock-s.heardAt(p), int64(s.lag), int64(s.counted), s.time-s.valueTime)
 	dst = metric.AppendInts(dst, int64(s.replica), int64(s.step), int64(s.kind&^fromLabels), int64(s.grew), int64(s.start))
-	dst = metric.AppendInts(metric.AppendFloat(dst, s.value, 0), flag(s.more != nil))
+	dst = metric.AppendInts(metric.AppendFloat(dst, s.value, 0), s.optionalParts())
+	for _, m := range s.meters {
+		dst = m.append(dst)
+	}
 	if s.more == nil {
 		return dst
 	}
@@ -301,12 +305,12 @@ func (s *series) append(dst []byte, p *moment) []byte {
 	for _, d := range s.more.deltas {
 		dst = metric.AppendInts(dst, s.time-d.end, d.end-d.start)
 	}
-	dst = metric.AppendInts(dst, flag(s.isInDoubt())*doubtFollows|flag(s.hasPace())*paceFollows)
+	dst = metric.AppendInts(dst, flag(s.isInDoubt()))
 	if s.isInDoubt() {
 		dst = s.more.doubt.append(dst)
 	}
-	if s.hasPace() {
-		dst = metric.AppendInts(s.more.pace.growth.append(dst), s.more.pace.length)
+	if s.more.debt != 0 {
+		dst = metric.AppendFloat(dst, s.more.debt, 0)
 	}
 	return dst
 }
@@ -323,18 +327,23 @@ func (s *series) read(d *metric.Decoder, p *moment) {
 	s.grew = uint8(d.Int())
 	s.start = uint16(d.Int())
 	s.value = d.Float(0)
-	if d.Int() != 0 {
+	parts := d.Int()
+	if parts&metersFollow != 0 {
+		for _, m := range s.meters {
+			m.read(d)
+		}
+	}
+	if parts&moreFollows != 0 {
 		s.more = &seriesMore{histogram: readOptional(d), deltasSince: d.Int()}
 		for range d.Count() {
 			end := s.time - d.Int()
 			s.more.deltas = append(s.more.deltas, delta{end, end - d.Int()})
 		}
-		parts := d.Int()
-		if parts&doubtFollows != 0 {
+		if d.Int() != 0 {
 			s.more.doubt = readDoubt(d)
 		}
-		if parts&paceFollows != 0 {
-			s.more.pace = &pace{growth: readGrowth(d), length: d.Int()}
+		if parts&debtFollows != 0 {
+			s.more.debt = d.Float(0)
 		}
 	}
 	if s.kind&isHistogram != 0 && (s.more == nil || s.more.histogram == nil) {
