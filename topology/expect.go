@@ -213,7 +213,7 @@ func (t *Topology) expectationsOf(g *graph.Graph, sub int) (planned []plan.Expec
 	}
 	for _, id := range g.SubTopologies[sub].Nodes {
 		n := g.Nodes[id]
-		if dropsLateRecords(g, n) && !limitsLate[id] && len(sharesIn(planned)) < mostShares {
+		if t.dropsLateRecords(n) && !limitsLate[id] {
 			e := expected{Expectation: LateAtMost(defaultLateShare)}.planned(n)
 			e.IsDefault = true
 			planned = append(planned, e)
@@ -227,25 +227,18 @@ func (t *Topology) expectationsOf(g *graph.Graph, sub int) (planned []plan.Expec
 const defaultLateShare = 0.25
 
 // dropsLateRecords reports whether a node has windows, and the program doesn't read the records that are late for them.
-func dropsLateRecords(g *graph.Graph, n *graph.Node) bool {
-	isLateOutput := func(reader int) bool { return g.Nodes[reader].Role == prop.LateOutput }
-	return n.Past == prop.InWindows && n.Expires != nil && !slices.ContainsFunc(g.Readers(n.ID), isLateOutput)
+// A group's aggregations have the same windows, so one Late stream covers them all.
+func (t *Topology) dropsLateRecords(n *graph.Node) bool {
+	hasNode := func(group *windowedFlow) bool { return slices.Contains(group.aggregations, n.ID) }
+	return n.Past == prop.InWindows && n.Expires != nil && !slices.ContainsFunc(t.lateReaders, hasNode)
 }
-
-func sharesIn(expectations []plan.Expectation) []plan.Expectation {
-	return slices.DeleteFunc(slices.Clone(expectations), func(e plan.Expectation) bool { return !e.IsShare() })
-}
-
-// mostShares limits the number of share-based expectations in a sub-topology, because each adds up to about 180 bytes
-// to every task's checkpoint.
-const mostShares = 16
 
 func (t *Topology) checkExpectations(g *graph.Graph) (problems []pass.Problem) {
 	for sub := range g.SubTopologies {
-		shares := sharesIn(t.expectationsOf(g, sub))
-		if len(shares) > mostShares {
-			problems = append(problems, pass.Problem{Operator: shares[mostShares].Operator,
-				Message: fmt.Sprintf("its sub-topology has %d share-based expectations, but a task can measure only %d: remove some", len(shares), mostShares)})
+		shares := slices.DeleteFunc(t.expectationsOf(g, sub), func(e plan.Expectation) bool { return !e.IsShare() || e.IsDefault })
+		if len(shares) > plan.MostShares {
+			problems = append(problems, pass.Problem{Operator: shares[plan.MostShares].Operator,
+				Message: fmt.Sprintf("its sub-topology has %d share-based expectations, but a task can measure only %d: remove some", len(shares), plan.MostShares)})
 		}
 	}
 	return problems

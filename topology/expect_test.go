@@ -80,7 +80,9 @@ func TestWindowsLimitLateRecordsByDefault(t *testing.T) {
 		"late records are read": {func(s *stream) {
 			windows := s.GroupByKey().Window(minutes)
 			windows.Count("counts")
+			windows.Count("before")
 			windows.Late().To(topology.NewTopic("late", serde.String, serde.String))
+			windows.Count("after")
 		}, ""},
 	} {
 		top := topology.New()

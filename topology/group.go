@@ -113,5 +113,6 @@ func (g *WindowedGroup[K, V]) Late[_ onUse]() *Stream[K, V] {
 		g.out.t.mistake(g.out.name(), "Late is called before the group is aggregated: call Count, Reduce or Aggregate first")
 		return &Stream[K, V]{g.out}
 	}
+	g.out.t.lateReaders = append(g.out.t.lateReaders, &g.windowedFlow)
 	return &Stream[K, V]{sideOutput[K, V](g.out, g.aggregations[0], "late", prop.LateOutput)}
 }

@@ -123,7 +123,9 @@ type Topology struct {
 	entities     []entityinfo.Entity
 	dropped      []droppedStore
 	expected     []expected
-	decoded      map[string]*shape.Object // by topic
+	// lateReaders lists the groups whose late records the program reads.
+	lateReaders []*windowedFlow
+	decoded     map[string]*shape.Object // by topic
 	// keyTypes holds the key type of each source and repartition, by node.
 	keyTypes map[int]reflect.Type
 	// topicTypes describes the records in the topic that the compiler may insert after a node. See [encodable].

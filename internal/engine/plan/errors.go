@@ -108,6 +108,17 @@ func (e *EarlyLookupsError) Error() string {
 		"if the rows also apply to older records, %s, and reset the app", TimeText(e.Earliest), e.Table, TimeText(e.FirstRow), remedy)
 }
 
+// MissedError is the cause of [DropClosed] for a record that was still processed, although some of its results were final.
+type MissedError struct {
+	// Time is the record's time.
+	Time int64
+}
+
+func (e MissedError) Error() string {
+	return fmt.Sprintf("a record of %s may be missing in results that were final before it arrived, and counts only in the others: "+
+		"its partition was idle or was added later, so increase the idle time or the grace", TimeText(e.Time))
+}
+
 // DisorderError warns that a record's position in its partition has affected results. Apps count these warnings.
 type DisorderError struct {
 	Kind DisorderKind

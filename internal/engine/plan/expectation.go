@@ -35,6 +35,10 @@ type Expectation struct {
 	IsDefault bool
 }
 
+// MostShares limits the number of share-based expectations that a task measures, because each adds up to about 180 bytes
+// to its checkpoint.
+const MostShares = 16
+
 // String returns the expectation roughly as the user wrote it.
 func (e Expectation) String() string {
 	text := fmt.Sprintf("%s(%v)", e.Measure, e.Period)

@@ -111,7 +111,7 @@ func (c taskContext) Progress() plan.Progress { return c.t.cfg.Progress() }
 
 // Dropped implements plan.Context.
 func (c taskContext) Dropped(operator string, reason plan.DropReason, err error) {
-	c.t.tallyDrop(operator, reason)
+	c.t.tallyDrop(operator, reason, err)
 	c.t.cfg.Dropped(operator, reason, err)
 }
 

@@ -2,6 +2,7 @@ package task
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
@@ -24,7 +25,16 @@ type tally struct {
 // unreported.
 func (t *Task) startTallies() {
 	t.tallies = nil
+	shares := 0
 	for _, e := range t.cfg.Sub.Expectations {
+		if e.IsShare() {
+			shares++
+		}
+		if e.IsDefault && shares > plan.MostShares { // the defaults are listed last
+			t.warn(e.Operator, fmt.Errorf("a task measures at most %d shares, so this operator's default limit on late records isn't checked: "+
+				"declare LateAtMost(1) on operators that don't need the check", plan.MostShares))
+			continue
+		}
 		saved, found := t.committed.Tallies.For(e)
 		if !found {
 			saved = checkpoint.NewTally(e, t.cfg.WallTime())
@@ -34,9 +44,13 @@ func (t *Task) startTallies() {
 	}
 }
 
-func (t *Task) tallyDrop(operator string, reason plan.DropReason) {
+// tallyDrop counts a dropped record. Default expectations are about lost records, so they ignore one that was still processed.
+func (t *Task) tallyDrop(operator string, reason plan.DropReason, cause error) {
+	_, wasProcessed := errors.AsType[plan.MissedError](cause)
 	for i := range t.tallies {
-		if c := &t.tallies[i]; c.expectation.Operator == operator {
+		c := &t.tallies[i]
+		isIgnored := wasProcessed && c.expectation.IsDefault
+		if c.expectation.Operator == operator && !isIgnored {
 			c.dropped = c.dropped.Plus(c.expectation.CountOfDrop(reason))
 		}
 	}

@@ -181,8 +181,7 @@ func (c *EventClock) Missed(closes int64) bool {
 // CountMissed counts a record that was processed, but arrived after some of its results were final. See
 // [EventClock.Missed].
 func (c *EventClock) CountMissed(timestamp int64) {
-	c.i.Drop(c.node.Name, plan.DropClosed, fmt.Errorf("a record of %s may be missing in results that were final before it arrived, and counts only in the others: "+
-		"its partition was idle or was added later, so increase the idle time or the grace", plan.TimeText(timestamp)))
+	c.i.Drop(c.node.Name, plan.DropClosed, plan.MissedError{Time: timestamp})
 }
 
 // Closing returns the stamp for a window's final result. The closes argument is the event time at which the window
