@@ -54,10 +54,11 @@ type growth struct {
 	histogram *metric.Histogram
 }
 
+// add may change g.histogram in place, see [accumulate].
 func (g *growth) add(other growth) {
 	g.value += other.value
 	if other.histogram != nil {
-		g.histogram = metric.Add(g.histogram, other.histogram)
+		g.histogram = accumulate(g.histogram, other.histogram)
 	}
 }
 

@@ -111,10 +111,7 @@ func (m *meter) add(g *growth, from, patience int64) {
 		m.growth = m.over(m.time - start)
 		m.from = start
 	}
-	m.value += g.value
-	if g.histogram != nil {
-		m.histogram = accumulate(m.histogram, g.histogram)
-	}
+	m.growth.add(*g)
 	m.time = max(m.time, g.time)
 	m.from = min(m.from, from)
 	m.patience = max(m.patience, int32(patience))
@@ -172,7 +169,7 @@ func (m *meter) shareOfWindow(s *series, continues bool) (sum rateSum, counts bo
 	switch {
 	case s.kind&isStale != 0 && m.samples == 1 && !isNew:
 		sum.newest = 0 // as in PromQL, one last sample before a failed scrape isn't enough for a rate
-	case m.patience == 0 || m.time != s.time || !s.existsAt(m.end):
+	case m.patience == 0 || m.time != s.time || !s.existsAt(m.end): // the series has ended, or its interval is unknown
 	case isNew && s.sendsDeltas(): // a burst after an idle time says nothing about the rest of the window
 	case continues || due > m.end:
 		length = m.end - max(start, m.from)
@@ -214,22 +211,26 @@ type rateSum struct {
 }
 
 func (c *cell) addRate(other rateSum) {
-	for i := range c.rates {
-		if sum := &c.rates[i]; sum.every == other.every {
-			sum.growth.add(other.growth)
-			sum.overdue.add(other.overdue)
-			sum.samples += other.samples
-			sum.newest = max(sum.newest, other.newest)
-			sum.due = min(sum.due, other.due)
-			sum.isRunning = sum.isRunning || other.isRunning
-			return
-		}
+	i := c.indexOfRate(other.every)
+	if i < 0 {
+		i = len(c.rates)
+		c.rates = append(c.rates, rateSum{every: other.every, due: never})
 	}
-	c.rates = append(c.rates, other)
+	sum := &c.rates[i]
+	sum.growth.add(other.growth)
+	sum.overdue.add(other.overdue)
+	sum.samples += other.samples
+	sum.newest = max(sum.newest, other.newest)
+	sum.due = min(sum.due, other.due)
+	sum.isRunning = sum.isRunning || other.isRunning
+}
+
+func (c *cell) indexOfRate(every int64) int {
+	return slices.IndexFunc(c.rates, func(sum rateSum) bool { return sum.every == every })
 }
 
 func (c *cell) rateSum(every int64) rateSum {
-	if i := slices.IndexFunc(c.rates, func(sum rateSum) bool { return sum.every == every }); i >= 0 {
+	if i := c.indexOfRate(every); i >= 0 {
 		return c.rates[i]
 	}
 	return rateSum{}
@@ -250,8 +251,9 @@ func (c *cell) rate(every int64) Sample {
 	grown := sum.growth
 	if sum.samples != c.measured {
 		grown = growth{value: c.increase + c.withheld, histogram: c.histogram}
-	} else if sum.newest < sum.due {
-		grown.add(sum.overdue)
+	} else if sum.newest < sum.due { // no series outlasted the overdue ones
+		grown.value += sum.overdue.value
+		grown.histogram = metric.Add(grown.histogram, sum.overdue.histogram)
 	}
 	seconds := float64(every) / 1000
 	if c.histogram != nil {

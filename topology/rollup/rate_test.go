@@ -155,6 +155,15 @@ func TestIrregularSeries(t *testing.T) {
 	}
 }
 
+func TestRateThatIsAddedPartwayThroughAWindow(t *testing.T) {
+	r := newRig(t, 1, oneRule(rollup.Max))
+	r.live(scrapes("x,i=ended", 0, 15, 15)...)
+	r.live(scrapes("x,i=running", 15, 30, 15)...)
+	r.deploy(oneRule(rollup.Rate).Rules...)
+	r.live(scrapes("x,i=running", 45, 150, 15)...)
+	r.want(t, "r:x:max1m{} 0:1e+06 0:stale", "r:x:rate1m{} 60:10 120:10")
+}
+
 // The first jump is counted until the next sample reveals a second sender.
 func TestCollisionIsRetractedFromTheRate(t *testing.T) {
 	for _, collides := range []float64{75, 105} {
