@@ -191,8 +191,7 @@ func (a *agent) Punctuate() (worked bool, err error) {
 		return worked, err
 	}
 	a.checkOverdue()
-	a.continueAudit()
-	return false, cmp.Or(a.tickForSlowCalls(), a.tick())
+	return false, cmp.Or(a.tickForSlowCalls(), a.tick(), a.continueAudit())
 }
 
 // tickAgain is how long a task waits to read its tick back before sending another.

@@ -21,6 +21,7 @@ type audit struct {
 	// running is the check in progress, or nil.
 	running *stateCheck
 	// drift describes the first difference, or is empty. The audit ends there, since the remedy covers all keys.
+	// It is stored with the epoch, so the problem lasts until a new Version has replaced the states.
 	drift string
 }
 
@@ -34,31 +35,31 @@ type stateCheck struct {
 }
 
 // offerToAudit lets the audit check the key's state. All of the snapshot's events must be in the history.
-func (h *handling) offerToAudit(s *snapshot) {
+func (h *handling) offerToAudit(s *snapshot) error {
 	isFree := h.audit.running == nil && h.audit.drift == ""
 	if !isFree || s.Version == 0 || !h.audit.budget.admits(h.key, s.Version) {
-		return
+		return nil
 	}
 	encoded, err := h.encode(s)
 	if err != nil { // storing the snapshot will report the error
-		return
+		return nil
 	}
 	h.audit.budget.spend(len(encoded.json))
 	h.audit.running = &stateCheck{key: h.key, version: s.Version, cached: encoded.json, history: h.history}
-	h.continueAudit()
+	return h.continueAudit()
 }
 
 // continueAudit folds as many of the running check's events as the budget allows. The task's punctuation calls it
 // at least once a second.
-func (a *agent) continueAudit() {
+func (a *agent) continueAudit() error {
 	c := a.audit.running
 	if c == nil {
-		return
+		return nil
 	}
 	var err error
 	for err == nil && c.fresh.Version < c.version {
 		if a.audit.budget.isSpent() {
-			return
+			return nil
 		}
 		err = c.applyNext(a.def, a.audit.budget)
 	}
@@ -66,9 +67,31 @@ func (a *agent) continueAudit() {
 		err = a.def.checkDrift(c.cached, c.fresh.State)
 	}
 	a.audit.running = nil
-	if err != nil && !errors.Is(err, ErrNotUnderstood) { // during a deploy, a newer program may have recorded an event
-		a.audit.drift = fmt.Sprintf("key %q at version %d: %v", c.key, c.version, err)
+	if err == nil || errors.Is(err, ErrNotUnderstood) { // during a deploy, a newer program may have recorded an event
+		return nil
 	}
+	return a.reportDrift(c.key, c.version, err)
+}
+
+// auditRefold compares a stored state that wasn't exact with s, which has just been folded in its place. The entity's
+// own decisions are right either way. But a table of states may have continued from an older state, so a changed event
+// handler must still be reported.
+func (h *handling) auditRefold(stored snapshot, s *snapshot) error {
+	cached, isFromStore := stored.State.(*json.RawMessage)
+	if !isFromStore || stored.backup.version != 0 || stored.Version != s.Version || h.audit.drift != "" {
+		return nil
+	}
+	var difference error
+	s.lend(func(state any) { difference = h.def.checkDrift(*cached, state) })
+	if difference == nil {
+		return nil
+	}
+	return h.reportDrift(h.key, s.Version, difference)
+}
+
+func (a *agent) reportDrift(key string, version int64, difference error) error {
+	a.audit.drift = fmt.Sprintf("key %q at version %d: %v", key, version, difference)
+	return a.storeEpoch()
 }
 
 func (c *stateCheck) applyNext(d *definition, budget auditBudget) error {

@@ -49,6 +49,31 @@ func TestFoldThatChangesWithoutAVersionIsReported(t *testing.T) {
 	c.expectState(accounts, "ann", 2*sum, events)
 }
 
+// The entity folds such a state from its first event, but a table of states wouldn't.
+func TestChangedFoldIsReportedEvenIfTheStateIsNotCached(t *testing.T) {
+	lenient := &lenientTest{TB: t}
+	courses := newCourses(berlin)
+	d := streamtest.New(lenient, topologyOf(courses))
+	d.Input(courses.Commands()).Send("piano", eventsource.Command{ID: "1", Data: Noted{}}, d.Now())
+	deploy(t, d, topologyOf(newCourses(time.UTC)))
+	d.Input(courses.Commands()).Send("piano", eventsource.Command{ID: "2", Data: Noted{}}, d.Now())
+	reportsDrift := func() bool {
+		d.Advance(time.Second)
+		lenient.errors = nil
+		d.Restart()
+		return strings.Contains(fmt.Sprint(lenient.errors), "field Next differs")
+	}
+	for restarts := range 2 {
+		if !reportsDrift() {
+			t.Errorf("there is no report after %d restarts", restarts)
+		}
+	}
+	deploy(t, d, topologyOf(newCourses(time.UTC, eventsource.Version(2))))
+	if reportsDrift() {
+		t.Error("the report has outlasted its remedy")
+	}
+}
+
 func TestAuditIsBounded(t *testing.T) {
 	const events = 1000
 	c := newCluster(t)

@@ -155,7 +155,7 @@ func newDefinition(name string, stateType reflect.Type, options []Option) *defin
 		d.mistake("Remember is %v: it must be positive, and at least 1ms", d.remember)
 	}
 	if err := serde.CheckJSON(stateType); err != nil {
-		d.mistake("its state can't be stored as JSON: %v", err)
+		d.mistake("its state can't be stored as JSON: %s", withoutTagAdvice(err))
 	}
 	if field := shape.Omitted(stateType, "json()"); field != "" {
 		d.mistake(`the field %s of its state has the tag json:"-", so it would be empty after a restart: remove the tag, `+

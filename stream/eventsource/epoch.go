@@ -26,8 +26,13 @@ func (a *agent) enterEpoch() error {
 	}
 	if last.Model == a.snapshotSerde.model {
 		a.epoch = last.Number
+		a.audit.drift = last.Drift
 		return nil
 	}
 	a.epoch = last.Number + 1
-	return a.put(entityinfo.EpochKey, entityinfo.Epoch{Number: a.epoch, Model: a.snapshotSerde.model})
+	return a.storeEpoch()
+}
+
+func (a *agent) storeEpoch() error {
+	return a.put(entityinfo.EpochKey, entityinfo.Epoch{Number: a.epoch, Model: a.snapshotSerde.model, Drift: a.audit.drift})
 }

@@ -33,7 +33,11 @@ func (h *handling) load() (*snapshot, error) {
 	if !s.stale {
 		return s, nil
 	}
+	stored := *s
 	if err := h.refresh(s); err != nil {
+		return nil, err
+	}
+	if err := h.auditRefold(stored, s); err != nil {
 		return nil, err
 	}
 	if s.Version > s.backup.version {
@@ -41,7 +45,9 @@ func (h *handling) load() (*snapshot, error) {
 			return nil, err
 		}
 	}
-	h.offerToAudit(s)
+	if err := h.offerToAudit(s); err != nil {
+		return nil, err
+	}
 	return s, h.refresh(s) // storing and auditing encode the state, and a marshal method may have modified it
 }
 

@@ -321,8 +321,7 @@ func (h *handling) attempt() (failure, err error) {
 	if err := h.conclude(r, effects); err != nil {
 		return nil, err
 	}
-	h.offerToAudit(s)
-	return nil, nil
+	return nil, h.offerToAudit(s)
 }
 
 // conclude writes a decision's effects, stores the outcome, and sends the outcome to the message's sender.
@@ -496,7 +495,9 @@ func (h *handling) read() error {
 	if err != nil {
 		return h.dismiss(codeFailed, err)
 	}
-	h.offerToAudit(s)
+	if err := h.offerToAudit(s); err != nil {
+		return err
+	}
 	return h.answerCaller(r)
 }
 

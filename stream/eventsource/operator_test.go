@@ -244,9 +244,9 @@ func TestBuildReportsMistakes(t *testing.T) {
 	top.From(accounts.Events()).To(wrong.Events())
 	_, err := top.Build()
 	for _, want := range []string{
-		"\toperator_test.go:", "Remember is 0s", "hidden.n is not exported", "not a pointer to it", "the function for Withdraw is nil", "two functions for Noted",
+		"\toperator_test.go:", "Remember is 0s", "not a pointer to it", "the function for Withdraw is nil", "two functions for Noted",
 		"the upgrade of Credited does not lead", "Approve to accounts, which has no such command", "Flagged, which accounts does not record",
-		"pass both to the same call", `only the store "wrong-history" may write`,
+		"hidden.n is not exported, so JSON leaves it out: export it\n", "pass both to the same call", `only the store "wrong-history" may write`,
 	} {
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("the error lacks %q: %v", want, err)

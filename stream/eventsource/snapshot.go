@@ -198,7 +198,8 @@ func (s *snapshot) applyStored(d *definition, encoded []byte) error {
 }
 
 func (d *definition) missing(key string, version int64) error {
-	return fmt.Errorf("event %d of key %q is missing in topic %s-events: restore the topic from a backup", version, key, d.name)
+	return fmt.Errorf("event %d of key %q is missing in topic %s-events: import it as described in docs/operations/lost-topics.md, "+
+		"or reset the app if you have accepted its loss", version, key, d.name)
 }
 
 // catchUp applies the events that the snapshot lacks. After an error, the snapshot must not be used.

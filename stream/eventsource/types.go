@@ -25,11 +25,17 @@ func (d *definition) typeOf(t reflect.Type) dataType {
 	} else if t.Kind() == reflect.Interface || checkName("name", name) != nil {
 		d.mistake("%v cannot be a command or an event: use a named type, such as a struct, and not a pointer to it", t)
 	} else if err := serde.CheckJSON(t); err != nil {
-		d.mistake("%s can't be stored as JSON: %v", name, err)
+		d.mistake("%s can't be stored as JSON: %s", name, withoutTagAdvice(err))
 	} else if field := shape.Omitted(t, "json()"); field != "" {
 		d.mistake(`the field %s of %s has the tag json:"-", so it would arrive empty: remove the tag, and fill the field with HandlerFor`, field, name)
 	}
 	return dataType{name, t, d.strictnessOf(t)}
+}
+
+// withoutTagAdvice returns an error from serde.CheckJSON without its advice to leave a field out, which entities refuse.
+func withoutTagAdvice(err error) string {
+	text, _, _ := strings.Cut(err.Error(), ", or tag it with")
+	return text
 }
 
 type named interface{ StoredName() string }

@@ -22,6 +22,8 @@ func IsStatesFormat(name string) bool { return strings.HasPrefix(name, statesFor
 type Epoch struct {
 	Number int64  `json:"number"`
 	Model  string `json:"model"`
+	// Drift describes a state from this epoch that differs from its events, or is "".
+	Drift string `json:"drift,omitempty"`
 }
 
 // EpochKey is the store key of the current [Epoch]. It belongs to none of the entity's keys, so a rescale copies its
