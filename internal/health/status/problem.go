@@ -139,9 +139,9 @@ var ProblemKinds = []ProblemKind{
 	{FallingBehind, Warning, "The lag keeps growing in {count} of {subject}", "partition",
 		"Find the slowest operator in the console and make it faster, or add workers or processes. If a sink is lagging, check its target system."},
 	{UnmetExpectation, Warning, "Operator {subject} does not meet an expectation", "",
-		"Check that its producers are running, write to the right topic, and haven't changed their keys or values. " +
+		"If too many records are late, check the producers' clocks, increase `Grace`, or handle the records with `Late`. " +
+			"Otherwise check that its producers are running, write to the right topic, and haven't changed their keys or values. " +
 			"If an entity rejects too many commands, its page in the console shows the reasons. " +
-			"If too many records are late, check the producers' clocks, increase `Grace`, or handle the records with `Late`. " +
 			"If the measured value is normal, set a different limit with `Expect`."},
 	{MissingField, Warning, "The records of topic {subject} lack a field that the program reads", "",
 		"The app uses the zero value instead. If the field is optional, add `omitempty` to its `json` tag. " +
