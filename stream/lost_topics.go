@@ -10,9 +10,11 @@ import (
 // This file connects a process to package rescue.
 
 func init() {
-	rescue.HasLostTopic = func(ctx context.Context, app any) bool {
-		p := app.(*App).process.Load()
-		return p != nil && p.guard.Check(ctx)
+	rescue.Outlast = func(ctx context.Context, app any, fatal error) error {
+		if p := app.(*App).process.Load(); p != nil {
+			return p.guard.Outlast(ctx, fatal)
+		}
+		return fatal
 	}
 }
 
@@ -22,11 +24,15 @@ func (a *App) rescueProgram(c *client.Client) rescue.Program {
 
 // openGuard sets p.copies and p.guard. The state backends must be open.
 func (a *App) openGuard(ctx context.Context, p *process) error {
+	cluster, err := rescue.ClusterOf(ctx, p.client, a.cfg.Bootstrap)
+	if err != nil {
+		return err
+	}
 	program := a.rescueProgram(p.client)
 	p.copies = rescue.NewCopies(program, p.disk, a.monitor.Log)
 	p.closers = append(p.closers, p.copies.Close)
 	p.guard = rescue.NewGuard(rescue.Config{
-		Program: program, Bootstrap: a.cfg.Bootstrap, IDs: p.topicIDs, Monitor: a.monitor, Copies: p.copies,
+		Program: program, Cluster: cluster, IDs: p.topicIDs, Monitor: a.monitor, Copies: p.copies,
 		Settle: p.deployer.Settle, Halt: a.halt, Resume: a.endHalt,
 	})
 	a.monitor.AddCheck(p.guard.Problems)

@@ -7,7 +7,6 @@ import (
 	"iter"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -94,7 +93,7 @@ func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, 
 		})
 		failed := err != nil && err != errEnough
 		if failed && (ctx.Err() == nil || o.untilEnd) {
-			yield(nil, wrap(howToCreate(err, adviceIfMissing(topic.Name, topic.Value.Name(), bridge.Open(&topic).CreateCommand(topic.Name, config.Bootstrap...)))))
+			yield(nil, wrap(howToCreate(err, adviceIfMissing(topic, config.Bootstrap))))
 		}
 	}
 }

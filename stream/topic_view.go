@@ -12,7 +12,6 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/engine/task"
@@ -67,7 +66,7 @@ func OpenTopicView[K, V any](ctx context.Context, config Config, topic topology.
 	f.recode = plan.NewRecoder(config.SchemaRegistry, topic.Name, topic.Key, topic.Value)
 	if err := f.open(ctx); err != nil {
 		f.close()
-		return nil, fmt.Errorf("stream: view of topic %q: %w", topic.Name, howToCreate(err, adviceIfMissing(topic.Name, topic.Value.Name(), bridge.Open(&topic).CreateCommand(topic.Name, config.Bootstrap...))))
+		return nil, fmt.Errorf("stream: view of topic %q: %w", topic.Name, howToCreate(err, adviceIfMissing(topic, config.Bootstrap)))
 	}
 	keys := serde.Bind(topic.Key, serde.Place{})
 	values := topic.Using(config.SchemaRegistry).Value

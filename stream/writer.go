@@ -67,13 +67,11 @@ func (a *App) Writer[K, V any](topic topology.Topic[K, V]) *Writer[K, V] {
 	if err := checkTopic(topic); err != nil {
 		return &Writer[K, V]{topic: topic, to: failedWriter(err)}
 	}
-	create := func(bootstrap ...string) string {
-		return adviceIfMissing(topic.Name, topic.Value.Name(), bridge.Open(&topic).CreateCommand(topic.Name, bootstrap...))
-	}
-	return &Writer[K, V]{topic: topic.Using(a.cfg.SchemaRegistry), to: a.writers.get(&a.cfg, topic.Name, create)}
+	advice := func() string { return adviceIfMissing(topic, a.cfg.Bootstrap) }
+	return &Writer[K, V]{topic: topic.Using(a.cfg.SchemaRegistry), to: a.writers.get(&a.cfg, topic.Name, advice)}
 }
 
-func (s *sharedWriters) get(config *Config, topic string, create func(bootstrap ...string) string) *topicWriter {
+func (s *sharedWriters) get(config *Config, topic string, advice func() string) *topicWriter {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -82,7 +80,7 @@ func (s *sharedWriters) get(config *Config, topic string, create func(bootstrap 
 	if w := s.byTopic[topic]; w != nil {
 		return w
 	}
-	w, err := newTopicWriter(config, topic, create(config.Bootstrap...))
+	w, err := newTopicWriter(config, topic, advice())
 	if err != nil {
 		return failedWriter(err)
 	}
@@ -110,7 +108,7 @@ func NewWriter[K, V any](config Config, topic topology.Topic[K, V]) (*Writer[K, 
 	if err := cmp.Or(checkTopic(topic), config.completeOthers()); err != nil {
 		return nil, err
 	}
-	to, err := newTopicWriter(&config, topic.Name, adviceIfMissing(topic.Name, topic.Value.Name(), bridge.Open(&topic).CreateCommand(topic.Name, config.Bootstrap...)))
+	to, err := newTopicWriter(&config, topic.Name, adviceIfMissing(topic, config.Bootstrap))
 	if err != nil {
 		return nil, err
 	}
@@ -253,12 +251,12 @@ func howToCreate(err error, advice string) error {
 	return err
 }
 
-// adviceIfMissing says what to do if a topic doesn't exist. command would create it.
-func adviceIfMissing(topic, valueFormat, command string) string {
-	if entityinfo.IsEventTopic(topic, valueFormat) {
+// adviceIfMissing says what to do if a topic doesn't exist.
+func adviceIfMissing[K, V any](topic topology.Topic[K, V], bootstrap []string) string {
+	if entityinfo.IsEventTopic(topic.Name, topic.Value.Name()) {
 		return "if its entity is new, start the entity's app; otherwise recover the events as docs/operations/lost-topics.md describes"
 	}
-	return "create it with: " + command
+	return "create it with: " + bridge.Open(&topic).CreateCommand(topic.Name, bootstrap...)
 }
 
 // Close closes the connections, and pending writes return [ErrUnacknowledged]. It does nothing for a Writer obtained

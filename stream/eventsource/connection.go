@@ -11,9 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/bridge"
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/coalesce"
 	"github.com/leatlog/leat/stream/internal/query"
@@ -77,7 +75,7 @@ func newConnection(d *definition, config stream.Config, app *stream.App) *connec
 		return c
 	}
 	c.owners, c.err = replies.NewClient(replies.Config{
-		Credentials: queryCredentials(config), NeedsTLS: config.TLS != nil, NeedsLogin: config.SASL != nil,
+		Credentials: query.Port(config.Query).Credentials(), NeedsTLS: config.TLS != nil, NeedsLogin: config.SASL != nil,
 		Take: c.takeDirectReply, Log: config.Logger.With().Str("entity", d.name).Logger(),
 	})
 	if c.err != nil {
@@ -95,10 +93,6 @@ func newConnection(d *definition, config stream.Config, app *stream.App) *connec
 		return struct{}{}, c.checkLoss(ctx, config.AppID)
 	})
 	return c
-}
-
-func queryCredentials(config stream.Config) status.Credentials {
-	return status.Credentials{Token: config.Query.Token, Files: certs.Files{KeyStore: config.Query.KeyStore, TrustStore: config.Query.TrustStore}}
 }
 
 func (c *connection) close() {

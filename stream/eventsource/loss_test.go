@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
@@ -310,7 +312,10 @@ func TestNothingIsDecidedOnAReplacedTopic(t *testing.T) {
 func TestProcessContinuesIfTheOriginalTopicReturns(t *testing.T) {
 	c := newCluster(t)
 	var loss atomic.Pointer[catalog.Loss]
-	vault := &rescue.Vault{Topic: "people", Bootstrap: c.config.Bootstrap, Check: func(context.Context) *catalog.Loss { return loss.Load() }}
+	vault := &rescue.Vault{
+		Topic: "people", Cluster: rescue.Cluster{Bootstrap: c.config.Bootstrap},
+		Check: func(context.Context) *catalog.Loss { return loss.Load() }, Loss: loss.Load,
+	}
 	vault.Register()
 	defer vault.Unregister(false)
 	p := c.runProcess(c.prepare("bank", c.config.StateDir, topologyOf(plainWallets())))
@@ -374,6 +379,10 @@ func TestMissingEventsAreNamedAndNeverDiscarded(t *testing.T) {
 	_, err = c.importLines(lines)
 	c.must(err)
 	c.config.AcceptLostRecords = false
+	beforeReset := c.runProcess(c.prepare("bank", "", top))
+	_, err = c.client(plainWallets(), nil).Send(c.ctx, "w", Paid{4}) // would become another event 2
+	c.expectError(err, `event 2 of key "w" is missing`, "reset the app")
+	beforeReset.stop()
 	c.must(c.resetApp("bank"))
 
 	p := c.runProcess(c.prepare("bank", current, top))
@@ -428,10 +437,13 @@ func TestOnlyAnImportStartsAnEntityAfresh(t *testing.T) {
 	c.moveToNewBroker()
 	c.config.StateDir = dir
 	c.expectError(c.newApp(plainWallets()).Run(c.ctx), dir, "accounts-events was deleted")
-	if lines, err := c.exportFrom(dir); strings.Count(lines, "\n") != 1 || !errors.Is(err, stream.ErrIncompleteExport) {
+	lines, err := c.exportFrom(dir)
+	if strings.Count(lines, `"version"`) != 1 || !errors.Is(err, stream.ErrIncompleteExport) {
 		t.Errorf("with events of only one partition, the export is %q (%v)", lines, err)
 	}
-	_, err := c.run(plainWallets(), "--import-events", "accounts="+os.DevNull, "--accept-lost-records")
+	_, err = c.importLines(lines)
+	c.expectError(err, "was incomplete", "--accept-lost-records")
+	_, err = c.run(plainWallets(), "--import-events", "accounts="+os.DevNull, "--accept-lost-records")
 	c.must(err)
 	c.use(plainWallets(), 2, Paid{2})
 }
@@ -538,4 +550,72 @@ func TestDeletedVaultIsRecoveredFromARunningProgram(t *testing.T) {
 			}
 		})
 	}
+}
+
+// watchLog sets the logger of later processes and exports, and returns whether a message has contained a text.
+func (c *cluster) watchLog(text string) (wasLogged func() bool) {
+	var found atomic.Bool
+	c.config.Logger = zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
+		if strings.Contains(message, text) {
+			found.Store(true)
+		}
+	}))
+	return found.Load
+}
+
+func TestExportFindsLossesThatOnlyAProcessKnows(t *testing.T) {
+	c := newCluster(t)
+	p := c.runProcess(c.prepare("bank", "", topologyOf(plainWallets())))
+	c.pay(c.client(plainWallets(), nil), 1, Paid{1})
+	respelled := c.config
+	respelled.Bootstrap = slices.Repeat(c.config.Bootstrap, 2)
+	vault, err := personal.OpenVault(c.ctx, respelled, "people")
+	c.must(err)
+	defer vault.Close()
+	c.deleteTopics("people", "accounts-events", "accounts-catalog", "accounts-outcomes", catalog.StatesTopic("accounts", "bank"))
+	c.createTopic("accounts-events", forEver)
+	c.awaitLoss(p)
+
+	namesVault := c.watchLog("--export-events vault:people=FILE")
+	if lines, err := c.exportFrom(""); strings.Count(lines, `"version"`) != 1 {
+		t.Errorf("the export is %q (%v)", lines, err)
+	}
+	if !namesVault() {
+		t.Error("the export doesn't name the lost vault")
+	}
+}
+
+func TestProcessWithoutAQueryPortIsReported(t *testing.T) {
+	c := newCluster(t)
+	c.use(plainWallets(), 1, Paid{1})
+	c.config.Query.Listen = "off"
+	hasWarned := c.watchLog("won't be able to fetch the keys")
+	c.runProcess(c.prepare("bank", "", topologyOf(plainWallets())))
+	vault, err := personal.OpenVault(c.ctx, c.config, "people")
+	c.must(err)
+	defer vault.Close()
+	await.True(t, "the process warns", hasWarned)
+	c.export() // an ordinary export needs no port
+
+	c.deleteTopics("accounts-events")
+	_, err = c.exportFrom(c.config.StateDir)
+	c.expectError(err, stream.ErrIncompleteExport.Error(), "hasn't sent its copy")
+}
+
+func TestReaderStartsOnAMirrorThatExpiresEvents(t *testing.T) {
+	c := newCluster(t)
+	c.use(plainWallets(), 3, Paid{1}, Paid{2})
+	c.liftProtection("accounts-events")
+	c.must(c.admin.DeleteRecords(c.ctx, map[client.Partition]int64{{Topic: "accounts-events", Partition: client.PartitionOf([]byte("w"), 2)}: 1}))
+	top := topology.New()
+	top.From(plainWallets().Events()).GroupByKey().Count("counts")
+	c.expectError(c.prepare("audit", "", top).Run(c.ctx), "has lost its oldest records")
+
+	last, err := catalog.Read(c.ctx, c.admin, "accounts")
+	c.must(err)
+	mirrored := last
+	mirrored.Identity.CatalogID = "on another cluster"
+	_, err = catalog.Replace(c.ctx, c.admin, "accounts", last, mirrored)
+	c.must(err)
+	c.runProcess(c.prepare("audit", "", top))
 }

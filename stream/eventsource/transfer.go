@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/eventlog"
+	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/rescue"
 )
 
@@ -26,11 +27,12 @@ import (
 // Stray records that the entity ignores are logged and omitted. config only needs connection settings.
 //
 // If the events topic is lost (see [stream.ErrTopicLost]), Export collects the events from the app's running processes,
-// using the credentials in config.Query, and from config.StateDir unless a process is using it. If events are missing,
-// it writes the others and returns [stream.ErrIncompleteExport]. See docs/operations/lost-topics.md.
+// using the credentials in config.Query, and from config.StateDir unless a process is using it. If events are missing
+// or a process doesn't answer, it writes what it has found and returns [stream.ErrIncompleteExport]. See
+// docs/operations/lost-topics.md.
 func (e *Entity[S]) Export(ctx context.Context, config stream.Config, to io.Writer) (events int64, err error) {
 	return e.def.withLog(config, func(l *eventlog.Log) (int64, error) {
-		return rescue.ExportEvents(ctx, l, queryCredentials(config), config.StateDir, to)
+		return rescue.ExportEvents(ctx, l, query.Port(config.Query).Credentials(), config.StateDir, to)
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 )
@@ -17,6 +18,8 @@ type exportLine struct {
 	Vault string `json:"vault,omitempty"`
 	// LostID is the ID of the topic that the copy had followed until its loss. It is "" for a copy that was read from a topic.
 	LostID string `json:"lost_id,omitempty"`
+	// CompleteAt is when the copy was last known to have all of the lost topic's records.
+	CompleteAt time.Time `json:"complete_at,omitzero"`
 	// EraseWithinMS is the vault's [EraseWithin] period, or 0 if it is unknown.
 	EraseWithinMS int64 `json:"erase_within_ms,omitempty"`
 
@@ -93,12 +96,15 @@ func (c *copies) addLine(encoded []byte) error {
 	return nil
 }
 
-// header describes the merged copy. Its LostID is id if one of the copies has followed that topic until its loss.
+// header describes the merged copy. Its LostID and CompleteAt come from the newest copy that has followed topic id
+// until its loss. If id is "", any lost topic counts.
 func (c *copies) header(id string) exportLine {
 	merged := exportLine{Vault: c.topic}
 	for _, h := range c.headers {
-		if h.LostID == id {
-			merged.LostID = id
+		hasFollowed := id == "" || h.LostID == id
+		if hasFollowed && h.CompleteAt.After(merged.CompleteAt) {
+			merged.LostID = h.LostID
+			merged.CompleteAt = h.CompleteAt
 		}
 		if merged.EraseWithinMS == 0 || (h.EraseWithinMS > 0 && h.EraseWithinMS < merged.EraseWithinMS) {
 			merged.EraseWithinMS = h.EraseWithinMS

@@ -13,14 +13,13 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
-	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/follow"
+	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/rescue"
 )
 
@@ -48,8 +47,8 @@ func Export(ctx context.Context, config stream.Config, topic string, to io.Write
 // same function as --import-events.
 //
 // The input may consist of several exports. A person stays erased if any export, the topic, or one of the app's running
-// processes knows of the erasure. If all copies are older than the topic's loss, they may lack keys and erasures, so
-// Import fails unless config.AcceptLostRecords is set.
+// processes knows of the erasure. An export that was made while the topic was intact may lack later keys and erasures.
+// If there is no other copy, Import therefore refuses to add anything unless config.AcceptLostRecords is set.
 func Import(ctx context.Context, config stream.Config, topic string, lines io.Reader) (added int64, err error) {
 	return withTransfer(ctx, config, topic, func(t *transfer) (int64, error) { return t.importLines(ctx, lines) })
 }
@@ -59,10 +58,12 @@ type transfer struct {
 	catalog.Original
 	config stream.Config
 	client *client.Client
-	// last is the catalog's entry, and id is the topic ID in it, or "".
-	last           catalog.Entry
-	id             string
+	// last is the catalog's entry. As with OpenVault, the client needn't have access to the catalog.
+	last          catalog.Entry
+	mayUseCatalog bool
+	// isLost is set if the cluster shows that the topic must be recreated. lostID is then its recorded ID, or "".
 	exists, isLost bool
+	lostID         string
 	// stored holds what the topic contains now.
 	stored *keys
 	copies copies
@@ -84,28 +85,33 @@ func withTransfer(ctx context.Context, config stream.Config, topic string, f fun
 	return n, err
 }
 
-func (t *transfer) readCluster(ctx context.Context) (err error) {
-	t.last, t.id, err = t.Recorded(ctx, t.client)
-	if err != nil {
+func (t *transfer) readCluster(ctx context.Context) error {
+	last, id, err := t.Recorded(ctx, t.client)
+	t.mayUseCatalog = !errors.Is(err, client.ErrNotAuthorized)
+	if err != nil && t.mayUseCatalog {
 		return err
 	}
+	t.last = last
 	topics, err := t.client.Topics(ctx, t.Topic)
 	if err != nil {
 		return err
 	}
 	t.exists = topics[t.Topic] != nil
 	if !t.exists {
-		t.isLost = t.id != ""
+		t.isLost = true
+		t.lostID = id
 		return nil
 	}
-	err = t.Probe(ctx, t.client, cmp.Or(t.id, plantopic.TopicID(topics[t.Topic].ID)))
+	err = t.Probe(ctx, t.client, cmp.Or(id, plantopic.TopicID(topics[t.Topic].ID)))
 	t.isLost = errors.Is(err, catalog.ErrLost)
-	if err != nil && !t.isLost {
+	if t.isLost {
+		t.lostID = id
+	} else if err != nil {
 		return err
 	}
 	return offline.EachRecord(ctx, t.client, client.Partition{Topic: t.Topic}, 0, offline.ToEnd, func(r *plan.Record) error {
 		err := t.stored.apply(r)
-		if isReplacement := t.isLost && t.id != ""; err != nil && isReplacement {
+		if err != nil && t.lostID != "" {
 			t.config.Logger.Warn().Str("topic", t.Topic).Int64("offset", r.Offset).Msg("leaving out a record that no vault has written")
 			return nil
 		}
@@ -115,24 +121,28 @@ func (t *transfer) readCluster(ctx context.Context) (err error) {
 
 // askProcesses adds the copies of all vaults that have lost the topic. It returns an error if a process hasn't answered.
 func (t *transfer) askProcesses(ctx context.Context) error {
+	cluster, err := rescue.ClusterOf(ctx, t.client, t.config.Bootstrap)
+	if err != nil {
+		return err
+	}
 	var local bytes.Buffer
-	for _, v := range rescue.VaultsOf(t.config.AppID, t.config.Bootstrap, time.Now()) {
-		if v.Topic == t.Topic && v.Check(ctx) != nil {
-			if err := v.WriteCopy(&local); err != nil {
-				return err
-			}
-		}
+	if err := rescue.WriteLost(ctx, &local, rescue.VaultsOf(t.config.AppID, cluster, time.Now()), t.Topic); err != nil {
+		return err
 	}
-	port := t.config.Query
-	others := rescue.Processes{
-		App: t.config.AppID, Client: t.client, Log: t.config.Logger,
-		Credentials: status.Credentials{Token: port.Token, Files: certs.Files{KeyStore: port.KeyStore, TrustStore: port.TrustStore}},
+	others := rescue.Processes{App: t.config.AppID, Client: t.client, Log: t.config.Logger, Credentials: query.Port(t.config.Query).Credentials()}
+	err = errors.Join(rescue.EachLine(&local, t.copies.addLine), others.EachLine(ctx, t.Original, t.copies.addLine))
+	if t.hasCurrentCopy() {
+		t.config.Logger.Warn().Str("vault", t.Topic).Msgf("the rescued keys are known to be complete up to %s: "+
+			"if the vault was used after that, add an export from the processes that used it, or repeat the later erasures",
+			t.header().CompleteAt.Format(time.RFC3339))
 	}
-	return errors.Join(rescue.EachLine(&local, t.copies.addLine), others.EachLine(ctx, t.Topic, t.copies.addLine))
+	return err
 }
 
-// hasCurrentCopy reports whether the topic is intact, or some copy has followed it until its loss.
-func (t *transfer) hasCurrentCopy() bool { return !t.isLost || t.copies.header(t.id).LostID != "" }
+func (t *transfer) header() exportLine { return t.copies.header(t.lostID) }
+
+// hasCurrentCopy reports whether some copy has followed the topic until its loss.
+func (t *transfer) hasCurrentCopy() bool { return t.header().LostID != "" }
 
 func (t *transfer) export(ctx context.Context, to io.Writer) (int64, error) {
 	unanswered := t.askProcesses(ctx)
@@ -144,11 +154,12 @@ func (t *transfer) export(ctx context.Context, to io.Writer) (int64, error) {
 		return 0, err
 	}
 	w := bufio.NewWriter(to)
-	if err := cmp.Or(merged.writeCopy(w, t.copies.header(t.id)), w.Flush()); err != nil {
+	if err := cmp.Or(merged.writeCopy(w, t.header()), w.Flush()); err != nil {
 		return 0, err
 	}
-	isIntact := t.exists && !t.isLost && len(t.copies.headers) == 0
-	if unanswered != nil && !isIntact {
+	if !t.isLost && len(t.copies.headers) == 0 {
+		rescue.WarnOfUnanswered(t.config.Logger, unanswered)
+	} else if unanswered != nil {
 		err = fmt.Errorf("%w: %w: repeat the export on that machine, and join the files", rescue.ErrIncomplete, unanswered)
 	} else if !t.hasCurrentCopy() {
 		err = fmt.Errorf("%w, because the topic is lost and no running process has sent its keys: export from another app or a backup", rescue.ErrIncomplete)
@@ -176,7 +187,7 @@ func (t *transfer) check(ctx context.Context, lines io.Reader) (*keys, error) {
 	if err := rescue.EachLine(lines, t.copies.addLine); err != nil {
 		return nil, fmt.Errorf("read the file: %w", err)
 	}
-	if len(t.copies.headers) == 0 && t.id == "" {
+	if len(t.copies.headers) == 0 && t.last.Number == 0 {
 		return nil, errors.New("the file is empty, and the cluster knows no such vault")
 	}
 	if err := t.askProcesses(ctx); err != nil {
@@ -201,9 +212,11 @@ func (t *transfer) check(ctx context.Context, lines io.Reader) (*keys, error) {
 		}
 	}
 
+	// A topic that looks intact may have been created after a loss. An export from the same topic would add nothing.
+	changesTopic := t.isLost || len(merged.recordsMissingIn(t.stored)) > 0
 	var risks error
-	if !t.hasCurrentCopy() {
-		risks = errors.New("all copies are older than the topic's loss, so later keys are missing, and you must repeat later erasures")
+	if changesTopic && !t.hasCurrentCopy() {
+		risks = errors.New("no copy comes from a process that saw the topic's loss, so later keys may be missing, and you must repeat later erasures")
 	}
 	if len(conflicts) > 0 {
 		risks = errors.Join(risks, fmt.Errorf("%d people, such as %.100q, have two different keys, so some of their data will be unreadable", len(conflicts), conflicts[0]))
@@ -220,6 +233,10 @@ func (t *transfer) check(ctx context.Context, lines io.Reader) (*keys, error) {
 // write adds records to the topic, which it recreates if necessary. The catalog keeps new vaults from opening meanwhile,
 // because they would create a second key for a person whose key is yet to come.
 func (t *transfer) write(ctx context.Context, records []plan.Record) error {
+	if !t.mayUseCatalog {
+		t.config.Logger.Warn().Str("vault", t.Topic).Msg("the import may not use the vault's catalog, so start no process until it has succeeded")
+		return t.fill(ctx, records) // OpenVault will protect the topic
+	}
 	entries := catalog.Topic(t.Owner, cmp.Or(t.config.ReplicationFactor, -1))
 	if _, err := offline.CreateTopic(ctx, t.client, entries); err != nil {
 		return err
@@ -229,17 +246,7 @@ func (t *transfer) write(ctx context.Context, records []plan.Record) error {
 	if err != nil {
 		return err
 	}
-	if t.isLost && t.exists {
-		if err := offline.DeleteTopics(ctx, t.client, t.Topic); err != nil {
-			return err
-		}
-	}
-	within := cmp.Or(schedule(time.Duration(t.copies.header(t.id).EraseWithinMS)*time.Millisecond), defaultSchedule)
-	topic := client.NewTopic{Name: t.Topic, Partitions: 1, Replication: entries.Replication, Config: within.settings()}
-	if _, err := offline.CreateTopic(ctx, t.client, topic); err != nil {
-		return err
-	}
-	if err := t.append(ctx, records); err != nil {
+	if err := t.fill(ctx, records); err != nil {
 		return err
 	}
 	identity, err := t.Identify(ctx, t.client)
@@ -251,6 +258,22 @@ func (t *transfer) write(ctx context.Context, records []plan.Record) error {
 	}
 	plantopic.Protect(ctx, t.client, t.config.Logger, t.Topic, entries.Name)
 	return nil
+}
+
+// fill is the part of write that changes the vault's own topic.
+func (t *transfer) fill(ctx context.Context, records []plan.Record) error {
+	if t.isLost && t.exists {
+		if err := offline.DeleteTopics(ctx, t.client, t.Topic); err != nil {
+			return err
+		}
+	}
+	within := cmp.Or(schedule(time.Duration(t.header().EraseWithinMS)*time.Millisecond), defaultSchedule)
+	topic := client.NewTopic{Name: t.Topic, Partitions: 1, Replication: cmp.Or(t.config.ReplicationFactor, -1), Config: within.settings()}
+	if _, err := offline.CreateTopic(ctx, t.client, topic); err != nil {
+		return err
+	}
+	t.client.ExpectTopics()
+	return t.append(ctx, records)
 }
 
 func (t *transfer) append(ctx context.Context, records []plan.Record) error {

@@ -3,12 +3,15 @@ package personal
 import (
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -84,4 +87,64 @@ func TestImportIntoAVaultThatHasStartedAfresh(t *testing.T) {
 	must(t, importAll(t, config, rescued))
 	expect(t, fresh, ada, "Ada", nil)
 	expect(t, open(t, config), bob, "Robert", nil)
+}
+
+func TestStaleCopyIsRefusedAfterATotalDeletion(t *testing.T) {
+	config := inMemory(t)
+	v := open(t, config)
+	ada := seal(t, v, "ada", "Ada")
+	stale := export(t, config)
+	deleteTopics(t, v.topic.Client, "people", "people-vault-catalog")
+	v.Close()
+	for _, topic := range []string{"absent", "created by a new process"} {
+		if err := importAll(t, config, stale); !strings.Contains(fmt.Sprint(err), "repeat later erasures") {
+			t.Fatalf("the topic is %s: got %v", topic, err)
+		}
+		v = open(t, config)
+	}
+	config.AcceptLostRecords = true
+	must(t, importAll(t, config, stale))
+	expect(t, v, ada, "Ada", nil)
+}
+
+func TestNewestRecordsAreRecoveredAfterABrokerRestore(t *testing.T) {
+	t.Parallel()
+	dir, backup := t.TempDir(), t.TempDir()
+	b := brokertest.Start(t, brokertest.Dir(dir), brokertest.Set("node.id", "1")) // the ID keeps it a single broker
+	config := stream.Config{Bootstrap: []string{b.Addr()}}
+	v := open(t, config)
+	ada := seal(t, v, "ada", "Ada")
+	b.Stop()
+	must(t, os.CopyFS(backup, os.DirFS(dir)))
+	b.Restart()
+	must(t, v.Erase(t.Context(), "ada"))
+	bob := seal(t, v, "bob", "Bob")
+	b.Stop()
+	must(t, os.RemoveAll(dir))
+	must(t, os.CopyFS(dir, os.DirFS(backup)))
+	b.Restart()
+	await.True(t, "the vault notices the loss", func() bool { return v.topic.Check(t.Context()) != nil })
+
+	fresh := open(t, config)
+	for i := range 10 { // the topic grows beyond its previous end
+		seal(t, fresh, fmt.Sprint(i), "Eve")
+	}
+	rescued := export(t, config)
+	expect(t, v, bob, "", stream.ErrTopicLost)
+	v.Close()
+	must(t, importAll(t, config, rescued))
+	expect(t, fresh, bob, "Bob", nil)
+	expect(t, fresh, ada, "", ErrErased)
+}
+
+func TestVaultIgnoresAddedPartitions(t *testing.T) {
+	config := inMemory(t)
+	old := open(t, config)
+	ada := seal(t, old, "ada", "Ada")
+	must(t, old.topic.Client.AddPartitions(t.Context(), 8, "people"))
+	v := open(t, config)
+	expect(t, v, ada, "Ada", nil)
+	for i := range 5 {
+		expect(t, old, seal(t, v, fmt.Sprint(i), "Eve"), "Eve", nil)
+	}
 }

@@ -112,8 +112,13 @@ func OpenVault(ctx context.Context, config stream.Config, topic string, options 
 	if err != nil {
 		return nil, fmt.Errorf("personal: open the vault: %w", err)
 	}
+	cluster, err := rescue.ClusterOf(ctx, v.topic.Client, config.Bootstrap)
+	if err != nil {
+		v.topic.Close()
+		return nil, fmt.Errorf("personal: open the vault: %w", err)
+	}
 	plantopic.Protect(ctx, v.topic.Client, v.log, topic)
-	v.listed = &rescue.Vault{Topic: topic, App: config.AppID, Bootstrap: config.Bootstrap, Check: v.topic.Check, WriteCopy: v.writeCopy}
+	v.listed = &rescue.Vault{Topic: topic, App: config.AppID, Cluster: cluster, Check: v.topic.Check, Loss: v.topic.Loss, WriteCopy: v.writeCopy}
 	v.listed.Register()
 	v.heartbeats = coalesce.New(0, v.heartbeat)
 	background, stop := context.WithCancel(context.Background())
@@ -239,7 +244,9 @@ func (v *Vault) Close() {
 
 // writeCopy implements [rescue.Vault.WriteCopy].
 func (v *Vault) writeCopy(w io.Writer) error {
-	return v.keys.writeCopy(w, exportLine{Vault: v.name, LostID: v.topic.ID, EraseWithinMS: time.Duration(v.schedule).Milliseconds()})
+	return v.keys.writeCopy(w, exportLine{
+		Vault: v.name, LostID: v.topic.ID, CompleteAt: v.topic.CompleteAt(), EraseWithinMS: time.Duration(v.schedule).Milliseconds(),
+	})
 }
 
 // secretOf returns a person's secret. It first renews an expired lease, so it never misses an erasure that is older

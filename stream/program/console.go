@@ -10,10 +10,9 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/internal/tool/console"
+	"github.com/leatlog/leat/stream/internal/query"
 )
 
 // defaultConsole is the default of --console in [Main].
@@ -32,7 +31,7 @@ func (o *options) serveConsole(ctx context.Context, r *Running) (stop func(), er
 	pages, err := console.New(console.Config{ExcludeTopics: strings.Fields(strings.ReplaceAll(o.consoleExclude, ",", " ")), Logger: r.log,
 		RollupApp: rollupApp(r),
 		Schemas:   r.plan.SchemaConverter(r.Config.SchemaRegistry),
-		Apps:      status.Credentials{Token: r.Config.Query.Token, Files: certs.Files{KeyStore: r.Config.Query.KeyStore, TrustStore: r.Config.Query.TrustStore}},
+		Apps:      query.Port(r.Config.Query).Credentials(),
 		Visitor:   console.Anonymous(client.Config{Bootstrap: r.Config.Bootstrap, Dialer: r.Config.Dialer, TLS: r.Config.TLS, SASL: r.Config.SASL})})
 	if err = cmp.Or(err, console.CheckAddress(o.console)); err != nil {
 		return nil, err

@@ -11,9 +11,8 @@ import (
 
 	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
-	"github.com/leatlog/leat/internal/health/status"
-	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/stream/internal/eventlog"
+	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/rescue"
 )
 
@@ -58,12 +57,10 @@ func (r *Running) transferOf(ctx context.Context, name string) (transfer, error)
 		Client: r.client, Entity: &r.plan.Entities[i], App: r.Config.AppID, Partitions: r.plan.Declared[name+"-commands"].Partitions,
 		Replication: r.Config.ReplicationFactor, Logger: r.log, AcceptLoss: r.Config.AcceptLostRecords,
 	}
-	port := r.Config.Query
-	credentials := status.Credentials{Token: port.Token, Files: certs.Files{KeyStore: port.KeyStore, TrustStore: port.TrustStore}}
 	return transfer{
 		unit: "events",
 		exportTo: func(w io.Writer) (int64, error) {
-			return rescue.ExportEvents(ctx, log, credentials, r.Config.StateDir, w)
+			return rescue.ExportEvents(ctx, log, query.Port(r.Config.Query).Credentials(), r.Config.StateDir, w)
 		},
 		importFrom: func(lines io.ReadSeeker) (int64, error) { return log.Import(ctx, lines) },
 	}, nil

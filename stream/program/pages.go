@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/internal/rescue"
 )
 
@@ -83,16 +82,10 @@ func (r *Running) runPart(ctx context.Context, part Part) error {
 // partFailed returns the error with which the program must end after a part has returned err. While a topic is lost, it
 // waits, because the process may hold that topic's last copy.
 func (r *Running) partFailed(ctx context.Context, err error) error {
-	if ctx.Err() != nil || errors.Is(err, errProcessed) || !rescue.HasLostTopic(ctx, r.App) {
-		return unlessInterrupted(ctx, err)
+	if ctx.Err() == nil && !errors.Is(err, errProcessed) {
+		err = rescue.Outlast(ctx, r.App, err)
 	}
-	r.log.Error().Err(err).Msg("a part of the program has failed, but the process stays alive, because it may hold the last copy of a lost topic")
-	for pause.For(ctx, 5*time.Second) {
-		if !rescue.HasLostTopic(ctx, r.App) {
-			return err
-		}
-	}
-	return nil
+	return unlessInterrupted(ctx, err)
 }
 
 // checkReady returns an error if the program isn't ready for requests.

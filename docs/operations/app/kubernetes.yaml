@@ -53,7 +53,7 @@ spec:
             - --command-config=/etc/orders/client.properties
             - --create-topics=false
           env:
-            - name: LEAT_QUERY_TOKEN # lets the processes query each other's tables
+            - name: LEAT_QUERY_TOKEN # lets the processes query each other's tables, and lets you recover a lost topic from them
               valueFrom: {secretKeyRef: {name: orders, key: query-token}}
           ports:
             - {name: http, containerPort: 8080}

@@ -46,6 +46,8 @@ const (
 	Deleted   Damage = "was deleted"
 	Replaced  Damage = "was replaced by another topic with the same name"
 	Truncated Damage = "has lost its oldest records"
+	// Rewound is only visible to a process that has read the lost records.
+	Rewound Damage = "has lost its newest records"
 )
 
 // Loss is the error for an [Original] that no program may use until an import has recreated it.
@@ -60,9 +62,10 @@ func (l *Loss) Error() string {
 	steps := "stop the app and the topic's readers, and run the program with `--import-events %s=FILE`"
 	if strings.HasPrefix(l.Name, VaultPrefix) {
 		holders = "the running processes"
-		steps = "run it with `--import-events %s=FILE`, and only then restart the processes"
+		steps = "run the program with `--import-events %s=FILE`, and only then restart the processes"
 	}
-	return fmt.Sprintf("topic %s %s, and %s may hold the last copy, so keep them: run the app's program with `--export-events %s=FILE`, then %s; "+
+	return fmt.Sprintf("topic %s %s, and %s may hold the last copy, so keep them: run the app's program with `--export-events %s=FILE`, "+
+		"and export every other lost entity and vault before you stop anything; then %s; "+
 		"for details, or to start afresh, see docs/operations/lost-topics.md", l.Topic, l.Damage, holders, l.Name, fmt.Sprintf(steps, l.Name))
 }
 
@@ -144,7 +147,9 @@ func (o Original) Find(ctx context.Context, c *client.Client, id string) (*clien
 	}
 }
 
-// Probe returns a [Loss] unless the topic still has the given ID and all of its records.
+// Probe returns a [Loss] unless the topic still has the given ID and its oldest records.
+//
+// Compaction doesn't look like a loss, because Leat and Kafka both keep a compacted partition's start offset.
 func (o Original) Probe(ctx context.Context, c *client.Client, id string) error {
 	t, err := o.Find(ctx, c, id)
 	if err != nil {

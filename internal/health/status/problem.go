@@ -91,9 +91,10 @@ type ProblemKind struct {
 // ProblemKinds has all kinds, the most urgent first. docs/operations/problems.md is generated from it.
 var ProblemKinds = []ProblemKind{
 	{LostTopic, Critical, "Topic {subject} is lost, and the app's processes may hold its last copy", "",
-		"Don't restart any process, and don't create the topic. Run the program with `--export-events NAME=FILE`, where NAME is the entity or `vault:TOPIC`. " +
-			"For an entity, stop the app and the topic's readers, run `--import-events NAME=FILE`, and reset the apps that read the events. " +
-			"For a vault, import first and then restart. `docs/operations/lost-topics.md` has the details."},
+		"Don't restart any process, and don't create the topic. Export every lost topic before you stop anything: " +
+			"run the program with `--export-events NAME=FILE`, where NAME is the entity or `vault:TOPIC`. " +
+			"Then import each vault with `--import-events NAME=FILE`, stop the app and the events' readers, import each entity, " +
+			"and reset the apps that read the events. `docs/operations/lost-topics.md` has the details."},
 	{Down, Critical, "The last process has failed, was killed or can't reach the cluster", "",
 		"Look for the reason at the end of the process's log. If there is none, check whether it ran out of memory. " +
 			"If the process is still running, check that it can reach the brokers. Otherwise start it again."},

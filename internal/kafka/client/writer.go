@@ -76,6 +76,11 @@ func (w *Writer) Write(ctx context.Context, records ...record.Record) error {
 	return w.write(ctx, records, func(int) int32 { return -1 })
 }
 
+// WriteToPartition writes records to one partition, regardless of their keys. See [Writer.Write].
+func (w *Writer) WriteToPartition(ctx context.Context, partition int32, records ...record.Record) error {
+	return w.write(ctx, records, func(int) int32 { return partition })
+}
+
 // WriteToAll writes a copy of the record to every partition. See [Writer.Write].
 func (w *Writer) WriteToAll(ctx context.Context, r record.Record) error {
 	count, err := w.Partitions(ctx)

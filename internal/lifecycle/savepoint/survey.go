@@ -292,7 +292,7 @@ func (s *save) findVaults(ctx context.Context, apps []string) error {
 	for _, name := range slices.Sorted(maps.Keys(s.found)) {
 		t := s.topic(name)
 		hasKnownRole := t != nil && t.Kind != other
-		if len(s.found[name].Partitions) != 1 || s.found[name].Internal || hasKnownRole {
+		if s.found[name].Internal || hasKnownRole {
 			continue
 		}
 		settings, _ := s.Client.TopicConfigs(ctx, name) // if we can't read the settings, the topic isn't a vault that we may open

@@ -90,14 +90,14 @@ func (s *session) findDatabases(ctx context.Context, names ...string) (found []d
 			found = append(found, database{name, "timeouts, calls or command IDs of the entity " + entity, nil})
 		case (suffix == entityinfo.EventsSuffix || suffix == entityinfo.CatalogSuffix) && isEntity():
 			found = append(found, database{name, "the events of the entity " + entity + " or their catalog", keepingEvents})
-		case len(topics[name].Partitions) == 1 && s.isVault(ctx, name):
+		case s.isVault(ctx, name):
 			found = append(found, database{name, "the keys of a vault for personal data", keepingVault})
 		}
 	}
 	return found
 }
 
-// isVault reports whether a single-partition topic belongs to a vault. Vaults don't appear in plans, so isVault looks
+// isVault reports whether a topic belongs to a vault. Vaults don't appear in plans, so isVault looks
 // for the heartbeat that a vault writes when it is opened.
 func (s *session) isVault(ctx context.Context, topic string) bool {
 	settings, _ := s.TopicConfigs(ctx, topic)

@@ -146,6 +146,9 @@ func (l *Log) Import(ctx context.Context, lines io.ReadSeeker) (added int64, err
 	}
 	if app != "" {
 		if err := offline.CheckStopped(ctx, l.Client, app); err != nil {
+			if isLost {
+				err = fmt.Errorf("%w; but export every lost entity and vault before you stop anything", err)
+			}
 			return 0, fmt.Errorf("nothing was imported, because app %q records the events: %w", app, err)
 		}
 	}
@@ -161,7 +164,8 @@ func (l *Log) Import(ctx context.Context, lines io.ReadSeeker) (added int64, err
 		return 0, fmt.Errorf("nothing was imported: %w", err)
 	}
 	if isLost {
-		if err := l.deleteRemainder(ctx); err != nil {
+		last, err = l.deleteRemainder(ctx, last)
+		if err != nil {
 			return 0, fmt.Errorf("nothing was imported, because the import must replace what is left of the topic: %w", err)
 		}
 	}
@@ -173,11 +177,7 @@ func (l *Log) Import(ctx context.Context, lines io.ReadSeeker) (added int64, err
 	if err != nil {
 		return 0, err
 	}
-	first := catalog.Entry{App: last.App, Importing: true, Program: program}
-	if isLost {
-		first.Identity = catalog.Identity{TopicID: catalog.NoTopic, CatalogID: identity.CatalogID}
-	}
-	begun, err := catalog.Replace(ctx, l.Client, name, last, first)
+	begun, err := catalog.Replace(ctx, l.Client, name, last, catalog.Entry{App: last.App, Importing: true, Program: program})
 	if errors.Is(err, catalog.ErrChanged) {
 		return 0, fmt.Errorf("nothing was imported, because %w: stop it, and run the import again", err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	jsonv2 "encoding/json/v2"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -21,12 +22,22 @@ import (
 type note struct {
 	Decided *decidedCommand `json:"decided,omitempty"`
 	Pending *pendingWork    `json:"pending,omitempty"`
+	// Incomplete is set if the export of a lost topic may have missed events.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // parseNote returns false if a line is not a note.
 func parseNote(line []byte) (n note, ok bool) {
 	err := jsonv2.Unmarshal(line, &n, jsonv2.RejectUnknownMembers(true))
+	if n.Incomplete {
+		return n, err == nil && n == note{Incomplete: true}
+	}
 	return n, err == nil && (n.Decided == nil) != (n.Pending == nil)
+}
+
+// MarkIncomplete writes the line that tells an import that events may be missing.
+func MarkIncomplete(to io.Writer) error {
+	return json.NewEncoder(to).Encode(note{Incomplete: true})
 }
 
 // pendingWork counts the unfinished work that an export has left behind.
@@ -101,24 +112,37 @@ func (l *Log) countPending(ctx context.Context) (pendingWork, error) {
 	return pendingWork{Timeouts: counts["timeout"], Calls: counts["call"], Parked: counts["parked"], TopicID: plantopic.TopicID(topic.ID)}, nil
 }
 
-// checkNote returns an error if a note is damaged, or if it shows that the import would lose pending work.
-func (l *Log) checkNote(ctx context.Context, n note) error {
-	if n.Decided != nil {
+// checkNote returns an error if a note is damaged, or if it shows that the import would lose events or pending work.
+func (im *importing) checkNote(ctx context.Context, n note) error {
+	switch {
+	case n.Decided != nil:
 		_, err := n.Decided.decode()
 		return err
+	case n.Pending != nil:
+		return im.checkPending(ctx, n.Pending)
+	case im.recreates: // checkRescued finds out whether other exports in the file have filled the gaps
+		return nil
+	case im.AcceptLoss:
+		im.Logger.Warn().Str("entity", im.Entity.Name).Msg("importing an incomplete export")
+		return nil
 	}
+	return errors.New("an export in the file was incomplete, and the cluster can't tell whether events are still missing: " +
+		"join the exports from all processes and state directories, and import with --accept-lost-records (Config.AcceptLostRecords)")
+}
+
+func (l *Log) checkPending(ctx context.Context, work *pendingWork) error {
 	topics, err := l.Client.Topics(ctx, l.pendingTopic())
 	if err != nil {
 		return err
 	}
-	if here := topics[l.pendingTopic()]; here != nil && plantopic.TopicID(here.ID) == n.Pending.TopicID {
+	if here := topics[l.pendingTopic()]; here != nil && plantopic.TopicID(here.ID) == work.TopicID {
 		return nil
 	}
 	if !l.AcceptLoss {
 		return fmt.Errorf("the exported entity had %v, which an import would lose: %s; "+
-			"if the export is all that you have, import it with --accept-lost-records (Config.AcceptLostRecords)", n.Pending, useSavepoint)
+			"if the export is all that you have, import it with --accept-lost-records (Config.AcceptLostRecords)", work, useSavepoint)
 	}
-	l.Logger.Warn().Str("entity", l.Entity.Name).Msgf("importing without the exported entity's %v: %s", n.Pending, useSavepoint)
+	l.Logger.Warn().Str("entity", l.Entity.Name).Msgf("importing without the exported entity's %v: %s", work, useSavepoint)
 	return nil
 }
 

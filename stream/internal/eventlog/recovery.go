@@ -191,12 +191,24 @@ func (l *Log) EachRemaining(ctx context.Context, each func(*plan.Record) error) 
 }
 
 // deleteRemainder deletes what is left of a lost topic. Adding to it would put old events after newer ones.
-func (l *Log) deleteRemainder(ctx context.Context) error {
-	topics, err := l.Client.Topics(ctx, l.topic())
-	if err != nil || topics[l.topic()] == nil {
-		return err
+//
+// It first records the loss in the catalog, because the remainder may be the only evidence. It returns that entry.
+func (l *Log) deleteRemainder(ctx context.Context, last catalog.Entry) (catalog.Entry, error) {
+	if _, err := offline.CreateTopic(ctx, l.Client, catalog.Topic(l.Entity.Name, cmp.Or(l.Replication, -1))); err != nil {
+		return last, err
 	}
-	return offline.DeleteTopics(ctx, l.Client, l.topic())
+	l.Client.ExpectTopics()
+	now, err := catalog.EventsOf(l.Entity.Name).Identify(ctx, l.Client)
+	if err != nil {
+		return last, err
+	}
+	next := last
+	next.Identity = catalog.Identity{TopicID: catalog.NoTopic, CatalogID: now.CatalogID}
+	next, err = catalog.Replace(ctx, l.Client, l.Entity.Name, last, next)
+	if err != nil || now.TopicID == "" {
+		return next, err
+	}
+	return next, offline.DeleteTopics(ctx, l.Client, l.topic())
 }
 
 // sum returns a checksum of an event that an export and an import don't change.

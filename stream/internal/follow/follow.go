@@ -1,4 +1,4 @@
-// Package follow lets processes agree on a few facts through a compacted topic with one partition. Each process appends to the topic
+// Package follow lets processes agree on a few facts through partition 0 of a compacted topic. Each process appends to the topic
 // and applies all of its records in order, so all of them come to the same result.
 //
 // The facts can't be recomputed, so a topic that has existed is never created again. See [catalog.Original].
@@ -61,6 +61,10 @@ type Topic struct {
 	next    int64         // the offset of the first record that is not applied
 	problem error         // why the topic cannot be read at the moment, or nil
 	changed chan struct{} // closed and replaced when next or problem is set
+	// applied is the last applied record, and verified is the last one that a check has found in the topic again.
+	applied, verified landmark
+	// completeAt is the last time at which all of the topic's records were known to be applied.
+	completeAt time.Time
 	// loss is nil unless the topic is lost, and may be read without mu. intact ends when loss is set.
 	loss      atomic.Pointer[catalog.Loss]
 	intact    context.Context
@@ -103,12 +107,15 @@ func (t *Topic) open(ctx context.Context) error {
 	if err != nil {
 		return t.explain(err)
 	}
-	if n := len(found.Partitions); n != 1 {
-		return fmt.Errorf("topic %q has %d partitions and needs one, so it probably belongs to something else: choose another name", t.cfg.Name, n)
-	}
 	settings, err := t.Client.TopicConfigs(ctx, t.cfg.Name)
 	if err != nil {
 		return t.explain(err)
+	}
+	// Somebody may have added partitions to our topic, which does no harm. Its settings tell it from a stranger's topic.
+	isAsCreated := func(name string) bool { return settings[t.cfg.Name][name].Value == t.cfg.Settings[name] }
+	looksOwn := isAsCreated("cleanup.policy") && isAsCreated("message.timestamp.type")
+	if n := len(found.Partitions); n != 1 && !looksOwn {
+		return fmt.Errorf("topic %q has %d partitions and other settings than a vault, so it probably belongs to something else: choose another name", t.cfg.Name, n)
 	}
 	if policy := settings[t.cfg.Name]["cleanup.policy"].Value; policy != "compact" {
 		return fmt.Errorf("topic %q has cleanup.policy=%s, so the cluster can delete records that are needed: "+
@@ -177,6 +184,9 @@ func (t *Topic) follow(ctx context.Context, id [16]byte) {
 
 // apply applies the next records.
 func (t *Topic) apply(_ client.Partition, records *client.Records) error {
+	if loss := t.Loss(); isRewound(loss) { // the offsets before these records now hold records that we haven't seen
+		return loss
+	}
 	for i := range records.Records {
 		r := &records.Records[i]
 		if err := t.cfg.Apply(r); err != nil {
@@ -185,6 +195,9 @@ func (t *Topic) apply(_ client.Partition, records *client.Records) error {
 		}
 	}
 	t.update(func() {
+		if n := len(records.Records); n > 0 {
+			t.applied = landmarkOf(&records.Records[n-1])
+		}
 		t.next = max(t.next, records.Next)
 		t.problem = nil
 	})
@@ -215,6 +228,7 @@ func (t *Topic) Sync(ctx context.Context) error {
 }
 
 func (t *Topic) readToEnd(ctx context.Context) (none struct{}, err error) {
+	began := time.Now()
 	before, _, _ := t.progress()
 	end, err := t.Client.ListOffset(ctx, t.partition, client.LatestOffset)
 	if err != nil {
@@ -225,8 +239,12 @@ func (t *Topic) readToEnd(ctx context.Context) (none struct{}, err error) {
 	}
 	for {
 		next, changed, problem := t.progress()
-		if problem != nil || next >= end {
+		if problem != nil {
 			return none, problem
+		}
+		if next >= end {
+			t.update(func() { t.completeAt = began })
+			return none, nil
 		}
 		select {
 		case <-changed:
@@ -241,7 +259,10 @@ func (t *Topic) Append(ctx context.Context, records ...plan.Record) error {
 	for i := range records {
 		records[i].Timestamp = time.Now().UnixMilli()
 	}
-	if err := t.unlessLost(ctx, func(ctx context.Context) error { return t.writer.Write(ctx, records...) }); err != nil {
+	write := func(ctx context.Context) error {
+		return t.writer.WriteToPartition(ctx, t.partition.Partition, records...)
+	}
+	if err := t.unlessLost(ctx, write); err != nil {
 		return err
 	}
 	return t.Sync(ctx)

@@ -72,13 +72,18 @@ func (t *Topic) Check(ctx context.Context) *catalog.Loss {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	err := t.original.Probe(ctx, t.Client, t.ID)
+	if err == nil {
+		err = t.checkEnd(ctx)
+	}
 	loss, isLost := errors.AsType[*catalog.Loss](err)
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	wasLost := t.loss.Load() != nil
-	if isLost && !wasLost {
-		t.log.Error().Err(loss).Msg("a topic that can't be recomputed is lost: don't restart this process")
+	if isLost {
+		if !wasLost {
+			t.log.Error().Err(loss).Msg("a topic that can't be recomputed is lost: don't restart this process")
+		}
 		t.loss.Store(loss)
 		t.endIntact()
 	} else if err == nil && wasLost {

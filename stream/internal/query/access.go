@@ -22,7 +22,8 @@ const Off = "off"
 // Port holds the query port's settings, from stream.Config.Query.
 type Port struct{ Listen, Advertise, Token, KeyStore, TrustStore string }
 
-func (p Port) credentials() status.Credentials {
+// Credentials returns what a caller needs to use ports with these settings.
+func (p Port) Credentials() status.Credentials {
 	return status.Credentials{Token: p.Token, Files: certs.Files{KeyStore: p.KeyStore, TrustStore: p.TrustStore}}
 }
 
@@ -83,7 +84,7 @@ func (q *Service) openQueryPort() (net.Listener, error) {
 	case address == "":
 		address = "127.0.0.1:0"
 	}
-	store, err := certs.Open(q.cfg.Port.credentials().Files, q.cfg.Monitor.Log)
+	store, err := certs.Open(q.cfg.Port.Credentials().Files, q.cfg.Monitor.Log)
 	if err != nil {
 		return nil, fmt.Errorf("Config.Query.KeyStore and Query.TrustStore: %w", err)
 	}

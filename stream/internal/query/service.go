@@ -81,7 +81,7 @@ type Config struct {
 	Process func() string
 	Health  func() monitor.Health
 	// CopyOf is [rescue.Guard.CopyOf].
-	CopyOf func(ctx context.Context, topic string) (rescue.Copy, bool)
+	CopyOf func(ctx context.Context, topic string) rescue.Copy
 }
 
 // Service answers the queries of a running app. It is safe for concurrent use.
@@ -99,6 +99,8 @@ type Service struct {
 	// picks another after a failure. It is nil if none is chosen.
 	contact atomic.Pointer[string]
 	closed  atomic.Bool
+	// isPrivate is set if there is a port, and its callers need credentials or must be on this machine.
+	isPrivate bool
 	// listeners is nil unless the port sends replies to the clients of entities.
 	listeners worker.Listeners
 
@@ -135,7 +137,7 @@ func Start(cfg Config) (q *Service, err error) {
 			q.stores[spec.Name] = storeInfo{sub: i, identity: identify(manifest, spec.Name)}
 		}
 	}
-	q.client, err = status.NewClient(cfg.Port.credentials(), cfg.Monitor.Log)
+	q.client, err = status.NewClient(cfg.Port.Credentials(), cfg.Monitor.Log)
 	if err != nil {
 		return nil, err
 	}
@@ -152,6 +154,7 @@ func Start(cfg Config) (q *Service, err error) {
 
 func (q *Service) serve(listener net.Listener) {
 	q.address = q.cfg.Port.advertised(listener.Addr())
+	q.isPrivate = q.cfg.Port.secured() || httpguard.IsLoopback(listener.Addr().String())
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+rowsPath, q.rows)
 	mux.HandleFunc("GET "+status.HealthPath, q.health)
@@ -161,7 +164,7 @@ func (q *Service) serve(listener net.Listener) {
 	mux.HandleFunc("GET "+status.SurveyPath, q.survey)
 	mux.HandleFunc("GET "+status.ResultsPath, q.results)
 	mux.HandleFunc("GET "+status.EntityPath, q.entity)
-	mux.HandleFunc("GET "+rescue.CopyPath, q.serveCopy(q.cfg.Port.secured() || httpguard.IsLoopback(listener.Addr().String())))
+	mux.HandleFunc("GET "+rescue.CopyPath, q.serveCopy)
 	serveProfiles(mux)
 	q.http = http.Server{
 		Handler: q.guard(mux), ErrorLog: log.New(serverLog{q}, "", 0), MaxHeaderBytes: 16 << 10,

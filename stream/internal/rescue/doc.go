@@ -15,4 +15,10 @@
 // An import gives the events new offsets. A reader's position can't be translated, because brokers delete the committed
 // offsets along with a topic, and the stores don't keep the order between keys. So [CheckReader] refuses to start an
 // app that has read the previous topic until the app has been reset.
+//
+// # Snapshots of lost events
+//
+// After an import with accepted losses, a key's snapshot can be ahead of its events. The entity uses a snapshot only if
+// the snapshot's last event exists, and otherwise refuses the key's commands. So the app can't record other events with
+// the lost versions until a reset has deleted the snapshot.
 package rescue

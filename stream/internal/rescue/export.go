@@ -24,54 +24,60 @@ var ErrIncomplete = errors.New("the export is incomplete")
 // running processes, the state directory and what remains of the topic. It can then return [ErrIncomplete].
 func ExportEvents(ctx context.Context, l *eventlog.Log, with status.Credentials, stateDir string, to io.Writer) (int64, error) {
 	o := catalog.EventsOf(l.Entity.Name)
-	isLost, err := needsRescue(ctx, l, stateDir)
+	isLost, err := looksLost(ctx, l, stateDir)
 	if err != nil {
 		return 0, err
-	}
-	if !isLost {
-		return l.Export(ctx, to)
 	}
 	app, err := l.Owner(ctx)
 	if err != nil {
 		return 0, err
 	}
 	c := &collector{entity: l.Entity, to: bufio.NewWriter(to), seed: maphash.MakeSeed(), seen: map[uint64]bool{}, versions: map[string]int64{}}
-	unread := errors.Join(
-		Processes{App: app, Client: l.Client, Credentials: with, Log: l.Logger}.EachLine(ctx, o.Topic, c.add),
-		eachInDirectory(ctx, l, stateDir, c.add),
+	// Always ask the processes. If all topics were deleted and a new process has created them again, nobody else knows.
+	unanswered := Processes{App: app, Client: l.Client, Credentials: with, Log: l.Logger}.EachLine(ctx, o, c.add)
+	if !isLost && len(c.seen) == 0 {
+		WarnOfUnanswered(l.Logger, unanswered)
+		return l.Export(ctx, to)
+	}
+	skipped := eachInDirectory(ctx, l, stateDir, c.add)
+	missing := errors.Join(
+		unanswered,
 		l.EachRemaining(ctx, func(r *plan.Record) error { return c.add(r.Value) }),
 		l.ExportNotes(ctx, c.to),
+		l.CheckComplete(ctx, c.versions),
 	)
+	if missing != nil {
+		err = eventlog.MarkIncomplete(c.to)
+	}
 	events := int64(len(c.seen))
-	if err := cmp.Or(c.to.Flush(), ctx.Err()); err != nil {
+	if err := cmp.Or(err, c.to.Flush(), ctx.Err()); err != nil {
 		return events, err
 	}
-	if missing := l.CheckComplete(ctx, c.versions); missing != nil {
+	if missing != nil {
 		return events, fmt.Errorf("%w, because topic %s is gone or damaged and %w: before you stop any process, repeat the export with the data directory of each "+
-			"stopped process and on the machine of each unreachable one, and join the files", ErrIncomplete, o.Topic, errors.Join(missing, unread))
+			"stopped process and on the machine of each unreachable one, and join the files", ErrIncomplete, o.Topic, errors.Join(missing, skipped))
 	}
-	if unread != nil {
-		l.Logger.Info().AnErr("reason", unread).Msg("some copies couldn't be read, but no events are known to be missing")
+	if skipped != nil {
+		l.Logger.Info().AnErr("reason", skipped).Msg("the state directory couldn't be read, but no events are known to be missing")
 	}
 	return events, nil
 }
 
-// needsRescue reports whether the topic is lost or absent. If all of the app's topics were deleted, only its processes
-// know that there were events.
-func needsRescue(ctx context.Context, l *eventlog.Log, stateDir string) (bool, error) {
+// looksLost reports whether the topic is absent, or whether the cluster or a stopped process's directory shows its loss.
+func looksLost(ctx context.Context, l *eventlog.Log, stateDir string) (bool, error) {
 	o := catalog.EventsOf(l.Entity.Name)
 	topics, err := l.Client.Topics(ctx, o.Topic)
 	if err != nil || topics[o.Topic] == nil {
 		return true, err
 	}
 	err = catalog.CheckEvents(ctx, l.Client, o.Name, l.App)
-	if err == nil {
-		err = checkDirectory(ctx, l.Client, stateDir, o)
-	}
 	if errors.Is(err, catalog.ErrLost) {
 		return true, nil
+	} else if err != nil {
+		return false, err
 	}
-	return false, err
+	unknown, err := unknownTasks(ctx, l.Client, stateDir, o)
+	return len(unknown) > 0, err
 }
 
 // eachInDirectory calls each for the events in a stopped process's state directory. dir may be "".

@@ -21,17 +21,16 @@ import (
 // checkTimeout limits the check of one topic. A check that gets no answer changes nothing.
 const checkTimeout = 5 * time.Second
 
-// HasLostTopic asks the cluster whether a running *stream.App has lost a topic, in which case its process must not
-// exit. Package stream sets this variable.
-var HasLostTopic func(ctx context.Context, app any) bool
+// Outlast calls [Guard.Outlast] for a *stream.App. Package stream sets this variable.
+var Outlast func(ctx context.Context, app any, fatal error) error
 
 // Config configures a [Guard].
 type Config struct {
 	Program
-	Bootstrap []string
-	IDs       *topics.IDs
-	Monitor   *monitor.Monitor
-	Copies    *Copies
+	Cluster Cluster
+	IDs     *topics.IDs
+	Monitor *monitor.Monitor
+	Copies  *Copies
 	// Settle is startup.Deployer.Settle, which creates missing topics.
 	Settle func(ctx context.Context, hasTasks, wasAway bool) error
 	// Halt is called after each check that finds a loss. It must make all workers and standbys close their stores. Resume
@@ -59,13 +58,15 @@ func NewGuard(cfg Config) *Guard { return &Guard{cfg: cfg, started: time.Now()} 
 // Settle calls Config.Settle unless a topic is lost. It then pins the events topics' IDs, and records them in the
 // catalogs. A process that has settled before ignores the loss here, because an error would remove it from its group.
 func (g *Guard) Settle(ctx context.Context, hasTasks, wasAway bool) error {
+	// After its first call, Config.Settle does nothing unless the process was away or is getting its first tasks. Other
+	// rebalances therefore need no check. If the topic vanishes after the check, the pinned ID exposes any replacement.
 	mayCreateTopics := wasAway || (hasTasks && !g.isRecorded)
 	if !g.isPinned {
 		// Check again, because the process may have waited long for its group.
 		if err := cmp.Or(g.cfg.checkCluster(ctx), CheckReader(ctx, g.cfg.Program)); err != nil {
 			return err
 		}
-	} else if mayCreateTopics && g.Check(ctx) {
+	} else if mayCreateTopics && g.check(ctx) {
 		return nil
 	}
 	if err := g.cfg.Settle(ctx, hasTasks, wasAway); err != nil {
@@ -104,15 +105,33 @@ func (g *Guard) pin(ctx context.Context) error {
 	return nil
 }
 
-// Watch checks the topics at an interval until ctx ends.
-func (g *Guard) Watch(ctx context.Context, interval time.Duration) {
-	for pause.For(ctx, interval) {
-		g.Check(ctx)
+// Watch checks the topics at an interval until ctx ends. servesKeys says whether the query port would serve a lost
+// vault's keys. If it wouldn't, Watch warns as soon as the process has a vault, because the fix needs a restart.
+func (g *Guard) Watch(ctx context.Context, interval time.Duration, servesKeys bool) {
+	mustWarn := !servesKeys
+	for {
+		if mustWarn && len(g.vaults()) > 0 {
+			mustWarn = false
+			g.cfg.Monitor.Log.Warn().Msg("if the vault's topic is ever lost, an export won't be able to fetch the keys from this process: " +
+				"give it a query port with credentials (LEAT_QUERY_TOKEN or Config.Query.Token)")
+		}
+		if !pause.For(ctx, interval) {
+			return
+		}
+		g.update(ctx)
 	}
 }
 
-// Check asks the cluster about the topics, halts or resumes the process, and reports whether a topic is lost.
-func (g *Guard) Check(ctx context.Context) bool {
+// check asks the cluster about all topics, halts or resumes the process, and reports whether a topic is lost.
+func (g *Guard) check(ctx context.Context) bool {
+	for _, v := range g.vaults() {
+		v.Check(ctx)
+	}
+	return g.update(ctx)
+}
+
+// update is like check, but relies on the vaults' own periodic checks.
+func (g *Guard) update(ctx context.Context) bool {
 	g.checking.Lock()
 	defer g.checking.Unlock()
 	before := g.currentLosses()
@@ -158,7 +177,7 @@ func (g *Guard) findLosses(ctx context.Context, before map[string]*catalog.Loss)
 		}
 	}
 	for _, v := range g.vaults() {
-		if loss := v.Check(ctx); loss != nil {
+		if loss := v.Loss(); loss != nil {
 			now[v.Topic] = loss
 		}
 	}
@@ -179,7 +198,7 @@ func (g *Guard) probe(ctx context.Context, o catalog.Original) error {
 	return err
 }
 
-func (g *Guard) vaults() []*Vault { return VaultsOf(g.cfg.App, g.cfg.Bootstrap, g.started) }
+func (g *Guard) vaults() []*Vault { return VaultsOf(g.cfg.App, g.cfg.Cluster, g.started) }
 
 func (g *Guard) currentLosses() map[string]*catalog.Loss {
 	g.mu.Lock()
@@ -192,10 +211,10 @@ func (g *Guard) IsHalted() bool { return len(g.currentLosses()) > 0 }
 
 // Outlast postpones a fatal error for as long as a topic is lost. It returns nil if ctx ends first.
 func (g *Guard) Outlast(ctx context.Context, fatal error) error {
-	if !g.Check(ctx) {
+	if !g.check(ctx) {
 		return fatal
 	}
-	g.cfg.Monitor.Log.Warn().Err(fatal).Msg("the process stays alive despite an error, because it may hold the last copy of a lost topic")
+	g.cfg.Monitor.Log.Error().Err(fatal).Msg("the process stays alive despite an error, because it may hold the last copy of a lost topic")
 	for g.IsHalted() {
 		if !pause.For(ctx, time.Second) {
 			return nil
@@ -217,27 +236,28 @@ func (g *Guard) Problems() []status.Problem {
 type Copy struct {
 	// IsSecret is set if the copy contains encryption keys.
 	IsSecret bool
-	// Write writes the copy in the format of an export.
+	// Write writes the copy in the format of an export. It is nil if the topic isn't lost, or if the process only reads it.
 	Write func(io.Writer) error
+	// Lost holds the [catalog.Original.Name] of every topic that the process has lost.
+	Lost []string
 }
 
-// CopyOf returns the process's copy of a topic. It returns false if the topic isn't lost, or if the process only reads it.
-func (g *Guard) CopyOf(ctx context.Context, topic string) (Copy, bool) {
-	g.Check(ctx)
-	loss := g.currentLosses()[topic]
-	if loss == nil {
-		return Copy{}, false
+// CopyOf returns the process's copy of a topic.
+func (g *Guard) CopyOf(ctx context.Context, topic string) (held Copy) {
+	g.check(ctx)
+	losses := g.currentLosses()
+	for _, loss := range losses {
+		held.Lost = append(held.Lost, loss.Name)
 	}
-	if slices.Contains(g.cfg.own(), loss.Original) {
-		return Copy{Write: func(w io.Writer) error {
+	switch loss := losses[topic]; {
+	case loss == nil:
+	case slices.Contains(g.cfg.own(), loss.Original):
+		held.Write = func(w io.Writer) error {
 			return g.cfg.Copies.eachEvent(ctx, loss.Name, func(event []byte) error { return eventlog.WriteLine(w, event) })
-		}}, true
-	}
-	vaults := slices.DeleteFunc(g.vaults(), func(v *Vault) bool { return v.Topic != topic })
-	return Copy{IsSecret: true, Write: func(w io.Writer) (err error) {
-		for _, v := range vaults {
-			err = errors.Join(err, v.WriteCopy(w))
 		}
-		return err
-	}}, len(vaults) > 0
+	case loss.Original == catalog.VaultIn(topic):
+		held.IsSecret = true
+		held.Write = func(w io.Writer) error { return WriteLost(ctx, w, g.vaults(), topic) }
+	}
+	return held
 }

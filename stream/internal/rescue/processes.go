@@ -23,6 +23,8 @@ import (
 const (
 	// CopyPath is the query port's endpoint for [Guard.CopyOf]. Its parameter is "topic".
 	CopyPath = "/copy"
+	// LostHeader is the response header for [Copy.Lost].
+	LostHeader = "Leat-Lost"
 	// rebalanceWait limits how long an export waits for a rebalance, during which the processes' addresses are unknown.
 	rebalanceWait = 30 * time.Second
 	// longestSilence is how long a process may send nothing before an export continues without it.
@@ -38,8 +40,8 @@ type Processes struct {
 }
 
 // EachLine passes the processes' copies of a lost topic to a function, line by line. It asks all processes, even if some
-// fail.
-func (ps Processes) EachLine(ctx context.Context, topic string, each func(line []byte) error) error {
+// fail. It warns of any other topics that they have lost, because stopping them would destroy those copies.
+func (ps Processes) EachLine(ctx context.Context, o catalog.Original, each func(line []byte) error) error {
 	members, err := ps.members(ctx)
 	if err != nil || len(members) == 0 {
 		return err
@@ -50,13 +52,27 @@ func (ps Processes) EachLine(ctx context.Context, topic string, each func(line [
 	}
 	defer ports.Close()
 	var failed []error
+	lost := map[string]bool{}
 	for _, m := range members {
 		p := status.ProcessOf(ps.App, m)
-		if err := fetchCopy(ctx, ports, p, topic, each); err != nil {
+		if err := fetchCopy(ctx, ports, p, o.Topic, lost, each); err != nil {
 			failed = append(failed, fmt.Errorf("process %.100q on %s hasn't sent its copy: %w", p.ID, p.Host, err))
 		}
 	}
+	delete(lost, o.Name)
+	for name := range lost {
+		ps.Log.Warn().Msgf("the processes have lost another topic: before you stop any of them, make sure that you have also run `--export-events %.300s=FILE`", name)
+	}
 	return errors.Join(failed...)
+}
+
+// WarnOfUnanswered logs the error of [Processes.EachLine], if any, for a topic that looks intact. The export succeeds
+// anyway, because an ordinary export needs no access to the query ports.
+func WarnOfUnanswered(log zerolog.Logger, unanswered error) {
+	if unanswered != nil {
+		log.Warn().AnErr("reason", unanswered).Msg("the topic looks intact, but not every process has confirmed that: " +
+			"if one reports lost-topic, keep it running, and repeat the export with access to its query port")
+	}
 }
 
 func (ps Processes) members(ctx context.Context) ([]client.GroupMember, error) {
@@ -77,7 +93,8 @@ func (ps Processes) members(ctx context.Context) ([]client.GroupMember, error) {
 	}
 }
 
-func fetchCopy(ctx context.Context, ports *status.Client, p status.Process, topic string, each func(line []byte) error) error {
+// fetchCopy reads one process's copy, and adds its [Copy.Lost] to lost.
+func fetchCopy(ctx context.Context, ports *status.Client, p status.Process, topic string, lost map[string]bool, each func(line []byte) error) error {
 	if p.Address == "" {
 		return status.ErrNoPort
 	}
@@ -93,6 +110,9 @@ func fetchCopy(ctx context.Context, ports *status.Client, p status.Process, topi
 	defer func() { _ = resp.Body.Close() }()
 	if resp.Header.Get(status.PortHeader) == "" {
 		return errors.New("its address doesn't answer like the query port of Leat 0.2 or later")
+	}
+	for _, name := range resp.Header.Values(LostHeader) {
+		lost[name] = true
 	}
 	if resp.StatusCode != http.StatusOK {
 		refused := &status.Error{}

@@ -91,12 +91,15 @@ const foreignTimeout = 15 * time.Second
 func (p Program) checkForeign(ctx context.Context, o catalog.Original) error {
 	limited, cancel := context.WithTimeout(ctx, foreignTimeout)
 	defer cancel()
-	last, err := catalog.Read(limited, p.Client, o.Owner)
+	last, id, err := o.Recorded(limited, p.Client)
 	if err == nil && last.Number > 0 {
 		err = catalog.CheckEvents(limited, p.Client, o.Name, "")
 	}
-	if errors.Is(err, catalog.ErrLost) {
-		return err
+	if loss, isLost := errors.AsType[*catalog.Loss](err); isLost {
+		mayBeMirror := id == "" && loss.Damage == catalog.Truncated // a mirror may expire old events
+		if !mayBeMirror {
+			return loss
+		}
 	}
 	topics, err := p.Client.Topics(ctx, o.Topic)
 	if err != nil || topics[o.Topic] != nil {
@@ -110,14 +113,23 @@ func (p Program) checkForeign(ctx context.Context, o catalog.Original) error {
 	return err
 }
 
+// unknownTasks returns an entity's tasks in a state directory, unless the cluster has a catalog for the entity.
+func unknownTasks(ctx context.Context, c *client.Client, dir string, o catalog.Original) ([]string, error) {
+	tasks, err := tasksIn(dir, o.Name)
+	if err != nil || len(tasks) == 0 {
+		return nil, err
+	}
+	if last, err := catalog.Read(ctx, c, o.Owner); err != nil || last.Number > 0 {
+		return nil, err
+	}
+	return tasks, nil
+}
+
 // checkDirectory returns a [catalog.Loss] if the cluster has never heard of an entity whose events are in a state
 // directory. Then all of the entity's topics were deleted, or the whole cluster was.
 func checkDirectory(ctx context.Context, c *client.Client, dir string, o catalog.Original) (err error) {
-	tasks, err := tasksIn(dir, o.Name)
+	tasks, err := unknownTasks(ctx, c, dir, o)
 	if err != nil || len(tasks) == 0 {
-		return err
-	}
-	if last, err := catalog.Read(ctx, c, o.Owner); err != nil || last.Number > 0 {
 		return err
 	}
 	disk, err := badger.New(badger.Config{Dir: dir})

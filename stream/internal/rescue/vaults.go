@@ -8,18 +8,40 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/entity/catalog"
+	"github.com/leatlog/leat/internal/kafka/client"
 )
+
+// Cluster identifies the cluster that a vault or an app uses.
+type Cluster struct {
+	ID        string
+	Bootstrap []string
+}
+
+// ClusterOf asks for the cluster's ID.
+func ClusterOf(ctx context.Context, c *client.Client, bootstrap []string) (Cluster, error) {
+	id, err := c.ClusterID(ctx)
+	return Cluster{id, bootstrap}, err
+}
+
+// matches also accepts equal addresses, because an export must find the vaults of a cluster that was wiped and has a
+// new ID.
+func (c Cluster) matches(other Cluster) bool {
+	hasSameID := c.ID != "" && c.ID == other.ID
+	return hasSameID || slices.Equal(c.Bootstrap, other.Bootstrap)
+}
 
 // Vault is an open vault, as the app in the same process sees it. A vault is opened with a configuration and not with
 // an app, so the two find each other through a list that the whole process shares.
 type Vault struct {
 	Topic string
-	// App and Bootstrap come from the vault's configuration. If App is "", the vault belongs to all of the process's apps
+	// App and Cluster come from the vault's configuration. If App is "", the vault belongs to all of the process's apps
 	// on that cluster.
-	App       string
-	Bootstrap []string
-	// Check asks the cluster, and returns the topic's loss or nil. WriteCopy writes the keys in the format of an export.
-	Check     func(context.Context) *catalog.Loss
+	App     string
+	Cluster Cluster
+	// Check asks the cluster, and returns the topic's loss or nil. Loss returns the last check's result.
+	Check func(context.Context) *catalog.Loss
+	Loss  func() *catalog.Loss
+	// WriteCopy writes the keys in the format of an export.
 	WriteCopy func(io.Writer) error
 
 	closedAt time.Time // guarded by vaults.mu
@@ -57,15 +79,27 @@ func (v *Vault) Unregister(isLost bool) {
 }
 
 // VaultsOf returns an app's vaults in this process, except for those that were closed before since.
-func VaultsOf(app string, bootstrap []string, since time.Time) (found []*Vault) {
+func VaultsOf(app string, cluster Cluster, since time.Time) (found []*Vault) {
 	vaults.mu.Lock()
 	defer vaults.mu.Unlock()
 	for _, v := range vaults.all {
-		belongs := slices.Equal(v.Bootstrap, bootstrap) && (v.App == "" || v.App == app)
+		belongs := v.Cluster.matches(cluster) && (v.App == "" || v.App == app)
 		isCurrent := v.closedAt.IsZero() || v.closedAt.After(since)
 		if belongs && isCurrent {
 			found = append(found, v)
 		}
 	}
 	return found
+}
+
+// WriteLost writes the keys of those vaults that have lost a topic.
+func WriteLost(ctx context.Context, w io.Writer, vaults []*Vault, topic string) error {
+	for _, v := range vaults {
+		if v.Topic == topic && v.Check(ctx) != nil {
+			if err := v.WriteCopy(w); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
