@@ -208,8 +208,7 @@ func (a *App) run(ctx context.Context) (err error) {
 		defer start(p.consumed.Run)()
 	}
 	defer p.sinks.Start()()
-	// The guard outlives the workers, so that it can end a last commit that waits for a lost topic.
-	defer start(func(ctx context.Context) { p.guard.Watch(ctx, a.watchInterval, p.queries.ServesKeys()) })()
+	defer start(a.watchForLosses)() // also ends a last commit that waits for a lost topic
 	stopWorkers := p.startWorkers()
 	defer func() { err = errors.Join(err, stopWorkers()) }()
 	defer start(p.whenSettled(p.sources.Run))() // sources run even during a drain, because a join may need the rest of a snapshot

@@ -43,6 +43,12 @@ func (a *App) openGuard(ctx context.Context, p *process) error {
 	return p.copies.ClearOutdated(ctx, p.topicIDs)
 }
 
+// watchForLosses runs the running process's guard until ctx ends.
+func (a *App) watchForLosses(ctx context.Context) {
+	p := a.process.Load()
+	p.guard.Watch(ctx, a.watchInterval, p.queries.ServesKeys())
+}
+
 // halt implements [rescue.Config.Halt]. Running standbys notice the halt themselves.
 func (a *App) halt() {
 	if p := a.process.Load(); p != nil {

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
@@ -147,4 +149,23 @@ func TestVaultIgnoresAddedPartitions(t *testing.T) {
 	for i := range 5 {
 		expect(t, old, seal(t, v, fmt.Sprint(i), "Eve"), "Eve", nil)
 	}
+}
+
+func TestRecoveryNeedsNoAccessToTheCatalog(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("allow.everyone.if.no.acl.found", "true"),
+		brokertest.Set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"))
+	config := stream.Config{Bootstrap: []string{b.Addr()}}
+	v := open(t, config)
+	ada := seal(t, v, "ada", "Ada")
+	deny := kadm.NewACLs().Deny("User:*").Topics("people-vault-catalog").Operations(kadm.OpAll).ResourcePatternType(kadm.ACLPatternLiteral)
+	_, err := client.Admin(v.topic.Client).CreateACLs(t.Context(), deny)
+	must(t, err)
+	await.True(t, "the catalog is forbidden", func() bool {
+		_, err := v.topic.Client.Topics(t.Context(), "people-vault-catalog")
+		return errors.Is(err, client.ErrNotAuthorized)
+	})
+	deleteTopics(t, v.topic.Client, "people")
+	must(t, importAll(t, config, export(t, config)))
+	expect(t, open(t, config), ada, "Ada", nil)
 }
