@@ -147,7 +147,10 @@ func (s *snapshot) refresh(d *definition, history state.Reader, key string) erro
 	if !s.stale {
 		return nil
 	}
-	fresh := s.backup.restore(d)
+	fresh, err := s.backup.restore(d, history, key)
+	if err != nil {
+		return err
+	}
 	fresh.epoch = s.epoch
 	if err := fresh.catchUp(d, history, key); err != nil {
 		return err
@@ -159,17 +162,25 @@ func (s *snapshot) refresh(d *definition, history state.Reader, key string) erro
 	return nil
 }
 
-// restore returns the backup as a snapshot. If a deploy has changed an unmarshal method so that it rejects the backup,
-// restore returns the snapshot before the first event.
-func (b backup) restore(d *definition) snapshot {
+// restore returns the backup as a snapshot. It returns the snapshot before the first event if an import has replaced
+// the backup's last event, or if a deploy has changed an unmarshal method so that it rejects the backup.
+func (b backup) restore(d *definition, history state.Reader, key string) (snapshot, error) {
 	if b.version == 0 {
-		return snapshot{}
+		return snapshot{}, nil
 	}
-	state, err := d.decodeState(b.state)
+	encoded, found, err := history.Get(nil, eventKey(key, b.version))
+	if err != nil || !found {
+		return snapshot{}, cmp.Or(err, d.missing(key, b.version))
+	}
+	var last struct{ Time time.Time }
+	if json.Unmarshal(encoded, &last) != nil || !last.Time.Equal(b.time) {
+		return snapshot{}, nil
+	}
+	decoded, err := d.decodeState(b.state)
 	if err != nil {
-		return snapshot{}
+		return snapshot{}, nil
 	}
-	return snapshot{Version: b.version, Time: b.time, State: state, backup: b}
+	return snapshot{Version: b.version, Time: b.time, State: decoded, backup: b}, nil
 }
 
 // apply advances the snapshot by one event, or by one part of a split event.
@@ -204,16 +215,9 @@ func (d *definition) missing(key string, version int64) error {
 
 // catchUp applies the events that the snapshot lacks. After an error, the snapshot must not be used.
 func (s *snapshot) catchUp(d *definition, history state.Reader, key string) (err error) {
-	if s.Version > 0 { // most snapshots are up to date, which two lookups can confirm without a scan
-		_, hasLast, err := history.Get(nil, eventKey(key, s.Version))
-		_, hasNext, nextErr := history.Get(nil, eventKey(key, s.Version+1))
-		switch {
-		case err != nil || nextErr != nil:
-			return cmp.Or(err, nextErr)
-		case !hasLast:
-			return d.missing(key, s.Version)
-		case !hasNext:
-			return nil
+	if s.Version > 0 { // most snapshots are up to date, which a lookup can confirm without a scan
+		if _, hasNext, err := history.Get(nil, eventKey(key, s.Version+1)); err != nil || !hasNext {
+			return err
 		}
 	}
 	scanErr := history.Scan(eventKey(key, s.Version+1), eventKey(key, math.MaxInt64), false, func(_, encoded []byte) bool {

@@ -238,3 +238,19 @@ func TestTableOfStatesContinuesOnceItsStateSurvives(t *testing.T) {
 		t.Errorf("the rows are %v", rows)
 	}
 }
+
+func TestSnapshotIsNotUsedAfterAnImportReplacesItsEvents(t *testing.T) {
+	c := newCluster(t)
+	wallets, stop := c.start(plainWallets())
+	_, err := wallets.Send(c.ctx, "w", Paid{1})
+	c.must(err)
+	stop()
+	c.deleteTopics("accounts-events")
+	corrected := `{"key":"w","version":1,"type":"Paid","time":"2020-01-01T00:00:00Z","data":{"Amount":7}}`
+	_, err = plainWallets().Import(c.ctx, c.config, strings.NewReader(corrected))
+	c.must(err)
+	wallets, _ = c.start(plainWallets())
+	if sum, _, err := wallets.State(c.ctx, "w"); sum != 7 || err != nil {
+		t.Errorf("the state is %d (%v)", sum, err)
+	}
+}
