@@ -89,7 +89,7 @@ func (s *series) spanOf(r *metric.Reading) (from, patience int64) {
 	case continues && r.Delta: // the sender may be silent while it is idle, so one long delta doesn't promise another
 		return s.valueTime, min(elapsed, int64(s.step))
 	case continues: // allow for as much jitter as PromQL does
-		return s.valueTime, min(elapsed+elapsed/10, lookback)
+		return s.valueTime, min(s.stepAfter(elapsed)*11/10, lookback)
 	case hasStart(r) && r.Origin != metric.Appeared:
 		return r.Start, 0
 	}

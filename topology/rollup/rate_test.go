@@ -188,14 +188,16 @@ type steadyJob struct {
 	// The job's sender is cut off between leaves and returns. If buffers is set, it then delivers the samples in between.
 	leaves, returns int
 	// replaced is when a new series takes over from the first one, or 0. If marksEnd is set, the old one gets a stale marker.
-	replaced                                           int
+	replaced int
+	// The first series loses its samples after fades, delivers one more after flickers, and then ends without a marker.
+	fades, flickers                                    int
 	buffers, marksEnd, isErratic, isDelta, isHistogram bool
 }
 
 func generateSteadyJob(random *rand.Rand, name string) steadyJob {
 	j := steadyJob{name: name, counters: 1 + random.IntN(4), isHistogram: random.IntN(3) == 0}
 	j.step = []int{5, 7, 15, 20, 30, 45, 60, 90, 120}[random.IntN(9)]
-	switch random.IntN(4) {
+	switch random.IntN(5) {
 	case 0:
 		j.leaves = warmUp + random.IntN(120)
 		j.returns = j.leaves + random.IntN(400)
@@ -206,6 +208,9 @@ func generateSteadyJob(random *rand.Rand, name string) steadyJob {
 	case 2: // next to punctual peers, an overdue series looks like one that has ended
 		j.counters = 1
 		j.isErratic = true
+	case 3:
+		j.fades = warmUp + random.IntN(120)
+		j.flickers = j.fades + random.IntN(280)
 	default:
 		j.isDelta = random.IntN(2) == 0
 	}
@@ -237,8 +242,10 @@ func (j steadyJob) schedule(random *rand.Rand, counter int, requests map[int][]m
 	for i, at := range times[1:] {
 		arrives := int(math.Ceil(at))
 		isAway := arrives > j.leaves && arrives < j.returns
+		isLastFlicker := times[i] <= float64(j.flickers) && arrives > j.flickers
+		hasFaded := counter == 0 && j.fades != 0 && arrives > j.fades && !isLastFlicker
 		switch {
-		case isAway && !j.buffers:
+		case hasFaded, isAway && !j.buffers:
 			continue
 		case isAway:
 			arrives = j.returns
@@ -274,6 +281,8 @@ func (j steadyJob) lowestRate(start, end int) float64 {
 	switch {
 	case j.isReplacedIn(start, end):
 		return rate - 10*min(1, 2.1*float64(j.step)/float64(end-start))
+	case j.fades != 0 && end > j.fades:
+		return rate - 10
 	case j.leaves != 0 && end >= j.returns-20 && end <= j.returns+j.step*11/10+1: // only some series are back
 		return 10
 	case end < j.returns && end >= j.leaves-j.step*11/10+300: // some series have been silent for five minutes, and have ended
@@ -285,6 +294,9 @@ func (j steadyJob) lowestRate(start, end int) float64 {
 // highestRate returns the true rate, plus the one interval by which a series can overlap with its successor.
 func (j steadyJob) highestRate(start, end int) float64 {
 	rate := float64(10 * j.counters)
+	if j.fades != 0 && start > j.flickers+4*j.step { // a gap must not be mistaken for the series' interval
+		return rate - 10
+	}
 	if j.isReplacedIn(start, end) {
 		return rate + 10*min(1, float64(j.step)/float64(end-start))
 	}
@@ -333,7 +345,7 @@ func TestSteadyCountersHaveTheTrueRate(t *testing.T) {
 			j := jobs[s.Labels.Get("job")]
 			end := int((s.Time.UnixMilli() - noon) / second)
 			start := end - lengths[s.Labels.Name()]
-			mayPause := j.leaves != 0 || j.isErratic || j.isReplacedIn(start, end)
+			mayPause := j.leaves != 0 || j.fades != 0 || j.isErratic || j.isReplacedIn(start, end)
 			if start < warmUp || (s.Stale && mayPause) {
 				continue
 			}

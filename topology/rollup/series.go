@@ -206,7 +206,7 @@ func (s *series) remember(r *metric.Reading, watermark int64) {
 	switch {
 	case s.time == 0 || hasNoValue(r):
 	case r.Replica == s.replica:
-		s.step = int32(min(r.Time-s.time, lookback, cmp.Or(2*int64(s.step), lookback))) // at most double it, since this may be a one-off gap
+		s.step = int32(s.stepAfter(r.Time - s.time))
 	default:
 		// The series has switched replicas, possibly just because the scrape interval has grown. With the old step, the
 		// replicas would then alternate forever, so double it. The new replica's next sample corrects the step.
@@ -270,6 +270,12 @@ func (s *series) silence(now *moment) int64 { return max(0, now.Requested-s.hear
 // expected predicts the next sample. The journal stores only the difference from the prediction.
 func (s *series) expected() metric.Reading {
 	return metric.Reading{Time: s.time + int64(s.step), Value: s.value, Replica: s.replica}
+}
+
+// stepAfter returns the series' interval once a sample has arrived after so many milliseconds. The interval at most
+// doubles, since a longer wait may be a one-off gap.
+func (s *series) stepAfter(elapsed int64) int64 {
+	return min(elapsed, lookback, cmp.Or(2*int64(s.step), lookback))
 }
 
 // These flags say which optional parts follow in an encoded series. Version 0.1 has only the first.
