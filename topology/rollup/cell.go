@@ -117,7 +117,8 @@ func (c *cell) merge(other *cell) {
 	}
 }
 
-// cellFormat begins an encoded cell. It is negative, because cells from version 0.1 begin with their end.
+// cellFormat begins an encoded cell. It is negative, because cells from version 0.1 begin with their end. If you
+// change it, change rollupinfo.Protocol too.
 const cellFormat = -2
 
 func (c *cell) append(dst []byte) []byte {

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/runner"
 )
@@ -32,6 +33,9 @@ func (m *Member) protocol() string {
 		}
 		slices.Sort(topics)
 		fmt.Fprintln(h, i, topics)
+		if slices.ContainsFunc(m.cfg.Plan.SubTopologies[i].Operators, func(o plan.Operator) bool { return len(o.Rules) > 0 }) {
+			fmt.Fprintln(h, rollupinfo.Protocol)
+		}
 	}
 	fmt.Fprint(h, deploy.NewManifest(m.cfg.Plan, m.cfg.App, nil).Structure())
 	return fmt.Sprintf("%s-%016x", assign.Protocol, h.Sum64())
